@@ -244,6 +244,8 @@ class Client:
         """Open the data channel for lossy messages on a new connection with the media node. For `Media`."""
         self._session.unreliable_channel.open(pc)
 
+    carry_lossy = open_data_channel  # name in release 0.2.0
+
     async def publish(
         self, track: MediaStreamTrack, *, source: str | None = None, label: str | None = None, paused: bool = False
     ) -> Publication:

@@ -249,6 +249,8 @@ class Room:
         theirs = [each for each in self.producers.values() if each.peer == peer and each.source == source]
         return any(not each.paused for each in theirs)
 
+    has_open = has_unpaused  # name in release 0.2.0
+
     def apply(self, event: Event) -> bool:
         """Update the state from an event.
 

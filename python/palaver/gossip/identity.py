@@ -132,5 +132,7 @@ class IdentityStore:
         is_newer = (held.serial, held.not_after) > (invitation.serial, invitation.not_after)
         return is_newer or invitation.not_after < time.time() <= held.not_after
 
+    holds_later = has_newer_credentials  # name in release 0.2.0
+
     def _write_key(self, keys: KeyManager) -> None:
         write_private(self.directory / IDENTITY_FILE, f"{keys.get_private_key().hex()}\n".encode())
