@@ -18,16 +18,14 @@ RENAMED: Final[dict[str, dict[str, str]]] = {}
 
 TABLE: Final = """
 acceptor: gateway.acceptor AT_ONCE=MAX_ACCEPTS_PER_TURN
-admin.api: http.admin
+admin.api: http.across http.admin Across=RequestForwarder merged=merge_pages
 admin.cluster: http.cluster_api
 admin.cluster_schemas: http.cluster_shapes ClusterEventQuery=palaver.admin.event_schemas.EventQuery
 admin.event_feed: http.event_feed Feed=EventFeed
 admin.event_log: http.event_log news_for=read_new_events
 admin.event_schemas: http.event_shapes News=NewEvents
 admin.events: http.events_api Living=palaver.rooms.room.Room
-admin.forwarding: http.across Across=RequestForwarder merged=merge_pages
-admin.node: http.node_api
-admin.node_schemas: http.node_shapes
+admin.node: http.node_api http.node_shapes
 admin.nodes: http.nodes Place=RoomLocation
 admin.openapi: http.admin_openapi
 admin.operation: http.operation
@@ -38,9 +36,8 @@ admin.schemas: http.admin_shapes EventPage=palaver.admin.event_schemas.EventPage
     EventQuery=palaver.admin.event_schemas.EventQuery
 admin.stream_position: http.position Heading=EventHeader HeadingRoom=EventRoom Mark=Cursor name_of=node_key
     read=parse_position write=format_position
-admin.streams: http.streams Streams=EventStreams
 admin.views: http.admin_views place_of=room_sort_key
-admin.web: http.admin_web BODY_BYTES=MAX_BODY_BYTES BODY_SECONDS=BODY_TIMEOUT_SECONDS
+admin.web: http.admin_web http.streams BODY_BYTES=MAX_BODY_BYTES BODY_SECONDS=BODY_TIMEOUT_SECONDS Streams=EventStreams
 bench.load_test: bench.run Report=GeneratorReport Runner=LoadTestRun
 bench.plan: Inquiry=LossInquiry Returns=ResumeSupport Step=OpeningStep
 bench.plan_builder: bench.wire AFTER=RETRY_DELAY_PREFIX ERROR=ERROR_MARKER FENCE=FENCE_REQUEST FENCED=FENCE_REPLY
@@ -60,23 +57,21 @@ bench.scenario: Fanout=FanoutStage Heartbeat=HeartbeatStage Idle=IdleStage Joins
 bench.target: target_of=parse_target
 cli.app: build=build_app
 cli.columns: Columns=TableLayout
-cli.complete_core: cli.whole_core is_whole=is_core_complete need_whole_core=ensure_complete_core
-cli.dev: plain=information_text shorten=add_short_links typed=own_command welcome_of=node_information
-cli.dev_state_dirs: cli.slots LOCK=palaver.node.state_lock.LOCK_FILE SLOTS=MAX_DEV_NODES claim=claim_state_dir
-    named=with_node_number
+cli.dev: cli.qr_code cli.slots LOCK=palaver.node.state_lock.LOCK_FILE SLOTS=MAX_DEV_NODES claim=claim_state_dir
+    named=with_node_number plain=information_text shorten=add_short_links typed=own_command welcome_of=node_information
 cli.local_cluster: cli.trial trial=run_local_cluster
 cli.local_node: NOTE=CONNECTION_FILE SECONDS=TIMEOUT_SECONDS no_node=missing_node_error noted=store_connection_info
     noted_node=find_admin_node
 cli.member_table: DROPPED=OPTIONAL_COLUMNS GAP=palaver.cli.columns.GAP MARGIN=palaver.cli.columns.MARGIN
     RIGHT=RIGHT_ALIGNED by_name=sorted_by_name rows=member_rows
+cli.native_build: cli.whole_core is_whole=is_core_complete need_whole_core=ensure_complete_core
 cli.node_process: cli.running give_memory_back=release_free_memory gossip_of=gossip_information run=run_node
     side_port=side_port_url state_of=palaver.cli.service_manager.status_line take_descriptors=raise_file_limit
     visible=local_address
 cli.output: FAILED=EXIT_FAILED USAGE=EXIT_USAGE complain=print_error rest=pause_output say=print_text
     say_json=print_json
-cli.port_reservation: cli.kept_ports keep_gossip_port=reserve_gossip_port keep_port=reserve_port
 cli.protocol_names: cli.names
-cli.room_table: person_row=participant_row
+cli.rooms: cli.room_table person_row=participant_row
 cli.simulate: table=results_table
 cli.simulation_plot: POINTS=MAX_POINTS stacked=stack_plots thin=thin_out
 cli.socket_activation: cli.given_sockets given_sockets=inherited_sockets opened=open_sockets
@@ -84,19 +79,18 @@ cli.socket_activation: cli.given_sockets given_sockets=inherited_sockets opened=
 cli.stop_signals: cli.stopping Stopping=StopSignals
 cli.top: ALWAYS=ALWAYS_SHOWN LEVELS=GAUGES
 cli.view: View=TableView
-cli.worker_watchdog: cli.worker_watch WorkerWatch=WorkerWatchdog
-cli.workers: CALM=STABLE_SECONDS FIRST_WAIT=MIN_RESTART_SECONDS LONGEST_WAIT=MAX_RESTART_SECONDS
-    invited=receive_invitation worker_of=parse_worker
+cli.workers: cli.kept_ports cli.worker_watch CALM=STABLE_SECONDS FIRST_WAIT=MIN_RESTART_SECONDS
+    LONGEST_WAIT=MAX_RESTART_SECONDS WorkerWatch=WorkerWatchdog invited=receive_invitation
+    keep_gossip_port=reserve_gossip_port keep_port=reserve_port worker_of=parse_worker
 client.bot: BadMedia=UnplayableMedia SOURCES=palaver.client.media.DEFAULT_SOURCES file_media=file_tracks
     pattern_media=pattern_tracks
 client.codec: client.wire
-client.happy_eyeballs: client.race first=first_success
 client.local_tracks: client.sources Sources=LocalTracks
 client.media: SOURCES=DEFAULT_SOURCES
 client.node_selector: client.route MAX_ALTERNATIVES=MAX_URLS Route=NodeSelector alternatives=redirect_urls
 client.peer_calls: Answering=CallHandler
 client.pending_requests: client.calls Call=PendingRequest Calls=PendingRequests OF_ONE_SOCKET=SOCKET_BOUND_METHODS
-client.reconnector: client.way_back WayBack=Reconnector
+client.reconnector: client.race client.way_back WayBack=Reconnector first=first_success
 client.recording: GATHER_SECONDS=TRACK_WAIT_SECONDS check=check_path
 client.session: MAX_SENT=MAX_REDIRECTS
 client.session_socket: client.line Line=SessionSocket

@@ -14,7 +14,7 @@ from harness.coturn import free_port
 from harness.node import running_node
 from harness.operator import ask
 from harness.raw_client import connected_client
-from palaver.cli.port_reservation import reserve_port
+from palaver.cli.workers import reserve_port
 from palaver.cluster import UdpTransport
 from palaver.core import ClusterDriver, KeyManager
 from palaver.listening import listen

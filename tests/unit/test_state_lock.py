@@ -11,7 +11,7 @@ import pytest
 
 from harness.node import running_node
 from harness.settings import node_settings
-from palaver.cli.dev_state_dirs import claim_state_dir
+from palaver.cli.dev import claim_state_dir
 from palaver.errors import StartError
 from palaver.node import SignalingNode
 from palaver.node.state_lock import StateDirectoryInUse, StateLock, explain_unusable

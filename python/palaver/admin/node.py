@@ -3,11 +3,61 @@
 from __future__ import annotations
 
 from collections.abc import Callable
+from typing import Annotated, Any
 
-from palaver.admin.node_schemas import NodePage, NodeReport, NodeView
+from msgspec import Meta
+
 from palaver.admin.operation import Call, Operation
-from palaver.admin.schemas import ListQuery
+from palaver.admin.schemas import ListPage, ListQuery
 from palaver.admin.views import page
+from palaver.protocol.types import IceServer, Result
+
+
+class Attention(Result):
+    """One thing that is wrong with a node at this moment."""
+
+    kind: Annotated[str, Meta(description="Stable name of the problem, such as disk, alone or webhooks.")]
+    message: Annotated[str, Meta(description="Description of the problem and its solution, without secrets.")]
+    since: Annotated[float | None, Meta(description="Unix time of the first detection.")] = None
+    may_wait: Annotated[bool, Meta(description="Whether a solution within days is early enough.")] = False
+
+
+class NodeReport(Result):
+    """State of a node, for `palaver doctor`."""
+
+    pid: int
+    gateway: Annotated[str, Meta(description="WebSocket URL of the node's own gateway.")]
+    gossip: Annotated[str, Meta(description="Gossip address as host:port. Empty without a cluster.")]
+    advertised: Annotated[str, Meta(description="Address for other nodes, as host:port.")]
+    descriptors: Annotated[int, Meta(description="Maximum number of open files; -1 if unlimited.")]
+    settings: Annotated[dict[str, dict[str, Any]], Meta(description="Current settings by group, without secrets.")]
+    remarks: Annotated[list[str], Meta(description="Warnings about settings that are probably mistakes.")]
+    not_ready: Annotated[str | None, Meta(description="Why the node is not ready for clients; null if it is.")]
+    refused: Annotated[list[str], Meta(description="Causes of recently refused handshakes, with solutions.")]
+    ice_servers: Annotated[list[IceServer], Meta(description="ICE servers as clients receive them.")]
+    away: Annotated[dict[str, str], Meta(description="Settings with an unavailable server, and why.")] = {}
+    attention: Annotated[
+        list[Attention] | None,
+        Meta(description="Current problems, those that affect clients first. null from earlier releases."),
+    ] = None
+
+
+class NodeView(Result):
+    id: str
+    name: str
+    version: str
+    time: Annotated[float, Meta(description="Clock of the node, in seconds since the Unix epoch.")]
+    rooms: Annotated[int, Meta(description="Number of rooms that the node owns.")] = 0
+    sessions: Annotated[int, Meta(description="Number of sessions in these rooms.")] = 0
+    connections: Annotated[int, Meta(description="Number of clients connected to the node.")] = 0
+    load: Annotated[int, Meta(description="Load in thousandths of the capacity.")] = 0
+    lag_ms: Annotated[float, Meta(description="Average delay of the event loop, in milliseconds.")] = 0.0
+    draining: bool = False
+    attention: Annotated[list[Attention], Meta(description="Current problems and doubtful settings.")] = []
+
+
+class NodePage(ListPage):
+    about: list[NodeView]
 
 
 class NodeApi:

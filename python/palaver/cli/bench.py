@@ -105,7 +105,7 @@ def bench(
     from palaver.bench.scenario import with_options
     from palaver.bench.server_process import ServerProcess, find_listener
     from palaver.bench.target import check_reachable, parse_target
-    from palaver.cli.complete_core import ensure_complete_core
+    from palaver.cli.native_build import ensure_complete_core
 
     chosen = with_options(
         _find_scenario(scenario),

@@ -1,6 +1,8 @@
 from __future__ import annotations
 
+import contextlib
 import errno
+import io
 import os
 import shlex
 import shutil
@@ -18,7 +20,7 @@ if TYPE_CHECKING:
     from palaver.http.short_links import ShortLinks
     from palaver.node import SignalingNode
     from palaver.protocol.types import Role
-    from palaver.settings import Settings
+    from palaver.settings import NodeSettings, Settings
     from palaver.signaling.administration import Administration
 
 DEVELOPMENT_WARNING: Final = (
@@ -73,8 +75,7 @@ def dev(
     """
     from msgspec.structs import replace
 
-    from palaver.cli.dev_state_dirs import claim_state_dir, with_node_number
-    from palaver.cli.media_engine import build_in_background, can_be_built
+    from palaver.cli.native_build import build_in_background, can_be_built
     from palaver.cli.node_process import gossip_information, run_node
     from palaver.cli.protocol_names import protocol_name
     from palaver.settings import dev_settings
@@ -126,6 +127,37 @@ def dev(
         if not taken or slot == directory or settings.cluster.seeds:
             raise
         raise StartError(f"{error}; {SECOND_NODE_HINT}") from error
+
+
+MAX_DEV_NODES: Final = 64
+"""Maximum number of development nodes per state directory. For more, choose another one with --state-dir."""
+
+
+def claim_state_dir(directory: Path) -> Path:
+    """Return the first directory that no other node uses: `directory`, then `directory/node-2`, and so on.
+
+    The directory remains locked until this process ends. Raises StartError if all are in use.
+    """
+    from palaver.node.state_lock import StateDirectoryInUse, StateLock
+
+    for number in range(1, MAX_DEV_NODES + 1):
+        slot = directory if number == 1 else directory / f"node-{number}"
+        lock = StateLock.of(slot)
+        if not lock.is_held:
+            with contextlib.suppress(StateDirectoryInUse):
+                lock.acquire()
+                return slot
+    raise StartError(
+        f"{directory}: {MAX_DEV_NODES} nodes already use this state directory; choose another one with --state-dir"
+    )
+
+
+def with_node_number(node: NodeSettings, slot: Path) -> NodeSettings:
+    """Return the settings with this state directory, and with its number as a suffix of the node's name."""
+    from msgspec.structs import replace
+
+    number = slot.name.removeprefix("node-") if slot != Path(node.state_dir) else ""
+    return replace(node, state_dir=str(slot), name=f"{node.name}-{number}" if number else node.name)
 
 
 def node_information(settings: Settings, room: str, gateway: tuple[str, int], http: tuple[str, int]) -> dict[str, Any]:
@@ -253,8 +285,6 @@ def _print_panel(welcome: dict[str, Any]) -> None:
     from rich.panel import Panel
     from rich.text import Text
 
-    from palaver.cli.qr_code import qr_code
-
     facts, _, links = information_text(welcome, own_command()).partition("\n\n")
     console = Console(highlight=False)
     console.print(Panel(Text(facts), title="palaver dev", title_align="left", expand=False))
@@ -264,3 +294,16 @@ def _print_panel(welcome: dict[str, Any]) -> None:
         console.print("For phones on this network:")
         console.print(Text(qr_code(welcome["guests"]), style="#ffffff on #000000"), soft_wrap=True)
     console.print(Text("Ctrl-C stops the node.", style="dim"))
+
+
+BORDER = 2
+"""Width of the border, in modules. The standard requires 4, but phones recognize 2, which saves two lines."""
+
+
+def qr_code(text: str) -> str:
+    """Return a QR code of half-block characters. Prints the light modules, so it needs light text on a dark background."""
+    import segno
+
+    lines = io.StringIO()
+    segno.make_qr(text, error="l").terminal(lines, border=BORDER, compact=True)
+    return lines.getvalue()

@@ -137,19 +137,20 @@ def find_admin_node(directory: Path, url: str | None = None, token: str | None =
 
 def find_gateway_url(directory: Path) -> str | None:
     """Return the gateway URL of the node that runs with a state directory, or None if no such node is known."""
-    notes = (
-        _read_connection_info(path)
-        for path in (directory / CONNECTION_FILE, *sorted(directory.glob(f"node-*/{CONNECTION_FILE}")))
-    )
-    return next((note["gateway"] for note in notes if note.get("gateway") and _is_running(note["pid"])), None)
+    return next((info["gateway"] for info in _running_connection_infos(directory) if info.get("gateway")), None)
 
 
 def running_nodes(directory: Path, token: str | None = None) -> Iterator[LocalNode]:
     """Yield the running nodes of a state directory: one, or each of its workers. Raises NodeError if it is not accessible."""
+    for info in _running_connection_infos(directory):
+        yield LocalNode(info["http"], token or info["adminToken"], info.get("certificate", ""))
+
+
+def _running_connection_infos(directory: Path) -> Iterator[dict[str, Any]]:
     for path in (directory / CONNECTION_FILE, *sorted(directory.glob(f"node-*/{CONNECTION_FILE}"))):
-        note = _read_connection_info(path)
-        if note and _is_running(note["pid"]):
-            yield LocalNode(note["http"], token or note["adminToken"], note.get("certificate", ""))
+        info = _read_connection_info(path)
+        if info and _is_running(info["pid"]):
+            yield info
 
 
 class LocalNode:

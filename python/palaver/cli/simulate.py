@@ -67,7 +67,7 @@ def simulate(
     from rich.console import Console
     from rich.progress import Progress
 
-    from palaver.cli.complete_core import ensure_complete_core
+    from palaver.cli.native_build import ensure_complete_core
     from palaver.core import ArgumentError, simulation_scenarios
     from palaver.core import simulate as run
     from palaver.settings.keys import TextFileError

@@ -6,6 +6,8 @@ The workers share their rooms as nodes of a cluster. Without a cluster in the se
 from __future__ import annotations
 
 import asyncio
+import errno
+import ipaddress
 import json
 import logging
 import os
@@ -20,13 +22,12 @@ from typing import Any, Final
 
 from msgspec.structs import replace
 
-from palaver.cli.port_reservation import reserve_gossip_port, reserve_port
 from palaver.cli.service_manager import ServiceManager
 from palaver.cli.stop_signals import SUPERVISOR_SIGNALS, process_stop
-from palaver.cli.worker_watchdog import WorkerWatchdog
-from palaver.errors import PalaverError
+from palaver.errors import PalaverError, StartError
 from palaver.gossip.invitation import invite_founding_nodes
 from palaver.ledger import SqliteLedger
+from palaver.listening import explain_bind_error, is_dual_stack, open_listener
 from palaver.node.state_lock import StateLock
 from palaver.settings import Settings, Worker
 from palaver.settings.workers import GOSSIP_HOST, gossip_port, rulings_file, side_port, worker_port
@@ -94,6 +95,56 @@ def _workers(settings: Settings, listeners: Sequence[socket.socket], stack: Exit
     return [Worker(each, shared, own, side, gossip, invitation, inboxes, given) for each, invitation, inboxes in told]
 
 
+MAX_TRIES: Final = 32
+"""Maximum number of ports to try for gossip, because the system does not check that a port is free for both UDP and TCP."""
+
+
+def reserve_port(stack: ExitStack, settings: str, host: str, port: int) -> int:
+    """Reserve a TCP port from these settings for several listeners, and return it. 0 selects a free port.
+
+    Raises StartError if another program uses the port.
+    """
+    try:
+        found = socket.getaddrinfo(host, port, type=socket.SOCK_STREAM, flags=socket.AI_PASSIVE)
+        for family, address in dict.fromkeys((each[0], each[4]) for each in found):
+            # First bind without SO_REUSEPORT. Otherwise, the workers of another palaver could share the port.
+            open_listener(family, (address[0], port, *address[2:])).close()
+            keeper = stack.enter_context(socket.socket(family, socket.SOCK_STREAM))
+            keeper.setsockopt(socket.SOL_SOCKET, socket.SO_REUSEPORT, 1)
+            if family == socket.AF_INET6:
+                keeper.setsockopt(socket.IPPROTO_IPV6, socket.IPV6_V6ONLY, not is_dual_stack(family, address))
+            keeper.bind((address[0], port, *address[2:]))
+            port = keeper.getsockname()[1]
+    except OSError as error:
+        raise StartError(explain_bind_error(settings, host, port, error)) from error
+    return port
+
+
+def reserve_gossip_port(stack: ExitStack, host: str, port: int) -> int:
+    """Reserve a port for the gossip of one node at an IP address, and return it. 0 selects a free port.
+
+    The port must be free for TCP and UDP, but only TCP is reserved: a second UDP socket would receive packets of the first.
+    """
+    family = socket.AF_INET6 if ipaddress.ip_address(host).version == 6 else socket.AF_INET
+    for left in reversed(range(MAX_TRIES)):
+        with ExitStack() as attempt:
+            keeper = attempt.enter_context(socket.socket(family, socket.SOCK_STREAM))
+            # The listener of the gossip uses the same option.
+            keeper.setsockopt(socket.SOL_SOCKET, socket.SO_REUSEADDR, 1)
+            try:
+                keeper.bind((host, port))
+                found: int = keeper.getsockname()[1]
+                with socket.socket(family, socket.SOCK_DGRAM) as datagrams:
+                    datagrams.bind((host, found))
+            except OSError as error:
+                if port or not left or error.errno != errno.EADDRINUSE:
+                    raise StartError(explain_bind_error("cluster", host, port, error)) from error
+                continue
+            stack.push(attempt.pop_all())
+            return found
+    raise AssertionError("the last attempt returns or raises")
+
+
 def _worker_inboxes(count: int, stack: ExitStack) -> Iterator[tuple[int, ...]]:
     """Yield the sockets for each worker: the receiving end of its own inbox, and the sending ends of the others."""
     pairs = [socket.socketpair(socket.AF_UNIX, socket.SOCK_SEQPACKET) for _ in range(count)]
@@ -102,6 +153,39 @@ def _worker_inboxes(count: int, stack: ExitStack) -> Iterator[tuple[int, ...]]:
         stack.enter_context(writes)
     for own, _ in pairs:
         yield tuple((reads if reads is own else writes).fileno() for reads, writes in pairs)
+
+
+MESSAGE_SECONDS: Final = 10.0
+MAX_MISSED_MESSAGES: Final = 3
+"""Number of consecutive missing messages after which a worker counts as hanging. A pause of the machine counts as one."""
+
+
+class WorkerWatchdog:
+    def __init__(self, tick_seconds: float = MESSAGE_SECONDS) -> None:
+        self._tick = tick_seconds
+        self._socket = socket.socket(socket.AF_UNIX, socket.SOCK_DGRAM)
+        self._socket.setblocking(False)
+        self._socket.bind("")  # Linux selects a free abstract address (unix(7))
+
+    @property
+    def environ(self) -> dict[str, str]:
+        """Environment variables that tell the ServiceManager of the process where and how often to send messages."""
+        address: bytes = self._socket.getsockname()
+        return {"NOTIFY_SOCKET": f"@{address[1:].decode()}", "WATCHDOG_USEC": str(int(self._tick * 1e6))}
+
+    async def wait_for_stall(self) -> None:
+        """Wait until the process has sent no message for too long."""
+        loop, missed = asyncio.get_running_loop(), 0
+        while missed < MAX_MISSED_MESSAGES:
+            try:
+                async with asyncio.timeout(self._tick):
+                    await loop.sock_recv(self._socket, 4096)
+                missed = 0
+            except TimeoutError:
+                missed += 1
+
+    def close(self) -> None:
+        self._socket.close()
 
 
 class _Supervisor:

@@ -21,8 +21,7 @@ from palaver.client.errors import (
     SessionLost,
 )
 from palaver.client.events import Event
-from palaver.client.leases import Lease
-from palaver.client.room import Peer, Producer, Room
+from palaver.client.room import Lease, Peer, Producer, Room
 
 if TYPE_CHECKING:
     from palaver.client.bot import Bot

@@ -6,9 +6,9 @@ from collections.abc import Iterator, Mapping, Sequence
 from typing import Any, Final
 
 from msgspec import Struct, convert, field
+from msgspec.structs import asdict
 
 from palaver.client.events import Event
-from palaver.client.leases import Leases
 
 MAX_MESSAGE_IDS: Final = 1000
 """Number of message ids that are remembered to detect duplicates."""
@@ -49,6 +49,48 @@ class Producer(Struct):
     @classmethod
     def from_wire(cls, wire: Mapping[str, Any]) -> Producer:
         return convert(wire, cls)
+
+
+class Lease(Struct, frozen=True):
+    peer: str
+    """Peer id of the holder."""
+    number: int
+    """Fencing number, greater than that of every earlier holder."""
+
+
+class Leases(dict[str, Lease]):
+    _newest = 0
+    """Highest number that this client has seen."""
+
+    def set_holder(self, name: str, peer: str, number: int) -> None:
+        self._newest = max(self._newest, number)
+        self[name] = Lease(peer, number)
+
+    def holds(self, name: str, number: int) -> bool:
+        """Return whether a command with this number comes from the current holder, not from an earlier one.
+
+        An unknown higher number is accepted, because the command may have arrived before the event about the lease.
+        """
+        known = self.get(name)
+        return number > self._newest if known is None else number >= known.number
+
+    def replace(self, leases: Mapping[str, Mapping[str, Any]]) -> list[Event]:
+        """Replace all leases by those of a snapshot. Return the differences as events."""
+        ended = {
+            name: lease for name, lease in self.items() if name not in leases or leases[name]["number"] != lease.number
+        }
+        for name in ended:
+            del self[name]
+        taken = {name: lease for name, lease in leases.items() if name not in self}
+        for name, lease in taken.items():
+            self.set_holder(name, lease["peer"], lease["number"])
+        return [
+            *(
+                Event("leaseEnded", {"name": name, **asdict(each), "reason": "disconnected"})
+                for name, each in ended.items()
+            ),
+            *(Event("leaseTaken", {"name": name, **each}) for name, each in taken.items()),
+        ]
 
 
 class Room:

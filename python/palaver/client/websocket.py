@@ -7,18 +7,20 @@ The listener is called synchronously as frames arrive. After `connect`, the owne
 from __future__ import annotations
 
 import asyncio
+import ipaddress
 import logging
 import os
 import socket
 import ssl
+from collections.abc import Callable
 from contextlib import suppress
 from typing import Final, Protocol
 
 from picows import WSError, WSFrame, WSHandshakeError, WSListener, WSMsgType, WSTransport, WSUpgradeResponse, ws_connect
 
-from palaver.client.address_monitor import AddressMonitor
 from palaver.client.errors import ConnectionLost
 from palaver.protocol.close_codes import CloseCode
+from palaver.settings.addresses import can_bind
 
 MAX_MESSAGE_BYTES = 64 * 1024 * 1024
 """Maximum size of a message. The snapshot of a room with a thousand participants and the largest attributes fits."""
@@ -208,3 +210,38 @@ class WebSocket(WSListener):
         assert self._transport is not None, "only a connected socket is closed"
         body = code.to_bytes(2, "big") + reason.encode()[:123]
         self._transport.send(WSMsgType.CLOSE, body)
+
+
+ADDRESS_CHANGE_GROUPS: Final = 0x10 | 0x100
+"""Multicast groups of rtnetlink for changes of IPv4 and IPv6 addresses."""
+MESSAGE_BYTES: Final = 8192
+
+
+class AddressMonitor:
+    """Watch that calls `on_lost` once if the host loses `address`. The owner must `close` the watch."""
+
+    def __init__(self, address: str, on_lost: Callable[[], None]) -> None:
+        self._address = address
+        self._on_lost = on_lost
+        self._socket: socket.socket | None = None
+        family = getattr(socket, "AF_NETLINK", None)
+        if family is None or ipaddress.ip_address(address).is_loopback:
+            return
+        with suppress(OSError):  # sandboxes may not allow netlink sockets
+            self._socket = socket.socket(family, socket.SOCK_RAW | socket.SOCK_NONBLOCK, socket.NETLINK_ROUTE)
+            self._socket.bind((0, ADDRESS_CHANGE_GROUPS))
+            asyncio.get_running_loop().add_reader(self._socket, self._changed)
+
+    def close(self) -> None:
+        if self._socket is not None:
+            asyncio.get_running_loop().remove_reader(self._socket)
+            self._socket.close()
+            self._socket = None
+
+    def _changed(self) -> None:
+        assert self._socket is not None, "it is read"
+        with suppress(OSError):  # The kernel reports dropped messages. The address is checked anyway.
+            self._socket.recv(MESSAGE_BYTES)
+        if not can_bind(self._address):
+            self.close()
+            self._on_lost()

@@ -9,8 +9,8 @@ import msgspec
 import pytest
 
 from palaver.admin import EventsApi, RequestExecutor
+from palaver.admin.api import RequestForwarder
 from palaver.admin.event_schemas import RoomLog
-from palaver.admin.forwarding import RequestForwarder
 from palaver.admin.requests import AdminRequest, AdminResponse, decode_request, encode_result
 from palaver.admin.schemas import NodeRef
 from palaver.protocol.webhooks import WebhookEvent, WebhookRoom

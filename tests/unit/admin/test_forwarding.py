@@ -8,7 +8,7 @@ from typing import Any
 import msgspec
 import pytest
 
-from palaver.admin.forwarding import merge_pages
+from palaver.admin.api import merge_pages
 from palaver.admin.operation import Call, Operation
 from palaver.admin.requests import MAX_RESPONSE_BYTES, AdminRequest, RequestExecutor
 from palaver.admin.schemas import ListQuery, NodeRef, PageQuery, RoomPage, RoomView

@@ -8,8 +8,8 @@ from pathlib import Path
 
 import pytest
 
-from palaver.cli import media_engine
-from palaver.cli.media_engine import build_in_background, can_be_built
+from palaver.cli import native_build
+from palaver.cli.native_build import build_in_background, can_be_built
 from palaver.settings import MediaSettings
 
 AUTO = MediaSettings(engine="auto")
@@ -34,7 +34,7 @@ def test_the_log_says_how_it_ended(
 ) -> None:
     install = tmp_path / "install.py"
     install.write_text(f"raise SystemExit({code})")
-    monkeypatch.setattr(media_engine, "INSTALL", install)
+    monkeypatch.setattr(native_build, "INSTALL", install)
     build_in_background()
     for thread in threading.enumerate():
         if thread.name == "media engine":

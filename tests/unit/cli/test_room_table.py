@@ -10,7 +10,7 @@ from rich.cells import cell_len
 from rich.console import Console
 
 from palaver.cli.columns import MARGIN
-from palaver.cli.room_table import PARTICIPANT_COLUMNS, ROOM_COLUMNS, headline, participant_row, room_row
+from palaver.cli.rooms import PARTICIPANT_COLUMNS, ROOM_COLUMNS, headline, participant_row, room_row
 
 NODE = {"id": "5" * 32, "name": "node-1"}
 

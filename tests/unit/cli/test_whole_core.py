@@ -11,7 +11,7 @@ from typing import Any
 import pytest
 
 import palaver.core
-from palaver.cli.complete_core import ensure_complete_core
+from palaver.cli.native_build import ensure_complete_core
 from palaver.core import CoreError
 
 

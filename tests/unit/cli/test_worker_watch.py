@@ -8,7 +8,7 @@ import time
 import pytest
 
 from palaver.cli.service_manager import ServiceManager
-from palaver.cli.worker_watchdog import MAX_MISSED_MESSAGES, WorkerWatchdog
+from palaver.cli.workers import MAX_MISSED_MESSAGES, WorkerWatchdog
 
 TICK = 0.05
 

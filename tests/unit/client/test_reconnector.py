@@ -12,7 +12,7 @@ import pytest
 from harness.media import eventually
 from harness.unreachable_addresses import refusing_address, silent_address
 from palaver.client import Event, RequestRefused, race
-from palaver.client.happy_eyeballs import first_success
+from palaver.client.reconnector import first_success
 
 from .conftest import NoWait, Refusal, ScriptedNode, scripted_node
 

@@ -1,8 +1,12 @@
-"""Background build of the native media engine, which takes minutes and is therefore skipped by the first `make run`."""
+"""On-demand builds of the native parts that `make run` skips to save minutes: load generator, simulator and media engine.
+
+These builds only run in a source tree. A wheel contains all parts.
+"""
 
 from __future__ import annotations
 
 import logging
+import os
 import shutil
 import subprocess
 import sys
@@ -11,6 +15,7 @@ from pathlib import Path
 from typing import TYPE_CHECKING, Final
 
 import palaver
+from palaver.cli.output import print_error
 
 if TYPE_CHECKING:
     from palaver.settings import MediaSettings
@@ -18,6 +23,33 @@ if TYPE_CHECKING:
 log = logging.getLogger(__name__)
 
 INSTALL: Final = Path(palaver.__file__).parents[2] / "tools/install.py"
+
+
+def is_core_complete() -> bool:
+    from palaver.core import CoreError, simulation_scenarios
+
+    try:
+        simulation_scenarios()
+    except CoreError:
+        return False
+    return True
+
+
+def ensure_complete_core() -> None:
+    """Ensure that the core is complete. A build takes some minutes, and then this process restarts itself.
+
+    Without a source tree, the core itself reports at its first use what to do.
+    """
+    if is_core_complete() or not INSTALL.exists():
+        return
+    print_error(
+        "palaver: this command needs the load client and the simulator, which are now built once; this takes about two "
+        "minutes"
+    )
+    built = subprocess.run([sys.executable, INSTALL, sys.prefix, "--core", "quick"], stdout=sys.stderr)
+    if built.returncode:
+        sys.exit(built.returncode)
+    os.execv(sys.executable, [sys.executable, "-m", "palaver", *sys.argv[1:]])
 
 
 def can_be_built(media: MediaSettings) -> bool:
@@ -39,10 +71,10 @@ def build_in_background() -> None:
         stdout=subprocess.DEVNULL,
         stderr=subprocess.DEVNULL,
     )
-    threading.Thread(target=_await, args=(build,), name="media engine", daemon=True).start()
+    threading.Thread(target=_log_build_result, args=(build,), name="media engine", daemon=True).start()
 
 
-def _await(build: subprocess.Popen[bytes]) -> None:
+def _log_build_result(build: subprocess.Popen[bytes]) -> None:
     if build.wait() == 0:
         log.warning("the native media engine is built: the next start uses it")
     else:
