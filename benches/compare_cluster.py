@@ -29,7 +29,7 @@ sys.path[:0] = [str(ROOT / "tests")]
 from cluster_sides import CLUSTERS, ClusterUnderTest, serf_program  # noqa: E402
 
 from harness.host_network import missing_requirement  # noqa: E402
-from palaver.bench.plot import Line, line_plot, zero_axis  # noqa: E402
+from palaver.bench.plot import PlotSeries, line_plot, zero_axis  # noqa: E402
 from palaver.bench.server_process import ServerProcess  # noqa: E402
 
 PAGE = ROOT / "docs" / "internals" / "gossip.md"
@@ -105,7 +105,7 @@ def detection_plot(samples: Samples) -> str:
     for side, belief in (("palaver", "unreachable"), ("palaver", "dead"), ("serf", "failed")):
         times = sorted(samples[side, belief])
         points = [(at, (index + 1) / len(times)) for index, at in enumerate(times)]
-        lines.append(Line(f"{side}: {belief}", [(0.0, 0.0), *points[:: max(1, len(points) // 60)], points[-1]]))
+        lines.append(PlotSeries(f"{side}: {belief}", [(0.0, 0.0), *points[:: max(1, len(points) // 60)], points[-1]]))
     last = max(x for line in lines for x, _ in line.points)
     return line_plot(
         "SIGKILL of one node of 20: survivors that know",

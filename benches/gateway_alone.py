@@ -17,7 +17,7 @@ from pairs import LOAD_CORE, MAX_FOREIGN_SHARE, Burst, MeasuredServer, Pair, qua
 
 from palaver.bench.load_test import LoadTestRun
 from palaver.bench.plan import Plan, Timing
-from palaver.bench.results import Latency, LoadTestResults, latency_of
+from palaver.bench.results import LatencyDistribution, LoadTestResults, latency_of
 from palaver.bench.scenario import load_preset, parse_scenario, with_options
 from palaver.bench.server_process import ServerProcess
 
@@ -110,7 +110,7 @@ def _connect(plan: Plan, pid: int) -> float | None:
     return None if before is None or after is None else (after - before) / len(plan.clients) / 1024
 
 
-def _round() -> tuple[Burst, Latency | None, bool]:
+def _round() -> tuple[Burst, LatencyDistribution | None, bool]:
     """Measure one round, and return its cost, its latency, and whether the server was overloaded."""
     assert _side is not None, "_connect came first"
     burst, measured = _side.burst()
@@ -160,7 +160,7 @@ def _among_idle(rate: float) -> TableRow:
         theirs, their_memory = stack.enter_context(_connected_clients(theirs_plan, server.pid))
         while len(pairs) < IDLE_ROUNDS and tried < IDLE_ROUNDS_AT_MOST:
             tried += 1
-            done: dict[Any, tuple[Burst, Latency | None, bool]] = {}
+            done: dict[Any, tuple[Burst, LatencyDistribution | None, bool]] = {}
             for who in (ours, theirs) if tried % 2 else (theirs, ours):
                 done[who] = who.submit(_round).result()
             (burst, our_latency, our_load), (other, their_latency, their_load) = done[ours], done[theirs]

@@ -13,7 +13,7 @@ from msgspec.structs import replace
 from page import ROOT
 from server import PEERS, SERVER_CORE, Server
 
-from palaver.bench.load_test import LoadTestRun, Measurement
+from palaver.bench.load_test import LoadTestRun, RunMeasurement
 from palaver.bench.plan import Plan, Timing
 from palaver.bench.plan_builder import build_plan
 from palaver.bench.results import LoadTestResults, results_of
@@ -54,7 +54,7 @@ class LoadedNode:
         plan = build_plan(scenario, parse_target(self.url), self.token, f"b{self._runs}")
         return plan if timing is None else replace(plan, timing=timing)
 
-    def measure(self, name: str, scenario: Scenario) -> tuple[LoadTestResults, Measurement]:
+    def measure(self, name: str, scenario: Scenario) -> tuple[LoadTestResults, RunMeasurement]:
         measured = run_to_end(LoadTestRun(self.plan(scenario), ServerProcess(self.pid)))
         figures = results_of(name, self.url, scenario, measured, [self.pid])
         for note in figures.notes:
@@ -66,7 +66,7 @@ def print_progress(text: str) -> None:
     print(text, file=sys.stderr, flush=True)
 
 
-def run_to_end(runner: LoadTestRun) -> Measurement:
+def run_to_end(runner: LoadTestRun) -> RunMeasurement:
     for _ in runner.watch():
         pass
     return runner.finish()

@@ -22,7 +22,7 @@ from pathlib import Path
 from statistics import geometric_mean, median, quantiles
 from typing import Final, NamedTuple
 
-from palaver.bench.load_test import LoadTestRun, Measurement
+from palaver.bench.load_test import LoadTestRun, RunMeasurement
 from palaver.bench.plan import Timing
 
 LOAD_CORE = max(os.sched_getaffinity(0))
@@ -150,7 +150,7 @@ class MeasuredServer:
         self._known = {*pids, os.getpid()}
         runner.wait_until_ready()
 
-    def burst(self) -> tuple[Burst, Measurement]:
+    def burst(self) -> tuple[Burst, RunMeasurement]:
         began, before = time.monotonic(), other_processes_ticks(self._known)
         measured = self._runner.run_round()
         ticks = sum(max(0, after - before.get(pid, 0)) for pid, after in other_processes_ticks(self._known).items())

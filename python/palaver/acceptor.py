@@ -31,24 +31,24 @@ _EXHAUSTED: Final = (errno.EMFILE, errno.ENFILE, errno.ENOBUFS, errno.ENOMEM)
 Address = tuple[Any, ...]
 
 
-class _Client(socket.socket):
+class _AcceptedSocket(socket.socket):
     """Accepted connection with a constant type, which `socket.socket` would compute at each of uvloop's three accesses."""
 
     __slots__ = ()
     type = socket.SOCK_STREAM
 
 
-class _Client4(_Client):
+class _AcceptedIpv4Socket(_AcceptedSocket):
     __slots__ = ()
     family = socket.AF_INET
 
 
-class _Client6(_Client):
+class _AcceptedIpv6Socket(_AcceptedSocket):
     __slots__ = ()
     family = socket.AF_INET6
 
 
-_KINDS: Final = {kind.family: kind for kind in (_Client4, _Client6)}
+_KINDS: Final = {kind.family: kind for kind in (_AcceptedIpv4Socket, _AcceptedIpv6Socket)}
 
 
 class Acceptor:

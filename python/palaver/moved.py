@@ -19,43 +19,45 @@ RENAMED: Final[dict[str, dict[str, str]]] = {}
 TABLE: Final = """
 acceptor: gateway.acceptor AT_ONCE=MAX_ACCEPTS_PER_TURN
 admin.api: http.across http.admin Across=RequestForwarder merged=merge_pages
-admin.cluster: http.cluster_api
+admin.cluster: http.cluster_api ClusterPort=ClusterAdmin
 admin.cluster_schemas: http.cluster_shapes ClusterEventQuery=palaver.admin.event_schemas.EventQuery
 admin.event_feed: http.event_feed Feed=EventFeed
 admin.event_log: http.event_log news_for=read_new_events
-admin.event_schemas: http.event_shapes News=NewEvents
+admin.event_schemas: http.event_shapes LogQuery=RoomLogQuery News=NewEvents
 admin.events: http.events_api Living=palaver.rooms.room.Room
 admin.node: http.node_api http.node_shapes
-admin.nodes: http.nodes Place=RoomLocation
+admin.nodes: http.nodes Nodes=ClusterNodes Place=RoomLocation
 admin.openapi: http.admin_openapi
-admin.operation: http.operation
+admin.operation: http.operation Call=OperationCall
 admin.requests: http.answering Answer=AdminResponse Asked=AdminRequest Desk=RequestExecutor answer_of=encode_result
     call_of=decode_request fault=log_internal_error read_answer=decode_response refusal=error_response
 admin.rooms: http.rooms_api
 admin.schemas: http.admin_shapes EventPage=palaver.admin.event_schemas.EventPage
-    EventQuery=palaver.admin.event_schemas.EventQuery
-admin.stream_position: http.position Heading=EventHeader HeadingRoom=EventRoom Mark=Cursor name_of=node_key
+    EventQuery=palaver.admin.event_schemas.EventQuery Query=QueryParams ReasonQuery=CloseRoomQuery
+admin.stream_position: http.position Heading=EventHeader HeadingRoom=EventRoom Mark=EventCursor name_of=node_key
     read=parse_position write=format_position
 admin.views: http.admin_views place_of=room_sort_key
 admin.web: http.admin_web http.streams BODY_BYTES=MAX_BODY_BYTES BODY_SECONDS=BODY_TIMEOUT_SECONDS Streams=EventStreams
-bench.load_test: bench.run Report=GeneratorReport Runner=LoadTestRun
+bench.load_test: bench.run Measurement=RunMeasurement Progress=RunProgress Report=GeneratorReport Runner=LoadTestRun
+    Sample=ServerSample
 bench.plan: Inquiry=LossInquiry Returns=ResumeSupport Step=OpeningStep
 bench.plan_builder: bench.wire AFTER=RETRY_DELAY_PREFIX ERROR=ERROR_MARKER FENCE=FENCE_REQUEST FENCED=FENCE_REPLY
     LEAVE=LEAVE_MESSAGE LETTER=TWO_BYTE_LETTER NUMBERED=EVENT_NUMBER_PREFIX PER_SOURCE=MAX_CONNECTIONS_PER_ADDRESS
     REASON=REASON_PREFIX REFUSED=REFUSED_ID_PREFIX SEEN=ACKNOWLEDGEMENT Target=NodeUnderTest joining=join_step
     plan_of=build_plan returning=resume_step
-bench.plot: bars=bar_chart plot=line_plot
+bench.plot: Line=PlotSeries bars=bar_chart plot=line_plot
 bench.result_warnings: bench.notes BEHIND=UNSENT_SHARE BUSY=BUSY_SHARE CLOSED=ABRUPT_CLOSES WAITING=WAITING_SHARE
     notes=warnings_of
 bench.results: bench.figures CURVE=CURVE_PERCENTILES Figures=LoadTestResults LONG_ENOUGH=MIN_RATE_SECONDS
-    Refusal=RejectionSummary ServerFigures=ServerUsage StageFigures=StageResults figures_of=results_of
-    latency=latency_of server_figures=server_usage
+    Latency=LatencyDistribution Refusal=RejectionSummary ServerFigures=ServerUsage StageFigures=StageResults
+    figures_of=results_of latency=latency_of server_figures=server_usage
 bench.sample_sdp: bench.sdp
 bench.scenario: Fanout=FanoutStage Heartbeat=HeartbeatStage Idle=IdleStage Joins=JoinsStage Kind=AnyStage
     Load=StageOptions Relay=RelayStage SlowReader=SlowReaderStage Storm=JoinStormStage Trickle=TrickleStage
     adjusted=with_options parse=parse_scenario preset=load_preset
 bench.target: target_of=parse_target
 cli.app: build=build_app
+cli.bot: Reporter=BotEventPrinter
 cli.columns: Columns=TableLayout
 cli.dev: cli.qr_code cli.slots LOCK=palaver.node.state_lock.LOCK_FILE SLOTS=MAX_DEV_NODES claim=claim_state_dir
     named=with_node_number plain=information_text shorten=add_short_links typed=own_command welcome_of=node_information
@@ -96,6 +98,7 @@ client.session: MAX_SENT=MAX_REDIRECTS
 client.session_socket: client.line Line=SessionSocket
 doctor.certificate: about_end=check_expiry look=check
 doctor.certificate_trust: doctor.trust meaning=explain_error refusal=verification_error
+doctor.check_target: doctor.subject Running=RunningNode Subject=CheckTarget
 doctor.checks: doctor.examination examine=run_checks
 doctor.cluster: about_address=check_announced_address about_keys=check_own_key about_ticket=check_ticket
     answers=accepts_connection look=check reached=reachable_seeds
@@ -114,7 +117,6 @@ doctor.nats_cluster: doctor.meeting look=check
 doctor.origins: judge=check_settings look=check
 doctor.ports: look=check
 doctor.state_directory: look=check
-doctor.subject: Running=RunningNode
 doctor.system_processes: doctor.processes is_of=belongs_to listening=listening_inodes process=process_of
 doctor.tracing: look=check
 doctor.turn: Server=StunServer about_refusal=refusal_message about_silence=no_answer_message look=check
@@ -154,7 +156,7 @@ gossip.memory_transport: cluster.memory_transport
 gossip.notice: cluster.notice CONTEXT=SIGNATURE_CONTEXT MARK=NOTICE_PREFIX
 gossip.transport: cluster.transport MAX_PAYLOAD=MAX_PAYLOAD_BYTES QUEUE=MAX_QUEUED_PAYLOADS
 gossip.udp_transport: cluster.udp_transport
-http: AdminApi=palaver.admin.AdminApi ClusterPort=palaver.admin.ClusterPort
+http: AdminApi=palaver.admin.AdminApi ClusterPort=palaver.admin.ClusterAdmin
 http.key_sets: MAX_BYTES=MAX_KEY_SET_BYTES
 http.pages: console_policy=console_security_headers host_asked=requested_host policy=security_headers
     seen_through=gateway_url_for
@@ -193,10 +195,13 @@ node.report: node_report api_of=create_node_api open_settings=public_settings re
 node.state_lock: node_lock DirectoryTaken=StateDirectoryInUse unusable=explain_unusable
 node.wiring: node_directory
 node.worker_handoff: node_siblings Siblings=WorkerHandoff
-observe.diagnostic_tool: LATE=LATE_INTERVALS QUIET=QUIET_SHARE TURNS=MIN_PROBE_ROUNDS
+observe: Report=DiagnosticReport Source=MetricSource Summary=GossipSummary
+observe.diagnostic_tool: LATE=LATE_INTERVALS QUIET=QUIET_SHARE Report=DiagnosticReport TURNS=MIN_PROBE_ROUNDS
 observe.logs: KNOWN_EVENTS=MAX_COUNTED_EVENTS REPEATS=MAX_REPEATS
 observe.loop_lag: observe.lag
+observe.metric: Source=MetricSource
 observe.metrics_exporter: observe.exporter
+observe.metrics_tracker: Heartbeats=HeartbeatStats Summary=GossipSummary
 observe.opentelemetry: observe.spans LAST_SPANS=SHUTDOWN_THREAD
 observe.trace_context: observe.trace traced=trace_context
 private_file: cluster.private_file alone_in=lock_directory
@@ -250,7 +255,8 @@ settings.groups: settings.auth settings.bounds settings.cluster settings.diagnos
 settings.keys: settings.key_texts settings.node_keys settings.texts bare=palaver.shared_secrets.normalize_secret
     bare_secret=strip_secret why_no_key=public_key_error
 settings.live: LIVE=RELOADABLE
-settings.load: settings.credentials settings.lines settings.toml_file TomlFault=TextFileError parsed=parse_toml
+settings.load: settings.credentials settings.lines settings.toml_file Credential=CredentialFile TomlFault=TextFileError
+    parsed=parse_toml
 settings.nats: addresses=redacted_servers servers_of=parse_servers
 settings.rules: settings.ports ALTERNATIVE_BYTES=MAX_ALTERNATIVES_BYTES Place=ListenAddress
     SECRET_BYTES=MIN_SECRET_BYTES places=listen_addresses
@@ -336,7 +342,7 @@ PACKAGES: Final = {name.rpartition(".")[0] for name in MOVED}
 """Packages of the old modules. Packages that no longer exist are created empty."""
 
 
-class Finder(MetaPathFinder, Loader):
+class MovedModuleFinder(MetaPathFinder, Loader):
     """Importer that returns the current module for an old name. Both names refer to the same module object."""
 
     def find_spec(
@@ -359,7 +365,7 @@ class Finder(MetaPathFinder, Loader):
             module.__spec__ = spec.loader_state
 
 
-class Renamer(MetaPathFinder):
+class RenamedObjectFinder(MetaPathFinder):
     """Importer that adds old names of objects to their current modules."""
 
     def find_spec(
@@ -403,5 +409,5 @@ def doc(text: str, *, secret: bool = False) -> object:
 
 def install_aliases() -> None:
     """Install the importers. The one for modules comes last, so it only affects imports that would otherwise fail."""
-    sys.meta_path.insert(0, Renamer())
-    sys.meta_path.append(Finder())
+    sys.meta_path.insert(0, RenamedObjectFinder())
+    sys.meta_path.append(MovedModuleFinder())

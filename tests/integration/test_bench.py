@@ -12,7 +12,7 @@ import pytest
 from msgspec.structs import replace
 
 from harness.node import RunningNode, running_node
-from palaver.bench.load_test import LoadTestRun, Measurement
+from palaver.bench.load_test import LoadTestRun, RunMeasurement
 from palaver.bench.plan_builder import build_plan
 from palaver.bench.plot import latency_plot
 from palaver.bench.results import LoadTestResults, results_of
@@ -73,7 +73,7 @@ async def test_a_plan_in_rounds_keeps_its_clients_from_round_to_round(node: Runn
     plan = replace(plan, timing=replace(plan.timing, warm_up=0.05, measure=0.2, rounds=True))
     runner = LoadTestRun(plan, ServerProcess(os.getpid()))
 
-    def rounds() -> list[Measurement]:
+    def rounds() -> list[RunMeasurement]:
         runner.wait_until_ready()
         found = [runner.run_round(), runner.run_round()]
         runner.stop()

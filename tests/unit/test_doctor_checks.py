@@ -9,13 +9,13 @@ from pathlib import Path
 import pytest
 
 from harness.settings import node_settings
-from palaver.doctor import CHECKS, Finding, Subject, checks, run_checks
+from palaver.doctor import CHECKS, CheckTarget, Finding, checks, run_checks
 from palaver.doctor.finding import warning
 
 
 @pytest.fixture(autouse=True)
 def idle(monkeypatch: pytest.MonkeyPatch) -> None:
-    async def look(subject: Subject) -> list[Finding]:
+    async def look(subject: CheckTarget) -> list[Finding]:
         return []
 
     for name in CHECKS:
@@ -27,14 +27,14 @@ async def test_a_busy_machine_still_tells_of_itself_when_servers_were_given_up(
 ) -> None:
     given_up = asyncio.Event()
 
-    async def ask(subject: Subject) -> list[Finding]:
+    async def ask(subject: CheckTarget) -> list[Finding]:
         try:
             await asyncio.Event().wait()
         finally:
             given_up.set()
         raise AssertionError("nothing answers")
 
-    async def read(subject: Subject) -> list[Finding]:
+    async def read(subject: CheckTarget) -> list[Finding]:
         await given_up.wait()
         return [Finding("the disk is full")]
 
@@ -42,7 +42,7 @@ async def test_a_busy_machine_still_tells_of_itself_when_servers_were_given_up(
     monkeypatch.setitem(CHECKS, "state directory", read)
     monkeypatch.setattr(checks, "PROGRESS_SECONDS", 0.01)
     waited: list[Sequence[str]] = []
-    found = await run_checks(Subject(node_settings(), tmp_path, timeout=0.1), waited.append)
+    found = await run_checks(CheckTarget(node_settings(), tmp_path, timeout=0.1), waited.append)
     unknown = warning(
         "members: this check has no result, because there was no answer within 0.3 s; use --timeout to wait longer"
     )
@@ -52,5 +52,5 @@ async def test_a_busy_machine_still_tells_of_itself_when_servers_were_given_up(
 
 async def test_nothing_is_said_of_waiting_where_all_answer_soon(tmp_path: Path) -> None:
     waited: list[Sequence[str]] = []
-    assert await run_checks(Subject(node_settings(), tmp_path), waited.append) == []
+    assert await run_checks(CheckTarget(node_settings(), tmp_path), waited.append) == []
     assert waited == []

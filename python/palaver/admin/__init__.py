@@ -3,8 +3,8 @@
 from palaver.admin.agents import AgentsApi as AgentsApi
 from palaver.admin.api import AdminApi as AdminApi
 from palaver.admin.bans import BansApi as BansApi
+from palaver.admin.cluster import ClusterAdmin as ClusterAdmin
 from palaver.admin.cluster import ClusterApi as ClusterApi
-from palaver.admin.cluster import ClusterPort as ClusterPort
 from palaver.admin.draining import DrainApi as DrainApi
 from palaver.admin.events import EventsApi as EventsApi
 from palaver.admin.invitations import InvitationsApi as InvitationsApi

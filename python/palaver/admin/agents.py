@@ -6,7 +6,7 @@ from typing import Annotated, Final, Literal
 
 from msgspec import Meta
 
-from palaver.admin.operation import Call, Operation
+from palaver.admin.operation import Operation, OperationCall
 from palaver.admin.schemas import JobView
 from palaver.admin.views import job_view
 from palaver.protocol.errors import ProtocolError
@@ -47,16 +47,16 @@ class AgentsApi:
                       self.dismiss, Changed),
         )  # fmt: skip
 
-    def show(self, call: Call) -> JobList:
+    def show(self, call: OperationCall) -> JobList:
         room = self._administration.find_room(call.path["room"])
         return JobList([job_view(room, job) for job in room.jobs.values()])
 
-    def request(self, call: Call) -> JobView:
+    def request(self, call: OperationCall) -> JobView:
         id, body = call.new_room, call.body
         room = self._sessions.rooms.get(id) or self._administration.prepared.open(id, Plan(), WAIT_SECONDS)
         return job_view(room, self._sessions.request_agent(room, body.agent, body.metadata, body.restart == "always"))
 
-    def dismiss(self, call: Call) -> Changed:
+    def dismiss(self, call: OperationCall) -> Changed:
         room, job = self._administration.find_room(call.path["room"]), call.path["job"]
         if job not in room.jobs:
             raise ProtocolError("not_found", "there is no such agent; its job may have ended")

@@ -9,9 +9,9 @@ from typing import Any, TypeVar
 import msgspec
 
 from palaver.admin.audit_log import log_operation
-from palaver.admin.nodes import Nodes
+from palaver.admin.nodes import ClusterNodes
 from palaver.admin.openapi import openapi
-from palaver.admin.operation import Call, Operation
+from palaver.admin.operation import Operation, OperationCall
 from palaver.admin.requests import (
     AdminRequest,
     AdminResponse,
@@ -31,7 +31,10 @@ class AdminApi:
     """Operations for operators, who must be authorized already. web.py serves them over HTTP."""
 
     def __init__(
-        self, operations: Iterable[Operation], notify_participants: Callable[[], None], nodes: Nodes | None = None
+        self,
+        operations: Iterable[Operation],
+        notify_participants: Callable[[], None],
+        nodes: ClusterNodes | None = None,
     ) -> None:
         """`notify_participants` is called after each operation."""
         self._notify_participants = notify_participants
@@ -59,7 +62,7 @@ class AdminApi:
             log_operation(operation, call, request.client)
         return response
 
-    async def _execute(self, operation: Operation, request: AdminRequest, call: Call) -> AdminResponse:
+    async def _execute(self, operation: Operation, request: AdminRequest, call: OperationCall) -> AdminResponse:
         forwarder = self._forwarder
         if forwarder is not None and (response := await forwarder.forward(operation, request, call)) is not None:
             return response
@@ -73,10 +76,10 @@ Page = TypeVar("Page", RoomPage, SessionPage)
 
 
 class RequestForwarder:
-    def __init__(self, nodes: Nodes) -> None:
+    def __init__(self, nodes: ClusterNodes) -> None:
         self._nodes = nodes
 
-    async def forward(self, operation: Operation, request: AdminRequest, call: Call) -> AdminResponse | None:
+    async def forward(self, operation: Operation, request: AdminRequest, call: OperationCall) -> AdminResponse | None:
         """Return the reply of other nodes, or None if this node must execute the operation itself. Raises ProtocolError."""
         if "room" in call.path:
             if getattr(call.query, "life", ""):  # a past incarnation may be stored at any node
@@ -96,7 +99,7 @@ class RequestForwarder:
         order: Order = getattr(call.query, "order", "name")
         return encode_result(operation, merge_pages(pages, silent, call.query.limit, order))
 
-    async def wait_until_replicated(self, call: Call) -> None:
+    async def wait_until_replicated(self, call: OperationCall) -> None:
         """Wait until a change to a room has been replicated. Must be awaited before the reply to the operator."""
         if "room" in call.path:
             confirmed: asyncio.Future[None] = asyncio.Future()

@@ -5,7 +5,7 @@ from __future__ import annotations
 import logging
 from typing import Any, Final
 
-from palaver.admin.operation import Call, Operation
+from palaver.admin.operation import Operation, OperationCall
 
 log = logging.getLogger(__name__)
 
@@ -13,7 +13,7 @@ _TARGET_FIELDS: Final = ("identity", "peer", "producer")
 """Fields of a request body that identify its target, most meaningful first."""
 
 
-def log_operation(operation: Operation, call: Call, client: str) -> None:
+def log_operation(operation: Operation, call: OperationCall, client: str) -> None:
     """Log an operation. `client` is the IP address of the operator."""
     path, body = dict(call.path), call.body
     room = path.pop("room", None) or getattr(body, "room", None) or getattr(body, "id", None)

@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from palaver.admin.operation import Call, Operation
+from palaver.admin.operation import Operation, OperationCall
 from palaver.admin.schemas import BanBody, BanLifted, BanPage, BanResult, PageQuery
 from palaver.admin.views import ban_view, first_page
 from palaver.signaling.administration import OPERATOR, Administration
@@ -18,16 +18,16 @@ class BansApi:
             Operation("DELETE", "/v1/bans/{ban}", "liftBan", "Lift a ban.", self.lift, BanLifted),
         )  # fmt: skip
 
-    def list(self, call: Call) -> BanPage:
+    def list(self, call: OperationCall) -> BanPage:
         in_order = self._administration.bans_after(call.query.cursor)
         bans, cursor = first_page(in_order, lambda ban: ban.id, call.query.limit)
         return BanPage([ban_view(each) for each in bans], cursor)
 
-    def ban(self, call: Call) -> BanResult:
+    def ban(self, call: OperationCall) -> BanResult:
         body: BanBody = call.body
         ban, ended = self._administration.ban(body.identity, body.room or "", body.ttl_s, body.reason, OPERATOR)
         return BanResult(ban_view(ban), ended)
 
-    def lift(self, call: Call) -> BanLifted:
+    def lift(self, call: OperationCall) -> BanLifted:
         self._administration.lift_ban(call.path["ban"])
         return BanLifted(call.path["ban"])

@@ -20,13 +20,13 @@ from palaver.admin.cluster_schemas import (
     RttView,
 )
 from palaver.admin.event_schemas import EventQuery
-from palaver.admin.operation import Call, Operation
+from palaver.admin.operation import Operation, OperationCall
 from palaver.admin.schemas import EmptyBody, PageQuery
 from palaver.admin.views import page
 from palaver.protocol.errors import ProtocolError
 
 
-class ClusterPort(Protocol):
+class ClusterAdmin(Protocol):
     """Interface to the node's cluster membership, implemented in `palaver.node`. All methods can raise ProtocolError."""
 
     def view(self) -> ClusterView: ...
@@ -43,7 +43,7 @@ class ClusterPort(Protocol):
 class ClusterApi:
     """Cluster operations. A node without a cluster does not have them."""
 
-    def __init__(self, cluster: ClusterPort) -> None:
+    def __init__(self, cluster: ClusterAdmin) -> None:
         self._cluster = cluster
         self.operations = (
             Operation("GET", "/v1/cluster", "getCluster", "Get the state of this node in the cluster.",
@@ -71,28 +71,28 @@ class ClusterApi:
                       self.put_credentials, CredentialsTaken, body=CredentialsBody, body_required=True),
         )  # fmt: skip
 
-    def list_members(self, call: Call) -> MemberPage:
+    def list_members(self, call: OperationCall) -> MemberPage:
         members, cursor = page(self._cluster.members(), lambda member: member.node_id, call.query)
         return MemberPage(members, cursor)
 
-    def get_member(self, call: Call) -> MemberView:
+    def get_member(self, call: OperationCall) -> MemberView:
         return self._find(call.path["node"])
 
-    def rtt(self, call: Call) -> RttView:
+    def rtt(self, call: OperationCall) -> RttView:
         member = self._find(call.path["node"])
         return RttView(member.node_id, member.name, member.rtt_ms)
 
-    def list_events(self, call: Call) -> ClusterEventPage:
+    def list_events(self, call: OperationCall) -> ClusterEventPage:
         query: EventQuery = call.query
         return self._cluster.events(query.after, query.limit)
 
-    async def leave(self, call: Call) -> LeaveView:
+    async def leave(self, call: OperationCall) -> LeaveView:
         return await self._cluster.leave()
 
-    async def force_leave(self, call: Call) -> ForceLeaveView:
+    async def force_leave(self, call: OperationCall) -> ForceLeaveView:
         return await self._cluster.force_leave(self._find(call.path["node"]).node_id)
 
-    def put_credentials(self, call: Call) -> CredentialsTaken:
+    def put_credentials(self, call: OperationCall) -> CredentialsTaken:
         body: CredentialsBody = call.body
         notices = [_decoded(notice, f"$.notices[{index}]") for index, notice in enumerate(body.notices)]
         ban = None if body.ban is None else _decoded(body.ban, "$.ban")

@@ -5,7 +5,7 @@ from __future__ import annotations
 from collections.abc import Callable
 from typing import Protocol
 
-from palaver.admin.operation import Call, Operation
+from palaver.admin.operation import Operation, OperationCall
 from palaver.admin.schemas import DrainBody, DrainState, EmptyBody
 
 
@@ -33,11 +33,11 @@ class DrainApi:
                       self.undrain, DrainState, body=EmptyBody),
         )  # fmt: skip
 
-    def drain(self, call: Call) -> DrainState:
+    def drain(self, call: OperationCall) -> DrainState:
         self._drain.begin(call.body.deadline_s)
         return self._state()
 
-    def undrain(self, call: Call) -> DrainState:
+    def undrain(self, call: OperationCall) -> DrainState:
         self._drain.undrain()
         return self._state()
 

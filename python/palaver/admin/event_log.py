@@ -7,7 +7,7 @@ from typing import Final, Protocol
 from msgspec import Raw
 
 from palaver.admin.event_schemas import NewEvents, StreamQuery
-from palaver.admin.stream_position import Cursor, decode_header, node_key, parse_position
+from palaver.admin.stream_position import EventCursor, decode_header, node_key, parse_position
 
 MAX_EVENTS: Final = 500
 MAX_EVENTS_BYTES: Final = 256 * 1024
@@ -54,7 +54,7 @@ async def read_new_events(query: StreamQuery, log: EventLog, node: str) -> NewEv
     return NewEvents(events, last, more=last.number < log.newest)
 
 
-async def _cursor_at(log: EventLog, number: int) -> Cursor:
+async def _cursor_at(log: EventLog, number: int) -> EventCursor:
     """Return the cursor of the event with this number, or of the next stored one. Before all events, its number is 0."""
     rows, _ = await log.events(number - 1, 1) if number else ([], 0)
-    return decode_header(rows[0][1]).cursor if rows else Cursor(0, "")
+    return decode_header(rows[0][1]).cursor if rows else EventCursor(0, "")

@@ -7,12 +7,12 @@ from typing import Annotated
 from msgspec import Meta, Raw, field
 
 from palaver.admin import stream_position
-from palaver.admin.schemas import MAX_PAGE, PAGE, Query
+from palaver.admin.schemas import MAX_PAGE, PAGE, QueryParams
 from palaver.protocol.types import Result
 from palaver.protocol.webhooks import WebhookEvent
 
 
-class EventQuery(Query, frozen=True):
+class EventQuery(QueryParams, frozen=True):
     after: Annotated[int, Meta(ge=0, le=2**53 - 1, description="Number of the last known event.")] = 0
     limit: Annotated[int, Meta(ge=1, le=MAX_PAGE, description="Maximum number of items.")] = PAGE
 
@@ -23,7 +23,7 @@ class EventPage(Result):
     oldest: Annotated[int, Meta(description="Oldest stored number, or 0. Above `after` + 1, events are missing.")]
 
 
-class StreamQuery(Query, frozen=True):
+class StreamQuery(QueryParams, frozen=True):
     room: Annotated[str, Meta(max_length=128, description="Name of a room, to receive only its events.")] = ""
     cluster: Annotated[bool, Meta(description="Whether to include all nodes of the cluster.")] = False
     after: Annotated[
@@ -36,7 +36,7 @@ class StreamQuery(Query, frozen=True):
     ] = ""
 
 
-class LogQuery(Query, frozen=True):
+class RoomLogQuery(QueryParams, frozen=True):
     life: Annotated[str, Meta(max_length=64, description="`room.sid` in an event. Default: the latest.")] = ""
     limit: Annotated[int, Meta(ge=1, le=MAX_PAGE, description="Maximum number of events.")] = MAX_PAGE
     before: Annotated[
@@ -55,7 +55,7 @@ class NewEvents(Result):
     """The events of one node after a position, as nodes exchange them."""
 
     events: list[Raw]
-    cursor: stream_position.Cursor = field(name="mark")
+    cursor: stream_position.EventCursor = field(name="mark")
     """Position after these events. The field is encoded as "mark", as in other releases."""
     missed: bool = False
     """Whether some events are no longer stored."""

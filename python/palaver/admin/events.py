@@ -10,9 +10,9 @@ from msgspec.structs import replace
 
 from palaver.admin.event_feed import EventFeed
 from palaver.admin.event_log import EventLog, read_new_events
-from palaver.admin.event_schemas import EventPage, EventQuery, LogQuery, NewEvents, RoomLog, StreamQuery
-from palaver.admin.nodes import Nodes
-from palaver.admin.operation import Call, Operation
+from palaver.admin.event_schemas import EventPage, EventQuery, NewEvents, RoomLog, RoomLogQuery, StreamQuery
+from palaver.admin.nodes import ClusterNodes
+from palaver.admin.operation import Operation, OperationCall
 from palaver.admin.requests import AdminRequest, decode_response
 from palaver.admin.schemas import NodeRef
 from palaver.admin.stream_position import SINGLE_NODE
@@ -30,12 +30,12 @@ T = TypeVar("T")
 class EventsApi:
     """Event operations. `rooms` are owned by this node. `log` is None if the node stores no events (without an admin API)."""
 
-    def __init__(self, rooms: Mapping[str, Room], log: EventLog | None, nodes: Nodes | None = None) -> None:
+    def __init__(self, rooms: Mapping[str, Room], log: EventLog | None, nodes: ClusterNodes | None = None) -> None:
         self._rooms = rooms
         self._log = log
         self._nodes = nodes
         room_log = Operation("GET", "/v1/rooms/{room}/log", "getRoomLog", "List the events of a room, which may have closed.",
-                             self.room_log, RoomLog, LogQuery)  # fmt: skip
+                             self.room_log, RoomLog, RoomLogQuery)  # fmt: skip
         self.operations = (
             Operation("GET", "/v1/events", "listEvents", "List events of all rooms, in the format of webhooks.",
                       self.list_events, EventPage, EventQuery),
@@ -47,17 +47,17 @@ class EventsApi:
             Operation("GET", "", LIST_NEW_EVENTS, "Return new events of this node to another node.",
                       self.list_new_events, NewEvents, StreamQuery),
             Operation("GET", "", GET_STORED_LOG, "Return the stored events of a room on this node.",
-                      self.get_stored_log, RoomLog, LogQuery),
+                      self.get_stored_log, RoomLog, RoomLogQuery),
             room_log,
         )  # fmt: skip
         """Operations for other nodes of the cluster."""
 
-    async def list_events(self, call: Call) -> EventPage:
+    async def list_events(self, call: OperationCall) -> EventPage:
         rows, oldest = await self._stored_events().events(call.query.after, call.query.limit)
         after = rows[-1][0] if rows else call.query.after
         return EventPage([msgspec.json.decode(body, type=WebhookEvent) for _, body in rows], after, oldest)
 
-    def stream(self, call: Call) -> AsyncGenerator[bytes, None]:
+    def stream(self, call: OperationCall) -> AsyncGenerator[bytes, None]:
         async def ask_others(query: StreamQuery) -> list[tuple[NodeRef, NewEvents | None]]:
             return await self._ask_others(LIST_NEW_EVENTS, {}, query, NewEvents)
 
@@ -65,11 +65,11 @@ class EventsApi:
         own = NodeRef(SINGLE_NODE, "") if self._nodes is None else self._nodes.this_node()
         return EventFeed(call.query, self._stored_events(), own, ask_others if wants_others else None).run()
 
-    async def list_new_events(self, call: Call) -> NewEvents:
+    async def list_new_events(self, call: OperationCall) -> NewEvents:
         assert self._nodes is not None, "one of them asks"
         return await read_new_events(call.query, self._stored_events(), self._nodes.this_node().id)
 
-    async def room_log(self, call: Call) -> RoomLog:
+    async def room_log(self, call: OperationCall) -> RoomLog:
         """Return the events of an open room, or of its newest incarnation, merged from all nodes that have stored some."""
         room, query = call.path["room"], call.query
         if room in self._rooms and not query.life:
@@ -80,7 +80,7 @@ class EventsApi:
             if [each.seq for each in own.events] == [*range(max(0, last - query.limit) + 1, last + 1)]:
                 return own
         if not query.life:
-            newest = [log.events[-1] for log in await self._read_all_logs(room, LogQuery(limit=1)) if log.events]
+            newest = [log.events[-1] for log in await self._read_all_logs(room, RoomLogQuery(limit=1)) if log.events]
             begun = max(newest, key=lambda event: event.room.epoch, default=None)
             query = replace(query, life="" if begun is None else begun.room.sid)
         logs = await self._read_all_logs(room, query)
@@ -89,10 +89,10 @@ class EventsApi:
         events = {each.id: each for log in logs for each in log.events}
         return _page(sorted(events.values(), key=lambda each: each.seq)[-query.limit :], query.limit)
 
-    async def get_stored_log(self, call: Call) -> RoomLog:
+    async def get_stored_log(self, call: OperationCall) -> RoomLog:
         return await self._read_stored_log(call.path["room"], call.query)
 
-    async def _read_all_logs(self, room: str, query: LogQuery) -> list[RoomLog]:
+    async def _read_all_logs(self, room: str, query: RoomLogQuery) -> list[RoomLog]:
         """Return the stored events of all nodes. Raises ProtocolError unavailable if no node can read any."""
         others = await self._ask_others(GET_STORED_LOG, {"room": room}, query, RoomLog) if self._nodes else []
         logs = [log for _, log in others if log is not None]
@@ -103,7 +103,7 @@ class EventsApi:
                 raise
         return logs
 
-    async def _read_stored_log(self, room: str, query: LogQuery) -> RoomLog:
+    async def _read_stored_log(self, room: str, query: RoomLogQuery) -> RoomLog:
         bodies = await self._stored_events().events_of(room, query.life, query.before, query.limit)
         if not bodies and room not in self._rooms:
             raise ProtocolError("not_found", "there are no stored events of this room")
@@ -113,18 +113,18 @@ class EventsApi:
         """Return whether another node has stored later events of a room incarnation than this one."""
         if self._nodes is None:
             return False
-        newest = LogQuery(life=life.sid, limit=1)
+        newest = RoomLogQuery(life=life.sid, limit=1)
         answers = await self._ask_others(GET_STORED_LOG, {"room": life.room}, newest, RoomLog)
         return any(log is not None and log.events and log.events[-1].seq > life.seq for _, log in answers)
 
     async def event_ids_elsewhere(self, life: RoomIncarnation) -> set[str]:
         """Return the ids of the newest events that other nodes have stored for a room incarnation."""
         assert self._nodes is not None, "it has gone on at one of them"
-        answers = await self._ask_others(GET_STORED_LOG, {"room": life.room}, LogQuery(life=life.sid), RoomLog)
+        answers = await self._ask_others(GET_STORED_LOG, {"room": life.room}, RoomLogQuery(life=life.sid), RoomLog)
         return {event.id for _, log in answers if log is not None for event in log.events}
 
     async def _ask_others(
-        self, operation: str, path: dict[str, str], query: StreamQuery | LogQuery, kind: type[T]
+        self, operation: str, path: dict[str, str], query: StreamQuery | RoomLogQuery, kind: type[T]
     ) -> list[tuple[NodeRef, T | None]]:
         """Send a request to all other nodes. A result is None if the node does not respond or cannot answer."""
         assert self._nodes is not None, "there are others"

@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from palaver.admin.operation import Call, Operation
+from palaver.admin.operation import Operation, OperationCall
 from palaver.admin.schemas import InvitationBody
 from palaver.protocol.methods.invitation import Invitation, InvitationList, InvitationRevoked
 from palaver.signaling.administration import OPERATOR, Administration
@@ -23,12 +23,12 @@ class InvitationsApi:
                       "Revoke an invitation. Guests who have already joined stay.", self.revoke, InvitationRevoked),
         )  # fmt: skip
 
-    def show(self, call: Call) -> InvitationList:
+    def show(self, call: OperationCall) -> InvitationList:
         return InvitationList(self._administration.invitations.of_room(call.path["room"], OPERATOR.rank))
 
-    def create(self, call: Call) -> Invitation:
+    def create(self, call: OperationCall) -> Invitation:
         return self._administration.invite(call.new_room, call.body, OPERATOR)
 
-    def revoke(self, call: Call) -> InvitationRevoked:
+    def revoke(self, call: OperationCall) -> InvitationRevoked:
         room, id = call.path["room"], call.path["invitation"]
         return InvitationRevoked(self._administration.revoke_invitation(room, id, OPERATOR))

@@ -7,7 +7,7 @@ from typing import Annotated, Any
 
 from msgspec import Meta
 
-from palaver.admin.operation import Call, Operation
+from palaver.admin.operation import Operation, OperationCall
 from palaver.admin.schemas import ListPage, ListQuery
 from palaver.admin.views import page
 from palaver.protocol.types import IceServer, Result
@@ -72,6 +72,6 @@ class NodeApi:
             self.list_operation,
         )  # fmt: skip
 
-    def list_nodes(self, call: Call) -> NodePage:
+    def list_nodes(self, call: OperationCall) -> NodePage:
         found, cursor = page([self._view()], lambda node: node.id, call.query)
         return NodePage(found, cursor=cursor, total=1)

@@ -9,13 +9,13 @@ from typing import Any, Literal
 import msgspec
 from msgspec import Struct
 
-from palaver.admin.schemas import Query
+from palaver.admin.schemas import QueryParams
 from palaver.protocol.errors import ProtocolError
 from palaver.protocol.text import broken_rule
 from palaver.protocol.types import Name, Params
 
 
-class Call(Struct, frozen=True):
+class OperationCall(Struct, frozen=True):
     """Decoded request: path parameters, query and body in the types that the operation declares."""
 
     path: Mapping[str, str]
@@ -41,9 +41,9 @@ class Operation(Struct, frozen=True):
     path: str
     id: str
     summary: str
-    handler: Callable[[Call], Any | Awaitable[Any]]
+    handler: Callable[[OperationCall], Any | Awaitable[Any]]
     result: Any
-    query: type[Query] = Query
+    query: type[QueryParams] = QueryParams
     body: type[Params] | None = None
     body_required: bool = False
     status: int = 200
@@ -52,7 +52,7 @@ class Operation(Struct, frozen=True):
     streams: bool = False
     """Whether the handler returns an endless stream of server-sent events of the type `result`."""
 
-    async def execute(self, call: Call) -> Any:
+    async def execute(self, call: OperationCall) -> Any:
         """Return the result of the handler, which may be asynchronous."""
         result = self.handler(call)
         return await result if inspect.isawaitable(result) else result

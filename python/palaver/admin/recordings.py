@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from palaver.admin.operation import Call, Operation
+from palaver.admin.operation import Operation, OperationCall
 from palaver.admin.schemas import EmptyBody
 from palaver.protocol.methods.producer import Changed
 from palaver.signaling.administration import OPERATOR, Administration, Recordings
@@ -21,8 +21,8 @@ class RecordingsApi:
                       "Stop recording a room. The files are complete a moment later.", self.stop, Changed),
         )  # fmt: skip
 
-    def start(self, call: Call) -> Changed:
+    def start(self, call: OperationCall) -> Changed:
         return Changed(self._recordings.start(self._administration.find_room(call.path["room"])))
 
-    def stop(self, call: Call) -> Changed:
+    def stop(self, call: OperationCall) -> Changed:
         return Changed(self._recordings.stop(self._administration.find_room(call.path["room"]), OPERATOR))

@@ -7,8 +7,8 @@ from typing import Annotated
 
 from msgspec import Meta
 
-from palaver.admin.nodes import Nodes
-from palaver.admin.operation import Call, Operation
+from palaver.admin.nodes import ClusterNodes
+from palaver.admin.operation import Operation, OperationCall
 from palaver.admin.schemas import Address, ListPage, ListQuery, NodeRef
 from palaver.admin.views import page
 from palaver.protocol.types import Result
@@ -37,7 +37,7 @@ class RefusalPage(ListPage):
 
 
 class RefusalsApi:
-    def __init__(self, recent_refusals: Callable[[], list[Refusal]], nodes: Nodes | None = None) -> None:
+    def __init__(self, recent_refusals: Callable[[], list[Refusal]], nodes: ClusterNodes | None = None) -> None:
         """`recent_refusals()` returns the refusals of the last hour."""
         self._recent_refusals = recent_refusals
         self._nodes = nodes
@@ -46,7 +46,7 @@ class RefusalsApi:
                                         self.list_refusals, RefusalPage, ListQuery)  # fmt: skip
         """Operation that other nodes of the cluster may also request."""
 
-    def list_refusals(self, call: Call) -> RefusalPage:
+    def list_refusals(self, call: OperationCall) -> RefusalPage:
         refusals, own = self._recent_refusals(), None if self._nodes is None else self._nodes.this_node()
         found, cursor = page(refusals, _sort_key, call.query)
         return RefusalPage([_view(each, own) for each in found], cursor=cursor, total=len(refusals))

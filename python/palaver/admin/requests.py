@@ -15,7 +15,7 @@ from msgspec.structs import replace
 
 from palaver.admin.audit_log import log_operation
 from palaver.admin.openapi import STATUS
-from palaver.admin.operation import Call, Operation
+from palaver.admin.operation import Operation, OperationCall
 from palaver.protocol.codec import JSON, normalize_text, split_path
 from palaver.protocol.errors import ProtocolError
 
@@ -45,7 +45,7 @@ class AdminResponse(NamedTuple):
     body: bytes
 
 
-def decode_request(operation: Operation, request: AdminRequest) -> Call:
+def decode_request(operation: Operation, request: AdminRequest) -> OperationCall:
     """Decode a request. Raises ProtocolError invalid_params."""
     try:
         query = msgspec.convert(request.query, operation.query, strict=False)
@@ -53,7 +53,7 @@ def decode_request(operation: Operation, request: AdminRequest) -> Call:
         message, path = split_path(str(error))
         raise ProtocolError("invalid_params", message, path=path) from None
     normalize_text(query)
-    return Call(request.path, query, _body(operation, request.body))
+    return OperationCall(request.path, query, _body(operation, request.body))
 
 
 def _body(operation: Operation, data: bytes) -> Any:

@@ -11,9 +11,10 @@ from typing import Final
 
 from msgspec.structs import asdict
 
-from palaver.admin.nodes import Nodes
-from palaver.admin.operation import Call, Operation
+from palaver.admin.nodes import ClusterNodes
+from palaver.admin.operation import Operation, OperationCall
 from palaver.admin.schemas import (
+    CloseRoomQuery,
     KickBody,
     ListQuery,
     LockBody,
@@ -26,7 +27,6 @@ from palaver.admin.schemas import (
     ParticipantQuery,
     PrepareBody,
     PreparedView,
-    ReasonQuery,
     RoomBody,
     RoomClosed,
     RoomPage,
@@ -75,7 +75,9 @@ def _recipients(room: Room, body: MessageBody) -> frozenset[str]:
 class RoomsApi:
     """Room operations. The operator has the same permissions as a moderator, but a higher rank."""
 
-    def __init__(self, sessions: SessionManager, administration: Administration, nodes: Nodes | None = None) -> None:
+    def __init__(
+        self, sessions: SessionManager, administration: Administration, nodes: ClusterNodes | None = None
+    ) -> None:
         self._sessions = sessions
         self._administration = administration
         self._nodes = nodes
@@ -87,7 +89,7 @@ class RoomsApi:
             Operation("GET", "/v1/rooms/{room}", "getRoom", "Get a room.", self.get_room, RoomView),
             Operation("DELETE", "/v1/rooms/{room}", "closeRoom",
                       "Close a room with all its sessions (close code 4506), and delete its prepared settings.",
-                      self.close_room, RoomClosed, ReasonQuery),
+                      self.close_room, RoomClosed, CloseRoomQuery),
             Operation("POST", "/v1/rooms/{room}/open", "openRoom",
                       "Open a room before the first join. It closes if nobody joins in time.",
                       self.open_room, RoomView, body=OpenBody, opens_room=True),
@@ -118,7 +120,7 @@ class RoomsApi:
                       self.list_sessions, SessionPage, ListQuery),
         )  # fmt: skip
 
-    async def list_rooms(self, call: Call) -> RoomPage:
+    async def list_rooms(self, call: OperationCall) -> RoomPage:
         query: RoomQuery = call.query
         rooms, prepared = self._sessions.rooms, self._administration.prepared
         names, total = self._names(query, query.cursor), len(rooms)
@@ -156,13 +158,13 @@ class RoomsApi:
             return unopened_view(prepared)
         return room_view(self._administration.find_room(id), self._nodes, prepared)
 
-    def prepare_room(self, call: Call) -> PreparedView:
+    def prepare_room(self, call: OperationCall) -> PreparedView:
         return prepared_view(self._administration.prepared.prepare(call.body))
 
-    def get_room(self, call: Call) -> RoomView:
+    def get_room(self, call: OperationCall) -> RoomView:
         return self._view(call.path["room"])
 
-    def list_participants(self, call: Call) -> ParticipantPage:
+    def list_participants(self, call: OperationCall) -> ParticipantPage:
         id, query = call.path["room"], call.query
         if self._is_unopened(id):
             return ParticipantPage([])
@@ -173,10 +175,10 @@ class RoomsApi:
         views = [participant_view(room.participants[each], self._nodes) for each in shown]
         return ParticipantPage(views, cursor)
 
-    def update_room(self, call: Call) -> VersionResult:
+    def update_room(self, call: OperationCall) -> VersionResult:
         return self._administration.prepared.change(call.path["room"], call.body)
 
-    def update_peer(self, call: Call) -> UpdatePeerResult:
+    def update_peer(self, call: OperationCall) -> UpdatePeerResult:
         room = self._administration.find_room(call.path["room"])
         target = room.participants.get(call.path["peer"])
         if target is None:
@@ -186,48 +188,48 @@ class RoomsApi:
             self._administration.set_grants(room, target, JoinGrants(**asdict(call.body.grants)))
         return result
 
-    def open_room(self, call: Call) -> RoomView:
+    def open_room(self, call: OperationCall) -> RoomView:
         id, body = call.new_room, call.body or OpenBody()
         plan = Plan(body.attributes, body.max_peers or None, empty_seconds=body.empty_s)
         self._administration.prepared.open(id, plan, body.wait_s)
         return self._view(id)
 
-    def send_message(self, call: Call) -> MessageSent:
+    def send_message(self, call: OperationCall) -> MessageSent:
         room, body = self._administration.find_room(call.path["room"]), call.body
         recipients = _recipients(room, body)
         is_for_all = body.to is None and body.identities is None
         sent = self._administration.send_message(room, body, None if is_for_all else recipients, OPERATOR)
         return MessageSent(sent.id, sent.at, len(recipients))
 
-    def lock(self, call: Call) -> VersionResult:
+    def lock(self, call: OperationCall) -> VersionResult:
         id, body = call.path["room"], call.body
         if self._is_unopened(id):
             return self._administration.prepared.change(id, ChangeRoom(if_version=body.if_version, lock=body))
         room = self._administration.find_room(id)
         return self._administration.set_lock(room, new_lock(body, room.lock), OPERATOR, body.if_version)
 
-    def unlock(self, call: Call) -> VersionResult:
+    def unlock(self, call: OperationCall) -> VersionResult:
         id, body = call.path["room"], call.body
         if self._is_unopened(id):
             return self._administration.prepared.change(id, ChangeRoom(if_version=body.if_version, lock=None))
         room = self._administration.find_room(id)
         return self._administration.set_lock(room, None, OPERATOR, body.if_version)
 
-    def kick(self, call: Call) -> KickUserResult:
+    def kick(self, call: OperationCall) -> KickUserResult:
         room = self._administration.find_room(call.path["room"])
         return self._administration.kick(room, call.body, OPERATOR)
 
-    def mute(self, call: Call) -> MuteResult:
+    def mute(self, call: OperationCall) -> MuteResult:
         room, body = self._administration.find_room(call.path["room"]), call.body
         return mute_as(room, OPERATOR, body.target, body.lasting)
 
-    def unmute(self, call: Call) -> MuteResult:
+    def unmute(self, call: OperationCall) -> MuteResult:
         return unmute_as(self._administration.find_room(call.path["room"]), OPERATOR, call.body.target)
 
-    def close_room(self, call: Call) -> RoomClosed:
+    def close_room(self, call: OperationCall) -> RoomClosed:
         return RoomClosed(self._administration.prepared.close(call.path["room"], call.query.reason))
 
-    def list_sessions(self, call: Call) -> SessionPage:
+    def list_sessions(self, call: OperationCall) -> SessionPage:
         query: ListQuery = call.query
         sessions = self._sessions.sessions
         shown, cursor = first_page(self._sessions.index.session_ids.after(query.cursor), str, query.limit)

@@ -19,11 +19,11 @@ PAGE: int = 100
 MAX_PAGE: int = 1000
 
 
-class Query(Struct, frozen=True, rename="camel", forbid_unknown_fields=True):
+class QueryParams(Struct, frozen=True, rename="camel", forbid_unknown_fields=True):
     """Base class of all query strings."""
 
 
-class PageQuery(Query, frozen=True):
+class PageQuery(QueryParams, frozen=True):
     limit: Annotated[int, Meta(ge=1, le=MAX_PAGE, description="Maximum number of items.")] = PAGE
     cursor: Annotated[str, Meta(max_length=128, description="`cursor` of the previous page.")] = ""
 
@@ -44,7 +44,7 @@ class RoomQuery(ListQuery, frozen=True):
     order: Annotated[Order, Meta(description="Sort order. Only `name` supports `cursor`.")] = "name"
 
 
-class ReasonQuery(Query, frozen=True):
+class CloseRoomQuery(QueryParams, frozen=True):
     reason: Annotated[Text, Meta(description="Reason shown to the participants.")] = ""
 
 

@@ -20,7 +20,7 @@ MAX_POSITION_LENGTH: Final = 8_000
 PATTERN: Final = r"^(([0-9a-f]{1,12}\.[0-9]{1,15}\.[0-9a-f]{0,6})(,|$))*$"
 
 
-class Cursor(NamedTuple):
+class EventCursor(NamedTuple):
     """Last event that a reader has received from one node."""
 
     number: int
@@ -37,8 +37,8 @@ class EventHeader(Struct, frozen=True):
     room: EventRoom
 
     @property
-    def cursor(self) -> Cursor:
-        return Cursor(self.number, self.id.removeprefix("EV_")[:6])
+    def cursor(self) -> EventCursor:
+        return EventCursor(self.number, self.id.removeprefix("EV_")[:6])
 
 
 class EventRoom(Struct, frozen=True):
@@ -52,13 +52,13 @@ def node_key(node: str) -> str:
     return node[:NODE_KEY_DIGITS]
 
 
-def parse_position(text: str) -> dict[str, Cursor]:
+def parse_position(text: str) -> dict[str, EventCursor]:
     """Decode a position into cursors by node. Raises ProtocolError invalid_params."""
     if not re.fullmatch(PATTERN, text):
         raise ProtocolError("invalid_params", "the value is not the id of an event in a stream", path="$.after")
     cursors = (each.split(".") for each in text.split(",") if each)
-    return {name: Cursor(int(number), tag) for name, number, tag in cursors}
+    return {name: EventCursor(int(number), tag) for name, number, tag in cursors}
 
 
-def format_position(position: Mapping[str, Cursor]) -> str:
+def format_position(position: Mapping[str, EventCursor]) -> str:
     return ",".join(f"{name}.{cursor.number}.{cursor.tag}" for name, cursor in position.items())

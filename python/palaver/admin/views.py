@@ -9,7 +9,7 @@ from typing import Literal, TypeVar
 
 from msgspec.structs import astuple
 
-from palaver.admin.nodes import Nodes
+from palaver.admin.nodes import ClusterNodes
 from palaver.admin.schemas import (
     BanView,
     JobView,
@@ -101,7 +101,7 @@ def _lock_view(lock: RoomLock | None) -> LockView | None:
     return None if lock is None else LockView(lock.mode, lock.message, sorted(lock.admit))
 
 
-def room_view(room: Room, nodes: Nodes | None = None, prepared: PreparedRoom | None = None) -> RoomView:
+def room_view(room: Room, nodes: ClusterNodes | None = None, prepared: PreparedRoom | None = None) -> RoomView:
     place = None if nodes is None else nodes.location(room)
     view = RoomView(
         id=room.id,
@@ -140,7 +140,7 @@ def job_view(room: Room, job: Job) -> JobView:
     )
 
 
-def participant_view(participant: Participant, nodes: Nodes | None = None) -> ParticipantView:
+def participant_view(participant: Participant, nodes: ClusterNodes | None = None) -> ParticipantView:
     room = participant.session.room
     assert room is not None, "who is in a room has a seat there"
     report = participant.report if room.id.startswith(REGISTRY) else None
@@ -166,7 +166,7 @@ def participant_view(participant: Participant, nodes: Nodes | None = None) -> Pa
     )
 
 
-def session_view(session: SignalingSession, nodes: Nodes | None = None) -> SessionView:
+def session_view(session: SignalingSession, nodes: ClusterNodes | None = None) -> SessionView:
     """Return the state of a session. The resume ticket is a secret and not included."""
     participant, claims = session.participant, session.claims
     assert participant is not None and claims is not None, "a registered session has a seat"

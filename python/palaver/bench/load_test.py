@@ -25,7 +25,7 @@ Buckets = list[tuple[int, int]]
 """Histogram: pairs of a duration in ns and its number of occurrences."""
 
 
-class Progress(Struct, frozen=True):
+class RunProgress(Struct, frozen=True):
     """Progress of a run. All counts are totals since its start."""
 
     phase: str
@@ -107,7 +107,7 @@ class GeneratorReport(Struct, frozen=True):
     """Returning clients whose session was lost on the server."""
 
 
-class Sample(NamedTuple):
+class ServerSample(NamedTuple):
     """Resource usage of the server and progress of the run at one time."""
 
     time: float
@@ -116,14 +116,14 @@ class Sample(NamedTuple):
     messages: int
 
 
-class Measurement(NamedTuple):
+class RunMeasurement(NamedTuple):
     report: GeneratorReport
-    before: Sample | None
+    before: ServerSample | None
     """Sample before the first connection. None if the server's process is unknown."""
-    settled: Sample | None
+    settled: ServerSample | None
     """Sample after all clients had joined and no more messages arrived."""
-    first: Sample | None
-    last: Sample | None
+    first: ServerSample | None
+    last: ServerSample | None
     """Sample at the end of the measurement; `first` is the one at its start."""
     peak_memory: int
 
@@ -135,14 +135,14 @@ class LoadTestRun:
         raise_file_limit(len(plan.clients) + SPARE_FILES)
         self._server = server
         self._before = self._sample(0)
-        self._settled: Sample | None = None
-        self._first: Sample | None = None
-        self._last: Sample | None = None
+        self._settled: ServerSample | None = None
+        self._first: ServerSample | None = None
+        self._last: ServerSample | None = None
         self._over = False
         self._peak = self._before.memory if self._before else 0
         self._run = LoadRun(plan)
 
-    def watch(self) -> Iterator[Progress]:
+    def watch(self) -> Iterator[RunProgress]:
         """Yield the progress every 20 ms until the end of the run."""
         while not self._run.is_finished():
             progress = self._progress()
@@ -160,7 +160,7 @@ class LoadTestRun:
             raise OSError(f"{progress.failed} clients could not join: {reasons}")
         self._settled = self._sample(0)
 
-    def run_round(self) -> Measurement:
+    def run_round(self) -> RunMeasurement:
         """Run the next round of a plan in rounds, and return its results only.
 
         The server is sampled when polling notices the start of the measurement, and at the end of the round. If polling is too
@@ -178,10 +178,10 @@ class LoadTestRun:
             time.sleep(ROUND_POLL_SECONDS)
         self._last = self._sample(self._progress().messages)
         report = msgspec.convert(found, GeneratorReport)
-        return Measurement(report, self._before, self._settled, self._first, self._last, self._peak)
+        return RunMeasurement(report, self._before, self._settled, self._first, self._last, self._peak)
 
-    def _progress(self) -> Progress:
-        return msgspec.convert(self._run.progress(), Progress)
+    def _progress(self) -> RunProgress:
+        return msgspec.convert(self._run.progress(), RunProgress)
 
     def _native_report(self) -> dict[str, Any]:
         self._run.stop()
@@ -191,12 +191,12 @@ class LoadTestRun:
         """End the run early and keep its results. A second call ends the run immediately."""
         self._run.stop()
 
-    def finish(self) -> Measurement:
+    def finish(self) -> RunMeasurement:
         """Return the result. Raises OSError if the system does not provide enough resources for the load."""
         report = msgspec.convert(self._run.finish(), GeneratorReport)
-        return Measurement(report, self._before, self._settled, self._first, self._last, self._peak)
+        return RunMeasurement(report, self._before, self._settled, self._first, self._last, self._peak)
 
-    def _sample_if_due(self, progress: Progress) -> None:
+    def _sample_if_due(self, progress: RunProgress) -> None:
         """Sample the server: once when all clients are ready, every 0.1 s during the measurement, and once afterwards."""
         phase = progress.phase
         over = phase in ("draining", "closing", "done")
@@ -213,11 +213,11 @@ class LoadTestRun:
             self._first, self._last = self._first or (self._settled if over else sample), sample
         self._over = over
 
-    def _sample(self, messages: int) -> Sample | None:
+    def _sample(self, messages: int) -> ServerSample | None:
         if self._server is None:
             return None
         cpu, memory = self._server.cpu_seconds(), self._server.memory()
-        return None if cpu is None or memory is None else Sample(time.monotonic(), cpu, memory, messages)
+        return None if cpu is None or memory is None else ServerSample(time.monotonic(), cpu, memory, messages)
 
 
 def raise_file_limit(needed: int) -> None:

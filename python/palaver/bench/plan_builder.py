@@ -83,7 +83,7 @@ class NodeUnderTest(NamedTuple):
 
 def build_plan(scenario: Scenario, target: NodeUnderTest, token: TokenMaker, run: str) -> Plan:
     """Return the plan for a scenario. Names of identities and rooms begin with `run`, to keep separate runs apart."""
-    builder = _Builder(scenario, target, token, run)
+    builder = _PlanBuilder(scenario, target, token, run)
     for stage in scenario.stage:
         builder.add(stage)
     storm = scenario.is_storm
@@ -111,7 +111,7 @@ def build_plan(scenario: Scenario, target: NodeUnderTest, token: TokenMaker, run
     )
 
 
-class _Builder:
+class _PlanBuilder:
     def __init__(self, scenario: Scenario, target: NodeUnderTest, token: TokenMaker, run: str) -> None:
         self.clients: list[Client] = []
         self.stages: list[Stage] = []

@@ -15,7 +15,7 @@ COLOURS: Final = ("#0072b2", "#d55e00", "#009e73", "#cc79a7", "#56b4e9", "#e69f0
 """Colours of Okabe and Ito, which colour-blind people can distinguish."""
 
 
-class Line(NamedTuple):
+class PlotSeries(NamedTuple):
     name: str
     points: Sequence[tuple[float, float]]
 
@@ -44,7 +44,7 @@ def zero_axis(label: str, values: Sequence[float]) -> Axis:
     return Axis(label, [step * index for index in range(math.ceil(top / step - 1e-9) + 1)])
 
 
-def line_plot(title: str, x: Axis, y: Axis, lines: Sequence[Line]) -> str:
+def line_plot(title: str, x: Axis, y: Axis, lines: Sequence[PlotSeries]) -> str:
     """Return a line plot as an SVG document."""
     across = _scale(x, LEFT, WIDTH - RIGHT)
     up = _scale(y, HEIGHT - BOTTOM, TOP)
@@ -115,7 +115,7 @@ def latency_plot(figures: LoadTestResults) -> str:
     named = [(stage.name, stage.latency) for stage in figures.stages]
     named.append(("getting in", figures.entering))
     lines = [
-        Line(name, [(min(percentile, _NINES[-1]), max(time, 1e-4)) for percentile, time in latency.curve])
+        PlotSeries(name, [(min(percentile, _NINES[-1]), max(time, 1e-4)) for percentile, time in latency.curve])
         for name, latency in named
         if latency is not None
     ]

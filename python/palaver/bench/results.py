@@ -8,7 +8,7 @@ from typing import Final
 from msgspec import Struct
 from msgspec.structs import replace
 
-from palaver.bench.load_test import Buckets, Measurement, Sample, StageReport
+from palaver.bench.load_test import Buckets, RunMeasurement, ServerSample, StageReport
 from palaver.bench.result_warnings import warnings_of
 from palaver.bench.scenario import JoinsStage, Scenario, SlowReaderStage, StageOptions, TrickleStage
 from palaver.bench.server_process import ServerProcess
@@ -18,7 +18,7 @@ MIN_RATE_SECONDS: Final = 0.2
 CURVE_PERCENTILES: Final = (0, 10, 25, 50, 75, 90, 95, 99, 99.5, 99.9, 99.95, 99.99, 100)
 
 
-class Latency(Struct, frozen=True, rename="camel"):
+class LatencyDistribution(Struct, frozen=True, rename="camel"):
     """Latency distribution in milliseconds."""
 
     count: int
@@ -48,9 +48,9 @@ class StageResults(Struct, frozen=True, rename="camel"):
     """Messages of an open loop that were due but not sent."""
     per_second: float
     """Messages per second that arrived during the measurement. For joins, successful ones."""
-    latency: Latency | None
-    reply_latency: Latency | None
-    lateness: Latency | None
+    latency: LatencyDistribution | None
+    reply_latency: LatencyDistribution | None
+    lateness: LatencyDistribution | None
     """Delay with which an open loop sent its messages."""
     limited_after: float | None
     """Time in the measurement when the node began to reject or drop messages, in seconds. None if this did not happen."""
@@ -89,9 +89,9 @@ class LoadTestResults(Struct, frozen=True, rename="camel"):
     sessions: int
     failed: int
     stages: list[StageResults]
-    entering: Latency | None
+    entering: LatencyDistribution | None
     """Time from connecting to having joined, for clients that stay."""
-    entering_since_start: Latency | None
+    entering_since_start: LatencyDistribution | None
     settled_ms: float
     """Time until all clients had joined and no more messages arrived."""
     server: ServerUsage | None
@@ -106,7 +106,7 @@ class LoadTestResults(Struct, frozen=True, rename="camel"):
     """Number of clients that were redirected during their join (4001), by URL of the worker."""
     notes: list[str]
     """Warnings that readers must know before they use the results."""
-    pauses: Latency | None = None
+    pauses: LatencyDistribution | None = None
     """Time from an unexpected disconnection to the client's return."""
     anew: int = 0
     """Returning clients whose session was lost, so that they joined as new participants."""
@@ -117,7 +117,9 @@ class LoadTestResults(Struct, frozen=True, rename="camel"):
         return not self.sessions and not any(stage.arrived for stage in self.stages)
 
 
-def results_of(name: str, url: str, scenario: Scenario, measured: Measurement, pids: Sequence[int]) -> LoadTestResults:
+def results_of(
+    name: str, url: str, scenario: Scenario, measured: RunMeasurement, pids: Sequence[int]
+) -> LoadTestResults:
     """Return all results of a measurement. `pids` are the processes of the node, if known."""
     report = measured.report
     seconds = report.measured / 1e9
@@ -174,7 +176,7 @@ def _stage_results(stage: StageReport, load: StageOptions, seconds: float) -> St
     )
 
 
-def latency_of(buckets: Buckets) -> Latency | None:
+def latency_of(buckets: Buckets) -> LatencyDistribution | None:
     """Return the percentiles of a histogram, or None if it is empty."""
     count = sum(times for _, times in buckets)
     if not count:
@@ -190,10 +192,10 @@ def latency_of(buckets: Buckets) -> Latency | None:
 
     mean = sum(value * times for value, times in buckets) / count / 1e6
     curve = [(percentile, at(percentile)) for percentile in CURVE_PERCENTILES]
-    return Latency(count, mean, at(50), at(90), at(99), at(99.9), buckets[-1][0] / 1e6, curve)
+    return LatencyDistribution(count, mean, at(50), at(90), at(99), at(99.9), buckets[-1][0] / 1e6, curve)
 
 
-def server_usage(scenario: Scenario, measured: Measurement, pids: Sequence[int]) -> ServerUsage | None:
+def server_usage(scenario: Scenario, measured: RunMeasurement, pids: Sequence[int]) -> ServerUsage | None:
     """Return the resource usage of the server, or None if it could not be measured."""
     before, first, last = measured.before, measured.first, measured.last
     if scenario.is_storm:
@@ -214,7 +216,9 @@ def server_usage(scenario: Scenario, measured: Measurement, pids: Sequence[int])
     )
 
 
-def _memory_per_session(scenario: Scenario, measured: Measurement, before: Sample, last: Sample) -> float | None:
+def _memory_per_session(
+    scenario: Scenario, measured: RunMeasurement, before: ServerSample, last: ServerSample
+) -> float | None:
     """Return the memory per session, or None if clients come and go.
 
     For slow readers, the result is the growth up to the peak.

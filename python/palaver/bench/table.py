@@ -5,7 +5,7 @@ from __future__ import annotations
 from collections.abc import Iterator
 from typing import TYPE_CHECKING, Final
 
-from palaver.bench.results import Latency, LoadTestResults, ServerUsage, StageResults
+from palaver.bench.results import LatencyDistribution, LoadTestResults, ServerUsage, StageResults
 
 if TYPE_CHECKING:
     from rich.console import Console
@@ -55,7 +55,7 @@ def _table(figures: LoadTestResults, console: Console) -> Table:
     return table
 
 
-def _rows(figures: LoadTestResults) -> Iterator[tuple[str, int, float, Latency | None]]:
+def _rows(figures: LoadTestResults) -> Iterator[tuple[str, int, float, LatencyDistribution | None]]:
     if figures.entering:
         yield "getting in", figures.sessions, 0.0, figures.entering
     if figures.pauses:
@@ -69,7 +69,7 @@ def _rows(figures: LoadTestResults) -> Iterator[tuple[str, int, float, Latency |
             yield "  sent late by", stage.lateness.count, 0.0, stage.lateness
 
 
-def _latency_cells(latency: Latency | None) -> list[str]:
+def _latency_cells(latency: LatencyDistribution | None) -> list[str]:
     if latency is None:
         return [""] * 6
     times = (latency.mean, latency.p50, latency.p90, latency.p99, latency.p999, latency.max)

@@ -12,7 +12,7 @@ from palaver.cli.options import Config, Json, StateDir, Verbose
 from palaver.cli.output import EXIT_FAILED, print_json
 
 if TYPE_CHECKING:
-    from palaver.bench.load_test import Measurement
+    from palaver.bench.load_test import RunMeasurement
     from palaver.bench.plan import Plan
     from palaver.bench.plan_builder import TokenMaker
     from palaver.bench.scenario import Scenario
@@ -215,7 +215,7 @@ def token_maker(config: Path | None, key: str | None, state_dir: Path | None) ->
     return make
 
 
-def _run_plan(scenario: Scenario, plan: Plan, server: ServerProcess | None, *, quiet: bool) -> Measurement:
+def _run_plan(scenario: Scenario, plan: Plan, server: ServerProcess | None, *, quiet: bool) -> RunMeasurement:
     """Run the plan and return its results. Ctrl-C ends the run early, a second one immediately."""
     import time
 

@@ -93,7 +93,7 @@ def bot(
     async def live() -> None:
         bots = []
         for name, secret, path in zip(names, tokens, files, strict=True):
-            reporter = Reporter(name, count, json)
+            reporter = BotEventPrinter(name, count, json)
             client = connect(url, secret, addresses=tuple(address or ()))
             bots.append(Bot(client, room=room, mode=mode, file=file, record=path, report=reporter.report))
 
@@ -109,7 +109,7 @@ def bot(
     run_participant(live(), url, is_ours=token is None)
 
 
-class Reporter:
+class BotEventPrinter:
     """Output of a bot's events as sentences, or as lines of JSON."""
 
     def __init__(self, name: str, count: int, json: bool) -> None:

@@ -12,7 +12,7 @@ from palaver.cli.options import Assignments, Config, Json, StateDir, Verbose, ov
 from palaver.cli.output import EXIT_FAILED, print_error, print_json, print_text
 
 if TYPE_CHECKING:
-    from palaver.doctor import Finding, Subject
+    from palaver.doctor import CheckTarget, Finding
 
 
 def doctor(
@@ -74,10 +74,10 @@ def _print_pending_checks(checks: Sequence[str]) -> None:
 
 def _settings_to_check(
     config: Path | None, state_dir: Path | None, assign: list[str] | None
-) -> tuple[str, Subject | None, list[Finding]]:
+) -> tuple[str, CheckTarget | None, list[Finding]]:
     """Return the subject of a check before a start. It is None if the settings are unreadable."""
     from palaver import settings as sources
-    from palaver.doctor import Finding, Subject
+    from palaver.doctor import CheckTarget, Finding
 
     def read(files: bool) -> Any:
         return sources.read(config, environ=os.environ, overrides=overrides(assign), files=files, state=state_dir)
@@ -91,16 +91,16 @@ def _settings_to_check(
         return what, None, findings
     findings += [Finding(each) for each in sources.remarks(settings)]
     directory = sources.state_dir(state_dir, environ=os.environ, settings=settings)
-    return what, Subject(settings, directory), findings
+    return what, CheckTarget(settings, directory), findings
 
 
-def _running_node(state_dir: Path | None, timeout: float) -> tuple[str, Subject, list[Finding]]:
+def _running_node(state_dir: Path | None, timeout: float) -> tuple[str, CheckTarget, list[Finding]]:
     """Return the running node of this state directory. Raises NodeError if there is none."""
     import msgspec
 
     from palaver import settings as sources
     from palaver.admin import NodeReport
-    from palaver.doctor import Finding, RunningNode, Subject
+    from palaver.doctor import CheckTarget, Finding, RunningNode
     from palaver.settings.load import settings_of_node
 
     directory = sources.state_dir(state_dir, environ=os.environ)
@@ -117,5 +117,5 @@ def _running_node(state_dir: Path | None, timeout: float) -> tuple[str, Subject,
     # Earlier releases do not report health issues.
     if report.not_ready is not None and report.attention is None:
         findings.append(Finding(f"the node is not ready for clients: {report.not_ready} (/readyz)"))
-    subject = Subject(settings, Path(settings.node.state_dir), RunningNode(report, node.get, node.url))
+    subject = CheckTarget(settings, Path(settings.node.state_dir), RunningNode(report, node.get, node.url))
     return f"node {report.pid} at {report.gateway}", subject, findings

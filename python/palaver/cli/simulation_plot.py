@@ -5,7 +5,7 @@ from __future__ import annotations
 from collections.abc import Sequence
 from typing import Any, Final
 
-from palaver.bench.plot import HEIGHT, WIDTH, Line, line_plot, zero_axis
+from palaver.bench.plot import HEIGHT, WIDTH, PlotSeries, line_plot, zero_axis
 
 MAX_POINTS: Final = 100
 """Maximum number of points per curve. More would not be visible."""
@@ -17,7 +17,7 @@ def simulation_plot(figures: dict[str, Any]) -> str:
     spread = thin_out(figures["spread"])
     name = f"{figures['title']}: {figures['nodes']} nodes, seed {figures['seed']}, rules of {figures['rules']}"
     sizes = [
-        Line(label, [(sample[0], sample[column]) for sample in samples])
+        PlotSeries(label, [(sample[0], sample[column]) for sample in samples])
         for label, column in (("running", 1), ("fewest seen", 3), ("seen on average", 4), ("most seen", 5))
     ]
     plots = [
@@ -29,7 +29,7 @@ def simulation_plot(figures: dict[str, Any]) -> str:
         )
     ]
     if spread:
-        shares = [Line("nodes that know", [(at, share * 100) for at, share in spread])]
+        shares = [PlotSeries("nodes that know", [(at, share * 100) for at, share in spread])]
         seconds = zero_axis("seconds since it began", [at for at, _ in spread])
         plots.append(line_plot("spread of the news", seconds, zero_axis("percent", [100.0]), shares))
     return stack_plots(plots)

@@ -33,7 +33,7 @@ SendRequest = Callable[[str, dict[str, Any], float | None], Awaitable[dict[str, 
 _log = logging.getLogger(__name__)
 
 
-class _PendingRequest(Struct):
+class _PendingPeerRequest(Struct):
     peer: str
     method: str
     answer: asyncio.Future[Any]
@@ -46,7 +46,7 @@ class PeerRequests:
         """Handlers of this client by method name."""
         self.answer_tasks: set[asyncio.Task[None]] = set()
         """Tasks that answer requests of other participants."""
-        self._pending: dict[str, _PendingRequest] = {}
+        self._pending: dict[str, _PendingPeerRequest] = {}
         """Pending requests by id."""
 
     async def ask(self, room: Room, peer: str, method: str, params: Any, seconds: float) -> Any:
@@ -55,7 +55,7 @@ class PeerRequests:
         if room.peers[peer].role == "observer":
             raise PeerRefused("forbidden", f"{method}: observers say nothing, so they cannot answer")
         id = secrets.token_hex(12)
-        question = self._pending[id] = _PendingRequest(peer, method, asyncio.get_running_loop().create_future())
+        question = self._pending[id] = _PendingPeerRequest(peer, method, asyncio.get_running_loop().create_future())
         try:
             async with asyncio.timeout(seconds):
                 await self._send(peer, REQUEST_TOPIC, {"id": id, "method": method, "params": params}, seconds)

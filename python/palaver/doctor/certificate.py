@@ -8,9 +8,9 @@ from datetime import UTC, datetime, timedelta
 from urllib.parse import urlsplit
 
 from palaver.doctor.certificate_trust import CERTIFICATE_EXPIRED, explain_error, verification_error
+from palaver.doctor.check_target import CheckTarget
 from palaver.doctor.daemon_thread import run_in_daemon_thread
 from palaver.doctor.finding import Finding, warning
-from palaver.doctor.subject import Subject
 from palaver.doctor.system_processes import belongs_to, locker_of
 from palaver.node.expiry import WARNING_SECONDS
 from palaver.node.reload import CHECK_SECONDS
@@ -19,18 +19,18 @@ from palaver.settings import GatewaySettings, HttpSettings
 from palaver.settings.tls import read_pem
 
 
-async def check(subject: Subject) -> list[Finding]:
+async def check(subject: CheckTarget) -> list[Finding]:
     return await run_in_daemon_thread(lambda: list(_findings(subject)))
 
 
-def _findings(subject: Subject) -> Iterator[Finding]:
+def _findings(subject: CheckTarget) -> Iterator[Finding]:
     gateway, http, running = subject.settings.gateway, subject.settings.http, subject.running
     yield from _check_certificate(subject, "gateway", gateway, running.report.gateway if running else "")
     yield from _check_certificate(subject, "http", http, running.side_port if running else "")
 
 
 def _check_certificate(
-    subject: Subject, group: str, settings: GatewaySettings | HttpSettings, url: str
+    subject: CheckTarget, group: str, settings: GatewaySettings | HttpSettings, url: str
 ) -> Iterator[Finding]:
     """Check one certificate. `url` is the address at which a running node uses it.
 
@@ -67,7 +67,7 @@ def check_expiry(end: datetime, now: datetime, what: str) -> Iterator[Finding]:
         )
 
 
-def _reloading_process(subject: Subject) -> int:
+def _reloading_process(subject: CheckTarget) -> int:
     """Return the process that reloads certificates on SIGHUP: the node, or the supervisor of several workers."""
     assert subject.running is not None, "else nobody shows one"
     own, above = subject.running.report.pid, locker_of(subject.state_dir.parent / LOCK_FILE)

@@ -24,10 +24,10 @@ from palaver.doctor import (
     turn,
     webhooks,
 )
+from palaver.doctor.check_target import CheckTarget
 from palaver.doctor.finding import Finding, warning
-from palaver.doctor.subject import Subject
 
-Check = Callable[[Subject], Awaitable[Iterable[Finding]]]
+Check = Callable[[CheckTarget], Awaitable[Iterable[Finding]]]
 
 CHECKS: Final[dict[str, Check]] = {
     "ports": ports.check,
@@ -69,7 +69,9 @@ CHECK_BY_ISSUE: Final = {
 """Kinds of health issues that a running node reports, and the check that provides more details."""
 
 
-async def run_checks(subject: Subject, waits: Callable[[Sequence[str]], None] = lambda checks: None) -> list[Finding]:
+async def run_checks(
+    subject: CheckTarget, waits: Callable[[Sequence[str]], None] = lambda checks: None
+) -> list[Finding]:
     """Return all findings, most serious first. `waits` is called with the names of slow checks."""
     tasks = {name: asyncio.create_task(_run_check(name, check, subject), name=name) for name, check in CHECKS.items()}
     pending = set(tasks.values())
@@ -81,7 +83,7 @@ async def run_checks(subject: Subject, waits: Callable[[Sequence[str]], None] = 
     return worst_first([*reported_issues(subject, found), *(each for one in found.values() for each in one)])
 
 
-def reported_issues(subject: Subject, found: Mapping[str, Sequence[Finding]]) -> Iterator[Finding]:
+def reported_issues(subject: CheckTarget, found: Mapping[str, Sequence[Finding]]) -> Iterator[Finding]:
     """Yield the health issues that a running node reports, unless a check has found details about them."""
     report = None if subject.running is None else subject.running.report
     for each in (report and report.attention) or ():
@@ -94,7 +96,7 @@ def worst_first(findings: Iterable[Finding]) -> list[Finding]:
     return sorted(dict.fromkeys(findings), key=lambda each: not each.is_wrong)
 
 
-async def _run_check(name: str, check: Check, subject: Subject) -> list[Finding]:
+async def _run_check(name: str, check: Check, subject: CheckTarget) -> list[Finding]:
     seconds = None if name in LOCAL_CHECKS else MAX_SEQUENTIAL_REQUESTS * subject.timeout
     try:
         async with asyncio.timeout(seconds):

@@ -9,9 +9,9 @@ from contextlib import suppress
 from pathlib import Path
 
 from palaver.doctor import nats_cluster
+from palaver.doctor.check_target import CheckTarget
 from palaver.doctor.daemon_thread import run_in_daemon_thread
 from palaver.doctor.finding import Finding, warning
-from palaver.doctor.subject import Subject
 from palaver.errors import SettingsError
 from palaver.gossip.bootstrap import Address, BootstrapConfig
 from palaver.gossip.credential_keeper import CredentialKeeper
@@ -22,7 +22,7 @@ from palaver.settings.addresses import host_addresses
 from palaver.settings.cluster_rules import parse_advertised
 
 
-async def check(subject: Subject) -> list[Finding]:
+async def check(subject: CheckTarget) -> list[Finding]:
     cluster = subject.settings.cluster
     if subject.running is not None or not cluster.enabled:
         return []
@@ -40,7 +40,7 @@ async def check(subject: Subject) -> list[Finding]:
     ]
 
 
-def _usable_credentials(subject: Subject) -> Credentials | None:
+def _usable_credentials(subject: CheckTarget) -> Credentials | None:
     """Return the credentials that a start would use, or None. Errors are reported by `_check_credentials`."""
     cluster, store = subject.settings.cluster, IdentityStore(subject.state_dir / "cluster")
     with suppress(SettingsError):
@@ -51,7 +51,7 @@ def _usable_credentials(subject: Subject) -> Credentials | None:
     return None
 
 
-def _check_credentials(subject: Subject) -> Iterator[Finding]:
+def _check_credentials(subject: CheckTarget) -> Iterator[Finding]:
     """Check the stored credentials without creating missing files, unlike a start."""
     cluster, directory = subject.settings.cluster, subject.state_dir / "cluster"
     if cluster.invitation:

@@ -5,9 +5,9 @@ from __future__ import annotations
 from functools import partial
 from typing import TYPE_CHECKING, Final
 
+from palaver.doctor.check_target import CheckTarget
 from palaver.doctor.finding import Finding
 from palaver.doctor.nats import check_servers
-from palaver.doctor.subject import Subject
 from palaver.nats_client import ConnectionEnd
 from palaver.webhooks.nats_delivery import stream_command
 
@@ -17,7 +17,7 @@ if TYPE_CHECKING:
 SETTING: Final = "events.nats"
 
 
-async def check(subject: Subject) -> list[Finding]:
+async def check(subject: CheckTarget) -> list[Finding]:
     events, running = subject.settings.events, subject.running
     if not events.nats:
         return []

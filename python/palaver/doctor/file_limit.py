@@ -6,11 +6,11 @@ import resource
 from collections.abc import Iterable, Iterator
 
 from palaver.acceptor import RESERVED_DESCRIPTORS
+from palaver.doctor.check_target import CheckTarget
 from palaver.doctor.finding import Finding, warning
-from palaver.doctor.subject import Subject
 
 
-async def check(subject: Subject) -> Iterable[Finding]:
+async def check(subject: CheckTarget) -> Iterable[Finding]:
     running = subject.running
     # A node raises its limit to the hard limit when it starts.
     limit = running.report.descriptors if running else resource.getrlimit(resource.RLIMIT_NOFILE)[1]

@@ -12,9 +12,9 @@ from typing import Final
 from urllib.parse import SplitResult, urlsplit
 
 from palaver.doctor.certificate_trust import explain_error
+from palaver.doctor.check_target import CheckTarget
 from palaver.doctor.daemon_thread import resolve_host
 from palaver.doctor.finding import Finding
-from palaver.doctor.subject import Subject
 from palaver.gateway.handshake_advice import FORWARD_UPGRADE_HEADERS
 from palaver.settings.tls import CERTIFICATE_FILE as OWN
 
@@ -28,7 +28,7 @@ _ADVICE_BY_STATUS: Final = {
 }
 
 
-async def check(subject: Subject) -> Iterable[Finding]:
+async def check(subject: CheckTarget) -> Iterable[Finding]:
     """Check the URL. Before a start, only its host name can be checked."""
     url = subject.settings.gateway.url
     if not url:

@@ -2,11 +2,11 @@
 
 from __future__ import annotations
 
+from palaver.doctor.check_target import CheckTarget
 from palaver.doctor.finding import Finding, warning
-from palaver.doctor.subject import Subject
 from palaver.version import installed_twice
 
 
-async def check(subject: Subject) -> list[Finding]:
+async def check(subject: CheckTarget) -> list[Finding]:
     why = installed_twice()
     return [] if why is None else [warning(why)]

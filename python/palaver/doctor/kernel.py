@@ -6,15 +6,15 @@ from collections.abc import Iterable, Iterator
 from typing import Final
 
 from palaver.acceptor import BACKLOG
+from palaver.doctor.check_target import CheckTarget
 from palaver.doctor.finding import Finding, warning
-from palaver.doctor.subject import Subject
 from palaver.doctor.system_processes import proc_lines
 
 RECEIVE_BUFFER_BYTES: Final = 4 << 20
 """Size of the receive buffer that the gossip requests, in bytes (rust/driver/src/sockets.rs)."""
 
 
-async def check(subject: Subject) -> Iterable[Finding]:
+async def check(subject: CheckTarget) -> Iterable[Finding]:
     findings = [*check_backlog(_kernel_parameter("sys/net/core/somaxconn"))]
     gossip = subject.running.report.gossip if subject.running else ""
     if gossip:

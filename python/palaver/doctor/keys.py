@@ -7,14 +7,14 @@ from urllib.parse import urlsplit
 
 from msgspec.structs import replace
 
+from palaver.doctor.check_target import CheckTarget
 from palaver.doctor.daemon_thread import resolve_host
 from palaver.doctor.finding import Finding
-from palaver.doctor.subject import Subject
 from palaver.settings import AuthSettings
 from palaver.settings.addresses import redacted_source
 
 
-async def check(subject: Subject) -> list[Finding]:
+async def check(subject: CheckTarget) -> list[Finding]:
     auth, running = subject.settings.auth, subject.running
     if running is not None and running.reports_issues:
         return []

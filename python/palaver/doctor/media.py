@@ -8,9 +8,9 @@ from collections.abc import Iterable, Iterator, Sequence
 from typing import Final, cast
 from urllib.parse import urlsplit
 
+from palaver.doctor.check_target import CheckTarget
 from palaver.doctor.daemon_thread import resolve_host
 from palaver.doctor.finding import Finding, warning
-from palaver.doctor.subject import Subject
 from palaver.doctor.system_processes import locker_of
 from palaver.errors import StartError
 from palaver.node.state_lock import LOCK_FILE
@@ -32,7 +32,7 @@ NO_EVENT_HANDLER: Final = cast("MediaEvents", None)
 """Placeholder for the event handler. Without transports there are no events."""
 
 
-async def check(subject: Subject) -> Iterable[Finding]:
+async def check(subject: CheckTarget) -> Iterable[Finding]:
     """Check the media settings. A running node reports its own problems, so only its addresses are checked."""
     media = subject.settings.media
     if not media.embedded:
@@ -59,7 +59,7 @@ async def _try_media_node(media: MediaSettings) -> list[Finding]:
         await node.close()
 
 
-async def _check_addresses(subject: Subject) -> Iterable[Finding]:
+async def _check_addresses(subject: CheckTarget) -> Iterable[Finding]:
     from palaver.media.addresses import media_addresses
 
     url, media = subject.settings.gateway.url, subject.settings.media

@@ -8,10 +8,10 @@ from collections.abc import Iterable, Iterator, Mapping, Sequence
 from types import MappingProxyType
 from typing import Any, Final
 
+from palaver.doctor.check_target import AdminQuery, CheckTarget
 from palaver.doctor.cluster import accepts_connection, check_own_key, check_ticket, reachable_seeds
 from palaver.doctor.daemon_thread import run_in_daemon_thread
 from palaver.doctor.finding import Finding, warning
-from palaver.doctor.subject import AdminQuery, Subject
 from palaver.gossip.bootstrap import BootstrapConfig
 from palaver.gossip.manager import format_address
 
@@ -23,7 +23,7 @@ CLOCK_TOLERANCE_SECONDS: Final = 2.0
 """Apparent clock difference that is tolerated, in seconds, because nodes may take this long to answer."""
 
 
-async def check(subject: Subject) -> list[Finding]:
+async def check(subject: CheckTarget) -> list[Finding]:
     running = subject.running
     if running is None or not subject.settings.cluster.enabled:
         return []

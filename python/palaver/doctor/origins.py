@@ -6,8 +6,8 @@ from collections.abc import Iterator
 from typing import Final
 from urllib.parse import urlsplit
 
+from palaver.doctor.check_target import CheckTarget
 from palaver.doctor.finding import Finding, warning
-from palaver.doctor.subject import Subject
 from palaver.settings import GatewaySettings, HttpSettings
 
 PROXY_SECONDS: Final = 60
@@ -15,7 +15,7 @@ PROXY_SECONDS: Final = 60
 LOOPBACK: Final = ("127.0.0.1", "::1", "localhost")
 
 
-async def check(subject: Subject) -> list[Finding]:
+async def check(subject: CheckTarget) -> list[Finding]:
     findings = list(check_settings(subject.settings.gateway, subject.settings.http))
     if subject.running is not None:
         findings += [Finding(each) for each in subject.running.report.refused]

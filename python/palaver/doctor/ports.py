@@ -5,21 +5,21 @@ from __future__ import annotations
 import errno
 import socket
 
+from palaver.doctor.check_target import CheckTarget
 from palaver.doctor.daemon_thread import run_in_daemon_thread
 from palaver.doctor.finding import Finding, warning
-from palaver.doctor.subject import Subject
 from palaver.doctor.system_processes import belongs_to, listener_at, locker_of
 from palaver.listening import explain_bind_error, open_listener
 from palaver.node.state_lock import LOCK_FILE
 from palaver.settings.rules import ListenAddress, listen_addresses
 
 
-async def check(subject: Subject) -> list[Finding]:
+async def check(subject: CheckTarget) -> list[Finding]:
     """Check the ports, unless a node is running and has bound them."""
     return [] if subject.running else await run_in_daemon_thread(_check_ports, subject)
 
 
-def _check_ports(subject: Subject) -> list[Finding]:
+def _check_ports(subject: CheckTarget) -> list[Finding]:
     findings = []
     keeper = locker_of(subject.state_dir / LOCK_FILE)
     for place in listen_addresses(subject.settings):

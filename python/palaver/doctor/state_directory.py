@@ -9,9 +9,9 @@ import tempfile
 from collections.abc import Iterator
 from typing import Final
 
+from palaver.doctor.check_target import CheckTarget
 from palaver.doctor.daemon_thread import run_in_daemon_thread
 from palaver.doctor.finding import Finding, warning
-from palaver.doctor.subject import Subject
 from palaver.doctor.system_processes import belongs_to, listener_at, locker_of
 from palaver.file_owner import explain_file_error
 from palaver.gossip.identity import CREDENTIALS_FILE, IDENTITY_FILE
@@ -25,11 +25,11 @@ MIN_FREE_BYTES: Final = 64 << 20
 SECRET_FILES: Final = ("devkey", "running.json", f"cluster/{IDENTITY_FILE}", f"cluster/{CREDENTIALS_FILE}")
 
 
-async def check(subject: Subject) -> list[Finding]:
+async def check(subject: CheckTarget) -> list[Finding]:
     return await run_in_daemon_thread(lambda: list(_findings(subject)))
 
 
-def _findings(subject: Subject) -> Iterator[Finding]:
+def _findings(subject: CheckTarget) -> Iterator[Finding]:
     directory = subject.state_dir
     if subject.running is None:
         yield from _check_other_node(subject)
@@ -60,7 +60,7 @@ def _findings(subject: Subject) -> Iterator[Finding]:
             yield Finding(exposed)
 
 
-def _check_other_node(subject: Subject) -> Iterator[Finding]:
+def _check_other_node(subject: CheckTarget) -> Iterator[Finding]:
     keeper = locker_of(subject.state_dir / LOCK_FILE)
     if keeper is None:
         return

@@ -8,9 +8,9 @@ from typing import Final
 from urllib.error import HTTPError
 from urllib.request import Request
 
+from palaver.doctor.check_target import CheckTarget
 from palaver.doctor.daemon_thread import run_in_daemon_thread
 from palaver.doctor.finding import Finding, warning
-from palaver.doctor.subject import Subject
 from palaver.errors import StartError
 from palaver.observe.opentelemetry import require_library
 from palaver.server import reach
@@ -19,7 +19,7 @@ MISSING_CREDENTIALS: Final = (401, 403)
 """HTTP statuses for missing credentials. Only the node's environment contains them (OTEL_EXPORTER_OTLP_HEADERS)."""
 
 
-async def check(subject: Subject) -> list[Finding]:
+async def check(subject: CheckTarget) -> list[Finding]:
     endpoint, running = subject.settings.tracing.endpoint, subject.running
     if not endpoint:
         return []

@@ -12,9 +12,9 @@ from collections.abc import Sequence
 from contextlib import suppress
 from typing import Final, NamedTuple
 
+from palaver.doctor.check_target import CheckTarget
 from palaver.doctor.daemon_thread import resolve_host
 from palaver.doctor.finding import Finding
-from palaver.doctor.subject import Subject
 from palaver.protocol.types import IceServer
 from palaver.signaling.media import ice_servers
 
@@ -50,7 +50,7 @@ def parse_server(url: str) -> StunServer:
     return StunServer(url, match["kind"].lower() == "turn", is_tls, is_tcp, match["six"] or match["name"], port)
 
 
-async def check(subject: Subject) -> list[Finding]:
+async def check(subject: CheckTarget) -> list[Finding]:
     if subject.running is not None:
         told: Sequence[IceServer] = subject.running.report.ice_servers
     else:
@@ -113,13 +113,13 @@ async def _allocate(server: StunServer, address: tuple[str, int], username: str 
     at = (server.host, server.port) if server.is_tls else address
     way = "tcp" if server.is_tcp else "udp"
     transport, protocol = await create_turn_endpoint(
-        _ReleaseProtocol, at, username, credential, ssl=server.is_tls or None, transport=way
+        _TurnAllocationProtocol, at, username, credential, ssl=server.is_tls or None, transport=way
     )
     transport.close()
     await protocol.ended.wait()
 
 
-class _ReleaseProtocol(asyncio.DatagramProtocol):
+class _TurnAllocationProtocol(asyncio.DatagramProtocol):
     """Protocol that reports when its allocation has been released."""
 
     def __init__(self) -> None:
@@ -129,7 +129,7 @@ class _ReleaseProtocol(asyncio.DatagramProtocol):
         self.ended.set()
 
 
-class _AnswerProtocol(asyncio.DatagramProtocol):
+class _StunResponseProtocol(asyncio.DatagramProtocol):
     def __init__(self) -> None:
         self.answer: asyncio.Future[None] = asyncio.get_running_loop().create_future()
 
@@ -150,7 +150,7 @@ async def _request_binding(address: tuple[str, int]) -> None:
     from aioice.stun import Class, Message, Method
 
     loop = asyncio.get_running_loop()
-    transport, protocol = await loop.create_datagram_endpoint(_AnswerProtocol, remote_addr=address)
+    transport, protocol = await loop.create_datagram_endpoint(_StunResponseProtocol, remote_addr=address)
     request = bytes(Message(message_method=Method.BINDING, message_class=Class.REQUEST))
     try:
         while not protocol.answer.done():

@@ -8,12 +8,12 @@ from collections.abc import Iterable, Iterator
 from contextlib import suppress
 from urllib.parse import urlsplit
 
+from palaver.doctor.check_target import CheckTarget
 from palaver.doctor.daemon_thread import run_in_daemon_thread
 from palaver.doctor.finding import Finding
-from palaver.doctor.subject import Subject
 
 
-async def check(subject: Subject) -> list[Finding]:
+async def check(subject: CheckTarget) -> list[Finding]:
     """Check the applications without sending requests, which they would take for events."""
     settings = subject.settings
     receivers, doormen = await asyncio.gather(
@@ -38,7 +38,7 @@ async def check(subject: Subject) -> list[Finding]:
     return findings
 
 
-async def _unreachable_servers(subject: Subject, path: str, urls: Iterable[str]) -> list[str]:
+async def _unreachable_servers(subject: CheckTarget, path: str, urls: Iterable[str]) -> list[str]:
     """Return a clause for each unreachable server, or for the last rejected request."""
     places = list(dict.fromkeys(_addresses(urls)))
     reasons = await asyncio.gather(*(_connection_error(*place, subject.timeout) for place in places))

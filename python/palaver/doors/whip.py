@@ -20,7 +20,7 @@ import msgspec
 from aiohttp import web
 
 from palaver.admin import AdminResponse
-from palaver.admin.operation import Call, Operation
+from palaver.admin.operation import Operation, OperationCall
 from palaver.admin.requests import AdminRequest, encode_result, error_response
 from palaver.doors.client import InProcessClient, RequestRefused
 from palaver.doors.requests import HTTP_STATUS, address_of, bearer_of, host_of
@@ -379,23 +379,23 @@ class WhipDoor:
             answer = await self._ask_node(node, msgspec.msgpack.encode(asked))
             return answer or error_response(ProtocolError("not_found", "the node that had this session is gone"))
         try:
-            return encode_result(operation, await operation.execute(Call(path, None, body)))
+            return encode_result(operation, await operation.execute(OperationCall(path, None, body)))
         except ProtocolError as error:
             return error_response(error)
 
     # --- operations ---
 
-    async def _patch(self, call: Call) -> PatchResult:
+    async def _patch(self, call: OperationCall) -> PatchResult:
         try:
             return await self._session(call).patch(call.body.ufrag, call.body.password, call.body.version)
         except RequestRefused as error:
             raise ProtocolError(error.reason, str(error)) from None
 
-    async def _end(self, call: Call) -> Empty:
+    async def _end(self, call: OperationCall) -> Empty:
         await self._session(call).end()
         return EMPTY
 
-    def _session(self, call: Call) -> MediaSession:
+    def _session(self, call: OperationCall) -> MediaSession:
         session = self._sessions.get(call.path["session"])
         if session is None:
             raise ProtocolError("not_found", "there is no such session; it may have ended")

@@ -15,7 +15,7 @@ from typing import Final
 import msgspec
 from msgspec import Struct, field
 
-from palaver.admin.operation import Call, Operation
+from palaver.admin.operation import Operation, OperationCall
 from palaver.admin.requests import AdminRequest, AdminResponse, decode_response
 from palaver.links.port import NO_OWNER, Member
 from palaver.protocol.events import JobOffered
@@ -204,5 +204,5 @@ class AgentDispatcher:
         self._sessions.deliver_all()
         return OfferResult(worker.identity)
 
-    async def _answer_offer(self, call: Call) -> OfferResult:
+    async def _answer_offer(self, call: OperationCall) -> OfferResult:
         return self.offer(call.path["room"], call.body)

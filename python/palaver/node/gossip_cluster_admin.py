@@ -23,7 +23,7 @@ from palaver.core import CoreError, Status
 from palaver.core import events as told
 from palaver.errors import SettingsError
 from palaver.node.membership import Membership
-from palaver.observe import DiagnosticTool, Metric, Report, counters, gauges
+from palaver.observe import DiagnosticReport, DiagnosticTool, Metric, counters, gauges
 from palaver.protocol.errors import ProtocolError
 
 log = logging.getLogger(__name__)
@@ -58,7 +58,7 @@ COUNTER_HELP: Final = {
 
 
 class GossipClusterAdmin:
-    """Implementation of palaver.http.ClusterPort for a ClusterMember."""
+    """Implementation of palaver.admin.ClusterAdmin for a ClusterMember."""
 
     def __init__(self, member: ClusterMember) -> None:
         self._member = member
@@ -183,7 +183,7 @@ def _findings(reach: told.Reachability) -> Iterable[str]:
         yield "a partition is suspected: no member is declared dead until the partition ends"
 
 
-def _report(report: Report) -> ReportView:
+def _report(report: DiagnosticReport) -> ReportView:
     return ReportView(report.subject, report.healthy, list(report.findings))
 
 

@@ -15,7 +15,7 @@ from palaver.node.expiry import expiries_of
 from palaver.node.gossip_cluster_admin import cluster_metrics
 from palaver.node.membership import Membership
 from palaver.node.nats_cluster_admin import nats_metrics
-from palaver.observe import Histogram, LoopLag, Metric, Source, SpanExport, counters, gauges
+from palaver.observe import Histogram, LoopLag, Metric, MetricSource, SpanExport, counters, gauges
 from palaver.protocol.errors import REASONS
 from palaver.signaling.plane import SignalingPlane
 from palaver.version import VERSION, build
@@ -32,9 +32,9 @@ def metric_sources(
     cluster: Membership | None,
     rooms: ClusterRooms | None,
     webhooks: Webhooks | None,
-) -> dict[str, Source]:
+) -> dict[str, MetricSource]:
     """Return all metric sources by name. `node` is called for each scrape. The other arguments are optional parts of the node."""
-    sources: dict[str, Source] = {
+    sources: dict[str, MetricSource] = {
         "gateway": lambda: gateway_metrics(node().gateway),
         "signaling": lambda: signaling_metrics(node().plane),
         "media": lambda: media_metrics(node().media),

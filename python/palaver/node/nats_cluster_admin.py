@@ -21,7 +21,7 @@ from palaver.protocol.errors import ProtocolError
 
 
 class NatsClusterAdmin:
-    """Implementation of palaver.http.ClusterPort for a membership over NATS."""
+    """Implementation of palaver.admin.ClusterAdmin for a membership over NATS."""
 
     def __init__(self, member: Membership) -> None:
         self._member = member

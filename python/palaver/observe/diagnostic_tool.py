@@ -18,7 +18,7 @@ QUIET_SHARE: Final = 0.1
 """Fraction of the average number of exchanges below which a member counts as quiet."""
 
 
-class Report(Struct, frozen=True):
+class DiagnosticReport(Struct, frozen=True):
     """Diagnosis of one subject."""
 
     subject: str
@@ -36,33 +36,33 @@ class DiagnosticTool:
     def __init__(self, metrics: MetricsTracker) -> None:
         self.metrics = metrics
 
-    def report_gossip_activity(self) -> Report:
+    def report_gossip_activity(self) -> DiagnosticReport:
         """Report the gossip exchanges with each member, and members with very few. At most one exchange per second is counted."""
         counts = self.metrics.gossip_counts
         if not counts:
-            return Report("gossip activity", False, ("no gossip exchange with other members yet",))
+            return DiagnosticReport("gossip activity", False, ("no gossip exchange with other members yet",))
         total = sum(counts.values())
         mean = total / len(counts)
         quiet = sorted(node for node, count in counts.items() if count < mean * QUIET_SHARE)
         findings = [f"{total} exchanges with {_members(len(counts))}, {mean:.1f} on average"]
         findings += [f"{node} only had {counts[node]}" for node in quiet]
-        return Report("gossip activity", not quiet, tuple(findings))
+        return DiagnosticReport("gossip activity", not quiet, tuple(findings))
 
-    def report_failures(self) -> Report:
+    def report_failures(self) -> DiagnosticReport:
         """Report the suspected members, most frequent first."""
         counts = self.metrics.failure_suspicions
         if not counts:
-            return Report("failures", True, ("no member was suspected",))
+            return DiagnosticReport("failures", True, ("no member was suspected",))
         worst = sorted(counts.items(), key=lambda item: (-item[1], item[0]))
         findings = [f"{sum(counts.values())} suspicions of {_members(len(counts))}"]
         findings += [f"{node} was suspected {_times(count)}" for node, count in worst]
-        return Report("failures", False, tuple(findings))
+        return DiagnosticReport("failures", False, tuple(findings))
 
-    def report_heartbeat_health(self, now: float) -> Report:
+    def report_heartbeat_health(self, now: float) -> DiagnosticReport:
         """Report members whose heartbeat is later than usual. `now` is a time of the tracker's clock, in seconds."""
         beats = self.metrics.heartbeats
         if not beats:
-            return Report("heartbeats", False, ("nobody was heard",))
+            return DiagnosticReport("heartbeats", False, ("nobody was heard",))
         turns = MIN_PROBE_ROUNDS * PROBE_SECONDS * len(beats)
         late = sorted(
             (
@@ -77,7 +77,7 @@ class DiagnosticTool:
             f"no heartbeat from {node} for {silence:.1f} s; the usual interval is {beats[node].interval:.1f} s"
             for silence, node in late
         ]
-        return Report("heartbeats", not late, tuple(findings))
+        return DiagnosticReport("heartbeats", not late, tuple(findings))
 
 
 def _members(count: int) -> str:

@@ -229,7 +229,7 @@ class RepeatFilter(logging.Filter):
         self._counts: OrderedDict[tuple[str, int, str], _EventCount] = OrderedDict()
 
     def filter(self, record: logging.LogRecord) -> bool:
-        if record.levelno <= logging.DEBUG or isinstance(record, _Summary):
+        if record.levelno <= logging.DEBUG or isinstance(record, _RepeatSummary):
             return True
         text = record.msg.get("event", "") if isinstance(record.msg, dict) else record.msg
         key = (record.name, record.levelno, str(text))
@@ -256,10 +256,10 @@ class RepeatFilter(logging.Filter):
         more = seen.count - self._repeats
         if more <= 0:
             return []
-        return [_Summary(name, level, "", 0, f"{text} … repeated {more} times", None, None)]
+        return [_RepeatSummary(name, level, "", 0, f"{text} … repeated {more} times", None, None)]
 
 
-class _Summary(logging.LogRecord):
+class _RepeatSummary(logging.LogRecord):
     """Record that reports dropped repetitions. Exempt from the filter."""
 
 

@@ -50,7 +50,7 @@ class Metric(Struct, frozen=True):
             raise ValueError(f"{self.name!r} has a sample that does not fit its labels {self.labels}")
 
 
-Source = Callable[[], Iterable[Metric]]
+MetricSource = Callable[[], Iterable[Metric]]
 """Function that returns current metrics. Called for each scrape on the event loop's thread, so it must not block."""
 Value = float | tuple[float, str]
 """Value of a metric, alone or with the description that the metric exports."""

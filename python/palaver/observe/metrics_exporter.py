@@ -15,7 +15,7 @@ from prometheus_client.exposition import CONTENT_TYPE_PLAIN_0_0_4, generate_late
 from prometheus_client.registry import Collector
 
 from palaver.observe.histogram import Histogram
-from palaver.observe.metric import Metric, Source
+from palaver.observe.metric import Metric, MetricSource
 
 _log = logging.getLogger(__name__)
 
@@ -29,13 +29,13 @@ class MetricsExporter:
 
     content_type = CONTENT_TYPE_PLAIN_0_0_4
 
-    def __init__(self, sources: Mapping[str, Source]) -> None:
+    def __init__(self, sources: Mapping[str, MetricSource]) -> None:
         self._sources = dict(sources)
         self._registry = CollectorRegistry()
-        self._registry.register(_Sources(self._sources))
+        self._registry.register(_SourceCollector(self._sources))
         ProcessCollector(registry=self._registry)
 
-    def add(self, name: str, source: Source) -> None:
+    def add(self, name: str, source: MetricSource) -> None:
         """Add a source, or replace the one with this name."""
         self._sources[name] = source
 
@@ -59,10 +59,10 @@ def _as_json(family: Family) -> dict[str, object]:
     return {"kind": family.type, "help": family.documentation, "samples": samples}
 
 
-class _Sources(Collector):
+class _SourceCollector(Collector):
     """Adapter between the sources and prometheus_client."""
 
-    def __init__(self, sources: Mapping[str, Source]) -> None:
+    def __init__(self, sources: Mapping[str, MetricSource]) -> None:
         self._by_name = sources
 
     def describe(self) -> Iterable[Family]:

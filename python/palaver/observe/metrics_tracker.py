@@ -13,7 +13,7 @@ SMOOTHING: Final = 1 / 8
 """Weight of the latest interval in the average, as for round-trip times in TCP (RFC 6298 § 2)."""
 
 
-class Heartbeats(Struct):
+class HeartbeatStats(Struct):
     """Times at which a member was heard from."""
 
     last: float
@@ -25,7 +25,7 @@ class Heartbeats(Struct):
     """Longest interval between two heartbeats, in seconds."""
 
 
-class Summary(Struct, frozen=True, rename="camel"):
+class GossipSummary(Struct, frozen=True, rename="camel"):
     """Totals of all counters, for `palaver members --json` and the admin API."""
 
     gossips: int
@@ -48,7 +48,7 @@ class MetricsTracker:
     def __init__(self, max_nodes: int = MAX_NODES) -> None:
         self._max = max_nodes
         self._gossip: dict[str, int] = {}
-        self._heartbeats: dict[str, Heartbeats] = {}
+        self._heartbeats: dict[str, HeartbeatStats] = {}
         self._suspicions: dict[str, int] = {}
         self._untracked = 0
 
@@ -63,7 +63,7 @@ class MetricsTracker:
         return {node: beats.last for node, beats in self._heartbeats.items()}
 
     @property
-    def heartbeats(self) -> Mapping[str, Heartbeats]:
+    def heartbeats(self) -> Mapping[str, HeartbeatStats]:
         """Heartbeat statistics by node id."""
         return self._heartbeats
 
@@ -81,7 +81,7 @@ class MetricsTracker:
         beats = self._heartbeats.get(node_id)
         if beats is None:
             if self._has_room_for(self._heartbeats, node_id):
-                self._heartbeats[node_id] = Heartbeats(now)
+                self._heartbeats[node_id] = HeartbeatStats(now)
             return
         passed = now - beats.last
         if passed <= 0:
@@ -99,9 +99,9 @@ class MetricsTracker:
         for counts in (self._gossip, self._heartbeats, self._suspicions):
             counts.pop(node_id, None)
 
-    def get_summary(self) -> Summary:
+    def get_summary(self) -> GossipSummary:
         worst = sorted(self._suspicions.items(), key=lambda item: (-item[1], item[0]))[:5]
-        return Summary(
+        return GossipSummary(
             gossips=sum(self._gossip.values()),
             heartbeats=sum(beats.count for beats in self._heartbeats.values()),
             suspicions=sum(self._suspicions.values()),

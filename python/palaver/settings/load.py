@@ -40,7 +40,7 @@ CREDENTIALS_PREFIX: Final = "palaver_"
 """Prefix that systemd adds to file names for a whole directory: LoadCredential=palaver:/etc/palaver/secrets."""
 
 
-class Credential(NamedTuple):
+class CredentialFile(NamedTuple):
     path: Path
     setting: str
     text: str
@@ -48,16 +48,16 @@ class Credential(NamedTuple):
     """Reason why the file cannot be read, or empty."""
 
 
-def credentials(directory: Path, groups: Container[str]) -> Iterator[Credential]:
+def credentials(directory: Path, groups: Container[str]) -> Iterator[CredentialFile]:
     """Yield the files for settings of these groups. Other files are ignored, and the directory need not exist."""
     for path in sorted(directory.iterdir()) if directory.is_dir() else ():
         setting = path.name.removeprefix(CREDENTIALS_PREFIX)
         if setting.partition(".")[0] not in groups or path.is_dir():
             continue
         try:
-            yield Credential(path, setting, read_text(path))
+            yield CredentialFile(path, setting, read_text(path))
         except TextFileError as fault:
-            yield Credential(path, setting, "", str(fault))
+            yield CredentialFile(path, setting, "", str(fault))
 
 
 _BACKSLASH: Final = "in single quotes, a backslash is an ordinary character ('C:\\…')"
@@ -136,7 +136,7 @@ def key_lines(text: str) -> dict[KeyPath, int]:
 
     The result is only reliable for text that tomllib accepts. Invalid text raises no error.
     """
-    scanner = _Scanner(text)
+    scanner = _TomlKeyScanner(text)
     with contextlib.suppress(_ScanError):  # the lines found so far are still useful
         scanner.document()
     return scanner.lines
@@ -155,7 +155,7 @@ class _ScanError(Exception):
     """Invalid TOML syntax."""
 
 
-class _Scanner:
+class _TomlKeyScanner:
     def __init__(self, text: str) -> None:
         self.lines: dict[KeyPath, int] = {}
         self._tables: dict[KeyPath, int] = {}  # number of previous [[path]] headers
@@ -351,7 +351,7 @@ def read(
     state: str | Path | None = None,
 ) -> tuple[Settings | None, list[Problem]]:
     """Load settings like `load`, but return the problems as data. The settings are None if there are problems."""
-    reader = _Reader(base or Settings())
+    reader = _SettingsReader(base or Settings())
     if path is not None:
         reader.file(Path(path))
     environ = environ or {}
@@ -407,7 +407,7 @@ def _other_sources_hint(path: str, environ: Mapping[str, str]) -> str:
     return f"; {path} may also come from {variable}, or from the file {path} in {folder}"
 
 
-class _Reader:
+class _SettingsReader:
     """Collector of values with their sources, and of problems."""
 
     def __init__(self, base: Settings) -> None:

@@ -9,7 +9,7 @@ import msgspec
 import pytest
 
 from palaver.admin.api import merge_pages
-from palaver.admin.operation import Call, Operation
+from palaver.admin.operation import Operation, OperationCall
 from palaver.admin.requests import MAX_RESPONSE_BYTES, AdminRequest, RequestExecutor
 from palaver.admin.schemas import ListQuery, NodeRef, PageQuery, RoomPage, RoomView
 from palaver.admin.views import page
@@ -65,7 +65,7 @@ def test_the_largest_rooms_of_a_cluster_are_those_of_all_nodes() -> None:
 
 
 def responder(rooms: list[RoomView]) -> RequestExecutor:
-    def verb(call: Call) -> RoomPage:
+    def verb(call: OperationCall) -> RoomPage:
         return page_of(rooms, call.query.limit, call.query.cursor)
 
     operation = Operation("GET", "/v1/rooms", "listRooms", "", verb, RoomPage, ListQuery)

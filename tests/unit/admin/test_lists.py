@@ -12,7 +12,7 @@ from harness.crowd import count_instructions
 from harness.plane import Stage
 from harness.settings import node_settings
 from palaver.admin import BansApi, RoomsApi
-from palaver.admin.operation import Call, Operation
+from palaver.admin.operation import Operation, OperationCall
 from palaver.admin.rooms import SEARCH_BATCH, search_names
 from palaver.admin.schemas import Order, PageQuery
 from palaver.admin.views import page, room_sort_key
@@ -45,7 +45,7 @@ class Operator:
 
     def page(self, id: str, **query: Any) -> Any:
         operation = next(each for each in self.operations if each.id == id)
-        answer = operation.handler(Call({"room": "large"}, operation.query(**query), None))
+        answer = operation.handler(OperationCall({"room": "large"}, operation.query(**query), None))
         return asyncio.run(answer) if asyncio.iscoroutine(answer) else answer
 
 

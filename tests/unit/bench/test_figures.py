@@ -8,7 +8,7 @@ import subprocess
 import sys
 from contextlib import ExitStack
 
-from palaver.bench.plot import Bar, Line, bar_chart, line_plot, log_axis, zero_axis
+from palaver.bench.plot import Bar, PlotSeries, bar_chart, line_plot, log_axis, zero_axis
 from palaver.bench.results import latency_of
 from palaver.bench.server_process import ServerProcess, find_listener
 from palaver.settings.addresses import host_addresses
@@ -83,6 +83,6 @@ def test_axes_hold_all_values_between_round_ticks() -> None:
 
 
 def test_names_in_plots_are_escaped() -> None:
-    line = line_plot("a < b", zero_axis("x", [1]), zero_axis("y", [1]), [Line("<&>", [(0, 0), (1, 1)])])
+    line = line_plot("a < b", zero_axis("x", [1]), zero_axis("y", [1]), [PlotSeries("<&>", [(0, 0), (1, 1)])])
     bar = bar_chart("a < b", "µs", [Bar("<&>", 1.0)], "palaver")
     assert all("&lt;&amp;&gt;" in svg and "a &lt; b" in svg for svg in (line, bar))

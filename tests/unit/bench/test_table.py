@@ -7,7 +7,7 @@ import io
 import pytest
 from rich.console import Console
 
-from palaver.bench.results import Latency, LoadTestResults, StageResults
+from palaver.bench.results import LatencyDistribution, LoadTestResults, StageResults
 from palaver.bench.table import show
 
 NAME = "candidates, ten at a time"
@@ -15,7 +15,7 @@ NAME = "candidates, ten at a time"
 
 def printed(width: int | None, rate: float = 123_456.0) -> list[str]:
     """The lines of the table on a terminal of that width; None: in a pipe."""
-    late = Latency(12_345, 142.1, 137.2, 184.3, 243.4, 24_311.1, 24_311.1, [])
+    late = LatencyDistribution(12_345, 142.1, 137.2, 184.3, 243.4, 24_311.1, 24_311.1, [])
     stage = StageResults(NAME, 1_234_567, 1_234_567, 0, 0, 0, 0, 0, 0, rate, late, None, late, None, None)
     figures = LoadTestResults(
         "people", "ws://a", 20.0, 15_000, 0, [stage], late, None, 0.0, None, None, None, [], {}, {}, []

@@ -31,7 +31,7 @@ from google.protobuf.message import DecodeError
 from livekit.protocol import agent
 from livekit.protocol.models import Room
 
-from palaver.admin.operation import Call, Operation
+from palaver.admin.operation import Operation, OperationCall
 from palaver.doors.client import ClientListener, InProcessClient, RequestRefused
 from palaver.doors.livekit.participant import AGENT_STORE, SERVER_INFO
 from palaver.doors.livekit.room_service import AdminApi, Administer
@@ -98,7 +98,7 @@ class AgentWorkerDoor:
     def routes(self) -> list[web.RouteDef]:
         return [web.get("/agent", self._serve)]
 
-    def _show_chat(self, call: Call) -> Conversation:
+    def _show_chat(self, call: OperationCall) -> Conversation:
         room = self._rooms.get(call.path["room"])
         job = None if room is None else room.jobs.get(call.path["job"])
         return Conversation([] if job is None else job.chat)

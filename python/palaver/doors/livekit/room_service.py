@@ -14,7 +14,7 @@ from livekit.protocol.models import DataPacket, ParticipantInfo, Room, TrackInfo
 from msgspec.structs import replace
 
 from palaver.admin import AdminResponse
-from palaver.admin.operation import Call, Operation
+from palaver.admin.operation import Operation, OperationCall
 from palaver.admin.requests import AdminRequest
 from palaver.admin.schemas import MAX_PAGE, MessageSent, ParticipantPage, ParticipantView, RoomPage, RoomView
 from palaver.doors.livekit.data_packets import DEFAULT_TOPIC, data_of
@@ -101,7 +101,7 @@ class AdminTokens:
         )  # fmt: skip
         """Operations that nodes request from each other."""
 
-    def _show_demotion(self, call: Call) -> RoleRevocations:
+    def _show_demotion(self, call: OperationCall) -> RoleRevocations:
         room, identity = self._rooms.get(call.path["room"]), call.path["identity"]
         demotion = None if room is None else room.role_revocations.roles.get(identity)
         return RoleRevocations({} if demotion is None else {identity: demotion})

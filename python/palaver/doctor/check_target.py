@@ -31,7 +31,7 @@ class RunningNode(Struct, frozen=True):
         return self.report.attention is not None
 
 
-class Subject(Struct, frozen=True):
+class CheckTarget(Struct, frozen=True):
     """Settings to check, with the node that uses them. Without a node, the checks are those before a start."""
 
     settings: Settings
