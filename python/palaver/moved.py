@@ -124,9 +124,9 @@ doctor.turn: Server=StunServer about_refusal=refusal_message about_silence=no_an
 doctor.webhooks: look=check
 file_owner: reason_of=explain_file_error
 gateway.client_gateway: gateway.adoption gateway.farewell gateway.pull_handler ANSWER_SECONDS=LAST_CLOSE_SECONDS
-    Adoption=AdoptedSocketProtocol Leaver=Item NOWHERE=SHUTDOWN_REASON STEP_SECONDS=MIN_STEP_SECONDS
-    farewell=redirect_reason leave_in_turn=run_staggered
-gateway.close_codes: BadClose=InvalidClose may_be_sent=is_sendable
+    Adoption=AdoptedSocketProtocol Leaver=Item NOWHERE=SHUTDOWN_REASON PullHandler=QueueingHandler
+    STEP_SECONDS=MIN_STEP_SECONDS farewell=redirect_reason leave_in_turn=run_staggered
+gateway.close_codes: BadClose=InvalidCloseFrame Close=CloseFrame may_be_sent=is_sendable
 gateway.connection: gateway.frame_reader Receiver=FrameHandler
 gateway.connection_table: gateway.table gateway.timer_wheel Due=TimerEntry MANY=BUSY_CONNECTIONS
     MAX_PAUSE=MAX_TICK_SECONDS MAX_PAUSE_AMONG_MANY=MAX_TICK_SECONDS_WHEN_BUSY
@@ -135,6 +135,7 @@ gateway.handshake: Wish=UpgradeOptions answer_to=answer_request closer_look=answ
     head_is_hopeless=cannot_be_http too_large=head_too_large
 gateway.handshake_advice: gateway.advice about_bytes=advice_for_first_bytes about_tls=advice_for_tls_error
 gateway.inbox: gateway.pull BACKLOG_CONNECTIONS=MAX_PENDING_CONNECTIONS INBOX_MESSAGES=MAX_INBOX_MESSAGES
+    Queue=ClosableQueue
 gateway.keepalive: gateway.pulse BEATS_PER_PING=CHECKS_PER_PING Pulse=KeepaliveAction pulse=keepalive_action
 gateway.message_handler: receiver=batch_receiver
 gateway.policy: normal_origin=normalize_origin
@@ -213,37 +214,42 @@ protocol.schema: portable=to_ecma_pattern
 protocol.text: protocol.free_text FREE=palaver.protocol.types.FREE_TEXT compose=normalize_fields fault_of=broken_rule
     find_fault=find_invalid_text
 rooms.event_dispatcher: rooms.conversation rooms.telling Conversation=RoomMessages Telling=EventDispatcher
-rooms.fault_injection: rooms.faults
+rooms.fault_injection: rooms.faults Faults=FaultInjector
 rooms.merge: rooms.reunion reunite=merge_rooms
-rooms.observer: Life=RoomIncarnation
+rooms.observer: Life=RoomIncarnation Observation=ObservedEvent
 rooms.participant: rooms.media rooms.producers rooms.quality rooms.statistics EARLY_CANDIDATES=MAX_EARLY_CANDIDATES
     EARLY_SECONDS=EARLY_CANDIDATE_SECONDS MAX_RINGS=MAX_STATS_RINGS Measured=StatsSubject MediaOrders=MediaCommands
-    NAMESAKES=MAX_DUPLICATE_IDS REMEMBERED=MAX_REPLIES REMEMBERED_IDS=MAX_CLOSED_IDS
-    TOLD_SECONDS=MIN_QUALITY_INTERVAL_SECONDS score=mean_opinion_score
+    NAMESAKES=MAX_DUPLICATE_IDS Producers=ProducerRegistry Quality=ConnectionQuality REMEMBERED=MAX_REPLIES
+    REMEMBERED_IDS=MAX_CLOSED_IDS Statistics=ParticipantStats TOLD_SECONDS=MIN_QUALITY_INTERVAL_SECONDS
+    score=mean_opinion_score
 rooms.peer_to_peer: rooms.peer_link rooms.peer_links PeerLink=PeerConnection PeerLinks=PeerConnections
 rooms.replica: rooms.record rooms.snapshot LinkRecord=PeerConnectionRecord Restoring=RoomRestorer
     SeatRecord=ParticipantRecord copy_of=record_of link_record=connection_record rebuild=restore_room
     relayed=relayed_event seat_record=participant_record take=take_snapshot
-rooms.rights: rooms.demotions rooms.mutes rooms.role Demotions=RoleRevocations Need=RequiredGrant
+rooms.rights: rooms.demotions rooms.mutes rooms.role Demotions=RoleRevocations Mutes=ModeratorMutes Need=RequiredGrant
     REMEMBERED=MAX_REVOCATIONS
 rooms.room: rooms.changes rooms.gone rooms.knocks rooms.lock Changes=DirtyRecords Gone=DepartedPeers KNOCKS=MAX_KNOCKS
-    united=merge_locks
+    Knocks=KnockThrottle united=merge_locks
 rooms.room_media: rooms.published Published=RoomMedia
-rooms.session: rooms.log Happening=SessionEvent PASSED_ON=RELAYED_EVENTS Sink=MessageSink
-rooms.session_manager: rooms.entropy rooms.seat_request SeatRequest=JoinRequest
-rtc: Outlet=SenderTrack with_loopback=addresses_with_loopback
+rooms.session: rooms.log Entry=LogEntry Happening=SessionEvent PASSED_ON=RELAYED_EVENTS Sink=MessageSink
+rooms.session_manager: rooms.entropy rooms.seat_request Entropy=RandomBytePool SeatRequest=JoinRequest
+rooms.speakers: Speakers=SpeakerTracker
+rooms.timers: Timers=TimerQueue
+rtc: Agreement=NegotiatedSections NothingUsable=NoUsableMedia Outlet=SenderTrack rejection=reject_all
+    whole_answer=complete_answer with_loopback=addresses_with_loopback
 rtc.addresses: gathering_on=gather_on replaceable=original_function with_loopback=addresses_with_loopback
 rtc.connection: rtc.task_watch Made=TaskSource tasks_watched=watch_tasks
 rtc.fanout: rtc.pictures Outlet=SenderTrack Pictures=FrameCopier
 rtc.timeline: Stamper=TimelineConverter
-sdp.agreement: rtc.agreement
+sdp: Agreement=NegotiatedSections NothingUsable=NoUsableMedia rejection=reject_all whole_answer=complete_answer
+sdp.agreement: rtc.agreement Agreement=NegotiatedSections
 sdp.answer: rtc.answer rejection=reject_all whole_answer=complete_answer
-sdp.bundle: rtc.bundle
-sdp.codecs: rtc.codecs
+sdp.bundle: rtc.bundle Group=BundleGroup Transport=TransportAttributes
+sdp.codecs: rtc.codecs Format=PayloadFormat
 sdp.description: rtc.description
 sdp.offer: rtc.offer NothingUsable=NoUsableMedia
 sdp.simulcast: rtc.simulcast
-sdp.text: rtc.sdp_text
+sdp.text: rtc.sdp_text MediaText=ParsedMediaSection SdpText=ParsedSdp
 settings.addresses: settings.broken settings.ice_urls settings.origins Broken=BrokenRule is_entry=is_origin_entry
     nearest_ice_url=suggest_ice_url normal_origin=normalize_origin
 settings.cluster_rules: advertised=parse_advertised
@@ -292,18 +298,23 @@ signaling.administration: signaling.muting PRIVATE=OWNER_ENABLED_SOURCES mute_by
 signaling.admission: signaling.attributes signaling.refusals CLASSES=RATE_CLASSES NEEDS=REQUIRED_GRANTS
     Refusals=ErrorLimiter STATES=ALLOWED_STATES Shed=LoadShedding TOLD=BROADCAST_METHODS changed=changed_attributes
     check=check_attributes require=require_grant size=attributes_size
-signaling.bans: signaling.ruling signaling.rulings age=creation_key as_one=merge_rulings
+signaling.bans: signaling.ruling signaling.rulings Ruling=BanRecord Rulings=BanStore age=creation_key
+    as_one=merge_rulings
 signaling.handlers.media_control: ERRORS_TOLD=MAX_LOGGED_ERRORS NOT_OURS=DEVICE_ERRORS
-signaling.handlers.session: MAX_ATTRIBUTES=palaver.signaling.admission.MAX_ATTRIBUTES
+signaling.handlers.session: Authentication=JoinAuthenticator MAX_ATTRIBUTES=palaver.signaling.admission.MAX_ATTRIBUTES
+signaling.keys: Key=VerificationKey
 signaling.media: signaling.ice_servers signaling.negotiation signaling.publishing signaling.sdp signaling.stream_router
-    ALLOWED_NAMES=MAX_ALLOWED_IDENTITIES Within=TimeLimit refusal=to_protocol_error
-signaling.message: signaling.rate_limit signaling.repeats
+    ALLOWED_NAMES=MAX_ALLOWED_IDENTITIES Negotiation=MediaNegotiator Publishing=ProducerManager Within=TimeLimit
+    refusal=to_protocol_error
+signaling.message: signaling.rate_limit signaling.repeats Bucket=RateLimiter Meter=RateLimitState Meters=RateLimitStates
+    change_once=apply_idempotently
 signaling.message_handler: MAX_REFUSALS=palaver.signaling.admission.MAX_REFUSALS
-signaling.ports: Away=RoomElsewhere Departure=ForwardedClient FarRoom=RemoteRoomQuery KeysAsked=KeysRequested
-signaling.router: signaling.questions signaling.relays Answer=RoomReply Question=RoomQuery Questions=RoomQueries
+signaling.ports: Away=RoomElsewhere Departure=ForwardedClient FarRoom=RemoteRoomQuery Forwarding=ClientForwarder
+    KeysAsked=KeyRefreshPending
+signaling.router: signaling.questions signaling.relays Answer=RoomReply Question=RoomQuery Questions=RoomQueryHandler
     Relays=FastPathFactory Verb=HandlerMethod ask=query_owner
-signaling.tokens: signaling.jws signaling.payload signaling.plain_token signaling.token_faults Video=VideoGrants
-    bare_token=strip_token plain_claims=claims_of why_no_jwt=explain_malformed_token
+signaling.tokens: signaling.jws signaling.payload signaling.plain_token signaling.token_faults Parts=TokenParts
+    Video=VideoGrants bare_token=strip_token plain_claims=claims_of why_no_jwt=explain_malformed_token
     why_not_signed=explain_bad_signature
 webhooks.delivery: Away=ReceiverUnavailable
 webhooks.event_encoder: webhooks.narrator Life=palaver.rooms.observer.RoomIncarnation Narrator=EventEncoder

@@ -11,7 +11,7 @@ from harness.plane import SDP, Client, Stage
 from harness.settings import node_settings
 from palaver.protocol.codec import JSON, MSGPACK
 from palaver.rooms.room import Room
-from palaver.rooms.session import Entry, RoomLog
+from palaver.rooms.session import LogEntry, RoomLog
 
 LIMITS: Final = {"requests_per_second": 20, "request_burst": 20, "candidates_per_second": 10, "candidate_burst": 10}
 
@@ -46,7 +46,7 @@ class RelayScenario:
         return rooms.get("room")
 
     @property
-    def entries(self) -> list[Entry]:
+    def entries(self) -> list[LogEntry]:
         return [] if self.room is None else list(self.room.log.after(0) or ())
 
     def apply_step(self, step: tuple[Any, ...]) -> None:

@@ -8,7 +8,7 @@ from typing import Any
 from palaver.protocol.types import Source
 from palaver.protocol.webhooks import SOURCES
 from palaver.rooms.rights import SOURCES as ALL
-from palaver.rooms.rights import Mutes
+from palaver.rooms.rights import ModeratorMutes
 from palaver.rooms.room import Room
 
 Event = dict[str, Any]
@@ -22,7 +22,7 @@ class ReplayedRoom:
         self.attributes: dict[str, str] = {}
         self.max_peers: int | None = None
         self.lock: Event | None = None
-        self.mutes = Mutes()
+        self.mutes = ModeratorMutes()
         self.is_open = False
         for event in events:
             self._apply(event)

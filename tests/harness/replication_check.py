@@ -60,7 +60,7 @@ class ReplicationCheckStage(Stage):
             known = msgspec.msgpack.decode(records, type=replica.Snapshot)
             replica.rebuild(known, sessions, CLOCK_OFFSET_SECONDS)
         for session in sessions.sessions.values():
-            successor.auth.token_life.schedule(session)
+            successor.auth.token_expiry.schedule(session)
         shadows = {caller.connection: self._attach(successor, caller) for caller in callers}
         chance.setstate(self._chance.getstate())
         successor.messages.received_together(shadows[sender], list(messages))  # type: ignore[index]

@@ -22,7 +22,7 @@ from harness.process import NodeProcess, serving_process, write_settings
 from palaver.client import Client, connect
 from palaver.errors import StartError
 from palaver.ledger import SqliteLedger
-from palaver.signaling.bans import Ruling
+from palaver.signaling.bans import BanRecord
 
 
 @asynccontextmanager
@@ -136,8 +136,8 @@ async def test_every_acknowledged_ban_outlives_a_kill(tmp_path: Path) -> None:
             assert await operator.banned() >= acknowledged
 
 
-def ruling(number: int) -> Ruling:
-    return Ruling(
+def ruling(number: int) -> BanRecord:
+    return BanRecord(
         id=f"b_{number}", kind="ban", identity=f"somebody-{number}", made_at=1.0, by="operator", until=4e9 + number
     )
 

@@ -20,7 +20,7 @@ from palaver.doors.whip import select_producers
 from palaver.protocol.methods.invitation import CreateInvitation
 from palaver.protocol.methods.producer import ProducerInfo
 from palaver.rooms.participant import Participant
-from palaver.sdp.text import SdpText
+from palaver.sdp.text import ParsedSdp
 from palaver.signaling.administration import OPERATOR
 
 
@@ -53,7 +53,7 @@ async def test_every_simulcast_layer_of_obs_is_accepted() -> None:
         answer = await ask(endpoint_url(node, "/whip/studio"), body=OBS, token=node.token("obs"))
         assert answer.status == 201
         assert answer.headers["Content-Type"] == "application/sdp"
-        video = SdpText.parse(answer.text).media[1]
+        video = ParsedSdp.parse(answer.text).media[1]
         assert video.attributes["rid"] == ["0 recv", "1 recv", "2 recv"]
         assert video.attributes["simulcast"] == ["recv 0;1;2"]
         assert [producer.source for producer in people(node)[0].producers.values()] == ["microphone", "camera"]

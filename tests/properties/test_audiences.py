@@ -14,7 +14,7 @@ from palaver.protocol.events import ProducerClosed
 from palaver.protocol.methods.table import METHODS
 from palaver.rooms.event_dispatcher import EventDispatcher
 from palaver.rooms.participant import Participant
-from palaver.rooms.session import Entry
+from palaver.rooms.session import LogEntry
 
 MUCH = 10**9
 STEPS = 1000
@@ -22,7 +22,7 @@ ASKED = sorted(METHODS.keys() - {"join", "disconnect", "kickUser", "lockRoom", "
 """All but what keeps people out, who are to come again."""
 
 
-def is_told_late(entry: Entry, participant: Participant) -> bool:
+def is_told_late(entry: LogEntry, participant: Participant) -> bool:
     """Of a producer that is closed, those are told after a resume who received another one of its id."""
     return type(entry.event) is ProducerClosed and entry.event.id in participant.lost_producers
 
@@ -32,7 +32,7 @@ def test_those_are_told_for_whom_an_event_is_visible(seed: int, monkeypatch: pyt
     met = Counter[str]()
     tell_many = EventDispatcher._send_to_many
 
-    def compare(telling: EventDispatcher, entry: Entry) -> None:
+    def compare(telling: EventDispatcher, entry: LogEntry) -> None:
         reached = {id(session) for session in telling._listeners(entry)}
         for each in telling.participants.values():
             is_reached = id(each.session) in reached and each.peer != entry.but

@@ -12,7 +12,7 @@ from hypothesis import HealthCheck, example, given, settings
 from hypothesis import strategies as st
 
 from palaver.gateway import ClientGateway
-from palaver.gateway.close_codes import Close, close_payload, is_sendable, parse_close
+from palaver.gateway.close_codes import CloseFrame, close_payload, is_sendable, parse_close
 from palaver.gateway.handshake import HealthProbe, Refusal, Upgrade, answer_request, answer_request_slow_path
 from palaver.gateway.policy import HandshakePolicy
 from palaver.protocol.codec import BINARY, TEXT
@@ -275,10 +275,10 @@ def test_a_close_that_may_be_sent_reads_back(code: int, reason: str) -> None:
     try:
         payload = close_payload(code, reason)
     except ValueError:
-        assert not isinstance(parse_close(code.to_bytes(2, "big")), Close)
+        assert not isinstance(parse_close(code.to_bytes(2, "big")), CloseFrame)
         return
     close = parse_close(payload)
-    assert isinstance(close, Close)
+    assert isinstance(close, CloseFrame)
     assert close.code == code
     assert reason.encode("utf-8", "replace").decode().startswith(close.reason)
 

@@ -10,7 +10,7 @@ import jwt
 from hypothesis import example, given
 from hypothesis import strategies as st
 
-from palaver.signaling.tokens import Parts, parts_of
+from palaver.signaling.tokens import TokenParts, parts_of
 
 headers = st.dictionaries(
     st.sampled_from(["alg", "typ", "kid", "crit", "b64", "x"]),
@@ -25,16 +25,16 @@ segments = st.one_of(
 tokens = st.lists(segments, min_size=1, max_size=4).map(b".".join)
 
 
-def outcome(read: Any, token: bytes) -> Parts | str:
+def outcome(read: Any, token: bytes) -> TokenParts | str:
     try:
         return read(token)  # type: ignore[no-any-return]
     except (jwt.PyJWTError, ValueError, RecursionError):
         return "refused"
 
 
-def by_the_library(token: bytes) -> Parts:
+def by_the_library(token: bytes) -> TokenParts:
     parts = jwt.PyJWS().decode_complete(token, options={"verify_signature": False})
-    return Parts(parts["header"], parts["payload"], parts["signature"])
+    return TokenParts(parts["header"], parts["payload"], parts["signature"])
 
 
 @given(tokens)

@@ -14,7 +14,7 @@ from hypothesis import strategies as st
 from harness.offers import data_channel, media, offer
 from palaver.media._engine import Engine
 from palaver.media.native import CODECS
-from palaver.sdp import Agreement, Offer, SdpError
+from palaver.sdp import NegotiatedSections, Offer, SdpError
 
 WHOLE = offer(
     media("opus", "a=extmap:1 urn:ietf:params:rtp-hdrext:ssrc-audio-level", "a=sendonly"),
@@ -80,7 +80,7 @@ def answered(engine: Engine, text: str) -> bool:
 def test_the_offer_that_is_changed_is_a_good_one(engine: Engine) -> None:
     good = Offer.parse("\r\n".join([*WHOLE, ""]), CODECS, data=True)
     assert len(good.accepted) == 3
-    assert answered(engine, Agreement().extend(good).description(good).text)
+    assert answered(engine, NegotiatedSections().extend(good).description(good).text)
 
 
 @given(changes)
@@ -94,7 +94,7 @@ def test_an_offer_with_faults_is_answered_or_refused(engine: Engine, faults: lis
     try:
         parsed = Offer.parse(text, CODECS, data=True)
         parsed.require(CODECS)
-        agreed = Agreement().extend(parsed)
+        agreed = NegotiatedSections().extend(parsed)
     except SdpError:
         return
     assert agreed is not None, "nothing was agreed on before"

@@ -10,7 +10,7 @@ from hypothesis import strategies as st
 from harness.offers import data_channel, media, offer
 from harness.plane import Client, Refusal, Stage
 from harness.replication_check import ReplicationCheckStage
-from palaver.sdp.text import SdpText
+from palaver.sdp.text import ParsedSdp
 
 Flow = tuple[str, str, str]
 """(from, to, kind): what one sends another."""
@@ -61,7 +61,7 @@ def receiver_of(maker: str) -> str:
 def flows(sdp: str, maker: str) -> set[Flow]:
     """What is sent if all goes by this description of one of the two."""
     other = receiver_of(maker)
-    text = SdpText.parse(sdp) if "m=" in sdp else None
+    text = ParsedSdp.parse(sdp) if "m=" in sdp else None
     found = set[Flow]()
     for section in () if text is None else text.media:
         assert text is not None
@@ -156,7 +156,7 @@ class Endpoint:
         """Takes what it was told; whether there was anything."""
         told = self.client.take("transportOffer", "transportAnswer")
         for each in told:
-            text = SdpText.parse(each["sdp"])
+            text = ParsedSdp.parse(each["sdp"])
             theirs = [section.direction(text.attributes) for section in text.media]
             found = [(way in ("sendrecv", "recvonly"), way in ("sendrecv", "sendonly")) for way in theirs]
             if each["event"] == "transportAnswer":

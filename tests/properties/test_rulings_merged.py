@@ -13,7 +13,7 @@ from harness.settings import node_settings
 from palaver.ledger import MemoryLedger
 from palaver.settings import LiveSettings
 from palaver.sharing.records.digests import RecordDigests
-from palaver.signaling.bans import Ruling, Rulings
+from palaver.signaling.bans import BanRecord, BanStore
 
 NOW = 1_700_000_000.0
 
@@ -22,24 +22,24 @@ ends = st.none() | st.integers(1, 4).map(lambda n: NOW + n)
 
 
 @st.composite
-def records(draw: Any) -> Ruling:
+def records(draw: Any) -> BanRecord:
     """One of the versions that a record may have. What never changes of it follows from its id."""
     number = draw(numbers)
     kind = "ban" if number % 3 else "revoke"
-    made = Ruling(f"b{number}", kind, "bob", NOW - number // 2, draw(st.sampled_from("xy")), "room")
+    made = BanRecord(f"b{number}", kind, "bob", NOW - number // 2, draw(st.sampled_from("xy")), "room")
     if kind == "revoke":
         return replace(made, before=NOW - draw(numbers))
     return replace(made, until=draw(ends), lifted=draw(st.booleans()), reason=draw(st.sampled_from(["", "spam"])))
 
 
-def node(*told: Iterable[Ruling]) -> Rulings:
-    rulings = Rulings(MemoryLedger(), LiveSettings(node_settings()))
+def node(*told: Iterable[BanRecord]) -> BanStore:
+    rulings = BanStore(MemoryLedger(), LiveSettings(node_settings()))
     for each in told:
         rulings.apply_replicated(each, NOW)
     return rulings
 
 
-def held(rulings: Rulings) -> Any:
+def held(rulings: BanStore) -> Any:
     digests = RecordDigests()
     for each in rulings.records():
         digests.toggle(each)
@@ -47,7 +47,7 @@ def held(rulings: Rulings) -> Any:
 
 
 @given(told=st.lists(records(), max_size=12), cut=st.integers(0, 12), data=st.data())
-def test_merging_is_commutative_associative_and_idempotent(told: list[Ruling], cut: int, data: Any) -> None:
+def test_merging_is_commutative_associative_and_idempotent(told: list[BanRecord], cut: int, data: Any) -> None:
     whole = held(node(told))
     assert held(node(data.draw(st.permutations(told)))) == whole
     assert held(node(told[cut:], told, told[:cut])) == whole
@@ -59,7 +59,7 @@ def test_merging_is_commutative_associative_and_idempotent(told: list[Ruling], c
 @given(untils=st.lists(ends, min_size=1, max_size=6), data=st.data())
 def test_bans_of_several_nodes_join_as_those_of_one(untils: list[float | None], data: Any) -> None:
     bans = [
-        Ruling(f"b{number}", "ban", "bob", NOW - 10 + number, str(number), "room", until)
+        BanRecord(f"b{number}", "ban", "bob", NOW - 10 + number, str(number), "room", until)
         for number, until in enumerate(untils)
     ]
     alone = node()
@@ -73,7 +73,7 @@ hours = st.floats(-1e5, 1e5)
 
 @given(until=st.floats(NOW, 2e9), clocks=st.lists(hours, max_size=5))
 def test_a_ruling_is_the_same_by_every_clock(until: float, clocks: list[float]) -> None:
-    told = ruling = Ruling("b", "ban", "bob", NOW, "operator", until=until)
+    told = ruling = BanRecord("b", "ban", "bob", NOW, "operator", until=until)
     for ahead in clocks:
         told = told.shift_clock(ahead)
     assert told.version == ruling.version

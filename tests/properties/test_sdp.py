@@ -9,7 +9,7 @@ from hypothesis import example, given
 from hypothesis import strategies as st
 
 from palaver.protocol.errors import ProtocolError
-from palaver.sdp.text import SdpError, SdpText
+from palaver.sdp.text import ParsedSdp, SdpError
 from palaver.signaling.media import check_sdp
 
 pieces = st.sampled_from(["v=0", "a=x", "m=", "=", "a", "", "é=1", "Z=1", "a=\0", "a=é", " a=1"])
@@ -67,5 +67,5 @@ def test_the_check_and_the_media_node_count_lines_alike(lines: list[tuple[str, s
     with pytest.raises(ProtocolError) as refused:
         check_sdp(f"{before}no line\r\n{after}", 1000)
     with pytest.raises(SdpError) as unusable:
-        SdpText.parse(f"{before}m=no section\r\n{after}")
+        ParsedSdp.parse(f"{before}m=no section\r\n{after}")
     assert unusable.value.line == refused.value.body()["data"]["line"] == place + 2

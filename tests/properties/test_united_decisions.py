@@ -9,7 +9,7 @@ from hypothesis import given
 from hypothesis import strategies as st
 
 from palaver.protocol.types import Role
-from palaver.rooms.rights import RANK, SOURCES, Claims, Grants, Mutes, RoleRevocations
+from palaver.rooms.rights import RANK, SOURCES, Claims, Grants, ModeratorMutes, RoleRevocations
 from palaver.rooms.room import RoomLock, merge_locks
 
 PEOPLE = ("alice", "bob", "carol")
@@ -18,9 +18,9 @@ locks = st.none() | st.builds(RoomLock, st.sampled_from(["closed", "knock"]), st
 
 
 @st.composite
-def mutes(draw: st.DrawFn) -> Mutes:
+def mutes(draw: st.DrawFn) -> ModeratorMutes:
     """Those that moderators come to by their verbs."""
-    made = Mutes()
+    made = ModeratorMutes()
     for _ in range(draw(st.integers(0, 6))):
         source, who = draw(st.sampled_from(SOURCES)), draw(st.sampled_from(PEOPLE))
         verb = draw(st.sampled_from(["mute", "unmute", "mute_all", "unmute_all"]))
@@ -32,8 +32,8 @@ def mutes(draw: st.DrawFn) -> Mutes:
 
 
 @given(mutes(), mutes())
-def test_who_is_muted_on_either_side_is_muted(ours: Mutes, theirs: Mutes) -> None:
-    before = msgspec.msgpack.decode(msgspec.msgpack.encode(ours), type=Mutes)
+def test_who_is_muted_on_either_side_is_muted(ours: ModeratorMutes, theirs: ModeratorMutes) -> None:
+    before = msgspec.msgpack.decode(msgspec.msgpack.encode(ours), type=ModeratorMutes)
     ours.merge(theirs)
     for who in (*PEOPLE, "somebody who comes later"):
         for source in SOURCES:

@@ -5,13 +5,13 @@ from __future__ import annotations
 from palaver.admin.operation import Operation, OperationCall
 from palaver.admin.schemas import EmptyBody
 from palaver.protocol.methods.producer import Changed
-from palaver.signaling.administration import OPERATOR, Administration, Recordings
+from palaver.signaling.administration import OPERATOR, Administration, RecordingController
 
 
 class RecordingsApi:
     """Recording operations. The operator has the same permissions as a moderator, but a higher rank."""
 
-    def __init__(self, administration: Administration, recordings: Recordings) -> None:
+    def __init__(self, administration: Administration, recordings: RecordingController) -> None:
         self._administration = administration
         self._recordings = recordings
         self.operations = (

@@ -12,7 +12,7 @@ from palaver.admin.operation import Operation, OperationCall
 from palaver.admin.schemas import Address, ListPage, ListQuery, NodeRef
 from palaver.admin.views import page
 from palaver.protocol.types import Result
-from palaver.signaling.admission import Refusal
+from palaver.signaling.admission import RefusedJoin
 
 Moment = Annotated[float, Meta(description="Seconds since the Unix epoch.")]
 
@@ -37,7 +37,7 @@ class RefusalPage(ListPage):
 
 
 class RefusalsApi:
-    def __init__(self, recent_refusals: Callable[[], list[Refusal]], nodes: ClusterNodes | None = None) -> None:
+    def __init__(self, recent_refusals: Callable[[], list[RefusedJoin]], nodes: ClusterNodes | None = None) -> None:
         """`recent_refusals()` returns the refusals of the last hour."""
         self._recent_refusals = recent_refusals
         self._nodes = nodes
@@ -52,11 +52,11 @@ class RefusalsApi:
         return RefusalPage([_view(each, own) for each in found], cursor=cursor, total=len(refusals))
 
 
-def _sort_key(refusal: Refusal) -> str:
+def _sort_key(refusal: RefusedJoin) -> str:
     return f"{2**53 - round(refusal.last * 1e6):014x}.{refusal.number}"
 
 
-def _view(refusal: Refusal, node: NodeRef | None) -> RefusalView:
+def _view(refusal: RefusedJoin, node: NodeRef | None) -> RefusalView:
     return RefusalView(
         id=_sort_key(refusal),
         address=refusal.address,

@@ -27,7 +27,7 @@ from palaver.rooms.jobs import REGISTRY, Job
 from palaver.rooms.participant import Participant
 from palaver.rooms.room import Room, RoomLock
 from palaver.rooms.session import SignalingSession
-from palaver.signaling.bans import Ruling
+from palaver.signaling.bans import BanRecord
 from palaver.signaling.prepared_rooms import PreparedRoom
 
 T = TypeVar("T")
@@ -182,7 +182,7 @@ def session_view(session: SignalingSession, nodes: ClusterNodes | None = None) -
     )
 
 
-def ban_view(ban: Ruling) -> BanView:
+def ban_view(ban: BanRecord) -> BanView:
     until = None if ban.until is None else int(ban.until)
     return BanView(ban.id, ban.identity, int(ban.made_at), ban.by, ban.room, until, ban.reason)
 

@@ -14,7 +14,7 @@ from palaver.client.subscription import BACKLOG
 from palaver.client.transport import is_alive, new_connection
 from palaver.rtc import CODECS, FanOut, SenderTrack, add_candidates, apply_description, close_connection
 from palaver.rtc.timeline import Media as Frames
-from palaver.sdp import Agreement, Description, EngineSection, Offer, complete_answer, reject_all
+from palaver.sdp import Description, EngineSection, NegotiatedSections, Offer, complete_answer, reject_all
 
 if TYPE_CHECKING:
     from palaver.client.media import Media
@@ -169,7 +169,7 @@ class PeerCall:
             description = Description.parse(sdp, offered)
             await apply_description(self._pc, description, "answer")
             sections = (EngineSection(s.mid, s.kind, not s.is_stopped) for s in description.sections)
-            await self._apply_agreement(Agreement.of(sections), description)
+            await self._apply_agreement(NegotiatedSections.of(sections), description)
 
     async def trickle(self, candidates: Sequence[Mapping[str, Any] | str | None]) -> None:
         self._early_candidates += map(_Candidate.from_wire, candidates)
@@ -191,7 +191,7 @@ class PeerCall:
     def _open_connection(self) -> None:
         self._pc = pc = new_connection(self._media.client)
         self._identity: tuple[str, ...] = ()
-        self._agreed = Agreement()
+        self._agreed = NegotiatedSections()
         self._incoming: dict[MediaStreamTrack, FanOut] = {}
 
         def on_state() -> None:
@@ -246,7 +246,7 @@ class PeerCall:
         if close:
             await close_connection(self._pc)
 
-    async def _apply_agreement(self, agreed: Agreement, remote: Description) -> None:
+    async def _apply_agreement(self, agreed: NegotiatedSections, remote: Description) -> None:
         self._agreed, self._identity = agreed, remote.identity
         await self.trickle([])
 

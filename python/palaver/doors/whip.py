@@ -33,7 +33,7 @@ from palaver.protocol.methods.producer import Changed, CreateProducer, ProducerI
 from palaver.protocol.methods.session import EMPTY, Empty, Join, JoinOffer, JoinResult
 from palaver.protocol.methods.transport import SdpOffer, SdpOfferResult
 from palaver.protocol.types import IceServer, Kind, Name, Params, Result, Source, UsernameFragment
-from palaver.sdp.text import SdpError, SdpText
+from palaver.sdp.text import ParsedSdp, SdpError
 
 log = logging.getLogger(__name__)
 
@@ -108,7 +108,7 @@ class MediaSession:
         if _INVITATION.fullmatch(token):
             token = f"{token}~{ENCODER}"
         await self._authorize(room, token, "Encoder")
-        text = SdpText.parse(offer)
+        text = ParsedSdp.parse(offer)
         sources = {kind: iter(names) for kind, names in SOURCES.items()}
         producers = [
             CreateProducer(TRANSPORT, kind=cast("Kind", section.kind), source=source, mid=section.mid)
@@ -120,7 +120,7 @@ class MediaSession:
             raise RequestRefused("the offer sends no audio or video; players use /whep", "codec_unsupported")
         joined = await self._join(offer, "send", producers)
         # An encoder would not notice that one of its tracks is missing (RFC 9725 § 4.4.3).
-        for offered, answered in zip(text.media, SdpText.parse(_answer(joined)).media, strict=False):
+        for offered, answered in zip(text.media, ParsedSdp.parse(_answer(joined)).media, strict=False):
             if answered.is_stopped and not offered.is_stopped and offered.kind in SOURCES:
                 raise RequestRefused(f"no codec in common for {offered.kind}", "codec_unsupported")
         return joined
@@ -132,7 +132,7 @@ class MediaSession:
         grants = await self._authorize(room, token, "Player")
         if not grants["canSubscribe"]:
             raise RequestRefused("the token does not allow you to watch (canSubscribe)", "forbidden")
-        text = SdpText.parse(offer)
+        text = ParsedSdp.parse(offer)
         self._sections = Counter(
             section.kind
             for section in text.media
@@ -431,7 +431,7 @@ def _fragment(answer: str) -> str:
 
     Encoders based on libdatachannel and GStreamer's whip-whep join several candidates to one invalid line.
     """
-    lines = SdpText.parse(answer).media[0].lines
+    lines = ParsedSdp.parse(answer).media[0].lines
     credentials = [line for line in lines if line.startswith(("a=ice-ufrag:", "a=ice-pwd:"))]
     candidates = [line for line in lines if line.startswith("a=candidate:")]
     return "".join(f"{line}\r\n" for line in (*credentials, *candidates[:1]))

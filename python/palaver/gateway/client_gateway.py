@@ -15,7 +15,7 @@ from palaver.gateway.close_codes import MAX_REASON_BYTES
 from palaver.gateway.connection import WebSocketConnection
 from palaver.gateway.connection_table import ConnectionTable, RefusalReporter, Socket, log
 from palaver.gateway.counters import GatewayCounters
-from palaver.gateway.inbox import MAX_PENDING_CONNECTIONS, Inbox, Queue
+from palaver.gateway.inbox import MAX_PENDING_CONNECTIONS, ClosableQueue, Inbox
 from palaver.gateway.message_handler import Message, MessageHandler, batch_receiver
 from palaver.gateway.policy import HandshakePolicy, normal_address
 from palaver.gateway.refusal import Refusal
@@ -102,11 +102,11 @@ async def run_staggered(items: Sequence[Item], action: Callable[[Item], None], s
 _TRY_AGAIN_LATER = 1013
 
 
-class PullHandler:
+class QueueingHandler:
     """Handler that fills `accepted` and the inbox of each connection. Both queues are bounded."""
 
     def __init__(self) -> None:
-        self.accepted: Queue[WebSocketConnection] = Queue()
+        self.accepted: ClosableQueue[WebSocketConnection] = ClosableQueue()
 
     def connected(self, connection: Connection) -> None:
         socket = _socket(connection)
@@ -164,7 +164,7 @@ class ClientGateway:
         later.
         """
         self.settings = settings
-        self._pull = PullHandler() if handler is None else None
+        self._pull = QueueingHandler() if handler is None else None
         self._page_ports: tuple[int, ...] = ()
         self._policy = self._make_policy(settings, token_in_query)
         self._ssl = server_tls("gateway", settings.tls_certificate, settings.tls_key)
@@ -172,7 +172,7 @@ class ClientGateway:
         """Certificate that clients see, in PEM format. Empty without TLS."""
         self.table = ConnectionTable(
             settings=settings,
-            handler=handler or self._pull or PullHandler(),
+            handler=handler or self._pull or QueueingHandler(),
             deliver=self.handle_messages,
             clock=clock,
             close_seconds=close_seconds,

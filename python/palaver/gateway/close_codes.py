@@ -18,14 +18,14 @@ _REGISTERED = frozenset({1000, 1001, 1002, 1003, 1007, 1008, 1009, 1010, 1011, 1
 """Registered codes that may be sent. 1004 is undefined; 1005, 1006 and 1015 are reserved for reports."""
 
 
-class Close(NamedTuple):
+class CloseFrame(NamedTuple):
     """Content of a valid CLOSE frame."""
 
     code: int
     reason: str
 
 
-class InvalidClose(NamedTuple):
+class InvalidCloseFrame(NamedTuple):
     """Protocol error in a received CLOSE frame, and the code to fail the connection with."""
 
     code: CloseCode
@@ -37,19 +37,19 @@ def is_sendable(code: int) -> bool:
     return code in _REGISTERED or 3000 <= code <= 4999
 
 
-def parse_close(payload: bytes) -> Close | InvalidClose:
+def parse_close(payload: bytes) -> CloseFrame | InvalidCloseFrame:
     """Parse the payload of a CLOSE frame: empty, or a code and a UTF-8 reason."""
     if not payload:
-        return Close(NO_STATUS, "")
+        return CloseFrame(NO_STATUS, "")
     if len(payload) == 1:
-        return InvalidClose(CloseCode.PROTOCOL_ERROR, "half a close code")
+        return InvalidCloseFrame(CloseCode.PROTOCOL_ERROR, "half a close code")
     code = int.from_bytes(payload[:2], "big")
     if not is_sendable(code):
-        return InvalidClose(CloseCode.PROTOCOL_ERROR, f"close code {code} may not be sent")
+        return InvalidCloseFrame(CloseCode.PROTOCOL_ERROR, f"close code {code} may not be sent")
     try:
-        return Close(code, payload[2:].decode())
+        return CloseFrame(code, payload[2:].decode())
     except UnicodeDecodeError:
-        return InvalidClose(CloseCode.INVALID_TEXT, "close reason is not UTF-8")
+        return InvalidCloseFrame(CloseCode.INVALID_TEXT, "close reason is not UTF-8")
 
 
 def close_payload(code: int, reason: str) -> bytes:

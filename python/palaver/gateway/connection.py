@@ -8,7 +8,7 @@ from enum import Enum, auto
 from typing import Final, Protocol, Self
 
 from palaver.core import FrameError, MessageSizeError
-from palaver.gateway.close_codes import ABNORMAL, Close, InvalidClose, is_sendable, parse_close
+from palaver.gateway.close_codes import ABNORMAL, CloseFrame, InvalidCloseFrame, is_sendable, parse_close
 from palaver.gateway.connection_table import ConnectionTable
 from palaver.gateway.discard_protocol import DiscardProtocol
 from palaver.gateway.frames import CLOSE, PING, PONG, close_frame, control_frame
@@ -19,7 +19,7 @@ from palaver.gateway.refusal_log import FIRST_MESSAGE
 from palaver.native import FrameParser, Outbox
 from palaver.protocol.close_codes import CloseCode
 from palaver.protocol.codec import BINARY, TEXT, data_frame
-from palaver.signaling.message import Bucket
+from palaver.signaling.message import RateLimiter
 from palaver.signaling.ports import Connection, FastPathHandler
 
 
@@ -31,7 +31,7 @@ class FrameHandler(Connection, Protocol):
     def pong(self, payload: bytes) -> None:
         """Answer a ping."""
 
-    def peer_closed(self, close: Close) -> None:
+    def peer_closed(self, close: CloseFrame) -> None:
         """Handle a valid CLOSE frame from the peer of an open connection."""
 
     def close_acknowledged(self) -> None:
@@ -75,7 +75,7 @@ class FrameReader(asyncio.BufferedProtocol):
         self._handler = receiver
         self._parser = FrameParser()
         self._is_binary_known = False  # `receiver.binary` is set with the first message
-        self._control_frames: Bucket | None = None
+        self._control_frames: RateLimiter | None = None
         self._has_activity = True
         self.awaits_pong = False
 
@@ -209,7 +209,7 @@ class FrameReader(asyncio.BufferedProtocol):
             receiver.close_acknowledged()
             return
         close = parse_close(payload)
-        if isinstance(close, InvalidClose):
+        if isinstance(close, InvalidCloseFrame):
             receiver.fail(close.code, close.reason)
         else:
             receiver.peer_closed(close)
@@ -218,7 +218,7 @@ class FrameReader(asyncio.BufferedProtocol):
         table = self._table
         if self._control_frames is None:
             rate = table.settings.control_frames_per_second
-            self._control_frames = Bucket(rate, rate)
+            self._control_frames = RateLimiter(rate, rate)
         if self._control_frames.admit(table.clock()) > 0:
             self._handler.fail(CloseCode.RATE_LIMITED, "too many pings or pongs")
         elif opcode == PING:
@@ -230,7 +230,7 @@ class FrameReader(asyncio.BufferedProtocol):
             self.awaits_pong = False
 
 
-class State(Enum):
+class ConnectionState(Enum):
     """Progress of a connection towards its end. `TRANSITIONS` contains all changes."""
 
     OPEN = auto()
@@ -245,7 +245,7 @@ class State(Enum):
     """The socket is lost, or belongs to another process."""
 
 
-class Event(Enum):
+class ConnectionEvent(Enum):
     """Cause of a change of state."""
 
     CLOSE = auto()
@@ -263,26 +263,26 @@ class Event(Enum):
 
 
 TRANSITIONS: Final = {
-    State.OPEN: {
-        Event.CLOSE: State.CLOSING,  # § 7.1.2: the closing handshake starts with our CLOSE frame
-        Event.PEER_CLOSE: State.FLUSHING,  # § 5.5.1: reply with a CLOSE frame
-        Event.FAILURE: State.FLUSHING,  # § 7.1.7: send a CLOSE frame and process no further data
-        Event.HANDOVER: State.CLOSED,
-        Event.LOSS: State.CLOSED,  # § 7.1.5: reported with code 1006
+    ConnectionState.OPEN: {
+        ConnectionEvent.CLOSE: ConnectionState.CLOSING,  # § 7.1.2: the closing handshake starts with our CLOSE frame
+        ConnectionEvent.PEER_CLOSE: ConnectionState.FLUSHING,  # § 5.5.1: reply with a CLOSE frame
+        ConnectionEvent.FAILURE: ConnectionState.FLUSHING,  # § 7.1.7: send a CLOSE frame and process no further data
+        ConnectionEvent.HANDOVER: ConnectionState.CLOSED,
+        ConnectionEvent.LOSS: ConnectionState.CLOSED,  # § 7.1.5: reported with code 1006
     },
-    State.CLOSING: {
-        Event.PEER_CLOSE: State.FLUSHING,  # § 5.5.1: both sides have sent a CLOSE frame
-        Event.FAILURE: State.FLUSHING,  # § 7.1.7: the peer's CLOSE frame can no longer be recognized
-        Event.LOSS: State.CLOSED,
+    ConnectionState.CLOSING: {
+        ConnectionEvent.PEER_CLOSE: ConnectionState.FLUSHING,  # § 5.5.1: both sides have sent a CLOSE frame
+        ConnectionEvent.FAILURE: ConnectionState.FLUSHING,  # § 7.1.7: the peer's CLOSE frame can no longer be recognized
+        ConnectionEvent.LOSS: ConnectionState.CLOSED,
     },
-    State.FLUSHING: {
-        Event.ALL_SENT: State.LINGERING,  # § 7.1.1: the server closes first, and only its own half
-        Event.LOSS: State.CLOSED,
+    ConnectionState.FLUSHING: {
+        ConnectionEvent.ALL_SENT: ConnectionState.LINGERING,  # § 7.1.1: the server closes first, and only its own half
+        ConnectionEvent.LOSS: ConnectionState.CLOSED,
     },
-    State.LINGERING: {
-        Event.LOSS: State.CLOSED,  # § 7.1.4
+    ConnectionState.LINGERING: {
+        ConnectionEvent.LOSS: ConnectionState.CLOSED,  # § 7.1.4
     },
-    State.CLOSED: {},
+    ConnectionState.CLOSED: {},
 }
 """State → event → next state, with sections of RFC 6455. An event without a row has no effect in that state.
 
@@ -344,7 +344,7 @@ class WebSocketConnection(Outbox):
         self._table = table
         self._transport = transport
         self._reader = FrameReader(self, table)
-        self._state = State.OPEN
+        self._state = ConnectionState.OPEN
         self.is_open = True
         """Whether the state is OPEN. An attribute of its own, because every message reads it."""
         self._close_code = ABNORMAL
@@ -368,7 +368,7 @@ class WebSocketConnection(Outbox):
 
     def close(self, code: int, reason: str = "") -> None:
         """Send the queued messages, then a CLOSE frame. A code that must not be sent is replaced by 1011."""
-        if self._transition(Event.CLOSE):
+        if self._transition(ConnectionEvent.CLOSE):
             self._send_close(code if is_sendable(code) else CloseCode.INTERNAL_ERROR, reason)
             self._report_end_soon()
 
@@ -429,7 +429,7 @@ class WebSocketConnection(Outbox):
             or not take(self.descriptor)
         ):
             return False
-        self._transition(Event.HANDOVER)
+        self._transition(ConnectionEvent.HANDOVER)
         # The handler must not see a disconnection, because the client stays connected to the node.
         self._is_end_reported = True
         self._transport.abort()
@@ -471,7 +471,9 @@ class WebSocketConnection(Outbox):
     def flush(self) -> None:
         while self.waiting_bytes and not self._is_transport_blocked:
             self.write(self.take_frames())
-        if not (self.is_open or self.waiting_bytes or self._is_transport_blocked) and self._transition(Event.ALL_SENT):
+        if not (self.is_open or self.waiting_bytes or self._is_transport_blocked) and self._transition(
+            ConnectionEvent.ALL_SENT
+        ):
             self._close_our_half()
 
     def write(self, piece: bytes) -> None:
@@ -527,7 +529,7 @@ class WebSocketConnection(Outbox):
     def resume_writing(self) -> None:
         self._is_transport_blocked = False
         self.is_clear = self.is_open and not self._transport.is_closing()
-        if self._state is not State.CLOSED:
+        if self._state is not ConnectionState.CLOSED:
             self._reader.record_activity()  # the peer has acknowledged bytes, so it is alive
             self.flush()
             if self.is_slow and self.queued_bytes <= self._table.settings.outbox_shed_bytes // 2:
@@ -539,7 +541,7 @@ class WebSocketConnection(Outbox):
         """Clean up after the socket was closed for any reason."""
         if self.is_open:
             self._table.counters.count_close(ABNORMAL)
-        self._transition(Event.LOSS)
+        self._transition(ConnectionEvent.LOSS)
         self.drop_frames()
         self._table.remove(self)
         self._report_end()
@@ -551,21 +553,21 @@ class WebSocketConnection(Outbox):
     def pong(self, payload: bytes) -> None:
         self.push_frame(control_frame(PONG, payload))
 
-    def peer_closed(self, close: Close) -> None:
-        self._transition(Event.PEER_CLOSE)
+    def peer_closed(self, close: CloseFrame) -> None:
+        self._transition(ConnectionEvent.PEER_CLOSE)
         self._send_close(close.code)  # reply with the same code (§ 5.5.1)
         self._report_end()
 
     def close_acknowledged(self) -> None:
         """Close the socket after the peer has answered our CLOSE frame. The peer sends nothing more (§ 5.5.1)."""
-        self._transition(Event.PEER_CLOSE)
-        if not (self.waiting_bytes or self._is_transport_blocked) and self._transition(Event.ALL_SENT):
+        self._transition(ConnectionEvent.PEER_CLOSE)
+        if not (self.waiting_bytes or self._is_transport_blocked) and self._transition(ConnectionEvent.ALL_SENT):
             self._transport.close()
 
     def fail(self, code: CloseCode, reason: str) -> None:
         """Close the connection after a protocol error, and ignore further data from the peer (§ 7.1.7)."""
         was_open = self.is_open
-        self._transition(Event.FAILURE)
+        self._transition(ConnectionEvent.FAILURE)
         if was_open:
             self._send_close(code, reason)
             self._report_end_soon()
@@ -575,9 +577,9 @@ class WebSocketConnection(Outbox):
     @property
     def _is_peer_done(self) -> bool:
         """Whether nothing more is expected from the peer. Only tests read this."""
-        return self._state not in (State.OPEN, State.CLOSING)
+        return self._state not in (ConnectionState.OPEN, ConnectionState.CLOSING)
 
-    def _transition(self, event: Event) -> bool:
+    def _transition(self, event: ConnectionEvent) -> bool:
         """Enter the next state. Return False if the event has no effect in the current one."""
         state = TRANSITIONS[self._state].get(event)
         if state is None:
@@ -586,10 +588,10 @@ class WebSocketConnection(Outbox):
         self._state = state
         self.is_open = self.is_clear = self.is_slow = self._is_inbox_full = False
         self.fast_path = None
-        if state is State.FLUSHING:
+        if state is ConnectionState.FLUSHING:
             self._transport.set_protocol(DiscardProtocol(self, self._table.scratch))
             self.flush_soon()
-        if was_paused and state is not State.CLOSED:
+        if was_paused and state is not ConnectionState.CLOSED:
             self._transport.resume_reading()  # to see the peer's CLOSE frame, or the end of its data
         return True
 

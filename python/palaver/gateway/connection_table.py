@@ -15,7 +15,7 @@ from palaver.gateway.refusal_log import RefusalLog
 from palaver.native import Outboxes
 from palaver.protocol.close_codes import CloseCode
 from palaver.settings import GatewaySettings
-from palaver.signaling.message import Bucket
+from palaver.signaling.message import RateLimiter
 from palaver.signaling.ports import Connection
 
 
@@ -121,7 +121,7 @@ class DeferredReader(Protocol):
     def feed_deferred(self, data: bytes) -> None: ...
 
 
-class Door(Protocol):
+class HttpRequestHandler(Protocol):
     """HTTP server that answers some of the requests at the gateway's port."""
 
     def serves(self, head: bytes) -> bool:
@@ -166,7 +166,7 @@ class ConnectionTable:
         self.refusal_log = RefusalLog(clock)
         self.sockets: set[Socket] = set()
         self.half_open: set[TimerEntry] = set()
-        self.door: Door | None = None
+        self.door: HttpRequestHandler | None = None
         self.closing = False
         self.draining = False
         self.loop: asyncio.AbstractEventLoop
@@ -188,7 +188,7 @@ class ConnectionTable:
         self._half_open_per_address: dict[str, int] = {}
         self._timer: asyncio.TimerHandle | None = None
         self._empty = asyncio.Event()
-        self._tracebacks = Bucket(rate=1.0, burst=10.0)
+        self._tracebacks = RateLimiter(rate=1.0, burst=10.0)
 
     def start(self) -> None:
         self.loop = asyncio.get_running_loop()

@@ -14,7 +14,7 @@ MAX_PENDING_CONNECTIONS = 1024
 T = TypeVar("T")
 
 
-class Queue(Generic[T]):
+class ClosableQueue(Generic[T]):
     """Queue with an end. After `end`, `take` returns the remaining items and then None."""
 
     def __init__(self) -> None:
@@ -36,7 +36,7 @@ class Queue(Generic[T]):
         return item
 
 
-class Inbox(Queue[bytes]):
+class Inbox(ClosableQueue[bytes]):
     """Message queue of a connection. Calls `pause` when it is full, and `resume` when it is half empty."""
 
     def __init__(self, pause: Callable[[], None], resume: Callable[[], None]) -> None:

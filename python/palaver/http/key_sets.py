@@ -12,7 +12,7 @@ from palaver.errors import SettingsError
 from palaver.settings import AuthSettings
 from palaver.settings.addresses import redacted_source
 from palaver.settings.keys import decode
-from palaver.signaling.keys import Key, Keys, read_key_set
+from palaver.signaling.keys import Keys, VerificationKey, read_key_set
 
 MAX_KEY_SET_BYTES: Final = 256 * 1024
 """Maximum size of a key set, in bytes. A 4096-bit RSA key takes 1 KiB, with certificates 10 KiB."""
@@ -83,7 +83,7 @@ class KeySets:
                     self._sets[source] = keys
             self._sets = {source: self._sets[source] for source in sources if source in self._sets}
             self._unusable_sets = {source: why for source, why in self._unusable_sets.items() if source in sources}
-            everything: dict[str, Key] = {}
+            everything: dict[str, VerificationKey] = {}
             for keys in reversed(
                 self._sets.values()
             ):  # if several sets contain the same key id, the first source has priority

@@ -4,30 +4,30 @@ from __future__ import annotations
 
 from collections.abc import Iterable, Mapping, Sequence
 
-from palaver.signaling.bans import Ruling
+from palaver.signaling.bans import BanRecord
 from palaver.signaling.invitations import Entry
 
 
 class MemoryLedger:
     def __init__(self) -> None:
-        self._rulings: dict[str, Ruling] = {}
-        self._lifted: dict[str, Ruling] = {}
+        self._rulings: dict[str, BanRecord] = {}
+        self._lifted: dict[str, BanRecord] = {}
         self.entries = MemoryEntries()
 
-    def load(self) -> Iterable[Ruling]:
+    def load(self) -> Iterable[BanRecord]:
         return list(self._rulings.values())
 
-    def record(self, rulings: Sequence[Ruling]) -> None:
+    def record(self, rulings: Sequence[BanRecord]) -> None:
         for each in rulings:
             self._lifted.pop(each.id, None)
             self._rulings[each.id] = each
 
-    def lift(self, rulings: Sequence[Ruling]) -> None:
+    def lift(self, rulings: Sequence[BanRecord]) -> None:
         for each in rulings:
             self._rulings.pop(each.id, None)
             self._lifted[each.id] = each
 
-    def lifted(self) -> Iterable[Ruling]:
+    def lifted(self) -> Iterable[BanRecord]:
         return list(self._lifted.values())
 
     def erase(self, id: str) -> None:
@@ -39,7 +39,7 @@ class MemoryLedger:
             for id in [id for id, each in kept.items() if each.has_expired(now)]:
                 del kept[id]
 
-    def read_changes(self) -> Mapping[str, Ruling | None]:
+    def read_changes(self) -> Mapping[str, BanRecord | None]:
         return {}
 
     def why_not_ready(self) -> str | None:

@@ -22,7 +22,7 @@ from palaver.ledger.entries import SqliteEntries
 from palaver.ledger.file import PROBE_SECONDS as PROBE_SECONDS
 from palaver.ledger.file import LedgerFile
 from palaver.ledger.file import log as log
-from palaver.signaling.bans import Ruling
+from palaver.signaling.bans import BanRecord
 
 VERSION: Final = 2
 """Version of the file format (PRAGMA user_version). 2 added the table "changes", 1 a checksum for each ruling."""
@@ -78,18 +78,18 @@ class SqliteLedger:
         if version != VERSION:
             database.execute(f"PRAGMA user_version = {VERSION}")
 
-    def load(self) -> Iterable[Ruling]:
+    def load(self) -> Iterable[BanRecord]:
         """Return the active rulings and delete expired ones. Raises StartError if one is damaged."""
         return self._load("rulings")
 
-    def lifted(self) -> Iterable[Ruling]:
+    def lifted(self) -> Iterable[BanRecord]:
         """Return the lifted rulings and delete expired ones. Raises StartError if one is damaged."""
         return self._load("lifted")
 
-    def _load(self, table: str) -> list[Ruling]:
+    def _load(self, table: str) -> list[BanRecord]:
         now = time.time()
-        kept: list[Ruling] = []
-        over: list[Ruling] = []
+        kept: list[BanRecord] = []
+        over: list[BanRecord] = []
         database = self._database
         with self._file.reading():
             if table == "rulings":  # must come first, so that no concurrent change is missed
@@ -103,13 +103,13 @@ class SqliteLedger:
                 database.executemany(f"DELETE FROM {table} WHERE id = ?", [(each.id,) for each in over])
         return kept
 
-    def record(self, rulings: Sequence[Ruling]) -> None:
+    def record(self, rulings: Sequence[BanRecord]) -> None:
         self._move(rulings, "lifted", "rulings")
 
-    def lift(self, rulings: Sequence[Ruling]) -> None:
+    def lift(self, rulings: Sequence[BanRecord]) -> None:
         self._move(rulings, "rulings", "lifted")
 
-    def _move(self, rulings: Sequence[Ruling], out_of: str, into: str) -> None:
+    def _move(self, rulings: Sequence[BanRecord], out_of: str, into: str) -> None:
         rows = []
         for each in rulings:
             body = msgspec.json.encode(each)
@@ -134,7 +134,7 @@ class SqliteLedger:
                 else:
                     database.executemany(statement, rows)
 
-    def read_changes(self) -> Mapping[str, Ruling | None] | None:
+    def read_changes(self) -> Mapping[str, BanRecord | None] | None:
         database = self._database
         try:
             version = self._file.data_version
@@ -145,7 +145,7 @@ class SqliteLedger:
             ).fetchall()
             if changes and changes[0][0] > self._seen + 1:
                 return None
-            found: dict[str, Ruling | None] = {}
+            found: dict[str, BanRecord | None] = {}
             for _, id in changes:
                 row = database.execute(_SELECT_FROM_BOTH, (id, id)).fetchone()
                 found[id] = None if row is None else self._read(*row)
@@ -156,11 +156,11 @@ class SqliteLedger:
         self._seen = changes[-1][0] if changes else self._seen
         return found
 
-    def _read(self, id: str, until: float | None, body: bytes, checksum: int | None) -> Ruling:
+    def _read(self, id: str, until: float | None, body: bytes, checksum: int | None) -> BanRecord:
         """Decode a ruling. Raises StartError if the checksum is wrong."""
         if checksum is not None and checksum != _checksum(id, until, body):
             raise self._file.damage_error(f"the ban or revocation {id!r} is damaged")
-        return msgspec.json.decode(body, type=Ruling)
+        return msgspec.json.decode(body, type=BanRecord)
 
     def why_not_ready(self) -> str | None:
         """Return why rulings cannot be stored, or None."""

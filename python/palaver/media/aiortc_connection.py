@@ -23,7 +23,7 @@ from palaver.rtc import (
     close_connection,
     peer_connection,
 )
-from palaver.sdp import Agreement, Description, EngineSection, Offer, Section, complete_answer
+from palaver.sdp import Description, EngineSection, NegotiatedSections, Offer, Section, complete_answer
 from palaver.signaling.ports import BadSdp, Direction, MediaUnavailable, TransportState
 
 MAX_TRICKLED = 128
@@ -84,7 +84,7 @@ class AiortcConnection(MediaConnection):
             if isinstance(track, SenderTrack) and mid is not None and mid not in self.outlets:
                 self.outlets[mid] = track
                 self._receiving.add(mid)  # assumed until the answer arrives
-        self._agreed = Agreement.of(
+        self._agreed = NegotiatedSections.of(
             EngineSection(t.mid or "", t.kind, not t.stopped) for t in self._pc.getTransceivers()
         )
         return self._local_sdp()
@@ -145,7 +145,7 @@ class AiortcConnection(MediaConnection):
 
     async def _test_offer(self, offer: Offer) -> None:
         """Apply an offer to a temporary connection first, because aiortc changes its state before it detects errors."""
-        fresh = Agreement().extend(offer)
+        fresh = NegotiatedSections().extend(offer)
         assert fresh is not None, "whoever agreed on nothing yet can follow anything"
         stand_in = peer_connection(addresses=self._addresses)
         try:

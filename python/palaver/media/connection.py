@@ -7,7 +7,7 @@ from abc import ABC, abstractmethod
 from collections.abc import Callable, Mapping, Sequence
 from typing import Any, Final, NamedTuple, Protocol
 
-from palaver.sdp import Agreement, Description, EngineSection, Offer, SdpError, Section
+from palaver.sdp import Description, EngineSection, NegotiatedSections, Offer, SdpError, Section
 from palaver.signaling.ports import BadSdp, Candidate, Direction, TransportState
 
 CONNECT_SECONDS: Final = 30.0
@@ -63,7 +63,7 @@ class MediaConnection(ABC):
         self.data_channels: dict[str, None] = {}
         """Labels of the client's open data channels, oldest first."""
         self._on_state = on_state
-        self._agreed = Agreement()
+        self._agreed = NegotiatedSections()
         self._receiving: set[str] = set()
         """Mids of the sections on which the client wants to receive."""
         self._last_offer = ""
@@ -114,7 +114,7 @@ class MediaConnection(ABC):
             raise BadSdp("the media sections of the answer do not match those of the offer")
         await self._apply(answer)
         sections = (EngineSection(s.mid, s.kind, not s.is_stopped) for s in answer.sections)
-        self._store_agreement(Agreement.of(sections), answer)
+        self._store_agreement(NegotiatedSections.of(sections), answer)
 
     @abstractmethod
     async def trickle(self, candidates: Sequence[Candidate]) -> None: ...
@@ -175,7 +175,7 @@ class MediaConnection(ABC):
 
     # --- details ---
 
-    def _store_agreement(self, agreed: Agreement, remote: Description) -> None:
+    def _store_agreement(self, agreed: NegotiatedSections, remote: Description) -> None:
         """Store the result of a successful negotiation."""
         self._agreed = agreed
         self._receiving = {s.mid for s in remote.sections if s.direction in ("recvonly", "sendrecv")}

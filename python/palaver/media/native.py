@@ -18,7 +18,7 @@ from palaver.media.addresses import media_addresses
 from palaver.media.connection import LayerLimits, MediaConnection, is_incoming
 from palaver.media.embedded import EmbeddedMediaNode, MediaIssue, OnLayersChanged, OnState
 from palaver.media.transport import Producer
-from palaver.sdp import Agreement, Codec, Description, EngineSection, Offer, complete_answer
+from palaver.sdp import Codec, Description, EngineSection, NegotiatedSections, Offer, complete_answer
 from palaver.signaling.ports import BadSdp, Candidate, Direction, MediaEvents, MediaUnavailable, TransportHandle
 
 log = logging.getLogger(__name__)
@@ -304,7 +304,7 @@ class NativeConnection(MediaConnection):
                 self.outlets[each.mid] = OutgoingSection(each.kind, self.peer, each.mid)
                 self._receiving.add(each.mid)  # assumed until the answer arrives
         self._before_offer = self._agreed
-        self._agreed = Agreement.of(EngineSection(s.mid, s.kind, not s.is_stopped) for s in sections)
+        self._agreed = NegotiatedSections.of(EngineSection(s.mid, s.kind, not s.is_stopped) for s in sections)
         self._offers = True
         return offer
 

@@ -35,7 +35,7 @@ from palaver.node.state_lock import StateLock
 from palaver.node.tasks import Tasks
 from palaver.node.worker_handoff import WorkerHandoff
 from palaver.observe import LoopLag, MetricsExporter, SpanExport
-from palaver.rooms.session_manager import Entropy
+from palaver.rooms.session_manager import RandomBytePool
 from palaver.settings import LiveSettings, Settings, Worker, rulings_file
 from palaver.sharing.router import RoomRouter
 from palaver.signaling.plane import SignalingPlane
@@ -210,16 +210,16 @@ def create_parts(settings: Settings, source: Callable[[], Settings] | None, work
         ledger=ledger,
         clock=time.monotonic,
         wall=time.time,
-        entropy=Entropy(),
+        entropy=RandomBytePool(),
         spawn=tasks.spawn,
         drain=lambda seconds: drain.fail_health_checks_for(seconds),
         observer=None if webhooks is None else webhooks.observe,
         tracer=spans,
         forwarding=None if rooms is None else rooms.router,
         within=tasks.within(lambda: live.media.answer_seconds),
-        doorman=doorman,
+        join_policy=doorman,
         expects_media=expects_media,
-        ask_issuers=lambda: key_sets.refresh_for_unknown_key(),
+        refetch_keys=lambda: key_sets.refresh_for_unknown_key(),
         why_no_recording=lambda: recorders.storage_problem,
     )
     if rooms is not None:

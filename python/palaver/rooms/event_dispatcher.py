@@ -11,9 +11,9 @@ import msgspec
 from palaver.native import tell_all
 from palaver.protocol.codec import JSON, Codec
 from palaver.protocol.events import Event, LossyMessage, Message, ProducerClosed
-from palaver.rooms.fault_injection import Faults
+from palaver.rooms.fault_injection import FaultInjector
 from palaver.rooms.participant import Participant
-from palaver.rooms.session import Entry, RoomLog, SignalingSession
+from palaver.rooms.session import LogEntry, RoomLog, SignalingSession
 from palaver.settings import LimitSettings
 
 if TYPE_CHECKING:
@@ -74,9 +74,9 @@ class EventDispatcher:
     def __init__(
         self,
         log: RoomLog,
-        faults: Faults,
+        faults: FaultInjector,
         on_change: Callable[[EventDispatcher], None],
-        by_socket: Callable[[Entry, list[SignalingSession]], list[SignalingSession]],
+        by_socket: Callable[[LogEntry, list[SignalingSession]], list[SignalingSession]],
     ) -> None:
         """`by_socket` sends a lossy message over data channels and returns the sessions that need it by WebSocket."""
         self.log = log
@@ -99,7 +99,7 @@ class EventDispatcher:
         """Heap of (sequence number, peer id). The peer needs no events up to this number. Entries may be outdated."""
         self.work = 0
         """Total cost of sent events. AdmissionController.charge_work charges the increase to the request that caused it."""
-        self._pending: list[Entry] = []
+        self._pending: list[LogEntry] = []
         self._queued_writes = 0
         """Number of sockets that the queued events will be written to."""
         self._on_change = on_change
@@ -131,7 +131,7 @@ class EventDispatcher:
     def visible_participants(self) -> list[Participant]:
         return [participant for participant in self.participants.values() if not participant.hidden]
 
-    def is_visible(self, entry: Entry, participant: Participant) -> bool:
+    def is_visible(self, entry: LogEntry, participant: Participant) -> bool:
         """Return whether an event is intended for a participant."""
         peer, to, event = participant.peer, entry.to, entry.event
         if isinstance(to, str):
@@ -179,7 +179,7 @@ class EventDispatcher:
                 self._send_to_many(entry)
         self.subscribers.forget_closed()
 
-    def _send_to_many(self, entry: Entry) -> None:
+    def _send_to_many(self, entry: LogEntry) -> None:
         present = self.participants
         if not present or (len(present) == 1 and entry.but in present):
             return
@@ -200,7 +200,7 @@ class EventDispatcher:
             )
         entry.drop_frames()
 
-    def _listeners(self, entry: Entry) -> list[SignalingSession]:
+    def _listeners(self, entry: LogEntry) -> list[SignalingSession]:
         """Return the sessions for which `is_visible` is true. `entry.but` may be among them."""
         sessions, kind = self._sessions, entry.kind
         if kind.of_producers and len(sessions) > len(self._unfiltered):
@@ -285,13 +285,13 @@ class RoomMessages:
         room, since = self._room, 0 if to is None else to.session.joined_seq
         messages: list[Message] = []
         for number, entry in enumerate(room.log.newest(len(room.log)), room.log.seq - len(room.log) + 1):
-            is_one = type(entry) is Entry and entry.kind is Message
+            is_one = type(entry) is LogEntry and entry.kind is Message
             if is_one and number > since and (to is None or room.dispatcher.is_visible(entry, to)):
                 messages.append(message_of(entry))
         return messages
 
 
-def message_of(entry: Entry) -> Message:
+def message_of(entry: LogEntry) -> Message:
     """Return the message of a log entry. An entry for a single peer contains only its encoding."""
     return entry.event if isinstance(entry.event, Message) else entry.codec.decode_event(Message, entry.body)
 

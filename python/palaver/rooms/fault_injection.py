@@ -10,7 +10,7 @@ from typing import TYPE_CHECKING, Final, Literal, get_args
 
 from msgspec import Struct
 
-from palaver.rooms.timers import Timers
+from palaver.rooms.timers import TimerQueue
 
 if TYPE_CHECKING:
     from palaver.rooms.session import SignalingSession
@@ -41,10 +41,10 @@ class Fault(Struct, frozen=True):
         return session.room_id == self.room if self.scope == "room" else session.session_id == self.session
 
 
-class Faults:
+class FaultInjector:
     """Active faults of a node. `active` is empty in normal operation, which is all that the fast path checks."""
 
-    def __init__(self, timers: Timers, clock: Callable[[], float], entropy: Callable[[int], bytes]) -> None:
+    def __init__(self, timers: TimerQueue, clock: Callable[[], float], entropy: Callable[[int], bytes]) -> None:
         self.active: list[Fault] = []
         self.injected: dict[str, int] = dict.fromkeys(get_args(FaultKind), 0)
         """Number of injected faults, by kind."""

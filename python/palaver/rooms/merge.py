@@ -31,7 +31,7 @@ from palaver.rooms.replica import (
     messages_after,
 )
 from palaver.rooms.rights import RANK
-from palaver.rooms.room import Leases, Room, is_unreplicated, last_common_seq, last_repeated, merge_locks
+from palaver.rooms.room import LeaseTable, Room, is_unreplicated, last_common_seq, last_repeated, merge_locks
 from palaver.rooms.session_manager import SessionManager
 
 COMPARED_FIELDS = ("transport", "kind", "source", "label", "mid", "encodings", "allow", "generation")
@@ -47,7 +47,7 @@ def merge_rooms(
     side may have banned them. Size limits do not apply, so that nobody has to leave.
     """
     common_seq = last_common_seq(room.term_history, theirs.room.term_history)
-    reunion = _Merge(room, manager, RoomRestorer(room, manager, ahead), common_seq, _sent_messages(room))
+    reunion = _RoomMerger(room, manager, RoomRestorer(room, manager, ahead), common_seq, _sent_messages(room))
     manager.raise_epoch(theirs.room.epoch)
     room.version = max(room.version, theirs.room.version) + 1
     life = theirs.room.incarnation
@@ -78,11 +78,11 @@ def merge_rooms(
         "",
         room.incarnation.sid,
     ):  # both sides had opened a room of this name independently
-        room.observe("room_finished", reason="reunited", life=life)
+        room.observe("room_finished", reason="reunited", incarnation=life)
     return [participant for participant, _ in seats]
 
 
-class _Merge(Struct, frozen=True):
+class _RoomMerger(Struct, frozen=True):
     """Steps of `merge_rooms`."""
 
     room: Room
@@ -214,7 +214,7 @@ class _Merge(Struct, frozen=True):
                     participant, Consumer(peer=participant.peer, source=source, **fields(consumer, "of"))
                 )
 
-    def merge_leases(self, theirs: Leases) -> None:
+    def merge_leases(self, theirs: LeaseTable) -> None:
         """Merge the leases.
 
         If two peers hold the same lease, the later holder keeps it. A holder known to only one side gets a new number,

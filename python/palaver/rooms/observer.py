@@ -76,7 +76,7 @@ class RoomIncarnation(Struct):
     """Number of events reported so far."""
 
 
-ObserverEvent = EventName | Literal["moved_here", "moved_away"]
+ObservedEventName = EventName | Literal["moved_here", "moved_away"]
 """Event names for observers. The last two report that a room has moved to or from this node."""
 
 
@@ -84,8 +84,8 @@ EventDetails = RoomHead | WebhookLock | WebhookMute | WebhookRuling | WebhookMes
 """Additional data of an event, by type of event."""
 
 
-class Observation(Struct, frozen=True):
-    event: ObserverEvent
+class ObservedEvent(Struct, frozen=True):
+    event: ObservedEventName
     room: str
     epoch: int
     participant: PeerInfo | None = None
@@ -105,5 +105,5 @@ class Observation(Struct, frozen=True):
     rooms."""
 
 
-Observer = Callable[[Observation], None]
+Observer = Callable[[ObservedEvent], None]
 """Callback for events, in order. Must only store the event and never raise, because the room is changing."""

@@ -20,7 +20,7 @@ from palaver.protocol.methods.transport import SdpOfferResult
 from palaver.protocol.types import Candidate, Encoding, Kind, Params, Resolution, Role, Source
 from palaver.rooms.jobs import AgentReport
 from palaver.rooms.rights import RANK, Grants, MediaRights, is_moderator
-from palaver.rooms.timers import Timer, Timers
+from palaver.rooms.timers import Timer, TimerQueue
 
 if TYPE_CHECKING:
     from palaver.rooms.session import SignalingSession
@@ -39,7 +39,7 @@ class EarlyCandidates:
 
     __slots__ = ("_timer", "_timers", "batches")
 
-    def __init__(self, timers: Timers, kept: Iterable[CandidateBatch] = ()) -> None:
+    def __init__(self, timers: TimerQueue, kept: Iterable[CandidateBatch] = ()) -> None:
         self.batches = list(kept)
         """Buffered candidates, oldest first. Read-only for other classes."""
         self._timers = timers
@@ -329,7 +329,7 @@ MAX_CLOSED_PRODUCERS: Final = 64
 """Maximum number of ids of closed producers. A repeated request to close one of them succeeds again."""
 
 
-class Producers:
+class ProducerRegistry:
     """Producers of a room. Each identity sees at most one producer with a given id.
 
     A producer with an allow-list does not exist for other identities. Even its id is free for them, because a conflict would
@@ -457,7 +457,7 @@ def mean_opinion_score(rtt_ms: float, jitter_ms: float, loss: float) -> float:
     return round(max(0.0, min(5.0, (opinion - 1) * 5 / 3.5)), 2)
 
 
-class Quality(Struct, rename={"announced": "told", "announced_at": "told_at", "is_scheduled": "waiting"}):
+class ConnectionQuality(Struct, rename={"announced": "told", "announced_at": "told_at", "is_scheduled": "waiting"}):
     """Smoothed quality of a participant's connection with its trend, and the value that was last announced."""
 
     score: float | None = None
@@ -537,7 +537,7 @@ class StatsRing:
         self._bytes -= len(self._samples.popleft()[1])
 
 
-class Statistics:
+class ParticipantStats:
     """Statistics of one participant. Over the memory limit, the largest ring loses its oldest samples."""
 
     __slots__ = ("_rings",)
@@ -604,8 +604,8 @@ class Participant(Struct, eq=False):
     lost_producers: dict[str, None] = {}
     """Ids of producers that were closed while the participant consumed them."""
     reply_cache: ReplyCache = field(default_factory=ReplyCache)
-    quality: Quality = field(default_factory=Quality)
-    stats: Statistics = field(default_factory=Statistics)
+    quality: ConnectionQuality = field(default_factory=ConnectionQuality)
+    stats: ParticipantStats = field(default_factory=ParticipantStats)
     trace_subscription: tuple[frozenset[str], float] | None = None
     """Names of subscribed traces, and the end time of the subscription."""
     media_error_times: list[float] = []

@@ -16,7 +16,7 @@ from palaver.protocol.types import Candidate, Source
 from palaver.rooms.participant import MAX_EARLY_CANDIDATES, EarlyCandidates, Participant
 from palaver.rooms.rights import UNRESTRICTED, MediaRights
 from palaver.rooms.session import SignalingSession
-from palaver.rooms.timers import Timers
+from palaver.rooms.timers import TimerQueue
 
 if TYPE_CHECKING:
     from palaver.rooms.room import Room
@@ -71,7 +71,7 @@ class PeerConnection(OfferAnswer):
 
     __slots__ = ("_timers", "early_candidates", "filtered", "key", "last_made", "opener", "reopening", "restarts")
 
-    def __init__(self, opener: str, timers: Timers, key: Key = ("", "", "")) -> None:
+    def __init__(self, opener: str, timers: TimerQueue, key: Key = ("", "", "")) -> None:
         self.key = key
         self.opener = opener
         """Id of the peer that first mentioned the connection."""
@@ -179,7 +179,7 @@ class PeerConnections(dict[Key, PeerConnection]):
 
     __slots__ = ("_changed", "_timers")
 
-    def __init__(self, timers: Timers) -> None:
+    def __init__(self, timers: TimerQueue) -> None:
         super().__init__()
         self._timers = timers
         self._changed: list[PeerConnection] | None = None
@@ -224,7 +224,7 @@ _UNANNOUNCED: Final[frozenset[Source]] = frozenset({"microphone", "camera"})
 class PeerNegotiation:
     """Peer-to-peer negotiation of one room."""
 
-    def __init__(self, room: Room, timers: Timers) -> None:
+    def __init__(self, room: Room, timers: TimerQueue) -> None:
         self._room = room
         self.connections = PeerConnections(timers)
         """Connections of this room. Only `connect` may open one."""

@@ -21,21 +21,21 @@ from palaver.rooms.jobs import Job
 from palaver.rooms.observer import RoomIncarnation
 from palaver.rooms.participant import (
     CandidateBatch,
+    ConnectionQuality,
     Consumer,
     EarlyCandidates,
     Participant,
     Producer,
-    Producers,
-    Quality,
+    ProducerRegistry,
     ReplyCache,
     WebRtcTransport,
 )
 from palaver.rooms.peer_to_peer import FilteredSdp, Key, PeerConnection
-from palaver.rooms.rights import Claims, Grants, JoinDecision, Mutes, RoleRevocations
-from palaver.rooms.room import Knocks, Leases, LeaveReason, Plan, Room, RoomLock, RoomTimer, add_takeover
-from palaver.rooms.session import Entry, RoomLog, SignalingSession, State
+from palaver.rooms.rights import Claims, Grants, JoinDecision, ModeratorMutes, RoleRevocations
+from palaver.rooms.room import KnockThrottle, LeaseTable, LeaveReason, Room, RoomLock, RoomPlan, RoomTimer, add_takeover
+from palaver.rooms.session import LogEntry, RoomLog, SignalingSession, State
 from palaver.rooms.session_manager import SessionManager
-from palaver.rooms.speakers import Speakers
+from palaver.rooms.speakers import SpeakerTracker
 
 
 class Record(Struct, frozen=True, array_like=True):
@@ -142,7 +142,7 @@ class ParticipantRecord(Record, frozen=True):
     subscribe: Literal["auto", "none"]
     closed_ids: dict[str, None]
     lost_producers: dict[str, None]
-    quality: Quality
+    quality: ConnectionQuality
     session: SessionRecord
     transports: list[TransportRecord]
     producers: list[ProducerRecord]
@@ -184,20 +184,20 @@ class RoomRecord(Record, frozen=True):
     version: int
     attributes: dict[str, str]
     lock: RoomLock | None
-    mutes: Mutes
+    mutes: ModeratorMutes
     role_revocations: RoleRevocations
-    knocks: Knocks
+    knocks: KnockThrottle
     closed: list[str]
     """Ids of recently closed producers."""
     timer_deadlines: dict[RoomTimer, float]
     last_leave_reason: LeaveReason
     max_peers: int | None = None
-    speakers: Speakers = field(default_factory=Speakers)
+    speakers: SpeakerTracker = field(default_factory=SpeakerTracker)
     incarnation: RoomIncarnation | None = None
     term_history: dict[str, int] = {}
     call: CallKind = "node"
-    leases: Leases = field(default_factory=Leases)
-    plan: Plan | None = None
+    leases: LeaseTable = field(default_factory=LeaseTable)
+    plan: RoomPlan | None = None
     recording: str = ""
     media_at: str = ""
     jobs: dict[str, Job] = {}
@@ -306,7 +306,7 @@ def relayed_event(to: str, frame: bytes) -> EventRecord:
     return EventRecord("", to, None, "", frame)
 
 
-def _event_record(entry: Entry) -> EventRecord:
+def _event_record(entry: LogEntry) -> EventRecord:
     return EventRecord(entry.kind.method, entry.to, entry.but, entry.codec.name, entry.body)
 
 
@@ -345,10 +345,10 @@ def restore_room(snapshot: Snapshot, manager: SessionManager, ahead: float, *, f
     room.term_history = add_takeover(record.term_history, manager.new_id("n"), snapshot.seq)
     room.undelivered_events.events.update(snapshot.undelivered_events)
     room.observe("moved_here")
-    room.knocks = Knocks({identity: when + ahead for identity, when in record.knocks.announced_at.items()})
+    room.knocks = KnockThrottle({identity: when + ahead for identity, when in record.knocks.announced_at.items()})
     room.speakers = record.speakers.shift_clock(room.opened_at, ahead)
     room.leases = record.leases.shift_clock(ahead)
-    room.media.producers = Producers(record.closed)
+    room.media.producers = ProducerRegistry(record.closed)
     room.messages.retained = RetainedMessages(snapshot.messages)
     room.log.old = max(snapshot.old, room.log.seq)
     for event in events:
@@ -385,7 +385,7 @@ def _append_event(record: EventRecord, log: RoomLog) -> None:
         return
     codec, kind = CODECS[record.codec], EVENTS[record.kind]
     event = None if isinstance(record.to, str) else codec.decode_event(kind, record.body)
-    entry = Entry(log.epoch, log.seq + 1, kind, event, record.to, record.but, codec, record.body)
+    entry = LogEntry(log.epoch, log.seq + 1, kind, event, record.to, record.but, codec, record.body)
     log.keep(entry, len(record.body))
 
 

@@ -23,7 +23,7 @@ MAX_MUTES: Final = 1000
 """Maximum number of individually muted identities. The oldest are dropped first."""
 
 
-class Mutes(Struct):
+class ModeratorMutes(Struct):
     for_all: dict[Source, frozenset[str]] = {}
     """Exempt identities, by source that is muted for everybody."""
     single: dict[str, frozenset[Source]] = {}
@@ -69,7 +69,7 @@ class Mutes(Struct):
             for identity in muted:
                 self.mute(identity, covered)
 
-    def merge(self, other: Mutes) -> None:
+    def merge(self, other: ModeratorMutes) -> None:
         """Add the mutes from the other side of a partition. An identity muted on either side stays muted."""
         for source, excepted in other.for_all.items():
             self.for_all[source] = self.for_all.get(source, excepted) & excepted
@@ -77,10 +77,10 @@ class Mutes(Struct):
             for source in sources:
                 self.mute(identity, source)
 
-    def copy(self) -> Mutes:
-        return Mutes({**self.for_all}, {**self.single})
+    def copy(self) -> ModeratorMutes:
+        return ModeratorMutes({**self.for_all}, {**self.single})
 
-    def changes_since(self, before: Mutes) -> Iterator[tuple[EventName, WebhookMute]]:
+    def changes_since(self, before: ModeratorMutes) -> Iterator[tuple[EventName, WebhookMute]]:
         """Return the observer events for all changes since `before`. Identities with the same change share one event."""
         opened: list[TrackSource] = []
         closed = defaultdict[frozenset[str], list[TrackSource]](list)

@@ -19,32 +19,32 @@ from palaver.protocol.methods.session import PeerInfo, RoomHead
 from palaver.protocol.types import CallKind, Role
 from palaver.protocol.webhooks import WebhookActor, WebhookLock
 from palaver.rooms.event_dispatcher import EventDispatcher, MessageListener, RoomMessages
-from palaver.rooms.fault_injection import Faults
+from palaver.rooms.fault_injection import FaultInjector
 from palaver.rooms.jobs import Job
 from palaver.rooms.observer import (
     EXTERNAL_ACTOR,
     OPERATOR,
     EventDetails,
-    Observation,
+    ObservedEvent,
+    ObservedEventName,
     Observer,
-    ObserverEvent,
     RemovalCause,
     RoomIncarnation,
     UndeliveredEvents,
 )
 from palaver.rooms.participant import Participant, Producer, ReplyCache
 from palaver.rooms.peer_to_peer import PeerNegotiation
-from palaver.rooms.rights import Claims, Grants, Mutes, RoleRevocations
+from palaver.rooms.rights import Claims, Grants, ModeratorMutes, RoleRevocations
 from palaver.rooms.room_media import RoomMedia
 from palaver.rooms.session import RoomLog
-from palaver.rooms.speakers import Speakers
-from palaver.rooms.timers import RoomThrottle, Timer, Timers
+from palaver.rooms.speakers import SpeakerTracker
+from palaver.rooms.timers import RoomThrottle, Timer, TimerQueue
 
 if TYPE_CHECKING:
     from palaver.rooms.peer_to_peer import PeerConnection
 
 
-class Recording:
+class RecordingState:
     """Recording of one room. Recorders are participants. The room's node starts one if `requested_id` is set."""
 
     def __init__(self, room: Room) -> None:
@@ -147,7 +147,7 @@ MAX_KNOCKS: Final = 100
 """Maximum number of knocks from all identities within KNOCK_SECONDS."""
 
 
-class Knocks(Struct, rename={"announced_at": "told"}):
+class KnockThrottle(Struct, rename={"announced_at": "told"}):
     announced_at: dict[str, float] = {}
     """Time of the last announced knock, by identity."""
 
@@ -166,7 +166,7 @@ MAX_LEASES: Final = 100
 """Maximum number of leases per room. Every newcomer receives the whole list."""
 
 
-class Leases(Struct):
+class LeaseTable(Struct):
     held: dict[str, Lease] = {}
     """Current leases by name."""
     ends: dict[str, float] = {}
@@ -190,9 +190,9 @@ class Leases(Struct):
     def next_expiry(self) -> float | None:
         return min(self.ends.values(), default=None)
 
-    def shift_clock(self, ahead: float) -> Leases:
+    def shift_clock(self, ahead: float) -> LeaseTable:
         """Return the leases with expiry times for a clock that is `ahead` seconds ahead."""
-        return Leases(self.held, {name: ends + ahead for name, ends in self.ends.items()}, self.last)
+        return LeaseTable(self.held, {name: ends + ahead for name, ends in self.ends.items()}, self.last)
 
 
 MAX_TAKEOVERS: Final = 8
@@ -263,7 +263,7 @@ def merge_locks(one: RoomLock | None, other: RoomLock | None) -> RoomLock | None
     return replace(stricter, admit=one.admit & other.admit)
 
 
-class Plan(Struct, frozen=True, omit_defaults=True):
+class RoomPlan(Struct, frozen=True, omit_defaults=True):
     """Prepared configuration. Times are seconds since the Unix epoch. None: the default for rooms that nobody has prepared."""
 
     attributes: dict[str, str] = {}
@@ -333,8 +333,8 @@ class Room:
         *,
         id: str,
         log: RoomLog,
-        faults: Faults,
-        timers: Timers,
+        faults: FaultInjector,
+        timers: TimerQueue,
         on_change: Callable[[EventDispatcher], None],
         observer: Observer | None,
         message_listeners: Sequence[MessageListener] = (),
@@ -356,7 +356,7 @@ class Room:
         self.negotiation = PeerNegotiation(self, timers)
         """Direct connections between participants."""
         self.messages = RoomMessages(self, message_listeners)
-        self.recording = Recording(self)
+        self.recording = RecordingState(self)
         self.jobs: dict[str, Job] = {}
         """Requested agents by job id."""
 
@@ -367,17 +367,17 @@ class Room:
         self.max_peers: int | None = None
         """Maximum number of participants, if lower than the node's limit."""
         self.call: CallKind = "node"
-        self.plan: Plan | None = None
+        self.plan: RoomPlan | None = None
         """Prepared configuration of the room, if any."""
-        self.speakers = Speakers()
+        self.speakers = SpeakerTracker()
 
         # Permissions.
         self.lock: RoomLock | None = None
-        self.knocks = Knocks()
-        self.mutes = Mutes()
+        self.knocks = KnockThrottle()
+        self.mutes = ModeratorMutes()
         """Mutes by moderators. Change them only inside `with muting(…)`."""
         self.role_revocations = RoleRevocations()
-        self.leases = Leases()
+        self.leases = LeaseTable()
         self.trace_subscribers: dict[str, Participant] = {}
         """Participants who subscribed to traces, by peer id."""
 
@@ -446,20 +446,20 @@ class Room:
 
     def observe(
         self,
-        event: ObserverEvent,
+        event: ObservedEventName,
         participant: Participant | None = None,
         track: Producer | None = None,
         reason: str = "",
-        life: RoomIncarnation | None = None,
+        incarnation: RoomIncarnation | None = None,
         by: WebhookActor | str | None = None,
         note: str = "",
         changes: int = 1,
-        what: EventDetails | None = None,
+        details: EventDetails | None = None,
     ) -> None:
         """Report an event to the observer, if there is one.
 
-        `by` is a peer id, or an actor outside the room. `life` is another incarnation of the room if the event does not
-        belong to the current one. `what` contains additional data of the event.
+        `by` is a peer id, or an actor outside the room. `incarnation` is another incarnation of the room if the event does not
+        belong to the current one. `details` contains additional data of the event.
         """
         if self._observer is None:
             return
@@ -467,18 +467,18 @@ class Room:
             participant.peer if participant else ""
         )  # the successor continues the numbering of events from this record
         self._observer(
-            Observation(
+            ObservedEvent(
                 event,
                 self.id,
                 self.log.epoch,
                 None if participant is None else participant.info,
                 None if track is None else track.info,
                 reason,
-                life or self.incarnation,
+                incarnation or self.incarnation,
                 self._actor(by) if isinstance(by, str) else by,
                 note,
                 changes,
-                what,
+                details,
                 self.undelivered_events,
             )
         )
@@ -501,7 +501,7 @@ class Room:
         self.version += 1
         self.mark_changed(by)
         self.notify(events.RoomUpdated(self.dispatcher.visible_actor(by), attributes, max_peers), but=by)
-        self.observe("room_updated", by=by, what=self.head)
+        self.observe("room_updated", by=by, details=self.head)
 
     def update_participant(self, participant: Participant, name: str, attributes: dict[str, str], by: str) -> None:
         """Change the name and attributes of a participant."""
@@ -528,7 +528,7 @@ class Room:
         """Lock or unlock the room. Participants stay in the room. Return whether anything has changed."""
         if lock == self.lock:
             return False
-        self.lock, self.knocks = lock, Knocks()
+        self.lock, self.knocks = lock, KnockThrottle()
         self.version += 1
         self.mark_changed(by)
         shown = self.dispatcher.visible_actor(by)
@@ -541,13 +541,13 @@ class Room:
         if (lock := self.lock) is None:
             self.observe("room_unlocked", by=by)
         else:
-            self.observe("room_locked", by=by, what=WebhookLock(lock.mode, lock.message, sorted(lock.admit)))
+            self.observe("room_locked", by=by, details=WebhookLock(lock.mode, lock.message, sorted(lock.admit)))
 
     def report_start(self) -> None:
         """Report a new room to the observer, with the settings that the operator has prepared."""
         self.observe("room_started")
         if self.attributes or self.max_peers is not None:
-            self.observe("room_updated", by=OPERATOR, what=self.head)
+            self.observe("room_updated", by=OPERATOR, details=self.head)
         if self.lock is not None:
             self._observe_lock(OPERATOR)
 
@@ -561,7 +561,7 @@ class Room:
             return
         for event, mute in self.mutes.changes_since(before):
             alone = self.peer_of.get(mute.identities[0], "") if len(mute.identities) == 1 else ""
-            self.observe(event, self.participants.get(alone), by=by, what=mute)
+            self.observe(event, self.participants.get(alone), by=by, details=mute)
 
     def set_role(self, participant: Participant, role: Role, by: str) -> bool:
         """Change a role, and close producers that the new role forbids. Return whether the role has changed."""

@@ -15,12 +15,12 @@ from palaver.rooms.participant import (
     MediaCommands,
     Participant,
     Producer,
-    Producers,
+    ProducerRegistry,
     TransportHandle,
     WebRtcTransport,
 )
-from palaver.rooms.session import Entry, SignalingSession
-from palaver.rooms.timers import Timers
+from palaver.rooms.session import LogEntry, SignalingSession
+from palaver.rooms.timers import TimerQueue
 
 if TYPE_CHECKING:
     from palaver.rooms.room import Room
@@ -29,10 +29,10 @@ if TYPE_CHECKING:
 class RoomMedia:
     """Media that participants of one room send and receive through a media node."""
 
-    def __init__(self, room: Room, timers: Timers) -> None:
+    def __init__(self, room: Room, timers: TimerQueue) -> None:
         self._room = room
         self._timers = timers
-        self.producers = Producers()
+        self.producers = ProducerRegistry()
         self.commands: MediaCommands | None = None
         self.media_node = ""
         self.media_at = ""
@@ -82,7 +82,7 @@ class RoomMedia:
             self.commands.send_data(self._room.id, to, label, data, is_text, source)
         return without
 
-    def send_lossy(self, entry: Entry, listeners: list[SignalingSession]) -> list[SignalingSession]:
+    def send_lossy(self, entry: LogEntry, listeners: list[SignalingSession]) -> list[SignalingSession]:
         """Send a lossy message over data channels, and return the sessions that have none and need it by WebSocket."""
         channels = self.data_channels(LOSSY_CHANNEL)
         if not channels or self.commands is None:

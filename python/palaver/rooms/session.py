@@ -33,7 +33,7 @@ RELAYED_EVENTS: Final[dict[str, type[Event]]] = {
 """Event types that the fast path may append as encoded frames, by method."""
 
 
-class Entry(Struct, eq=False, gc=False):
+class LogEntry(Struct, eq=False, gc=False):
     """Event with its sequence number and recipients. The body is encoded at most once per encoding."""
 
     epoch: int
@@ -102,25 +102,25 @@ class RoomLog(LogTail):
         self.old = seq
         """Number of the newest event at the previous call of `drop_old_entries`."""
 
-    def append(self, event: Event, to: frozenset[str] | str | None, but: str | None, codec: Codec = JSON) -> Entry:
+    def append(self, event: Event, to: frozenset[str] | str | None, but: str | None, codec: Codec = JSON) -> LogEntry:
         """Append an event. `codec` should be the encoding that most recipients use."""
         body = codec.body(event)
         shared_event = None if type(to) is str else event
-        entry = Entry(self.epoch, self.seq + 1, type(event), shared_event, to, but, codec, body)
+        entry = LogEntry(self.epoch, self.seq + 1, type(event), shared_event, to, but, codec, body)
         self.keep(entry, len(body))
         return entry
 
-    def after(self, seq: int) -> list[Entry] | None:
+    def after(self, seq: int) -> list[LogEntry] | None:
         """Return the entries after `seq`, oldest first, or None if some were dropped or `seq` was never reached."""
         if not 0 <= self.seq - seq <= len(self):
             return None
-        entries: list[Entry] = []
+        entries: list[LogEntry] = []
         for number, entry in enumerate(self.newest(self.seq - seq), seq + 1):
             if type(entry) is tuple:  # a frame of a RELAYED_EVENTS event, which the fast path has appended
                 to, frame = entry
                 codec = codec_of(frame)
                 kind, body = codec.kind_and_body(frame)
-                entries.append(Entry(self.epoch, number, RELAYED_EVENTS[kind], None, to, None, codec, body))
+                entries.append(LogEntry(self.epoch, number, RELAYED_EVENTS[kind], None, to, None, codec, body))
             else:
                 entries.append(entry)
         return entries
@@ -333,7 +333,7 @@ class SignalingSession(Listener):
         self.corked, self.corked_at = True, self.first_missed(last_seq)
         self.uncork()
 
-    def push(self, entry: Entry) -> None:
+    def push(self, entry: LogEntry) -> None:
         """Send an event, unless the session is corked or has no socket. The event then remains in the log."""
         sink, last = self.sink, self.last_seq
         seq = entry.seq

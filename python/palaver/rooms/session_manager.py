@@ -16,20 +16,20 @@ from palaver.protocol.close_codes import CloseCode
 from palaver.protocol.errors import ProtocolError
 from palaver.protocol.types import LIVEKIT_METADATA, CallKind, Role
 from palaver.rooms.event_dispatcher import EventDispatcher, MessageListener
-from palaver.rooms.fault_injection import Faults
+from palaver.rooms.fault_injection import FaultInjector
 from palaver.rooms.jobs import MAX_JOBS, REGISTRY, Job, has_callers
-from palaver.rooms.observer import Observation, Observer, RemovalCause
+from palaver.rooms.observer import ObservedEvent, Observer, RemovalCause
 from palaver.rooms.participant import Participant
 from palaver.rooms.rights import Claims, JoinDecision, RoomAgent, RoomConfig
-from palaver.rooms.room import DISCONNECTED_LEASE_SECONDS, LeaveReason, Plan, Room, RoomTimer, is_unreplicated
+from palaver.rooms.room import DISCONNECTED_LEASE_SECONDS, LeaveReason, Room, RoomPlan, RoomTimer, is_unreplicated
 from palaver.rooms.session import MessageSink, RoomLog, SignalingSession
-from palaver.rooms.timers import Timers, UpdateThrottle
+from palaver.rooms.timers import TimerQueue, UpdateThrottle
 from palaver.settings import LimitSettings, RoomSettings
 
 PAGE: Final = 4096
 
 
-class Entropy:
+class RandomBytePool:
     """Source of random bytes, called with the number of bytes. Must not be shared by two processes after a fork."""
 
     def __init__(self, draw: Callable[[int], bytes] = os.urandom) -> None:
@@ -103,11 +103,11 @@ class SortedKeys(Generic[K]):
         return chain(islice(first, bisect_right(first, key), None), rest)
 
 
-def _plan_of(config: RoomConfig | None) -> Plan | None:
+def _plan_of(config: RoomConfig | None) -> RoomPlan | None:
     if config is None:
         return None
     attributes = {LIVEKIT_METADATA: config.metadata} if config.metadata else {}
-    return Plan(attributes, config.max_participants or None, empty_seconds=config.departure_timeout or None)
+    return RoomPlan(attributes, config.max_participants or None, empty_seconds=config.departure_timeout or None)
 
 
 RoomOrder = Literal["name", "people", "newest", "oldest"]
@@ -276,8 +276,8 @@ class SessionManager:
         """Functions that are called for each message in a room of this node."""
         self.undelivered: list[EventDispatcher] = []
         """Rooms with queued events."""
-        self.timers = Timers()
-        self.faults = Faults(self.timers, clock, entropy)
+        self.timers = TimerQueue()
+        self.faults = FaultInjector(self.timers, clock, entropy)
         self.updates = UpdateThrottle(self.timers, clock, lambda room: self.rooms.get(room.id) is room)
         self._has_successor = has_successor
         self._apply_plan = apply_plan
@@ -339,7 +339,7 @@ class SessionManager:
         if len(self.rooms) >= self.limits.rooms:
             raise ProtocolError("limit", f"this node holds at most {self.limits.rooms} rooms")
 
-    def open_room(self, id: str, call: CallKind, plan: Plan | None, wait_seconds: float) -> Room:
+    def open_room(self, id: str, call: CallKind, plan: RoomPlan | None, wait_seconds: float) -> Room:
         """Open a room without participants, which closes unless somebody joins within `wait_seconds`.
 
         Raise ProtocolError node_draining or limit.
@@ -571,7 +571,7 @@ class SessionManager:
             if sink is not None:
                 sink.close(CloseCode.STATE_GAP, "the room continues on another node: resume")
 
-    def _open(self, id: str, call: CallKind, plan: Plan | None = None) -> Room:
+    def _open(self, id: str, call: CallKind, plan: RoomPlan | None = None) -> Room:
         """Open a room. `plan` applies unless the operator has prepared the room."""
         _, epoch = self._owner(id)
         epoch = self._epoch = max(epoch, self._epoch + 1)
@@ -653,7 +653,7 @@ class SessionManager:
         if ends is not None:
             self.set_timer(room, "speakers", ends)
 
-    def observe(self, seen: Observation) -> None:
+    def observe(self, seen: ObservedEvent) -> None:
         """Report an event that does not belong to an open room to the observer."""
         if self._observer is not None:
             self._observer(seen)

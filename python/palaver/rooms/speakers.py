@@ -13,7 +13,7 @@ MAX_SPEAKERS: Final = 16
 """Maximum number of announced speakers. The loudest come first."""
 
 
-class Speakers(Struct, rename={"levels": "heard", "detected": "named", "heard_by_node": "known"}):
+class SpeakerTracker(Struct, rename={"levels": "heard", "detected": "named", "heard_by_node": "known"}):
     levels: dict[str, tuple[float, float]] = {}
     """Reported audio level and its expiry time, by peer id."""
     detected: list[str] = []
@@ -53,13 +53,13 @@ class Speakers(Struct, rename={"levels": "heard", "detected": "named", "heard_by
         self.detected = [speaker for speaker in self.detected if speaker != peer]
         return spoke
 
-    def shift_clock(self, now: float, ahead: float) -> Speakers:
+    def shift_clock(self, now: float, ahead: float) -> SpeakerTracker:
         """Return the state for another process, whose clock is `ahead` seconds ahead.
 
         The result of the old media node is kept for HOLD_SECONDS, until the new one has detected the speakers.
         """
         levels = {peer: (level, until + ahead) for peer, (level, until) in self.levels.items()}
-        return Speakers(levels | dict.fromkeys(self.detected, (1.0, now + HOLD_SECONDS)))
+        return SpeakerTracker(levels | dict.fromkeys(self.detected, (1.0, now + HOLD_SECONDS)))
 
     @property
     def loudest(self) -> list[str]:

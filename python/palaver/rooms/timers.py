@@ -17,7 +17,7 @@ class Timer:
 
     __slots__ = ("_call", "_timers", "when")
 
-    def __init__(self, when: float, call: Callable[[], object], timers: Timers) -> None:
+    def __init__(self, when: float, call: Callable[[], object], timers: TimerQueue) -> None:
         self.when = when
         self._call: Callable[[], object] | None = call
         self._timers = timers
@@ -37,7 +37,7 @@ class Timer:
             call()
 
 
-class Timers:
+class TimerQueue:
     """Heap of timers, compacted when most are cancelled, so that these do not accumulate until their time."""
 
     def __init__(self) -> None:
@@ -103,7 +103,7 @@ class RoomThrottle:
 class UpdateThrottle:
     """Rate-limited reports for all rooms of a node. `is_open(room)` returns whether the node still owns a room."""
 
-    def __init__(self, timers: Timers, clock: Callable[[], float], is_open: Callable[[Room], bool]) -> None:
+    def __init__(self, timers: TimerQueue, clock: Callable[[], float], is_open: Callable[[Room], bool]) -> None:
         self._timers = timers
         self._clock = clock
         self._is_open = is_open

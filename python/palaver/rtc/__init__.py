@@ -17,7 +17,7 @@ from palaver.rtc.connection import (
 from palaver.rtc.fanout import FanOut, SenderTrack
 from palaver.rtc.reachability import reaches_peer
 from palaver.rtc.timeline import Timeline
-from palaver.sdp.agreement import Agreement, EngineSection
+from palaver.sdp.agreement import EngineSection, NegotiatedSections
 from palaver.sdp.answer import complete_answer, reject_all
 from palaver.sdp.codecs import Codec
 from palaver.sdp.description import Description, SdpError, Section
@@ -25,13 +25,13 @@ from palaver.sdp.offer import NoUsableMedia, Offer
 
 __all__ = [
     "CODECS",
-    "Agreement",
     "AnyCandidate",
     "Codec",
     "Description",
     "EngineSection",
     "FanOut",
     "IceServer",
+    "NegotiatedSections",
     "NoUsableMedia",
     "Offer",
     "SdpError",

@@ -49,8 +49,8 @@ def watch_tasks(on_start: Callable[[Task], None]) -> Iterator[None]:
     """
     loop = asyncio.get_running_loop()
     factory = loop.get_task_factory()
-    if not isinstance(factory, _WatchedFactory):
-        loop.set_task_factory(_WatchedFactory(factory))
+    if not isinstance(factory, _WatchingTaskFactory):
+        loop.set_task_factory(_WatchingTaskFactory(factory))
     token = _watching.set((asyncio.current_task(), on_start))
     try:
         yield
@@ -58,7 +58,7 @@ def watch_tasks(on_start: Callable[[Task], None]) -> Iterator[None]:
         _watching.reset(token)
 
 
-class _WatchedFactory:
+class _WatchingTaskFactory:
     """Task factory that reports watched tasks and otherwise behaves like the previous one."""
 
     def __init__(self, inner: Any) -> None:

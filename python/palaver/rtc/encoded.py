@@ -27,7 +27,7 @@ SEQUENCE_PARAMETERS: Final = 7
 """NAL unit types: slice of a normal frame, slice of a key frame, and sequence parameters (H.264 § 7.4.1)."""
 
 
-class EncodedCodec(RTCRtpCodecParameters):
+class PassthroughCodec(RTCRtpCodecParameters):
     """Codec whose frames are not decoded."""
 
 
@@ -36,7 +36,7 @@ def keep_encoded(receiver: RTCRtpReceiver) -> None:
     receive = receiver.receive
 
     async def receive_encoded(parameters: RTCRtpReceiveParameters) -> None:
-        codecs: list[RTCRtpCodecParameters] = [EncodedCodec(**vars(codec)) for codec in parameters.codecs]
+        codecs: list[RTCRtpCodecParameters] = [PassthroughCodec(**vars(codec)) for codec in parameters.codecs]
         await receive(replace(parameters, codecs=codecs))
 
     receiver.receive = receive_encoded  # type: ignore[method-assign]  # patches only this receiver

@@ -39,7 +39,7 @@ _FONT = {
 _BITS = 16
 
 
-class _Paced(MediaStreamTrack):
+class _RealTimeTrack(MediaStreamTrack):
     """Track that returns frames in real time. Late frames are returned at once."""
 
     def __init__(self, rate: int, step: int) -> None:
@@ -60,7 +60,7 @@ class _Paced(MediaStreamTrack):
         return due
 
 
-class TestPicture(_Paced):
+class TestPicture(_RealTimeTrack):
     """Video with color bars, a moving box and the frame number.
 
     The number is visible as digits, and encoded in black and white cells at the upper edge for `read_number`.
@@ -111,7 +111,7 @@ def read_number(frame: VideoFrame) -> int:
     return sum((luma[cell // 2 * plane.line_size + bit * cell + cell // 2] > 125) << bit for bit in range(_BITS))
 
 
-class TestTone(_Paced):
+class TestTone(_RealTimeTrack):
     """Quiet sine wave, 48 kHz stereo in frames of 20 ms."""
 
     __test__ = False  # not a test class for pytest

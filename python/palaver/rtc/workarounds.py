@@ -24,7 +24,7 @@ from av.frame import Frame
 
 from palaver.errors import StartError
 from palaver.rtc.bandwidth import BandwidthEstimator
-from palaver.rtc.encoded import EncodedCodec, PassthroughDecoder
+from palaver.rtc.encoded import PassthroughCodec, PassthroughDecoder
 
 MIN_AIORTC_VERSION = "1.17.2"
 """Minimum version of aiortc. With 1.17.0, peer connections remain in the state "connecting" without an error."""
@@ -39,7 +39,7 @@ CACHED_LEVELS = 256
 """Maximum number of audio frames with a cached level, sufficient for the encoder queues of about twenty speakers."""
 
 
-class _Router(RtpRouter):
+class _MidRtpRouter(RtpRouter):
     """RTP router that finds the receiver of a packet by its mid (RFC 9143 § 9.2).
 
     If the SDP contains no SSRCs, as with simulcast, aiortc uses the payload type. Two cameras have the same one, and their
@@ -72,7 +72,7 @@ class _Router(RtpRouter):
         return set() if isinstance(packet, RtcpByePacket) else super().route_rtcp(packet)
 
 
-class _PaddedDecoder(Decoder):
+class _PaddingSkippingDecoder(Decoder):
     """Decoder that skips empty frames, which aiortc creates from the padding that browsers send without RTX.
 
     FFmpeg interprets an empty frame as the end of the stream and decodes nothing after it.
@@ -86,7 +86,9 @@ class _PaddedDecoder(Decoder):
 
 
 def _decoder(codec: RTCRtpCodecParameters) -> Decoder:
-    return _PaddedDecoder(PassthroughDecoder(codec) if isinstance(codec, EncodedCodec) else get_decoder(codec))
+    return _PaddingSkippingDecoder(
+        PassthroughDecoder(codec) if isinstance(codec, PassthroughCodec) else get_decoder(codec)
+    )
 
 
 @lru_cache(CACHED_LEVELS)
@@ -123,7 +125,7 @@ def require_release(found: str) -> None:
 
 
 require_release(aiortc.__version__)
-rtcdtlstransport.RtpRouter = _Router  # type: ignore[misc]  # replaces a class
+rtcdtlstransport.RtpRouter = _MidRtpRouter  # type: ignore[misc]  # replaces a class
 rtcicetransport.parse_stun_turn_uri = _read_ice_url
 rtcrtpreceiver.get_decoder = _decoder  # type: ignore[attr-defined]  # an import of that module
 

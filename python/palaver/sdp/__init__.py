@@ -1,6 +1,6 @@
 """Parsing, checking and negotiation of SDP for clients and media engines. Does not import an engine."""
 
-from palaver.sdp.agreement import Agreement, EngineSection
+from palaver.sdp.agreement import EngineSection, NegotiatedSections
 from palaver.sdp.answer import complete_answer, reject_all
 from palaver.sdp.codecs import Codec
 from palaver.sdp.description import Description, Section
@@ -9,10 +9,10 @@ from palaver.sdp.streams import assign_streams, find_section, join_stream, set_s
 from palaver.sdp.text import SdpError
 
 __all__ = [
-    "Agreement",
     "Codec",
     "Description",
     "EngineSection",
+    "NegotiatedSections",
     "NoUsableMedia",
     "Offer",
     "SdpError",

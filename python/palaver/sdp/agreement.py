@@ -37,7 +37,7 @@ class EngineSection(Struct, frozen=True):
     is_live: bool = True
 
 
-class Agreement(Struct, frozen=True):
+class NegotiatedSections(Struct, frozen=True):
     client_sections: tuple[tuple[str, str, bool], ...] = ()
     """Sections of the client: mid, kind, and whether the section was accepted."""
     engine: tuple[EngineSection, ...] = ()
@@ -50,13 +50,13 @@ class Agreement(Struct, frozen=True):
         return self.client_sections == tuple((s.mid, s.kind, s.is_live) for s in self.engine)
 
     @staticmethod
-    def of(sections: Iterable[EngineSection]) -> Agreement:
+    def of(sections: Iterable[EngineSection]) -> NegotiatedSections:
         """Return the agreement if the client has the same sections as the engine, for example after an offer of the engine."""
         engine = tuple(sections)
         tag = next((section.mid for section in engine if section.is_live), "")
-        return Agreement(tuple((s.mid, s.kind, s.is_live) for s in engine), engine, tag)
+        return NegotiatedSections(tuple((s.mid, s.kind, s.is_live) for s in engine), engine, tag)
 
-    def extend(self, offer: Offer) -> Agreement | None:
+    def extend(self, offer: Offer) -> NegotiatedSections | None:
         """Return the agreement after this offer, or None if the engine cannot apply the offer and needs a new connection.
 
         Raises SdpError if a section was removed or changed without having been rejected.
@@ -73,7 +73,7 @@ class Agreement(Struct, frozen=True):
         engine += [EngineSection(mid, kind) for mid, kind, _ in lines if mid in live and mid not in known]
         if len(engine) > MAX_ENGINE_SECTIONS or any(s.kind == "application" and not s.is_live for s in engine):
             return None  # aiortc supports one data section and cannot stop it
-        return Agreement(lines, tuple(engine), self.tag or offer.accepted[0].mid)
+        return NegotiatedSections(lines, tuple(engine), self.tag or offer.accepted[0].mid)
 
     def _check(self, offer: Offer) -> None:
         for index, (mid, kind, is_used) in enumerate(self.client_sections):

@@ -10,14 +10,14 @@ from collections.abc import Iterable, Iterator, Mapping
 from palaver.sdp.agreement import MAX_ENGINE_SECTIONS
 from palaver.sdp.offer import Offer, OfferedSection
 from palaver.sdp.simulcast import best_encoding
-from palaver.sdp.text import PLAIN_SESSION, MediaText, SdpText
+from palaver.sdp.text import PLAIN_SESSION, ParsedMediaSection, ParsedSdp
 
 _TRANSPORT = ("a=ice-ufrag:", "a=ice-pwd:", "a=fingerprint:", "a=setup:")
 
 
 def complete_answer(offer: Offer, engine: str) -> str:
     """Return the complete answer. `engine` is the engine's SDP with one section for each accepted section of the offer."""
-    text = SdpText.parse(engine, MAX_ENGINE_SECTIONS)
+    text = ParsedSdp.parse(engine, MAX_ENGINE_SECTIONS)
     answered = {section.mid or "": section for section in text.media if not section.is_stopped}
     lines = [line for line in text.session if not line.startswith("a=group:")]
     mids = [section.mid for section in offer.accepted if section.mid in answered]
@@ -31,7 +31,7 @@ def reject_all(offer: Offer) -> str:
     return _answer_text(PLAIN_SESSION, offer, {})
 
 
-def _answer_text(session: Iterable[str], offer: Offer, answered: Mapping[str, MediaText]) -> str:
+def _answer_text(session: Iterable[str], offer: Offer, answered: Mapping[str, ParsedMediaSection]) -> str:
     lines = [*session]
     some = next(iter(answered.values()), None)
     transport = [line for line in some.lines if line.startswith(_TRANSPORT)] if some is not None else []
@@ -41,7 +41,7 @@ def _answer_text(session: Iterable[str], offer: Offer, answered: Mapping[str, Me
     return "\r\n".join(lines) + "\r\n"
 
 
-def _accepted(section: OfferedSection, answer: MediaText) -> Iterator[str]:
+def _accepted(section: OfferedSection, answer: ParsedMediaSection) -> Iterator[str]:
     formats = list(answer.formats)
     if answer.kind == "audio":
         # Clients send the first format of an answer. Those that want redundancy (RED) offer it first, so keep their order.

@@ -6,19 +6,19 @@ from collections.abc import Collection, Sequence
 
 from msgspec import Struct
 
-from palaver.sdp.text import Attributes, MediaText, values
+from palaver.sdp.text import Attributes, ParsedMediaSection, values
 
 MAX_CANDIDATES = 64
 """Maximum number of candidates that are used per description. Each causes connectivity checks."""
 
 
-class Group(Struct, frozen=True):
+class BundleGroup(Struct, frozen=True):
     mids: tuple[str, ...]
     is_bundle: bool
     """Whether the sections form a BUNDLE group. If not, there is only one."""
 
 
-class Transport(Struct, frozen=True):
+class TransportAttributes(Struct, frozen=True):
     identity: tuple[str, ...] = ()
     """ICE credentials and certificate fingerprints as SDP lines. If they change, the peer has created a new connection."""
     setup: str = ""
@@ -29,7 +29,7 @@ class Transport(Struct, frozen=True):
     """Name of a missing attribute that is required for a connection."""
 
 
-def groups(session: Attributes, mids: Collection[str]) -> list[Group]:
+def groups(session: Attributes, mids: Collection[str]) -> list[BundleGroup]:
     """Return the BUNDLE groups and then the other sections. A section belongs to the first group that contains its mid."""
     left = dict.fromkeys(mids)
     found = []
@@ -37,13 +37,13 @@ def groups(session: Attributes, mids: Collection[str]) -> list[Group]:
         semantics, _, named = value.partition(" ")
         members = tuple(m for m in dict.fromkeys(named.split()) if m in left and semantics == "BUNDLE")
         if members:
-            found.append(Group(members, True))
+            found.append(BundleGroup(members, True))
             for mid in members:
                 del left[mid]
-    return found + [Group((mid,), False) for mid in left]
+    return found + [BundleGroup((mid,), False) for mid in left]
 
 
-def transport(session: Attributes, members: Sequence[MediaText], setup: str = "") -> Transport:
+def transport(session: Attributes, members: Sequence[ParsedMediaSection], setup: str = "") -> TransportAttributes:
     """Return the transport of sections in one group.
 
     Attributes may be in the first section, the session, or another section. `setup` is the default DTLS role. Without a
@@ -58,9 +58,9 @@ def transport(session: Attributes, members: Sequence[MediaText], setup: str = ""
             if found[name]:
                 break
         else:
-            return Transport(missing_attribute=name)
+            return TransportAttributes(missing_attribute=name)
     candidates = (values(member.attributes, "candidate") for member in members)
-    return Transport(
+    return TransportAttributes(
         identity=(found["ice-ufrag"][0], found["ice-pwd"][0], *found["fingerprint"]),
         setup=found["setup"][0],
         candidates=tuple(f"a=candidate:{c}" for c in next(filter(None, candidates), [])[:MAX_CANDIDATES]),

@@ -14,7 +14,7 @@ from collections.abc import Iterable, Sequence
 
 from msgspec import Struct
 
-from palaver.sdp.text import MediaText, values
+from palaver.sdp.text import ParsedMediaSection, values
 
 _STATIC = {"0": "PCMU/8000", "8": "PCMA/8000", "9": "G722/8000"}
 """Payload types without a=rtpmap (RFC 3551 § 6) whose codec at least one engine supports."""
@@ -49,7 +49,7 @@ class Codec(Struct, frozen=True):
         return (name.lower(), rest.partition("/")[0]) == (self.name.lower(), str(self.clock_rate))
 
 
-class Format(Struct, frozen=True):
+class PayloadFormat(Struct, frozen=True):
     """Payload type of an offer that an engine supports."""
 
     payload_type: str
@@ -60,7 +60,7 @@ class Format(Struct, frozen=True):
     is_fallback: bool = False
 
 
-def usable_formats(section: MediaText, codecs: Sequence[Codec]) -> list[Format]:
+def usable_formats(section: ParsedMediaSection, codecs: Sequence[Codec]) -> list[PayloadFormat]:
     """Return the supported formats of a section in the order of the offer, with their RTX and RED formats."""
     maps = _STATIC | dict(_split(values(section.attributes, "rtpmap")))
     parameters = dict(_split(values(section.attributes, "fmtp")))
@@ -85,16 +85,16 @@ def usable_formats(section: MediaText, codecs: Sequence[Codec]) -> list[Format]:
         if type in known:
             formats.append(_format(type, known[type], fields[type]))
         elif maps.get(type, "").lower() == "rtx/90000" and repaired in known:
-            formats.append(Format(type, (f"a=rtpmap:{type} rtx/90000", f"a=fmtp:{type} apt={repaired}")))
+            formats.append(PayloadFormat(type, (f"a=rtpmap:{type} rtx/90000", f"a=fmtp:{type} apt={repaired}")))
         elif maps.get(type, "").lower().startswith("red/"):
             copied = parameters.get(type, "")
             primary = known.get(copied.partition("/")[0])
             if primary is not None and primary.accepts_redundancy:
-                formats.append(Format(type, (f"a=rtpmap:{type} {maps[type]}", f"a=fmtp:{type} {copied}")))
+                formats.append(PayloadFormat(type, (f"a=rtpmap:{type} {maps[type]}", f"a=fmtp:{type} {copied}")))
     return formats
 
 
-def _format(type: str, codec: Codec, offered: dict[str, str]) -> Format:
+def _format(type: str, codec: Codec, offered: dict[str, str]) -> PayloadFormat:
     channels = f"/{codec.channels}" if codec.channels > 1 else ""
     lines = [f"a=rtpmap:{type} {codec.name}/{codec.clock_rate}{channels}"]
     if codec.parameters:
@@ -104,7 +104,7 @@ def _format(type: str, codec: Codec, offered: dict[str, str]) -> Format:
         answered = ";".join(f"{name}={offered[name]}" for name in _ANSWERED[codec.name] if name in offered)
     elif codec.name == "opus" and "1" in (offered.get("stereo"), offered.get("sprop-stereo")):
         answered = ";".join(filter(None, [codec.parameters, "stereo=1"]))
-    return Format(type, tuple(lines), answered, codec.is_fallback)
+    return PayloadFormat(type, tuple(lines), answered, codec.is_fallback)
 
 
 def _best_h264(offered: dict[str, dict[str, str]]) -> set[str]:

@@ -11,8 +11,8 @@ from itertools import zip_longest
 
 from msgspec import Struct
 
-from palaver.sdp.bundle import MAX_CANDIDATES, Transport, groups, transport
-from palaver.sdp.text import MAX_SECTIONS, MediaText, SdpError, SdpText
+from palaver.sdp.bundle import MAX_CANDIDATES, TransportAttributes, groups, transport
+from palaver.sdp.text import MAX_SECTIONS, ParsedMediaSection, ParsedSdp, SdpError
 
 __all__ = ["MAX_CANDIDATES", "MAX_SECTIONS", "Description", "SdpError", "Section"]
 
@@ -45,7 +45,7 @@ class Description(Struct, frozen=True):
         Raises SdpError. `offered` contains the mids of the offer if this is an answer. An answer may omit the mids and
         the DTLS role, which is then "passive" (RFC 4145 § 4.1).
         """
-        text = SdpText.parse(sdp)
+        text = ParsedSdp.parse(sdp)
         lines = list(text.session)
         sections: list[Section] = []
         for media, offered_mid in zip_longest(text.media, offered[: len(text.media)]):
@@ -61,7 +61,7 @@ class Description(Struct, frozen=True):
                 lines.append(f"a=mid:{section.mid}")
         members = _bundled(text, sections)
         role = "passive" if offered else ""
-        shared = transport(text.attributes, members, setup=role) if members else Transport()
+        shared = transport(text.attributes, members, setup=role) if members else TransportAttributes()
         if shared.missing_attribute is not None:
             raise SdpError(f"the media section has no a={shared.missing_attribute}", members[0].line)
         if offered and shared.setup:  # for sections without a DTLS role
@@ -74,7 +74,7 @@ class Description(Struct, frozen=True):
         )
 
 
-def _section(text: SdpText, media: MediaText, mid: str | None) -> Section:
+def _section(text: ParsedSdp, media: ParsedMediaSection, mid: str | None) -> Section:
     if media.kind not in ("audio", "video", "application"):
         raise SdpError(f"unknown media kind {media.kind!r}", media.line)
     if not mid:
@@ -89,7 +89,7 @@ def _section(text: SdpText, media: MediaText, mid: str | None) -> Section:
     return Section(mid, media.kind, media.direction(text.attributes), media.line)
 
 
-def _bundled(text: SdpText, sections: list[Section]) -> list[MediaText]:
+def _bundled(text: ParsedSdp, sections: list[Section]) -> list[ParsedMediaSection]:
     """Return all active sections. Raises SdpError if they do not share one transport."""
     live = {s.mid: m for s, m in zip(sections, text.media, strict=True) if not m.is_stopped}
     transports = groups(text.attributes, live)

@@ -11,9 +11,9 @@ from collections.abc import Iterator, Sequence
 from msgspec import Struct
 from msgspec.structs import replace
 
-from palaver.sdp.bundle import Transport, groups, transport
-from palaver.sdp.codecs import Codec, Format, usable_formats
-from palaver.sdp.text import Attributes, MediaText, SdpError, SdpText
+from palaver.sdp.bundle import TransportAttributes, groups, transport
+from palaver.sdp.codecs import Codec, PayloadFormat, usable_formats
+from palaver.sdp.text import Attributes, ParsedMediaSection, ParsedSdp, SdpError
 
 _PROTOCOLS = frozenset(
     below + profile
@@ -32,10 +32,10 @@ class NoUsableMedia(SdpError):
 
 
 class OfferedSection(Struct, frozen=True):
-    text: MediaText
+    text: ParsedMediaSection
     mid: str
     """Value of a=mid, or a generated id if there is none."""
-    formats: tuple[Format, ...] = ()
+    formats: tuple[PayloadFormat, ...] = ()
     refusal: str | None = None
     """Reason why the section is rejected."""
     missing_attribute: str | None = None
@@ -50,7 +50,7 @@ class Offer(Struct, frozen=True):
     """Accepted sections in the order of their BUNDLE group. The first one defines the transport."""
     group: tuple[str, ...]
     """Mids of the BUNDLE group with the accepted sections, including rejected members. Empty if there is no group."""
-    transport: Transport
+    transport: TransportAttributes
 
     @property
     def is_stopped(self) -> bool:
@@ -70,11 +70,11 @@ class Offer(Struct, frozen=True):
     @staticmethod
     def parse(sdp: str, codecs: Sequence[Codec], *, data: bool = False) -> Offer:
         """Parse an offer. `data`: the engine supports data channels. Raises SdpError if the offer is invalid for any engine."""
-        text = SdpText.parse(sdp)
+        text = ParsedSdp.parse(sdp)
         sections = {
             mid: _section(mid, media, codecs, data) for mid, media in zip(_mids(text.media), text.media, strict=True)
         }
-        offer = Offer(text.attributes, (), (), (), Transport())
+        offer = Offer(text.attributes, (), (), (), TransportAttributes())
         for group in groups(text.attributes, sections):
             members = [sections[mid] for mid in group.mids]
             usable = [section for section in members if section.refusal is None]
@@ -112,7 +112,7 @@ class Offer(Struct, frozen=True):
         )
 
 
-def _mids(media: Sequence[MediaText]) -> Iterator[str]:
+def _mids(media: Sequence[ParsedMediaSection]) -> Iterator[str]:
     """Yield the mid of each section, or a generated id if there is none. Raises SdpError for duplicates."""
     named: dict[str, int] = {}
     for section in media:
@@ -126,7 +126,7 @@ def _mids(media: Sequence[MediaText]) -> Iterator[str]:
         yield section.mid or made_up
 
 
-def _section(mid: str, media: MediaText, codecs: Sequence[Codec], data: bool) -> OfferedSection:
+def _section(mid: str, media: ParsedMediaSection, codecs: Sequence[Codec], data: bool) -> OfferedSection:
     def refused(why: str, lacks: str | None = None) -> OfferedSection:
         return OfferedSection(media, mid, refusal=why, missing_attribute=lacks)
 

@@ -9,7 +9,7 @@ from __future__ import annotations
 import re
 from collections.abc import Iterator
 
-from palaver.sdp.text import MediaText, values
+from palaver.sdp.text import ParsedMediaSection, values
 
 _STREAM_ID = "urn:ietf:params:rtp-hdrext:sdes:rtp-stream-id"
 """RTP header extension that identifies the encoding of a packet (RFC 8852)."""
@@ -19,7 +19,7 @@ MAX_ENCODINGS = 8
 """Maximum number of encodings per video. Browsers send up to three."""
 
 
-def every_encoding(offered: MediaText) -> Iterator[str]:
+def every_encoding(offered: ParsedMediaSection) -> Iterator[str]:
     """Yield the SDP lines that offer all encodings to an engine, including paused ones, if their names are unique."""
     streams = [stream.removeprefix("~") for stream in _sent(offered)]
     if 0 < len(set(streams)) == len(streams) <= MAX_ENCODINGS and all(map(_NAME.fullmatch, streams)):
@@ -27,7 +27,7 @@ def every_encoding(offered: MediaText) -> Iterator[str]:
         yield f"a=simulcast:send {';'.join(streams)}"
 
 
-def best_encoding(offered: MediaText) -> Iterator[str]:
+def best_encoding(offered: ParsedMediaSection) -> Iterator[str]:
     """Yield the SDP lines that request the last active encoding in an answer, or nothing without simulcast."""
     flowing = [stream for stream in _sent(offered) if not stream.startswith("~")]
     if flowing:
@@ -35,7 +35,7 @@ def best_encoding(offered: MediaText) -> Iterator[str]:
         yield from (f"a=rid:{flowing[-1]} recv", f"a=simulcast:recv {flowing[-1]}")
 
 
-def _sent(offered: MediaText) -> list[str]:
+def _sent(offered: ParsedMediaSection) -> list[str]:
     """Return the offered encodings in order, with "~" before paused ones. Of alternatives, only the first is included."""
     if not _extension(offered):
         return []
@@ -44,5 +44,5 @@ def _sent(offered: MediaText) -> list[str]:
     return [stream.partition(",")[0] for stream in streams.split(";") if stream.strip("~,")]
 
 
-def _extension(offered: MediaText) -> list[str]:
+def _extension(offered: ParsedMediaSection) -> list[str]:
     return [line for line in offered.lines if line.startswith("a=extmap:") and _STREAM_ID in line.split()]

@@ -34,7 +34,7 @@ class SdpError(ValueError):
         self.line = line
 
 
-class MediaText(Struct, frozen=True):
+class ParsedMediaSection(Struct, frozen=True):
     """Media section of an SDP."""
 
     line: int
@@ -63,14 +63,14 @@ class MediaText(Struct, frozen=True):
         return said[0] if said else "sendrecv"
 
 
-class SdpText(Struct, frozen=True):
+class ParsedSdp(Struct, frozen=True):
     session: tuple[str, ...]
     attributes: Attributes
     """Attributes of the session."""
-    media: tuple[MediaText, ...]
+    media: tuple[ParsedMediaSection, ...]
 
     @staticmethod
-    def parse(sdp: str, most: int = MAX_SECTIONS) -> SdpText:
+    def parse(sdp: str, most: int = MAX_SECTIONS) -> ParsedSdp:
         """Parse an SDP with at most `most` media sections. Raises SdpError."""
         lines = [line.rstrip() for line in sdp.translate(_NO_LINE_END).rstrip().split("\n")]
         if not lines[0].startswith("v=0"):
@@ -81,7 +81,7 @@ class SdpText(Struct, frozen=True):
         if len(starts) > most:
             raise SdpError(f"more than {most} media sections", starts[most] + 1)
         ends = [*starts[1:], len(lines)]
-        return SdpText(
+        return ParsedSdp(
             session=tuple(lines[: starts[0]]),
             attributes=_attributes(lines[: starts[0]]),
             media=tuple(_media(start, lines[start:end]) for start, end in zip(starts, ends, strict=True)),
@@ -102,12 +102,12 @@ def _attributes(lines: list[str]) -> Attributes:
     return found
 
 
-def _media(start: int, lines: list[str]) -> MediaText:
+def _media(start: int, lines: list[str]) -> ParsedMediaSection:
     match = _M_LINE.fullmatch(lines[0])
     if match is None:
         raise SdpError("not a media section (m=<kind> <port> <protocol> <formats>)", start + 1)
     kind, port, protocol, formats = match.groups()
-    return MediaText(
+    return ParsedMediaSection(
         line=start + 1,
         kind=kind,
         port=int(port),

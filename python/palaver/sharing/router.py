@@ -465,7 +465,7 @@ class RoomRouter:
         self.owner_requests.send_to_owner(room, question, handle_reply, by_client=True)
 
     def _answer_client(self, question: bytes) -> bytes:
-        return self._plane.questions.answer(question, self._clock())
+        return self._plane.room_queries.answer(question, self._clock())
 
     def disconnected(self, connection: Connection, code: int) -> None:
         self._forwarding.disconnected(connection, code)

@@ -35,14 +35,14 @@ from palaver.protocol.methods.room_admin import (
 from palaver.protocol.types import Source
 from palaver.protocol.webhooks import EventName, WebhookActor, WebhookInvitation, WebhookRuling
 from palaver.rooms import observer
-from palaver.rooms.observer import EXTERNAL_ACTOR, Observation, RemovalCause
+from palaver.rooms.observer import EXTERNAL_ACTOR, ObservedEvent, RemovalCause
 from palaver.rooms.participant import Participant, Producer
 from palaver.rooms.rights import RANK, SOURCES, JoinDecision, sources_of
 from palaver.rooms.room import Room, RoomLock, new_lock
 from palaver.rooms.session_manager import SessionManager
 from palaver.settings import LiveSettings
 from palaver.signaling.admission import changed_attributes, check_data, check_retention, require_moderator
-from palaver.signaling.bans import OPERATOR_RANK, Ruling, Rulings
+from palaver.signaling.bans import OPERATOR_RANK, BanRecord, BanStore
 from palaver.signaling.invitations import Invitations
 from palaver.signaling.message import Message
 
@@ -99,7 +99,7 @@ class Administration:
     def __init__(
         self,
         sessions: SessionManager,
-        rulings: Rulings,
+        rulings: BanStore,
         wall: Callable[[], float],
         invitations: Invitations,
         prepared: Callable[[], PreparedRooms],
@@ -270,7 +270,7 @@ class Administration:
 
     def ban(
         self, identity: str, room: str, ttl_seconds: int | None, reason: str, actor: Principal
-    ) -> tuple[Ruling, int]:
+    ) -> tuple[BanRecord, int]:
         """Ban an identity from a room, or from all rooms if `room` is empty, and remove it from the rooms in scope.
 
         Return the ban in force, which may be an older and longer one, and the number of removed participants. Raise ProtocolError
@@ -288,7 +288,7 @@ class Administration:
         """
         self._enforce(self._rulings.catch_up())
 
-    def apply_replicated(self, rulings: Iterable[Ruling], then: float) -> None:
+    def apply_replicated(self, rulings: Iterable[BanRecord], then: float) -> None:
         """Apply rulings from another cluster node and remove the participants in their scope.
 
         `then` is the sender's clock at the time of sending. A ban keeps its remaining duration even if the clocks
@@ -299,7 +299,7 @@ class Administration:
         now = self.wall()
         self._enforce(self._rulings.apply_replicated([ruling.shift_clock(now - then) for ruling in rulings], now))
 
-    def _enforce(self, news: list[Ruling]) -> None:
+    def _enforce(self, news: list[BanRecord]) -> None:
         for ruling in news:
             if not ruling.has_expired(self.wall()):
                 is_operator = ruling.rank == OPERATOR_RANK
@@ -308,7 +308,7 @@ class Administration:
                 self._remove_identity(ruling.identity, [ruling], actor, ruling.reason, ban_id)
 
     def _remove_identity(
-        self, identity: str, rulings: list[Ruling], actor: Principal, reason: str, ban_id: str | None
+        self, identity: str, rulings: list[BanRecord], actor: Principal, reason: str, ban_id: str | None
     ) -> int:
         """Remove an identity from all rooms in the scope of the rulings where its rank is lower than the author's.
 
@@ -328,12 +328,12 @@ class Administration:
         stays = ((session.room, session.participant) for session in self._sessions.index.sessions_of(identity))
         return [(room, seat) for room, seat in stays if room is not None and seat is not None]
 
-    def bans(self) -> list[Ruling]:
+    def bans(self) -> list[BanRecord]:
         """Return the bans in force, oldest first."""
         self.catch_up()
         return self._rulings.bans(self.wall())
 
-    def bans_after(self, id: str) -> Iterator[Ruling]:
+    def bans_after(self, id: str) -> Iterator[BanRecord]:
         """Yield the bans with ids greater than `id`, sorted by id, for pagination."""
         self.catch_up()
         return self._rulings.bans_after(id, self.wall())
@@ -368,7 +368,7 @@ class Administration:
         cause = RemovalCause(_actor_in(room, actor), reason)
         return self._sessions.close_room(room, reason or "the room is closed", by=actor.peer, cause=cause)
 
-    def _apply_rulings(self, rulings: list[Ruling], actor: Principal, room: Room | None) -> list[Ruling]:
+    def _apply_rulings(self, rulings: list[BanRecord], actor: Principal, room: Room | None) -> list[BanRecord]:
         """Apply all rulings or none. Report new and extended ones to observers, as events of the room if it is open."""
         known = [self._rulings.find(ruling, ruling.made_at) for ruling in rulings]
         held = self._rulings.add(rulings) if rulings else []
@@ -378,14 +378,14 @@ class Administration:
                 self._observe(event, ruling, actor, room)
         return held
 
-    def _observe(self, event: EventName, ruling: Ruling, actor: Principal, room: Room | None) -> None:
+    def _observe(self, event: EventName, ruling: BanRecord, actor: Principal, room: Room | None) -> None:
         what = WebhookRuling(ruling.id, ruling.identity, ruling.room, ruling.until, ruling.before, ruling.reason)
         by = _actor_in(room, actor)
         if room is None:
-            self._sessions.observe(Observation(event, ruling.room, 0, by=by, details=what, is_independent=True))
+            self._sessions.observe(ObservedEvent(event, ruling.room, 0, by=by, details=what, is_independent=True))
         else:
             target = room.participants.get(room.peer_of.get(ruling.identity, ""))
-            room.observe(event, target, by=by, what=what)
+            room.observe(event, target, by=by, details=what)
 
     def _observe_invitation(self, event: EventName, invitation: Invitation, actor: Principal, guest: str = "") -> None:
         what = WebhookInvitation(
@@ -394,20 +394,20 @@ class Administration:
         room = self._sessions.rooms.get(invitation.room)
         by = _actor_in(room, actor)
         if room is None:
-            self._sessions.observe(Observation(event, invitation.room, 0, by=by, details=what, is_independent=True))
+            self._sessions.observe(ObservedEvent(event, invitation.room, 0, by=by, details=what, is_independent=True))
         else:
-            room.observe(event, by=by, what=what)
+            room.observe(event, by=by, details=what)
 
-    def _ban(self, identity: str, room: str, ttl: int | None, reason: str, actor: Principal) -> Ruling:
+    def _ban(self, identity: str, room: str, ttl: int | None, reason: str, actor: Principal) -> BanRecord:
         now = self.wall()
         until = None if ttl is None else now + ttl
         id, rank = self._sessions.new_id("b"), actor.rank_in(room)
-        return Ruling(id, "ban", identity, now, actor.identity, room, until, reason=reason, rank=rank)
+        return BanRecord(id, "ban", identity, now, actor.identity, room, until, reason=reason, rank=rank)
 
-    def _revocation(self, identity: str, room: str, before: float, actor: Principal) -> Ruling:
+    def _revocation(self, identity: str, room: str, before: float, actor: Principal) -> BanRecord:
         now = self.wall()
         id, rank = self._sessions.new_id("b"), actor.rank_in(room)
-        return Ruling(id, "revoke", identity, now, actor.identity, room, before=min(before, now), rank=rank)
+        return BanRecord(id, "revoke", identity, now, actor.identity, room, before=min(before, now), rank=rank)
 
     def _remove_participant(
         self, room: Room, target: Participant, actor: Principal, reason: str, ban_id: str | None
@@ -450,13 +450,13 @@ def _may_remove(target: Participant | None, actor: Principal, room: str) -> bool
     return rank >= RANK["moderator"] and rank > (target.rank if room else _rank_by_token(target))
 
 
-def _covers(ruling: Ruling, room: Room, stay: Participant) -> bool:
+def _covers(ruling: BanRecord, room: Room, stay: Participant) -> bool:
     """Return whether a ruling removes a participant with its identity from a room."""
     claims = stay.session.claims
     return ruling.bans_from(room.id) or (claims is not None and ruling.revokes(claims, room.id))
 
 
-class Recordings:
+class RecordingController:
     def __init__(
         self,
         administration: Administration,

@@ -25,7 +25,7 @@ from palaver.rooms.rights import Claims, Grants, JoinDecision, RequiredGrant, is
 from palaver.rooms.session import SignalingSession, State
 from palaver.rooms.session_manager import JoinRequest
 from palaver.settings import LimitSettings, LiveSettings
-from palaver.signaling.message import Caller, Message, Meter, Meters
+from palaver.signaling.message import Caller, Message, RateLimitState, RateLimitStates
 from palaver.signaling.ports import Connection, JoinPolicy
 
 
@@ -151,7 +151,7 @@ class LoadShedding(ProtocolError):
         super().__init__("rate_limited", "the node is overloaded; send statistics later", after_ms=SHED_AFTER_MS)
 
 
-class _Rule(Struct, frozen=True):  # Reading a field takes half as long as with a NamedTuple.
+class _AdmissionRule(Struct, frozen=True):  # Reading a field takes half as long as with a NamedTuple.
     """Admission rule of one method."""
 
     rate: int
@@ -164,7 +164,7 @@ class _Rule(Struct, frozen=True):  # Reading a field takes half as long as with 
 
 
 _RULES: Final = {
-    name: _Rule(
+    name: _AdmissionRule(
         RATE_CLASSES.index(method.rate),
         ALLOWED_STATES[name],
         REQUIRED_GRANTS.get(name),
@@ -177,7 +177,7 @@ _RULES: Final = {
 RELAYED: Final = frozenset({"sdpOffer", "sdpAnswer", "iceCandidate"})
 """Methods that relay messages between peers. Their only requirement is that the caller is in a
 room, which the fast path relies on."""
-assert all(_RULES[name] == _Rule(_RULES[name].rate, _IN_ROOM, None, 0, False) for name in RELAYED)
+assert all(_RULES[name] == _AdmissionRule(_RULES[name].rate, _IN_ROOM, None, 0, False) for name in RELAYED)
 
 
 def _rate_limit(limits: LimitSettings, rate: float, burst: float) -> RateLimit:
@@ -201,8 +201,8 @@ class AdmissionController:
         self.shedding = 0
         """Overload level. 0: nothing is refused; 1: statistics and traces are; 2: quality reports are, too."""
         self._settings = settings
-        self._addresses = Meters(len(RATE_CLASSES), settings.limits.remembered_callers)
-        self._identities = Meters(_RECEIVED_BYTES + 1, settings.limits.remembered_callers)
+        self._addresses = RateLimitStates(len(RATE_CLASSES), settings.limits.remembered_callers)
+        self._identities = RateLimitStates(_RECEIVED_BYTES + 1, settings.limits.remembered_callers)
         self.configure()
 
     def configure(self) -> None:
@@ -221,7 +221,7 @@ class AdmissionController:
         self._addresses.idle = self._identities.idle = limits.remembered_callers
 
     def new_caller(self, connection: Connection, session: SignalingSession) -> Caller:
-        return Caller(connection, session, Meter(len(RATE_CLASSES)), self._addresses.of(connection.address))
+        return Caller(connection, session, RateLimitState(len(RATE_CLASSES)), self._addresses.of(connection.address))
 
     def update_overload(self, seconds: float) -> None:
         """Set the overload level from the average lag of the event loop."""
@@ -273,7 +273,7 @@ class AdmissionController:
         """Rate limit for the bytes of messages above LARGE_BYTES, and its index in the meter of an identity."""
         return self._received, _RECEIVED_BYTES
 
-    def meters_of(self, caller: Caller) -> list[Meter]:
+    def meters_of(self, caller: Caller) -> list[RateLimitState]:
         """Return the meters that a caller is charged to: connection, address and, once authenticated, identity."""
         self._identity_meter(caller)
         return list(caller.meters.values())
@@ -326,7 +326,7 @@ class AdmissionController:
         for meter, interval in zip(self.meters_of(message.caller), self._rate_limits[rate].intervals, strict=False):
             meter.times[rate] += more * interval
 
-    def _identity_meter(self, caller: Caller) -> Meter | None:
+    def _identity_meter(self, caller: Caller) -> RateLimitState | None:
         identity = caller.session.client_id
         if identity is not None:
             caller.identity = self._identities.of(identity)
@@ -420,7 +420,7 @@ displace the refusals of other addresses."""
 JOIN_METHODS: Final = frozenset({"auth", "join", "refreshToken"})
 
 
-class Refusal(Struct):
+class RefusedJoin(Struct):
     """Repeated refusals of one client for one reason."""
 
     number: int
@@ -446,12 +446,12 @@ class RefusedJoins:
         """`claims_of(token)` returns the claims of a correctly signed token, even if expired, or else None."""
         self._wall = wall
         self._claims_of = claims_of
-        self._by_key: OrderedDict[Key, Refusal] = OrderedDict()
+        self._by_key: OrderedDict[Key, RefusedJoin] = OrderedDict()
         """Refusals in the order of their last occurrence."""
         self._of_address: Counter[str] = Counter()
         self._number = count(1).__next__
 
-    def recent(self) -> list[Refusal]:
+    def recent(self) -> list[RefusedJoin]:
         """Return the refusals of the last hour, most recent first."""
         self._drop_old()
         return [*reversed(self._by_key.values())]
@@ -465,7 +465,7 @@ class RefusedJoins:
             key, identity, room = (address, reason, "", ""), "", ""
         refusal = self._by_key.get(key)
         if refusal is None:
-            refusal = Refusal(self._number(), address, reason, identity, room, message, since=now, last=now)
+            refusal = RefusedJoin(self._number(), address, reason, identity, room, message, since=now, last=now)
             self._by_key[key] = refusal
             self._of_address[address] += 1
         self._by_key.move_to_end(key)
@@ -503,7 +503,7 @@ class RefusedJoins:
 
 
 async def authorize_join(
-    doorman: JoinPolicy, request: JoinRequest, role: Role, address: str, node: str, id: str, now: float
+    join_policy: JoinPolicy, request: JoinRequest, role: Role, address: str, node: str, id: str, now: float
 ) -> JoinRequest:
     """Ask the application to authorize a join. Return the request with the application's changes.
 
@@ -511,7 +511,7 @@ async def authorize_join(
     forbidden, or unavailable if the application does not answer.
     """
     claims = request.claims
-    reply = await doorman.ask(
+    reply = await join_policy.ask(
         JoinQuestion(
             id,
             node,

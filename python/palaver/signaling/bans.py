@@ -25,7 +25,7 @@ Subject = tuple[str, str, str, str]
 """Kind, identity, room and token id of a ruling. At most one ruling is in force for each combination."""
 
 
-class Ruling(Struct, frozen=True):
+class BanRecord(Struct, frozen=True):
     """Ban or token revocation. Times are in seconds since the Unix epoch."""
 
     id: str
@@ -68,7 +68,7 @@ class Ruling(Struct, frozen=True):
         """Identifier of this version of the record, equal on all nodes."""
         return self.id, self.version
 
-    def shift_clock(self, ahead: float) -> Ruling:
+    def shift_clock(self, ahead: float) -> BanRecord:
         """Return the ruling with its expiry converted to a clock that is `ahead` seconds ahead."""
         if self.until is None:
             return self
@@ -90,7 +90,7 @@ class Ruling(Struct, frozen=True):
         # A renewed token counts as old as the original. Otherwise, a renewal would circumvent the revocation.
         return claims.decided_at is None or claims.decided_at < (self.before or 0)
 
-    def extended_by(self, later: Ruling) -> Ruling:
+    def extended_by(self, later: BanRecord) -> BanRecord:
         """Return the ruling extended to the duration, scope and rank of a later one with the same subject.
 
         Id and creation time stay.
@@ -104,19 +104,19 @@ class Ruling(Struct, frozen=True):
         return replace(self, until=until, before=before, by=later.by, reason=reason, rank=rank)
 
 
-def creation_key(ruling: Ruling) -> tuple[float, str]:
+def creation_key(ruling: BanRecord) -> tuple[float, str]:
     """Return the creation time and id, a sort key that is equal on all nodes."""
     return ruling.made_at, ruling.id
 
 
-def merge_rulings(rulings: Sequence[Ruling], now: float) -> Ruling | None:
+def merge_rulings(rulings: Sequence[BanRecord], now: float) -> BanRecord | None:
     """Merge the unexpired rulings of one subject into the oldest.
 
     The result has the longest duration and the highest rank of all. Return None if there are no unexpired rulings.
     """
     live = [ruling for ruling in rulings if not ruling.has_expired(now)]
     if len(live) > 1:
-        return reduce(Ruling.extended_by, sorted(live, key=creation_key))
+        return reduce(BanRecord.extended_by, sorted(live, key=creation_key))
     return live[0] if live else None
 
 
@@ -124,7 +124,7 @@ SWEEP_SECONDS: Final = 60.0
 """Minimum interval between removals of expired rulings, in seconds."""
 
 
-class Rulings:
+class BanStore:
     """Rulings in force, by identity. A ruling takes effect only after it is in the ledger, so acknowledged rulings are durable.
 
     There is one ruling per subject. Another one can only extend it, and the id stays. Nodes or workers that were
@@ -135,12 +135,12 @@ class Rulings:
     def __init__(self, ledger: Ledger, settings: LiveSettings) -> None:
         self._ledger = ledger
         # Custom ledgers may not support lifted rulings.
-        self._lift: Callable[[list[Ruling]], object] = getattr(ledger, "lift", self._erase)
-        self._load_lifted: Callable[[], Iterable[Ruling]] = getattr(ledger, "lifted", lambda: ())
+        self._lift: Callable[[list[BanRecord]], object] = getattr(ledger, "lift", self._erase)
+        self._load_lifted: Callable[[], Iterable[BanRecord]] = getattr(ledger, "lifted", lambda: ())
         self._settings = settings
-        self._all: dict[str, Ruling] = {}
-        self._lifted: dict[str, Ruling] = {}
-        self._by_identity: dict[str, dict[Subject, list[Ruling]]] = {}
+        self._all: dict[str, BanRecord] = {}
+        self._lifted: dict[str, BanRecord] = {}
+        self._by_identity: dict[str, dict[Subject, list[BanRecord]]] = {}
         self._in_room: Counter[str] = Counter()
         """Number of rulings by room, for rulings that apply to one room."""
         self._bans: SortedKeys[str] = SortedKeys()
@@ -158,8 +158,8 @@ class Rulings:
 
     def connect_replication(
         self,
-        noted: Callable[[Ruling], None] = lambda ruling: None,
-        ruled: Callable[[list[Ruling]], None] = lambda rulings: None,
+        noted: Callable[[BanRecord], None] = lambda ruling: None,
+        ruled: Callable[[list[BanRecord]], None] = lambda rulings: None,
         has_others: Callable[[], bool] = lambda: False,
     ) -> None:
         """Connect the rulings to replication.
@@ -172,14 +172,14 @@ class Rulings:
     def __len__(self) -> int:
         return len(self._all)
 
-    def records(self) -> Iterable[Ruling]:
+    def records(self) -> Iterable[BanRecord]:
         """Return all records, lifted rulings included."""
         return chain(self._all.values(), self._lifted.values())
 
-    def get(self, id: str) -> Ruling | None:
+    def get(self, id: str) -> BanRecord | None:
         return self._all.get(id) or self._lifted.get(id)
 
-    def add(self, rulings: Iterable[Ruling]) -> list[Ruling]:
+    def add(self, rulings: Iterable[BanRecord]) -> list[BanRecord]:
         """Apply rulings and return the resulting ones, which may be older rulings that were extended.
 
         Raise ProtocolError limit if there are too many, or unavailable if they cannot be written; then none takes
@@ -187,8 +187,8 @@ class Rulings:
         """
         made = list(rulings)
         self.sweep(max((ruling.made_at for ruling in made), default=0.0))
-        held: dict[Subject, Ruling] = {}
-        fresh: dict[Subject, Ruling] = {}
+        held: dict[Subject, BanRecord] = {}
+        fresh: dict[Subject, BanRecord] = {}
         for ruling in made:
             known = held.get(ruling.subject) or self.find(ruling, ruling.made_at)
             joined = held[ruling.subject] = ruling if known is None else known.extended_by(ruling)
@@ -230,7 +230,7 @@ class Rulings:
 
     # --- rulings of other workers and nodes ---
 
-    def catch_up(self) -> list[Ruling]:
+    def catch_up(self) -> list[BanRecord]:
         """Apply changes that other workers have written to the shared ledger. Return new and extended rulings."""
         news = self._ledger.read_changes()
         if news is None:
@@ -247,7 +247,7 @@ class Rulings:
                 changed.append(ruling)
         return self._effective(changed)
 
-    def apply_replicated(self, rulings: Iterable[Ruling], now: float) -> list[Ruling]:
+    def apply_replicated(self, rulings: Iterable[BanRecord], now: float) -> list[BanRecord]:
         """Apply rulings of other cluster nodes, in any order, even if they cannot be written; `sweep` retries that.
 
         Return new and extended rulings.
@@ -262,7 +262,7 @@ class Rulings:
         self._write()
         return self._effective(news)
 
-    def _effective(self, news: list[Ruling]) -> list[Ruling]:
+    def _effective(self, news: list[BanRecord]) -> list[BanRecord]:
         return [held for ruling in news if not ruling.lifted and (held := self.find(ruling)) is not None]
 
     def _write(self) -> None:
@@ -276,11 +276,11 @@ class Rulings:
 
     # --- queries ---
 
-    def bans(self, now: float) -> list[Ruling]:
+    def bans(self, now: float) -> list[BanRecord]:
         """Return the bans in force, oldest first."""
         return sorted(self.bans_after("", now), key=creation_key)
 
-    def bans_after(self, id: str, now: float) -> Iterator[Ruling]:
+    def bans_after(self, id: str, now: float) -> Iterator[BanRecord]:
         """Yield the bans with ids greater than `id`, sorted by id, for pagination.
 
         The cost does not depend on the total number.
@@ -309,7 +309,7 @@ class Rulings:
             if ruling.revokes(claims, room):
                 raise ProtocolError("token_revoked", ruling.reason or None)
 
-    def _in_force(self, identity: str, now: float) -> list[Ruling]:
+    def _in_force(self, identity: str, now: float) -> list[BanRecord]:
         """Return the rulings about an identity and, for a viewer with a shared token, about the identity in the token."""
         if not self._by_identity:
             return []
@@ -320,13 +320,13 @@ class Rulings:
             if (held := merge_rulings(group, now))
         ]
 
-    def find(self, like: Ruling, now: float = 0.0) -> Ruling | None:
+    def find(self, like: BanRecord, now: float = 0.0) -> BanRecord | None:
         """Return the ruling in force with the same subject."""
         return merge_rulings(self._by_identity.get(like.identity, {}).get(like.subject, ()), now)
 
     # --- records ---
 
-    def _put(self, ruling: Ruling) -> None:
+    def _put(self, ruling: BanRecord) -> None:
         if (known := self.get(ruling.id)) is not None:
             self._drop(known)
         self._on_record_changed(ruling)
@@ -342,7 +342,7 @@ class Rulings:
         self._by_identity.setdefault(ruling.identity, {}).setdefault(ruling.subject, []).append(ruling)
         self._in_room[ruling.room] += 1
 
-    def _drop(self, ruling: Ruling) -> None:
+    def _drop(self, ruling: BanRecord) -> None:
         self._on_record_changed(ruling)
         if ruling.until is not None:
             self._ends.remove((ruling.until, ruling.id))
@@ -362,7 +362,7 @@ class Rulings:
         if not self._in_room[ruling.room]:
             del self._in_room[ruling.room]
 
-    def _check_caps(self, fresh: list[Ruling]) -> None:
+    def _check_caps(self, fresh: list[BanRecord]) -> None:
         limits = self._settings.limits
         if fresh and len(self._all) + len(fresh) > limits.rulings:
             raise ProtocolError("limit", f"this node stores at most {limits.rulings} bans and revocations")
@@ -392,9 +392,9 @@ class Rulings:
                 self._ledger.purge(now)
             self._erase(excess)
 
-    def _rulings_at(self, places: Iterable[tuple[float, str]]) -> list[Ruling]:
+    def _rulings_at(self, places: Iterable[tuple[float, str]]) -> list[BanRecord]:
         return [ruling for _, id in places if (ruling := self.get(id)) is not None]
 
-    def _erase(self, rulings: Iterable[Ruling]) -> None:
+    def _erase(self, rulings: Iterable[BanRecord]) -> None:
         for ruling in rulings:
             self._ledger.erase(ruling.id)

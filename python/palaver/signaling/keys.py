@@ -33,7 +33,7 @@ _NAMES: Final = {"EdDSA": ("EdDSA", "Ed25519")}
 """Names of algorithms that have more than one: RFC 9864 § 2.2 names the curve."""
 
 
-class Key(Struct, frozen=True):
+class VerificationKey(Struct, frozen=True):
     material: Any
     algorithm: str
     prepared: Any
@@ -49,7 +49,7 @@ class Key(Struct, frozen=True):
         return algorithm in _NAMES.get(self.algorithm, (self.algorithm,))
 
 
-Keys = Mapping[str, Key]
+Keys = Mapping[str, VerificationKey]
 """Keys by key id."""
 
 
@@ -69,7 +69,7 @@ def load_keys(settings: AuthSettings) -> Keys:
     return {key_id: _load_key(key_id, text, settings.weak_secrets) for key_id, text in settings.keys.items()}
 
 
-def _load_key(key_id: str, text: str, weak: bool) -> Key:
+def _load_key(key_id: str, text: str, weak: bool) -> VerificationKey:
     pem = pem_of(text)
     if pem is None:
         return _secret(key_id, text, 1 if weak else MIN_SECRET_BYTES)
@@ -81,7 +81,7 @@ def _load_key(key_id: str, text: str, weak: bool) -> Key:
     return key
 
 
-def _secret(key_id: str, text: str, least: int) -> Key:
+def _secret(key_id: str, text: str, least: int) -> VerificationKey:
     if len(text.encode()) < least:
         raise SettingsError(f"auth.keys.{key_id}: a secret needs at least {MIN_SECRET_BYTES} bytes")
     secret, *others = secret_variants(text)
@@ -89,7 +89,7 @@ def _secret(key_id: str, text: str, least: int) -> Key:
         prepared = jwt.get_algorithm_by_name("HS256").prepare_key(secret)
     except jwt.InvalidKeyError as error:
         raise SettingsError(f"auth.keys.{key_id}: this is no secret ({error})") from None
-    return Key(secret, "HS256", prepared, others[0].encode() if others else None)
+    return VerificationKey(secret, "HS256", prepared, others[0].encode() if others else None)
 
 
 class KeySet(NamedTuple):
@@ -122,7 +122,7 @@ def read_key_set(document: bytes) -> KeySet:
     listed = _listed(content)
     if len(listed) > MAX_PUBLISHED:
         raise ValueError(f"holds more than {MAX_PUBLISHED} keys")
-    found: dict[str, Key] = {}
+    found: dict[str, VerificationKey] = {}
     passed_over = []
     for number, jwk in enumerate(listed, 1):
         fields = jwk if isinstance(jwk, dict) else {}
@@ -158,7 +158,7 @@ def _listed(document: object) -> list[object]:
     raise ValueError(_NO_SET)
 
 
-def _published_key(fields: dict[str, Any]) -> Key:
+def _published_key(fields: dict[str, Any]) -> VerificationKey:
     """Return one usable key. Raise ValueError with a phrase that says why it cannot be used."""
     try:
         head = msgspec.convert(fields, Jwk)
@@ -187,18 +187,18 @@ def _published_key(fields: dict[str, Any]) -> Key:
     return replace(key, is_named=bool(head.kid))
 
 
-def _name_of(key: Key) -> str:
+def _name_of(key: VerificationKey) -> str:
     """Return a stable name for a key without `kid`. No token can contain this name."""
     der = key.material.public_bytes(Encoding.DER, PublicFormat.SubjectPublicKeyInfo)
     return f"without kid: {sha256(der).hexdigest()}"
 
 
-def _bind(public: object) -> Key | None:
+def _bind(public: object) -> VerificationKey | None:
     """Return the key with its only permitted algorithm, or None for unsupported curves and RSA keys below 2048 bits."""
     if isinstance(public, Ed25519PublicKey):
-        return Key(public, "EdDSA", public)
+        return VerificationKey(public, "EdDSA", public)
     if isinstance(public, EllipticCurvePublicKey) and isinstance(public.curve, SECP256R1):
-        return Key(public, "ES256", public)
+        return VerificationKey(public, "ES256", public)
     if isinstance(public, RSAPublicKey) and public.key_size >= 2048:
-        return Key(public, "RS256", public)
+        return VerificationKey(public, "RS256", public)
     return None

@@ -256,7 +256,7 @@ class TimeLimit(Protocol):
     def __call__(self, request: Awaitable[T], /) -> Awaitable[T]: ...
 
 
-class Negotiation:
+class MediaNegotiator:
     def __init__(self, streams: StreamRouter, settings: LiveSettings, within: TimeLimit) -> None:
         self._within = within
         self._streams = streams
@@ -306,7 +306,7 @@ MAX_ALLOWED_IDENTITIES: Final = 2000
 """Maximum number of identities in the allow-lists of all producers of a participant. Each may take half a KiB."""
 
 
-class Publishing:
+class ProducerManager:
     def __init__(self, sessions: SessionManager, streams: StreamRouter, settings: LiveSettings) -> None:
         self._sessions = sessions
         self._streams = streams

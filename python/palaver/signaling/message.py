@@ -21,7 +21,7 @@ from palaver.rooms.session import SignalingSession
 from palaver.signaling.ports import Connection, Span, Tracer
 
 
-class Bucket:
+class RateLimiter:
     """Rate limiter that admits `rate` events per second on average and `burst` at once (GCRA)."""
 
     __slots__ = ("_interval", "_theoretical", "_tolerance")
@@ -43,7 +43,7 @@ class Bucket:
         return 0.0
 
 
-class Meter:
+class RateLimitState:
     """Rate-limit state of one connection, address or identity: the theoretical arrival time (GCRA) for each class of requests."""
 
     __slots__ = ("__weakref__", "times")
@@ -52,7 +52,7 @@ class Meter:
         self.times = [0.0] * classes
 
 
-class Meters:
+class RateLimitStates:
     """Meters by address or identity. All connections of one address or identity share a meter.
 
     The `idle` most recently used meters are remembered, so that a client cannot reset its limits by reconnecting. Older meters
@@ -62,15 +62,15 @@ class Meters:
     def __init__(self, classes: int, idle: int) -> None:
         self.idle = idle
         self._classes = classes
-        self._recent: OrderedDict[str, Meter] = OrderedDict()
-        self._kept: WeakValueDictionary[str, Meter] = WeakValueDictionary()
+        self._recent: OrderedDict[str, RateLimitState] = OrderedDict()
+        self._kept: WeakValueDictionary[str, RateLimitState] = WeakValueDictionary()
         """Meters that are no longer recent but still referenced by a caller."""
         self._had_to_forget = False
 
     def __len__(self) -> int:
         return len(self._recent) + len(self._kept)
 
-    def of(self, name: str) -> Meter:
+    def of(self, name: str) -> RateLimitState:
         recent = self._recent
         meter = recent.get(name)
         if meter is not None:
@@ -79,7 +79,7 @@ class Meters:
         if self._had_to_forget and (meter := self._kept.get(name)) is not None:
             del self._kept[name]
         else:
-            meter = Meter(self._classes)
+            meter = RateLimitState(self._classes)
         recent[name] = meter
         while len(recent) > self.idle:
             oldest, its_meter = recent.popitem(last=False)
@@ -113,14 +113,16 @@ class Caller:
         "token",
     )
 
-    def __init__(self, connection: Connection, session: SignalingSession, meter: Meter, address: Meter) -> None:
+    def __init__(
+        self, connection: Connection, session: SignalingSession, meter: RateLimitState, address: RateLimitState
+    ) -> None:
         self.connection = connection
         self.session = session
         self.meter = meter
         """Rate-limit state of this connection."""
         self.address = address
         """Rate-limit state shared by all connections from the client's address."""
-        self.identity: Meter | None = None
+        self.identity: RateLimitState | None = None
         """Rate-limit state shared by all connections of the client's identity; None before authentication."""
         self.batches = 0
         """Number of batches that have not been answered completely."""
@@ -146,7 +148,7 @@ class Caller:
         return len(self.nodes) != min(len(nodes), MAX_NODES) or not self.nodes.issubset(nodes)
 
     @property
-    def meters(self) -> dict[str, Meter]:
+    def meters(self) -> dict[str, RateLimitState]:
         """Rate-limit state of the connection, its address and (once authenticated) its identity, in this order."""
         meters = {"connection": self.meter, "address": self.address}
         return meters if self.identity is None else meters | {"identity": self.identity}
@@ -218,7 +220,7 @@ class Batch:
         return self._waiting == 0
 
 
-def change_once(
+def apply_idempotently(
     message: Message, params: LockRoom | UnlockRoom | UpdateRoom, change: Callable[[], VersionResult]
 ) -> VersionResult:
     """Apply a change to the room, or return the earlier result if the same participant repeats a request with `ifVersion`.

@@ -34,10 +34,10 @@ from palaver.signaling.ports import (
     GOING_AWAY,
     GOING_AWAY_SECONDS,
     SOCKET_NODE_LOST,
+    ClientForwarder,
     Connection,
     ForwardedClient,
-    Forwarding,
-    KeysRequested,
+    KeyRefreshPending,
     RemoteRoomQuery,
     RoomDirectory,
     RoomElsewhere,
@@ -70,12 +70,12 @@ class SignalingMessageHandler:
         wall: Callable[[], float],
         spawn: Callable[[Coroutine[Any, Any, None]], None],
         tracer: Tracer | None,
-        forwarding: Forwarding | None,
+        forwarding: ClientForwarder | None,
         directory: RoomDirectory,
-        turned_away: RefusedJoins,
+        refused_joins: RefusedJoins,
     ) -> None:
         self._refusals = ErrorLimiter(settings)
-        self._refused_joins = turned_away
+        self._refused_joins = refused_joins
         self.errors = self._refusals.by_reason
         """Number of error replies by reason, for metrics."""
         self.seconds = {method: Histogram(REQUEST_SECONDS) for method in METHODS}
@@ -285,7 +285,7 @@ class SignalingMessageHandler:
             batch.joins += message.method == "join"
         try:
             outcome = self._router.route(message)
-        except KeysRequested as asked:
+        except KeyRefreshPending as asked:
             outcome = self._route_later(message, asked)
         except RoomElsewhere as away:
             if batch is not None and batch.joins > 1:
@@ -311,7 +311,7 @@ class SignalingMessageHandler:
         else:
             self._succeed(message, outcome, batch)
 
-    async def _route_later(self, message: Message, keys: KeysRequested) -> Any:
+    async def _route_later(self, message: Message, keys: KeyRefreshPending) -> Any:
         await keys.fetched
         outcome = self._router.route(message)
         return await outcome if isinstance(outcome, Coroutine) else outcome
@@ -321,7 +321,7 @@ class SignalingMessageHandler:
             result = await outcome
         except RemoteRoomQuery as far:
             self._ask_owner(far.room, message, batch)
-        except (RoomElsewhere, KeysRequested):
+        except (RoomElsewhere, KeyRefreshPending):
             # The original message is no longer available to forward, or the issuer has not answered.
             self._complete(message, ProtocolError("unavailable", "ask again", after_ms=100), batch)
         except Exception as error:
@@ -337,7 +337,7 @@ class SignalingMessageHandler:
         query_owner(self._forwarding, room, message, lambda result: self._complete(message, result, batch))
 
     def _reply_after_replication(
-        self, message: Message, result: Any, batch: Batch | None, forwarding: Forwarding
+        self, message: Message, result: Any, batch: Batch | None, forwarding: ClientForwarder
     ) -> None:
         """Reply once the room's successor has replicated the change, if the room has one."""
         room, participant = message.session.room, message.session.participant

@@ -13,9 +13,9 @@ from palaver.rooms.replica import ParticipantRecord, Snapshot, restore_room
 from palaver.rooms.session_manager import SessionManager
 from palaver.settings import GatewaySettings, LiveSettings, Settings
 from palaver.settings.groups import SILENT_PINGS
-from palaver.signaling.administration import Administration, Recordings
+from palaver.signaling.administration import Administration, RecordingController
 from palaver.signaling.admission import AdmissionController, RefusedJoins
-from palaver.signaling.bans import Rulings
+from palaver.signaling.bans import BanStore
 from palaver.signaling.handlers.agent import AgentHandler
 from palaver.signaling.handlers.auth import AuthHandler, RefetchKeys
 from palaver.signaling.handlers.consumer import ConsumerHandler
@@ -33,8 +33,8 @@ from palaver.signaling.invitations import Invitations, Register
 from palaver.signaling.keys import load_keys
 from palaver.signaling.media import (
     MediaEventHandler,
-    Negotiation,
-    Publishing,
+    MediaNegotiator,
+    ProducerManager,
     StreamRouter,
     T,
     TimeLimit,
@@ -42,7 +42,7 @@ from palaver.signaling.media import (
 )
 from palaver.signaling.message_handler import SignalingMessageHandler
 from palaver.signaling.ports import (
-    Forwarding,
+    ClientForwarder,
     JoinPolicy,
     Ledger,
     MediaNode,
@@ -50,7 +50,7 @@ from palaver.signaling.ports import (
     Tracer,
 )
 from palaver.signaling.prepared_rooms import PreparedRooms
-from palaver.signaling.router import RoomQueries, SignalingRouter
+from palaver.signaling.router import RoomQueryHandler, SignalingRouter
 from palaver.signaling.tokens import TokenVerifier
 
 
@@ -88,11 +88,11 @@ class SignalingPlane:
         drain: Callable[[float], None],
         observer: Observer | None = None,
         tracer: Tracer | None = None,
-        forwarding: Forwarding | None = None,
+        forwarding: ClientForwarder | None = None,
         within: TimeLimit = _without_timeout,
-        doorman: JoinPolicy | None = None,
+        join_policy: JoinPolicy | None = None,
         expects_media: bool = False,
-        ask_issuers: RefetchKeys = lambda: None,
+        refetch_keys: RefetchKeys = lambda: None,
         why_no_recording: Callable[[], str] = lambda: "",
     ) -> None:
         """Create the parts that handle client messages, and connect them.
@@ -119,20 +119,20 @@ class SignalingPlane:
         place = None if forwarding is None else forwarding.place_media
         self.streams = StreamRouter(self.sessions, media, live, wall, place, expects_one=expects_media)
         self.verifier = TokenVerifier(settings.auth, wall)
-        publishing = Publishing(self.sessions, self.streams, live)
-        negotiation = Negotiation(self.streams, live, within)
+        publishing = ProducerManager(self.sessions, self.streams, live)
+        negotiation = MediaNegotiator(self.streams, live, within)
         server = {"node": node, "region": settings.node.region, "version": version}
         self.admission = AdmissionController(live)
-        self.rulings = Rulings(ledger, live)
+        self.rulings = BanStore(ledger, live)
         self.register = Register(getattr(ledger, "entries", None), live, wall)
         self.invitations = Invitations(self.register, node, wall, entropy)
         self.administration = Administration(self.sessions, self.rulings, wall, self.invitations, lambda: self.prepared)
         self.prepared = PreparedRooms(self.register, self.sessions, self.streams, self.administration, wall)
-        self.recordings = Recordings(self.administration, live, wall, self.sessions, why_no_recording)
+        self.recordings = RecordingController(self.administration, live, wall, self.sessions, why_no_recording)
 
         def is_here(room: str) -> bool:
             """Return whether this node answers questions about a room: as its owner, or because another node forwarded one."""
-            return room == self.questions.room or directory.is_here(room)
+            return room == self.room_queries.room or directory.is_here(room)
 
         self.refused_joins = RefusedJoins(wall, lambda token: self.auth.known_claims(token))
         self.auth = auth = AuthHandler(
@@ -146,8 +146,8 @@ class SignalingPlane:
             wall=wall,
             is_here=is_here,
             invitations=self.invitations,
-            ask_issuers=ask_issuers,
-            turned_away=self.refused_joins,
+            refetch_keys=refetch_keys,
+            refused_joins=self.refused_joins,
         )
         handlers = (
             auth,
@@ -163,7 +163,7 @@ class SignalingPlane:
                 charge=self.admission.charge_join,
                 directory=directory,
                 is_here=is_here,
-                doorman=doorman,
+                join_policy=join_policy,
                 node=node,
                 plan_of=self.prepared.admit,
             ),
@@ -189,7 +189,7 @@ class SignalingPlane:
             ),
         )
         self.router = SignalingRouter(handlers, self.admission)
-        self.questions = RoomQueries(self.router, self.sessions, self.admission)
+        self.room_queries = RoomQueryHandler(self.router, self.sessions, self.admission)
         self.messages = SignalingMessageHandler(
             router=self.router,
             admission=self.admission,
@@ -202,7 +202,7 @@ class SignalingPlane:
             tracer=tracer,
             forwarding=forwarding,
             directory=directory,
-            turned_away=self.refused_joins,
+            refused_joins=self.refused_joins,
         )
         self.media_reports = MediaEventHandler(self.sessions, self.messages.received_lossy)
 
@@ -239,7 +239,7 @@ class SignalingPlane:
         room = restore_room(known, self.sessions, ahead, fell_silent=fell_silent)
         people = room.participants.values()
         for participant in people:
-            self.auth.token_life.schedule(participant.session)
+            self.auth.token_expiry.schedule(participant.session)
         if not self.streams.take_control(room):
             mark_transports_failed(people)
         self.prepared.apply_to_open_room(room)
@@ -249,7 +249,7 @@ class SignalingPlane:
         room = self.sessions.rooms[theirs.room.id]
         people = merge_rooms(room, theirs, self.sessions, ahead, partial(self._may_stay, room.id))
         for participant in people:
-            self.auth.token_life.schedule(participant.session)
+            self.auth.token_expiry.schedule(participant.session)
         mark_transports_failed(people)
         self.sessions.deliver_all()
 

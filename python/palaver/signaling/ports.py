@@ -24,7 +24,7 @@ from palaver.rooms.participant import TransportHandle as TransportHandle
 if TYPE_CHECKING:
     from palaver.rooms.participant import Participant
     from palaver.rooms.room import Room
-    from palaver.signaling.bans import Ruling
+    from palaver.signaling.bans import BanRecord
     from palaver.signaling.invitations import Entry
 
 Direction = Literal["send", "recv"]
@@ -254,21 +254,21 @@ class JoinPolicy(Protocol):
 class Ledger(Protocol):
     """Durable storage of bans and token revocations (rulings)."""
 
-    def load(self) -> Iterable[Ruling]:
+    def load(self) -> Iterable[BanRecord]:
         """Return the rulings that have not expired."""
         ...
 
-    def record(self, rulings: Sequence[Ruling]) -> None:
+    def record(self, rulings: Sequence[BanRecord]) -> None:
         """Write all rulings or none, replacing those with the same id. Return when they are durable. Raise OSError on failure."""
 
-    def lift(self, rulings: Sequence[Ruling]) -> None:
+    def lift(self, rulings: Sequence[BanRecord]) -> None:
         """Mark rulings as lifted, durably.
 
         A ledger may omit this method and `lifted`. Lifted rulings are then erased, and a cluster node that was offline
         may bring them back.
         """
 
-    def lifted(self) -> Iterable[Ruling]:
+    def lifted(self) -> Iterable[BanRecord]:
         """Return the lifted rulings that would not have expired yet."""
         ...
 
@@ -278,7 +278,7 @@ class Ledger(Protocol):
     def purge(self, now: float) -> None:
         """Delete the rulings that have expired at `now` (seconds since the Unix epoch). Raise OSError on failure."""
 
-    def read_changes(self) -> Mapping[str, Ruling | None] | None:
+    def read_changes(self) -> Mapping[str, BanRecord | None] | None:
         """Return what has changed since `load` or the previous call, by id; None marks a deleted ruling.
 
         The result may include the caller's own changes. Return None if the caller must `load` everything. Never raise: unreadable
@@ -349,7 +349,7 @@ class ForwardedClient(Struct, frozen=True):
     """Token from the join's params. It keeps the connection of a client in the waiting room open."""
 
 
-class Forwarding(Protocol):
+class ClientForwarder(Protocol):
     """Forwarding of connections to the nodes that own their rooms. A returned connection is passed to `connected` again."""
 
     def forward(self, client: ForwardedClient) -> None: ...
@@ -395,7 +395,7 @@ class RemoteRoomQuery(PalaverError):
         self.room = room
 
 
-class KeysRequested(PalaverError):
+class KeyRefreshPending(PalaverError):
     """Raised for a token signed with an unknown key that its issuer may have published recently.
 
     `fetched` completes when the key sets have been fetched again. Nothing has been changed, and the same request

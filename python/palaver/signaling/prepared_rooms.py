@@ -20,7 +20,7 @@ from palaver.protocol.errors import ProtocolError
 from palaver.protocol.methods.conversation import UpdateRoom
 from palaver.protocol.methods.prepared import ChangeRoom, PrepareRoom
 from palaver.protocol.methods.room_admin import VersionResult
-from palaver.rooms.room import Plan, Room, new_lock
+from palaver.rooms.room import Room, RoomPlan, new_lock
 from palaver.rooms.session_manager import SessionManager
 from palaver.rooms.timers import Timer
 from palaver.signaling.administration import OPERATOR, Administration
@@ -32,7 +32,7 @@ ENTRY_KIND: Final = "room"
 ROOM_EXPIRED: Final = "the room has expired"
 
 _encode: Final = msgspec.msgpack.Encoder().encode
-_decoder: Final = msgspec.msgpack.Decoder(Plan)
+_decoder: Final = msgspec.msgpack.Decoder(RoomPlan)
 
 
 class PreparedRoom(NamedTuple):
@@ -40,7 +40,7 @@ class PreparedRoom(NamedTuple):
 
     id: str
     version: int
-    plan: Plan
+    plan: RoomPlan
 
 
 class PreparedRooms:
@@ -81,7 +81,7 @@ class PreparedRooms:
             raise ProtocolError("conflict", "this room is prepared already: change it, or close it first")
         check_attributes(request.attributes)
         lock = None if request.lock is None else new_lock(request.lock, None)
-        plan = Plan(
+        plan = RoomPlan(
             request.attributes,
             request.max_peers or None,
             lock,
@@ -138,7 +138,7 @@ class PreparedRooms:
             self._register.drop(ENTRY_KIND, id)
         return 0 if room is None else self._administration.close_room(room, OPERATOR, reason)
 
-    def open(self, id: str, plan: Plan, wait_seconds: float) -> Room:
+    def open(self, id: str, plan: RoomPlan, wait_seconds: float) -> Room:
         """Open a room, which closes unless somebody joins within `wait_seconds`.
 
         In an open or prepared room, only the attributes and maximum size of `plan` apply. Raise ProtocolError room_not_open,
@@ -155,7 +155,7 @@ class PreparedRooms:
             self._administration.update_room(room, described, OPERATOR)
         return room
 
-    def _put(self, id: str, plan: Plan) -> PreparedRoom:
+    def _put(self, id: str, plan: RoomPlan) -> PreparedRoom:
         opens, ends = plan.opens_at, plan.ends_at
         if ends is not None and ends <= max(self._wall(), opens or 0.0):
             rule = "a room must close after it opens, and in the future"
@@ -164,7 +164,7 @@ class PreparedRooms:
 
     # --- interface for joins ---
 
-    def admit(self, id: str) -> Plan | None:
+    def admit(self, id: str) -> RoomPlan | None:
         """Return the plan of a room that somebody wants to join, or None if the room is not prepared.
 
         Raise ProtocolError room_not_open or room_over.
@@ -197,7 +197,7 @@ class PreparedRooms:
     def apply_to_open_room(self, room: Room) -> None:
         """Apply changes of the plan to an open room."""
         known = self.get(room.id)
-        before, plan = room.plan or Plan(), None if known is None else known.plan
+        before, plan = room.plan or RoomPlan(), None if known is None else known.plan
         if plan is not None and plan != room.plan:
             room.plan = plan
             room.mark_changed(OPERATOR.peer)
@@ -236,19 +236,19 @@ class PreparedRooms:
                 self._schedule_end(room)
 
 
-def _plan_in(entry: Entry) -> Plan:
+def _plan_in(entry: Entry) -> RoomPlan:
     """Return the plan of an entry, or a plan with default settings if a later release wrote it in an unknown form."""
     try:
         return _decoder.decode(entry.body)
     except msgspec.DecodeError:
-        return Plan(ends_at=entry.until)
+        return RoomPlan(ends_at=entry.until)
 
 
 def _prepared(entry: Entry) -> PreparedRoom:
     return PreparedRoom(entry.id, entry.version, _plan_in(entry))
 
 
-def _changed(plan: Plan, request: ChangeRoom) -> Plan:
+def _changed(plan: RoomPlan, request: ChangeRoom) -> RoomPlan:
     lock = request.lock
     given = {
         "max_peers": UNSET if request.max_peers is None else request.max_peers or None,

@@ -19,7 +19,7 @@ from palaver.rooms.session_manager import SessionManager
 from palaver.settings import LiveSettings
 from palaver.signaling.admission import LARGE_BYTES, WORK_PER_REQUEST, AdmissionController
 from palaver.signaling.message import Caller, Message
-from palaver.signaling.ports import Connection, FastPathHandler, Forwarding, KeysRequested
+from palaver.signaling.ports import ClientForwarder, Connection, FastPathHandler, KeyRefreshPending
 
 Outcome = Struct | Coroutine[Any, Any, Struct]
 """Result of a handler, or a coroutine that returns one after waiting for a media node."""
@@ -146,7 +146,9 @@ class RoomReply(Struct, frozen=True, array_like=True):
 _encode = msgspec.msgpack.encode
 
 
-def query_owner(forwarding: Forwarding | None, room: str, message: Message, on_reply: Callable[[Any], None]) -> None:
+def query_owner(
+    forwarding: ClientForwarder | None, room: str, message: Message, on_reply: Callable[[Any], None]
+) -> None:
     """Forward a request to the owner of a room. `on_reply` is called with the result or with a ProtocolError."""
     assert forwarding is not None, "a node on its own decides every room"
     params = Raw(_encode(message.params))
@@ -167,7 +169,7 @@ def _read(answer: bytes | None) -> Any:
     return ProtocolError(reason, text, after_ms=after_ms, **extra)
 
 
-class RoomQueries:
+class RoomQueryHandler:
     def __init__(self, router: SignalingRouter, sessions: SessionManager, admission: AdmissionController) -> None:
         self.room: str | None = None
         """Room of the question being answered. Handlers treat this room as local, so a question is forwarded only once."""
@@ -181,7 +183,7 @@ class RoomQueries:
             answer = _encode(RoomReply(self._ask(question, now)))
         except ProtocolError as error:
             return _refusal(error)
-        except (msgspec.MsgspecError, KeyError, KeysRequested):
+        except (msgspec.MsgspecError, KeyError, KeyRefreshPending):
             # The question is from another release, or its client must repeat it.
             return _encode(RoomReply())
         if len(answer) > ANSWER_BYTES:

@@ -43,7 +43,7 @@ from palaver.rooms.session_manager import SessionManager
 from palaver.server import make_token
 from palaver.settings import AuthSettings, LiveSettings
 from palaver.settings.keys import is_pem, normalize_secret, strip_secret
-from palaver.signaling.keys import Key, Keys, load_keys
+from palaver.signaling.keys import Keys, VerificationKey, load_keys
 
 _JWS: Final = jwt.PyJWS()
 REFUSED_HEADERS: Final = ("crit", "jku", "jwk", "x5u", "x5c")
@@ -52,7 +52,7 @@ _SLOW_PATH_HEADERS: Final = (*REFUSED_HEADERS, "kid", "b64")
 """Header parameters that need the slow path: the rejected ones, and those with special rules in PyJWT."""
 
 
-class Parts(NamedTuple):
+class TokenParts(NamedTuple):
     """Unverified parts of a token."""
 
     header: dict[str, Any]
@@ -61,7 +61,7 @@ class Parts(NamedTuple):
     signature: bytes
 
 
-def parts_of(token: bytes) -> Parts:
+def parts_of(token: bytes) -> TokenParts:
     """Split a token into its parts.
 
     Raise jwt.InvalidTokenError. PyJWT takes 17 µs, a twentieth of the cost of a join. The native core therefore parses
@@ -70,9 +70,9 @@ def parts_of(token: bytes) -> Parts:
     plain = token_parts(token)
     header = plain and plain_header(plain[0])
     if plain and header is not None:
-        return Parts(header, plain[1], plain[2])
+        return TokenParts(header, plain[1], plain[2])
     parts = _JWS.decode_complete(token, options={"verify_signature": False})
-    return Parts(parts["header"], parts["payload"], parts["signature"])
+    return TokenParts(parts["header"], parts["payload"], parts["signature"])
 
 
 @lru_cache(maxsize=64)
@@ -548,14 +548,14 @@ class TokenVerifier:
         return payload, key_id
 
     @staticmethod
-    def _signed(signed: bytes, signature: bytes, key: Key) -> bool:
+    def _signed(signed: bytes, signature: bytes, key: VerificationKey) -> bool:
         """Return whether the signature is valid for the key's own algorithm; the header's `alg` is ignored (RFC 8725 § 3.1)."""
         if key.algorithm == "HS256":
             secrets = (key.prepared,) if key.raw_secret is None else (key.prepared, key.raw_secret)
             return any(hmac.compare_digest(hs256(signed, secret), signature) for secret in secrets)
         return bool(jwt.get_algorithm_by_name(key.algorithm).verify(signed, key.prepared, signature))
 
-    def _key_of(self, kid: object, issuer: object) -> tuple[Key, str] | None:
+    def _key_of(self, kid: object, issuer: object) -> tuple[VerificationKey, str] | None:
         """Return the key that a token names, with its id if it is a configured key.
 
         The id is empty for published keys, so that this node never renews their tokens with its own secret.

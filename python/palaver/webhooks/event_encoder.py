@@ -26,7 +26,7 @@ from palaver.protocol.webhooks import (
     WebhookRuling,
     WebhookTrack,
 )
-from palaver.rooms.observer import Observation
+from palaver.rooms.observer import ObservedEvent
 from palaver.rooms.observer import RoomIncarnation as RoomIncarnation
 
 TRACK_TYPES: Final[dict[Kind, TrackType]] = {"audio": "AUDIO", "video": "VIDEO", "data": "DATA"}
@@ -67,7 +67,7 @@ class EventEncoder:
         self._no_room = RoomIncarnation(self._new_id("ND"), "", 0)
         """Pseudo-incarnation for events that do not belong to an open room."""
 
-    def encode(self, seen: Observation) -> Record:
+    def encode(self, seen: ObservedEvent) -> Record:
         incarnation = self._no_room if seen.is_independent else self._incarnations.get(seen.room)
         if (
             incarnation is not None
@@ -109,7 +109,7 @@ class EventEncoder:
         return [
             self._record(
                 incarnation,
-                Observation("room_finished", incarnation.room, incarnation.epoch, reason=reason),
+                ObservedEvent("room_finished", incarnation.room, incarnation.epoch, reason=reason),
                 "room_finished",
                 ends=True,
             )
@@ -126,7 +126,7 @@ class EventEncoder:
         left = [self.record_move(incarnation) for incarnation in incarnations if goes_on(incarnation.room)]
         return left + self.end([incarnation for incarnation in incarnations if not goes_on(incarnation.room)], reason)
 
-    def _record(self, incarnation: RoomIncarnation, seen: Observation, event: EventName, ends: bool) -> Record:
+    def _record(self, incarnation: RoomIncarnation, seen: ObservedEvent, event: EventName, ends: bool) -> Record:
         room = WebhookRoom(incarnation.sid, seen.room, incarnation.epoch)
         if isinstance(seen.details, RoomHead):
             room.attributes, room.max_peers = seen.details.attributes, seen.details.max_peers or None

@@ -16,7 +16,7 @@ from msgspec import Struct
 
 from palaver.observe import Metric, counters, gauges
 from palaver.protocol.errors import ProtocolError
-from palaver.rooms.observer import Observation, UndeliveredEvents
+from palaver.rooms.observer import ObservedEvent, UndeliveredEvents
 from palaver.settings import EventSettings, WebhookSettings
 from palaver.settings.groups import receiver_names
 from palaver.shared_secrets import secret_variants
@@ -164,7 +164,7 @@ class Webhooks:
     def _signatures(self, body: bytes) -> list[str]:
         return [sign(body, self._key, secret, time.time()) for secret in secret_variants(self._secret())]
 
-    def observe(self, seen: Observation) -> None:
+    def observe(self, seen: ObservedEvent) -> None:
         """Queue an event without blocking."""
         if (left := self._interrupted.get(seen.room)) is not None and not seen.is_independent:
             self._resolve_interrupted(left, goes_on=seen.incarnation is not None and seen.incarnation.sid == left.sid)

@@ -2,7 +2,7 @@ from __future__ import annotations
 
 import pytest
 
-from palaver.gateway.close_codes import MAX_REASON_BYTES, InvalidClose, close_payload, is_sendable, parse_close
+from palaver.gateway.close_codes import MAX_REASON_BYTES, InvalidCloseFrame, close_payload, is_sendable, parse_close
 from palaver.protocol.close_codes import CloseCode
 
 
@@ -13,7 +13,7 @@ def test_every_code_of_ours_may_be_sent() -> None:
 @pytest.mark.parametrize("code", [0, 999, 1004, 1005, 1006, 1015, 1016, 1100, 2000, 2999, 5000, 65535])
 def test_a_code_that_may_not_be_sent_is_a_protocol_error(code: int) -> None:
     close = parse_close(code.to_bytes(2, "big"))
-    assert isinstance(close, InvalidClose)
+    assert isinstance(close, InvalidCloseFrame)
     assert close.code == 1002
     with pytest.raises(ValueError, match=r"§ 7\.4"):
         close_payload(code, "")

@@ -4,11 +4,11 @@ import asyncio
 
 import pytest
 
-from palaver.gateway.inbox import MAX_INBOX_MESSAGES, Inbox, Queue
+from palaver.gateway.inbox import MAX_INBOX_MESSAGES, ClosableQueue, Inbox
 
 
 async def test_items_come_in_order_and_the_end_after_them() -> None:
-    queue: Queue[int] = Queue()
+    queue: ClosableQueue[int] = ClosableQueue()
     queue.put(1)
     queue.put(2)
     queue.close()
@@ -16,7 +16,7 @@ async def test_items_come_in_order_and_the_end_after_them() -> None:
 
 
 async def test_a_waiting_task_gets_the_next_item() -> None:
-    queue: Queue[int] = Queue()
+    queue: ClosableQueue[int] = ClosableQueue()
     taker = asyncio.ensure_future(queue.get())
     await asyncio.sleep(0)
     queue.put(7)
@@ -24,7 +24,7 @@ async def test_a_waiting_task_gets_the_next_item() -> None:
 
 
 async def test_the_end_is_told_to_all_who_wait() -> None:
-    queue: Queue[int] = Queue()
+    queue: ClosableQueue[int] = ClosableQueue()
     waiting = [asyncio.ensure_future(queue.get()) for _ in range(3)]
     await asyncio.sleep(0)
     queue.put(7)
@@ -33,7 +33,7 @@ async def test_the_end_is_told_to_all_who_wait() -> None:
 
 
 async def test_a_cancelled_wait_loses_nothing() -> None:
-    queue: Queue[int] = Queue()
+    queue: ClosableQueue[int] = ClosableQueue()
     with pytest.raises(TimeoutError):
         async with asyncio.timeout(0.01):
             await queue.get()

@@ -9,7 +9,7 @@ from hypothesis import given
 from hypothesis import strategies as st
 
 from harness.offers import TRANSPORT, data_channel, media, offer, section_summaries
-from palaver.sdp import Agreement, Codec, NoUsableMedia, Offer, SdpError, complete_answer, reject_all
+from palaver.sdp import Codec, NegotiatedSections, NoUsableMedia, Offer, SdpError, complete_answer, reject_all
 from palaver.sdp.agreement import MAX_ENGINE_SECTIONS
 
 CODECS = (
@@ -29,16 +29,16 @@ def engine(told: str) -> str:
 
 
 def negotiate(
-    sdp: str, agreed: Agreement | None = None, simulcast: bool = False, codecs: Sequence[Codec] = CODECS
-) -> tuple[str, Agreement]:
+    sdp: str, agreed: NegotiatedSections | None = None, simulcast: bool = False, codecs: Sequence[Codec] = CODECS
+) -> tuple[str, NegotiatedSections]:
     wanted = Offer.parse(sdp, codecs)
     wanted.require(codecs)
-    now = (agreed or Agreement()).extend(wanted)
+    now = (agreed or NegotiatedSections()).extend(wanted)
     assert now is not None
     return complete_answer(wanted, engine(now.description(wanted, simulcast=simulcast).text)), now
 
 
-def accepted(sdp: str, agreed: Agreement | None = None) -> list[bool]:
+def accepted(sdp: str, agreed: NegotiatedSections | None = None) -> list[bool]:
     answer, _ = negotiate(sdp, agreed)
     assert [(kind, word, mid) for kind, _, word, mid in section_summaries(answer)] == [
         (kind, word, mid) for kind, _, word, mid in section_summaries(sdp)
@@ -222,7 +222,7 @@ def test_an_engine_checks_a_few_addresses_of_a_lite_agent_and_none_of_others() -
 
     def told(*session: str) -> list[str]:
         wanted = Offer.parse(offer(media("opus", *candidates), session=session), CODECS)
-        agreed = Agreement().extend(wanted)
+        agreed = NegotiatedSections().extend(wanted)
         assert agreed is not None
         return [line for line in agreed.description(wanted).text.splitlines() if "candidate" in line]
 
@@ -233,7 +233,7 @@ def test_an_engine_checks_a_few_addresses_of_a_lite_agent_and_none_of_others() -
 def test_an_offer_without_a_dtls_role_is_of_an_active_peer() -> None:
     wanted = Offer.parse(offer(media("opus", transport=TRANSPORT[:-1])), CODECS)
     assert wanted.transport.setup == "a=setup:active"
-    assert "a=setup:active\r\n" in Agreement().extend(wanted).description(wanted).text
+    assert "a=setup:active\r\n" in NegotiatedSections().extend(wanted).description(wanted).text
 
 
 def test_a_line_is_used_again_and_the_engine_sees_a_new_section() -> None:

@@ -8,7 +8,7 @@ from harness.nodes import Cluster, ClusterClient
 from harness.plane import Refusal
 from harness.slow_media import PendingOffer
 from palaver.rooms.rights import Claims
-from palaver.signaling.ports import KeysRequested
+from palaver.signaling.ports import KeyRefreshPending
 
 
 def lobby(cluster: Cluster, node: str, identity: str = "lobby") -> ClusterClient:
@@ -105,7 +105,7 @@ def test_a_far_room_is_asked_about_a_token_whose_key_has_to_be_read_first(cluste
 
     def unknown_at_first(token: str) -> Claims:
         if readings:
-            raise KeysRequested(readings.pop())
+            raise KeyRefreshPending(readings.pop())
         return verify(token)
 
     auth._verifier.verify = unknown_at_first  # type: ignore[method-assign]

@@ -15,7 +15,7 @@ from palaver.protocol.errors import ProtocolError
 from palaver.sharing import wire
 from palaver.sharing.records.record_sync import SYNC_SECONDS
 from palaver.signaling.administration import OPERATOR, Administration
-from palaver.signaling.bans import Ruling
+from palaver.signaling.bans import BanRecord
 
 NODES = "abcde"
 
@@ -29,7 +29,7 @@ def operator(cluster: Cluster, node: str) -> Administration:
     return cluster.nodes[node].plane.administration
 
 
-def ban(cluster: Cluster, node: str, identity: str = "bob", seconds: int | None = None) -> Ruling:
+def ban(cluster: Cluster, node: str, identity: str = "bob", seconds: int | None = None) -> BanRecord:
     ruling, _ = operator(cluster, node).ban(identity, "", seconds, "", OPERATOR)
     return ruling
 
@@ -37,7 +37,7 @@ def ban(cluster: Cluster, node: str, identity: str = "bob", seconds: int | None 
 def bans(cluster: Cluster) -> dict[str, list[tuple[str, str, int | None]]]:
     """Node → id, identity and seconds that are left of each ban there."""
 
-    def left(node: str, each: Ruling) -> int | None:
+    def left(node: str, each: BanRecord) -> int | None:
         return None if each.until is None else round(each.until - operator(cluster, node).wall())
 
     return {
@@ -197,7 +197,7 @@ def test_a_node_that_is_reached_by_one_neighbour_after_the_other_hears_of_it_by_
 
 def test_little_is_said_where_nodes_know_the_same(monkeypatch: pytest.MonkeyPatch) -> None:
     cluster = Cluster("a", "b")
-    known = [Ruling(f"b{number}", "ban", f"guest {number}", 1_700_000_000.0, "operator") for number in range(5000)]
+    known = [BanRecord(f"b{number}", "ban", f"guest {number}", 1_700_000_000.0, "operator") for number in range(5000)]
     operator(cluster, "a").apply_replicated(known, operator(cluster, "a").wall())
     cluster.advance(2 * SYNC_SECONDS)
     assert {len(each) for each in bans(cluster).values()} == {5000}

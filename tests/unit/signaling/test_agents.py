@@ -10,7 +10,7 @@ import pytest
 from harness.plane import Client, Refusal, Stage
 from palaver.node.agents import AgentDispatcher
 from palaver.rooms.jobs import Job
-from palaver.rooms.room import Plan
+from palaver.rooms.room import RoomPlan
 from palaver.settings import LiveSettings
 
 
@@ -190,7 +190,7 @@ def test_an_agent_that_fails_again_and_again_is_started_less_often(office: Offic
 
 
 def test_an_agent_alone_does_not_keep_a_room_open(office: Office) -> None:
-    room = office.plane.prepared.open("later", Plan(), 5.0)
+    room = office.plane.prepared.open("later", RoomPlan(), 5.0)
     office.plane.sessions.request_agent(room, "helper")
     ann = office.worker("ann")
     office.run(0.1)
@@ -204,7 +204,7 @@ def test_an_agent_alone_does_not_keep_a_room_open(office: Office) -> None:
 
 def test_a_caller_stays_in_a_room_that_has_opened_for_a_dismissed_agent(office: Office) -> None:
     sessions = office.plane.sessions
-    room = office.plane.prepared.open("later", Plan(empty_seconds=9.0), 5.0)
+    room = office.plane.prepared.open("later", RoomPlan(empty_seconds=9.0), 5.0)
     sessions.end_job(room, sessions.request_agent(room, "helper").id, "dismissed")
     caller = office.connect()
     caller.join("later", token=office.token("caller"))

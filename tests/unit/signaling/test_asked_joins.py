@@ -33,14 +33,14 @@ class Application(JoinPolicy):
 
 
 @pytest.fixture
-def doorman() -> Application:
+def application() -> Application:
     return Application()
 
 
 @pytest.fixture
-def stage(doorman: Application) -> Stage:
+def stage(application: Application) -> Stage:
     stage = Stage()
-    stage.plane = make_plane(stage, doorman=doorman)
+    stage.plane = make_plane(stage, join_policy=application)
     return stage
 
 
@@ -59,9 +59,9 @@ def join(stage: Stage, token: str = "", **params: Any) -> Client:
     return client
 
 
-def test_the_application_hears_who_wants_to_join_and_from_where(stage: Stage, doorman: Application) -> None:
+def test_the_application_hears_who_wants_to_join_and_from_where(stage: Stage, application: Application) -> None:
     alice = join(stage, name="Alice", attributes={"team": "red"})
-    (question,) = doorman.questions
+    (question,) = application.questions
     told = msgspec.to_builtins(question)
     assert told.pop("id").startswith("q_")
     assert told.pop("grants")["canPublish"] is True
@@ -77,11 +77,11 @@ def test_the_application_hears_who_wants_to_join_and_from_where(stage: Stage, do
     assert alice.call("roomInfo")["counts"]["peers"] == 1
 
 
-def test_the_application_decides_on_guests_with_an_invitation_too(stage: Stage, doorman: Application) -> None:
+def test_the_application_decides_on_guests_with_an_invitation_too(stage: Stage, application: Application) -> None:
     invitation = join(stage, stage.token("olivia", role="owner")).call("createInvitation")
     guest = join(stage, f"{invitation['code']}~abcdefgh", name="Gustav")
     identity = guest.call("join", room="room")["you"]["identity"]
-    question = doorman.questions[-1]
+    question = application.questions[-1]
     assert (question.identity, question.name) == (identity, "Gustav")
     assert question.invitation == invitation["id"]
 
@@ -95,9 +95,9 @@ def test_the_application_decides_on_guests_with_an_invitation_too(stage: Stage, 
     ],
 )
 def test_a_refused_join_has_changed_nothing_and_is_listed(
-    stage: Stage, doorman: Application, reply: JoinReply | ProtocolError, reason: str, message: str
+    stage: Stage, application: Application, reply: JoinReply | ProtocolError, reason: str, message: str
 ) -> None:
-    doorman.reply = reply
+    application.reply = reply
     with pytest.raises(Refusal, match=message) as refused:
         join(stage)
     assert refused.value.reason == reason
@@ -106,8 +106,10 @@ def test_a_refused_join_has_changed_nothing_and_is_listed(
     assert (refusal.identity, refusal.room, refusal.reason) == ("alice", "room", reason)
 
 
-def test_what_the_application_gives_holds_over_a_resume_and_a_renewed_token(stage: Stage, doorman: Application) -> None:
-    doorman.reply = JoinReply(
+def test_what_the_application_gives_holds_over_a_resume_and_a_renewed_token(
+    stage: Stage, application: Application
+) -> None:
+    application.reply = JoinReply(
         True,
         role="moderator",
         grants=JoinGrants(can_publish=False, can_subscribe=False),
@@ -127,48 +129,50 @@ def test_what_the_application_gives_holds_over_a_resume_and_a_renewed_token(stag
         back = stage.connect(bearer=fresh)
         back.resume(alice)
         alice = back
-    assert len(doorman.questions) == 1
+    assert len(application.questions) == 1
     claims = stage.plane.verifier.verify(fresh)
     assert (claims.role, claims.grants.can_publish) == ("participant", True), "its token is what it was"
 
 
-def test_a_token_that_was_made_since_decides_anew(stage: Stage, doorman: Application) -> None:
-    doorman.reply = JoinReply(True, grants=JoinGrants(can_publish=False))
+def test_a_token_that_was_made_since_decides_anew(stage: Stage, application: Application) -> None:
+    application.reply = JoinReply(True, grants=JoinGrants(can_publish=False))
     alice = join(stage)
     stage.advance(10.0)
     alice.call("refreshToken", token=stage.token("alice"))
     alice.call("createProducer", id="cam", transport="t", kind="video", source="camera")
 
 
-def test_a_room_that_was_locked_while_the_application_thought_stays_locked(stage: Stage, doorman: Application) -> None:
+def test_a_room_that_was_locked_while_the_application_thought_stays_locked(
+    stage: Stage, application: Application
+) -> None:
     olivia = join(stage, stage.token("olivia", role="owner"))
-    doorman.meanwhile = lambda: olivia.call("lockRoom")
+    application.meanwhile = lambda: olivia.call("lockRoom")
     for _ in range(2):
         with pytest.raises(Refusal, match="room_locked"):
             join(stage)
-    assert len(doorman.questions) == 2, "who is kept out anyway is not asked about"
+    assert len(application.questions) == 2, "who is kept out anyway is not asked about"
 
 
-def test_a_client_that_has_gone_meanwhile_takes_no_seat(stage: Stage, doorman: Application) -> None:
+def test_a_client_that_has_gone_meanwhile_takes_no_seat(stage: Stage, application: Application) -> None:
     alice = stage.connect()
-    doorman.meanwhile = alice.lose
+    application.meanwhile = alice.lose
     alice.request("join", room="room", token=stage.token("alice"))
     answer(stage)
     assert stage.plane.sessions.rooms == {}
 
 
-def test_the_application_may_let_somebody_publish_whose_token_does_not(stage: Stage, doorman: Application) -> None:
-    doorman.reply = JoinReply(True, grants=JoinGrants(can_publish=True))
+def test_the_application_may_let_somebody_publish_whose_token_does_not(stage: Stage, application: Application) -> None:
+    application.reply = JoinReply(True, grants=JoinGrants(can_publish=True))
     producer = {"id": "cam", "transport": "t", "kind": "video", "source": "camera"}
     alice = join(stage, stage.token("alice", canPublish=False), producers=[producer])
     assert [each["id"] for each in alice.call("join", room="room")["you"]["producers"]] == ["cam"]
 
 
-def test_the_recorder_that_the_node_has_started_is_no_guest(stage: Stage, doorman: Application) -> None:
+def test_the_recorder_that_the_node_has_started_is_no_guest(stage: Stage, application: Application) -> None:
     join(stage)
     stage.plane.sessions.rooms["room"].recording.request("monday")
     for identity, questions in ("monday", 1), ("tuesday", 2):
         client = stage.connect(bearer=stage.token(identity, hidden=True, recorder=True))
         client.request("join", room="room")
         answer(stage)
-        assert len(doorman.questions) == questions
+        assert len(application.questions) == questions

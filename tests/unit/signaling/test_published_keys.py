@@ -227,7 +227,7 @@ def test_our_secret_does_not_prolong_the_token_of_a_published_key_of_that_name()
 
 
 def test_an_issuer_that_does_not_answer_is_no_fault_of_the_node(stage: Stage) -> None:
-    stage.plane = make_plane(stage, ask_issuers=PendingOffer)
+    stage.plane = make_plane(stage, refetch_keys=PendingOffer)
     alice = stage.enter("alice")
     asked = alice.request("validateToken", token=token(ED, "EdDSA"))
     asyncio.run(stage.spawned.pop())

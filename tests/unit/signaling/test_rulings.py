@@ -20,17 +20,17 @@ from palaver.ledger import MemoryLedger, SqliteLedger
 from palaver.ledger.sqlite import CHANGES_KEPT
 from palaver.protocol.errors import ProtocolError
 from palaver.settings import LiveSettings
-from palaver.signaling.bans import Ruling, Rulings
+from palaver.signaling.bans import BanRecord, BanStore
 
 NOW = 1_700_000_000.0
 
 
-def rulings_of(ledger: MemoryLedger | SqliteLedger, **limits: int) -> Rulings:
-    return Rulings(ledger, LiveSettings(node_settings(limits=limits)))
+def rulings_of(ledger: MemoryLedger | SqliteLedger, **limits: int) -> BanStore:
+    return BanStore(ledger, LiveSettings(node_settings(limits=limits)))
 
 
-def ban(id: str, until: float | None, identity: str = "bob", room: str = "room", at: float = NOW) -> Ruling:
-    return Ruling(id, "ban", identity, at, "olivia", room, until)
+def ban(id: str, until: float | None, identity: str = "bob", room: str = "room", at: float = NOW) -> BanRecord:
+    return BanRecord(id, "ban", identity, at, "olivia", room, until)
 
 
 def test_a_longer_ban_prolongs_and_a_shorter_one_changes_nothing(ledger: MemoryLedger | SqliteLedger) -> None:
@@ -173,7 +173,7 @@ def test_a_ledger_that_forgets_what_is_lifted_will_do() -> None:
             self.purge, self.news = kept.purge, kept.read_changes
 
     ledger = Earlier()
-    rulings = Rulings(ledger, LiveSettings(node_settings()))  # type: ignore[arg-type]
+    rulings = BanStore(ledger, LiveSettings(node_settings()))  # type: ignore[arg-type]
     rulings.add([ban("b1", 4e9)])
     rulings.lift("b1")
     rulings.check_ban("bob", "room", NOW)
@@ -184,11 +184,11 @@ def test_a_ledger_that_forgets_what_is_lifted_will_do() -> None:
 
 
 @pytest.fixture
-def workers(ledgers: list[SqliteLedger]) -> list[Rulings]:
+def workers(ledgers: list[SqliteLedger]) -> list[BanStore]:
     return [rulings_of(ledger) for ledger in ledgers]
 
 
-def test_a_worker_takes_over_what_another_rules_and_lifts(workers: list[Rulings]) -> None:
+def test_a_worker_takes_over_what_another_rules_and_lifts(workers: list[BanStore]) -> None:
     first, second = workers
     first.add([ban("b1", 4e9), ban("b2", None, room="")])
     assert second.catch_up() == [ban("b1", 4e9), ban("b2", None, room="")]
@@ -202,7 +202,7 @@ def test_a_worker_takes_over_what_another_rules_and_lifts(workers: list[Rulings]
     assert [(each.id, each.until) for each in second.catch_up()] == [("b1", 4e9 + 60)]
 
 
-def test_two_workers_that_rule_at_once_keep_the_same_ruling(workers: list[Rulings]) -> None:
+def test_two_workers_that_rule_at_once_keep_the_same_ruling(workers: list[BanStore]) -> None:
     first, second = workers
     first.add([ban("b2", 4e9, at=NOW)])
     second.add([ban("b1", None, at=NOW + 1)])
@@ -213,7 +213,7 @@ def test_two_workers_that_rule_at_once_keep_the_same_ruling(workers: list[Ruling
     assert first.catch_up() == second.catch_up() == []
 
 
-def test_a_worker_that_is_far_behind_reads_all_again(workers: list[Rulings], tmp_path: Path) -> None:
+def test_a_worker_that_is_far_behind_reads_all_again(workers: list[BanStore], tmp_path: Path) -> None:
     first, second = workers
     first.add([ban("b1", None), ban("b2", None, identity="carol")])
     second.catch_up()
@@ -269,9 +269,9 @@ def test_joined_bans_end_with_the_last_of_them(untils: list[float | None]) -> No
 @given(befores=st.lists(st.floats(1, 1e9), min_size=1, max_size=6))
 def test_joined_revocations_void_what_each_of_them_voids(befores: list[float]) -> None:
     rulings = rulings_of(MemoryLedger())
-    held: list[Ruling] = []
+    held: list[BanRecord] = []
     for number, before in enumerate(befores):
-        held = rulings.add([Ruling(f"r{number}", "revoke", "bob", NOW, "olivia", before=before)])
+        held = rulings.add([BanRecord(f"r{number}", "revoke", "bob", NOW, "olivia", before=before)])
     assert held[0].before == max(befores)
     assert len(rulings) == 1
 

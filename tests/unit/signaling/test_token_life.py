@@ -11,7 +11,7 @@ import pytest
 
 from harness.plane import Client, Refusal, Stage
 from harness.settings import KEY_ID, SECRET, node_settings
-from palaver.signaling.bans import Ruling
+from palaver.signaling.bans import BanRecord
 
 EPOCH = 1_700_000_000
 
@@ -205,7 +205,7 @@ def test_at_half_life_a_new_token_is_pushed_and_the_session_lives_on(stage: Stag
 
 
 def test_a_banned_session_gets_no_new_token_but_the_door(stage: Stage, alice: Client) -> None:
-    stage.plane.rulings.add([Ruling("b", "ban", "alice", 0.0, "operator")])
+    stage.plane.rulings.add([BanRecord("b", "ban", "alice", 0.0, "operator")])
     stage.advance(1801)
     assert alice.closed == (4503, "you are banned from this room")
     assert stage.plane.sessions.sessions == {}

@@ -8,7 +8,7 @@ from pathlib import Path
 import msgspec
 
 from palaver.node.event_delivery import abandoned_journals
-from palaver.rooms.observer import Observation, RoomIncarnation
+from palaver.rooms.observer import ObservedEvent, RoomIncarnation
 from palaver.settings import EventSettings, NodeSettings, Settings, WebhookSettings, Worker, worker_settings
 from palaver.webhooks import Webhooks
 from palaver.webhooks.event_encoder import Record
@@ -38,7 +38,7 @@ def begin(state_dir: Path) -> Webhooks:
 async def test_a_crash_ends_the_rooms_at_the_next_start(tmp_path: Path) -> None:
     crashed = begin(tmp_path)
     await crashed.start()
-    crashed.observe(Observation("room_started", "room", 1))
+    crashed.observe(ObservedEvent("room_started", "room", 1))
     await told_of(crashed, 1)
     for task in crashed._tasks:  # nothing else is left of it
         task.cancel()
@@ -56,7 +56,7 @@ async def test_a_ban_says_nothing_of_a_room_that_a_crash_has_left_behind(tmp_pat
     journal.write([Record(1, RoomIncarnation("RM_a", "room", 1, 1), 0.0, b"{}")], [])
     journal.close()
     again = begin(tmp_path)
-    again.observe(Observation("participant_banned", "room", 0, is_independent=True))
+    again.observe(ObservedEvent("participant_banned", "room", 0, is_independent=True))
     assert again._interrupted.keys() == {"room"}
     await again.close()
 
@@ -64,7 +64,7 @@ async def test_a_ban_says_nothing_of_a_room_that_a_crash_has_left_behind(tmp_pat
 async def test_a_stop_ends_the_rooms(tmp_path: Path) -> None:
     webhooks = begin(tmp_path)
     await webhooks.start()
-    webhooks.observe(Observation("room_started", "room", 1))
+    webhooks.observe(ObservedEvent("room_started", "room", 1))
     await webhooks.close()
     await webhooks.close()
     again = begin(tmp_path)
@@ -79,7 +79,7 @@ async def test_rooms_that_go_on_elsewhere_end_neither_with_a_stop_nor_after_a_cr
     webhooks = begin(tmp_path)
     await webhooks.start()
     for room in ("elsewhere", "here"):
-        webhooks.observe(Observation("room_started", room, 1))
+        webhooks.observe(ObservedEvent("room_started", room, 1))
     await webhooks.close(lambda room: room == "elsewhere")
     again = begin(tmp_path)
     began = [("room_started", "", 1), ("room_started", "", 1)]
@@ -87,7 +87,7 @@ async def test_rooms_that_go_on_elsewhere_end_neither_with_a_stop_nor_after_a_cr
 
     await again.start()
     for room in ("elsewhere", "here"):
-        again.observe(Observation("room_started", room, 2))
+        again.observe(ObservedEvent("room_started", room, 2))
     await told_of(again, 5)
     for task in again._tasks:  # it has crashed
         task.cancel()

@@ -13,21 +13,21 @@ from palaver.sharing import wire
 from palaver.sharing.records.digests import RecordDigests
 from palaver.sharing.records.record_sync import RecordSync, SyncMessages, decode_known
 from palaver.signaling.administration import Administration
-from palaver.signaling.bans import Ruling, Rulings
+from palaver.signaling.bans import BanRecord, BanStore
 
 log = logging.getLogger(__name__)
 
 MAX_CLOCK_SKEW_SECONDS: Final = 10.0
 """Clock difference that is reported, in seconds. Clocks synchronized by NTP differ by some milliseconds."""
 
-_decode = msgspec.msgpack.Decoder(Ruling).decode
+_decode = msgspec.msgpack.Decoder(BanRecord).decode
 
 
 class SharedRulings:
-    """Connection between the local Rulings and other nodes. `clock` returns monotonic seconds."""
+    """Connection between the local BanStore and other nodes. `clock` returns monotonic seconds."""
 
     def __init__(
-        self, links: Links, administration: Administration, rulings: Rulings, clock: Callable[[], float]
+        self, links: Links, administration: Administration, rulings: BanStore, clock: Callable[[], float]
     ) -> None:
         self._administration = administration
         self._rulings = rulings

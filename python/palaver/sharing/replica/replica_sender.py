@@ -23,7 +23,7 @@ from palaver.rooms.session_manager import SessionManager
 from palaver.sharing import wire
 from palaver.sharing.client_links import ClientLinks
 from palaver.sharing.replica.confirmations import Confirmations, ConfirmedCallback
-from palaver.signaling.message import Bucket
+from palaver.signaling.message import RateLimiter
 
 log = logging.getLogger(__name__)
 
@@ -79,7 +79,7 @@ class ReplicaSender:
         """Successors with queued messages."""
         self.blocked: set[Member] = set()
         """Successors whose link cannot accept more data. Until they can, clients must not be sent anything."""
-        self._tracebacks = Bucket(rate=1.0, burst=10.0)
+        self._tracebacks = RateLimiter(rate=1.0, burst=10.0)
 
     # --- successors ---
 

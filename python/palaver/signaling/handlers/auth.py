@@ -23,11 +23,11 @@ from palaver.rooms.session import SignalingSession
 from palaver.rooms.session_manager import SessionManager
 from palaver.settings import LiveSettings
 from palaver.signaling.admission import RefusedJoins, require_grant, require_moderator, require_publishing
-from palaver.signaling.bans import Rulings
+from palaver.signaling.bans import BanStore
 from palaver.signaling.invitations import Invitations
 from palaver.signaling.media import StreamRouter
 from palaver.signaling.message import Caller, Message
-from palaver.signaling.ports import KeysRequested, RemoteRoomQuery
+from palaver.signaling.ports import KeyRefreshPending, RemoteRoomQuery
 from palaver.signaling.router import HandlerMethod
 from palaver.signaling.tokens import ACCEPTED, TokenExpiry, TokenStatistics, TokenTimeError, TokenVerifier, UnknownKey
 
@@ -54,7 +54,7 @@ class AuthHandler:
         self,
         *,
         verifier: TokenVerifier,
-        rulings: Rulings,
+        rulings: BanStore,
         sessions: SessionManager,
         streams: StreamRouter,
         settings: LiveSettings,
@@ -63,14 +63,14 @@ class AuthHandler:
         wall: Callable[[], float],
         is_here: Callable[[str], bool],
         invitations: Invitations,
-        ask_issuers: RefetchKeys,
-        turned_away: RefusedJoins,
+        refetch_keys: RefetchKeys,
+        refused_joins: RefusedJoins,
     ) -> None:
         self.invitations = invitations
         self.tokens = TokenStatistics(clock)
-        self._refetch_keys = ask_issuers
+        self._refetch_keys = refetch_keys
         self._tells_again: dict[str, float] = {}
-        self._refused_joins = turned_away
+        self._refused_joins = refused_joins
         self._verifier = verifier
         self._rulings = rulings
         self._sessions = sessions
@@ -80,7 +80,7 @@ class AuthHandler:
         self._clock = clock
         self._wall = wall
         self._is_here = is_here
-        self.token_life = TokenExpiry(
+        self.token_expiry = TokenExpiry(
             verifier=verifier,
             sessions=sessions,
             settings=settings,
@@ -108,14 +108,14 @@ class AuthHandler:
         """Authenticate a client by the token from the handshake. Close the connection if the token is invalid."""
         try:
             self.assign_claims(caller, self._verify(bearer, caller))
-        except KeysRequested as asked:
+        except KeyRefreshPending as asked:
             spawn(self._authenticate_later(caller, bearer, spawn, asked))
         except ProtocolError as error:
             self._refused_joins.record_with_token(caller, bearer, error)
             caller.connection.close(CloseCode.BAD_TOKEN, str(error))
 
     async def _authenticate_later(
-        self, caller: Caller, bearer: str, spawn: Callable[[Coroutine[Any, Any, None]], None], keys: KeysRequested
+        self, caller: Caller, bearer: str, spawn: Callable[[Coroutine[Any, Any, None]], None], keys: KeyRefreshPending
     ) -> None:
         await keys.fetched
         if caller.connection.is_open and caller.session.state == "new":
@@ -156,7 +156,7 @@ class AuthHandler:
         if decision is not None:
             session.decision = decision
         if decision is not None or session.token_claims != claims:
-            self.token_life.apply_claims(session, claims)
+            self.token_expiry.apply_claims(session, claims)
 
     def check_rulings(self, claims: Claims, room: str | None) -> None:
         """Raise ProtocolError token_revoked or banned if the claims do not admit to the room (default: the token's room)."""
@@ -268,7 +268,7 @@ class AuthHandler:
                 fresh = self._verifier.reissue(known, has_seat=session.room is not None)
                 if fresh is None:
                     raise ProtocolError("forbidden", "this node cannot sign tokens for your key: send a new token")
-                self.token_life.apply_claims(session, self._verifier.verify(fresh))
+                self.token_expiry.apply_claims(session, self._verifier.verify(fresh))
         claims = session.claims
         assert claims is not None, "it was just taken"
         servers = self._streams.ice_servers(claims.identity)
@@ -286,7 +286,7 @@ class AuthHandler:
             self._rulings.check_token(claims, self._wall())
         except ProtocolError as error:
             if isinstance(error, UnknownKey) and error.may_be_published and (answered := self._refetch_keys()):
-                raise KeysRequested(answered) from None
+                raise KeyRefreshPending(answered) from None
             self.tokens.count(error.reason, str(error))
             if isinstance(error, TokenTimeError):
                 self._log_time_error(error)

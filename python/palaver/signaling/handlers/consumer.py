@@ -22,7 +22,7 @@ from palaver.rooms.participant import Consumer, Participant
 from palaver.rooms.room import Room
 from palaver.rooms.session_manager import SessionManager
 from palaver.settings import LiveSettings
-from palaver.signaling.media import Publishing, StreamRouter
+from palaver.signaling.media import ProducerManager, StreamRouter
 from palaver.signaling.message import Message
 from palaver.signaling.router import HandlerMethod
 
@@ -32,7 +32,7 @@ class ConsumerHandler:
         self,
         sessions: SessionManager,
         streams: StreamRouter,
-        publishing: Publishing,
+        publishing: ProducerManager,
         settings: LiveSettings,
     ) -> None:
         self._sessions = sessions

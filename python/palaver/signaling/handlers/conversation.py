@@ -30,7 +30,7 @@ from palaver.signaling.admission import (
     require_moderator,
     require_publishing,
 )
-from palaver.signaling.message import Message, change_once
+from palaver.signaling.message import Message, apply_idempotently
 from palaver.signaling.router import HandlerMethod
 
 
@@ -83,7 +83,7 @@ class ConversationHandler:
         if event.topic in settings.messages or "*" in settings.messages:
             data = event.data if size <= settings.message_bytes else None
             what = WebhookMessage(event.id, event.topic, data, size, sorted(to or ()))
-            room.observe("message_sent", sender, by=sender.peer, what=what)
+            room.observe("message_sent", sender, by=sender.peer, details=what)
 
     def update_peer(self, message: Message, params: UpdatePeer) -> UpdatePeerResult:
         room, actor = message.room_and_participant
@@ -101,7 +101,7 @@ class ConversationHandler:
 
     def update_room(self, message: Message, params: UpdateRoom) -> VersionResult:
         room, actor = caller_as_moderator(message)
-        return change_once(message, params, lambda: self._administration.update_room(room, params, actor))
+        return apply_idempotently(message, params, lambda: self._administration.update_room(room, params, actor))
 
 
 def _addressed(room: Room, sender: Participant, to: list[str] | str) -> frozenset[str]:

@@ -18,13 +18,13 @@ from palaver.protocol.methods.producer import (
 )
 from palaver.rooms.participant import Participant, Producer, request_key
 from palaver.rooms.room import Room
-from palaver.signaling.media import Publishing, check_source
+from palaver.signaling.media import ProducerManager, check_source
 from palaver.signaling.message import Message
 from palaver.signaling.router import HandlerMethod
 
 
 class ProducerHandler:
-    def __init__(self, publishing: Publishing) -> None:
+    def __init__(self, publishing: ProducerManager) -> None:
         self._publishing = publishing
 
     @property

@@ -6,13 +6,13 @@ from collections.abc import Mapping
 
 from palaver.protocol.methods.producer import Changed
 from palaver.protocol.methods.recording import StartRecording, StopRecording
-from palaver.signaling.administration import Recordings, caller_as_moderator
+from palaver.signaling.administration import RecordingController, caller_as_moderator
 from palaver.signaling.message import Message
 from palaver.signaling.router import HandlerMethod
 
 
 class RecordingHandler:
-    def __init__(self, recordings: Recordings) -> None:
+    def __init__(self, recordings: RecordingController) -> None:
         self._recordings = recordings
 
     @property

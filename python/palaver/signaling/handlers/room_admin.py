@@ -16,7 +16,7 @@ from palaver.protocol.methods.room_admin import (
 from palaver.rooms.participant import request_key
 from palaver.rooms.room import Room, RoomLock, new_lock
 from palaver.signaling.administration import Administration, caller_as_moderator
-from palaver.signaling.message import Message, change_once
+from palaver.signaling.message import Message, apply_idempotently
 from palaver.signaling.router import HandlerMethod
 
 
@@ -55,4 +55,4 @@ class RoomAdminHandler:
     ) -> VersionResult:
         room, actor = caller_as_moderator(message)
         set_lock = self._administration.set_lock
-        return change_once(message, params, lambda: set_lock(room, lock(room), actor, params.if_version))
+        return apply_idempotently(message, params, lambda: set_lock(room, lock(room), actor, params.if_version))

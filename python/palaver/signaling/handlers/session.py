@@ -33,7 +33,7 @@ from palaver.protocol.methods.session import (
 from palaver.rooms.jobs import has_agent
 from palaver.rooms.participant import Participant, Producer
 from palaver.rooms.rights import Claims, JoinDecision, is_moderator
-from palaver.rooms.room import Plan, Room, RoomLock
+from palaver.rooms.room import Room, RoomLock, RoomPlan
 from palaver.rooms.session_manager import JoinRequest, SessionManager
 from palaver.settings import LiveSettings
 from palaver.signaling.admission import (
@@ -43,9 +43,9 @@ from palaver.signaling.admission import (
     may_update_itself,
     require_grant,
 )
-from palaver.signaling.bans import Rulings
+from palaver.signaling.bans import BanStore
 from palaver.signaling.invitations import Invitations
-from palaver.signaling.media import Negotiation, Publishing, StreamRouter
+from palaver.signaling.media import MediaNegotiator, ProducerManager, StreamRouter
 from palaver.signaling.message import NO_NODES, Caller, Message
 from palaver.signaling.ports import (
     JoinPolicy,
@@ -68,7 +68,7 @@ PAGE: Final = 200
 """Maximum number of participants in one page of `roomInfo`."""
 
 
-class Authentication(Protocol):
+class JoinAuthenticator(Protocol):
     """Part of AuthHandler that joins need."""
 
     def claims_of(self, message: Message, token: str | None) -> Claims: ...
@@ -86,18 +86,18 @@ class SessionHandler:
         *,
         sessions: SessionManager,
         streams: StreamRouter,
-        publishing: Publishing,
-        negotiation: Negotiation,
+        publishing: ProducerManager,
+        negotiation: MediaNegotiator,
         settings: LiveSettings,
         wall: Callable[[], float],
-        auth: Authentication,
-        rulings: Rulings,
+        auth: JoinAuthenticator,
+        rulings: BanStore,
         charge: Callable[[str, int, float], None],
         directory: RoomDirectory,
         is_here: Callable[[str], bool],
-        doorman: JoinPolicy | None,
+        join_policy: JoinPolicy | None,
         node: str,
-        plan_of: Callable[[str], Plan | None],
+        plan_of: Callable[[str], RoomPlan | None],
     ) -> None:
         """Create the handler of joins and leaves.
 
@@ -115,7 +115,7 @@ class SessionHandler:
         self._charge = charge
         self._directory = directory
         self._is_here = is_here
-        self._join_policy = doorman
+        self._join_policy = join_policy
         self._node = node
         self._plan_of = plan_of
         self._joining: Counter[str] = Counter()
@@ -185,12 +185,12 @@ class SessionHandler:
             self._streams.kind_of_call(claims.call or params.call),
             decision,
         )
-        doorman = self._join_policy
+        join_policy = self._join_policy
         is_expected = done is not None or (known is not None and known.recording.is_requested_recorder(claims))
-        if is_expected or (doorman is not None and not doorman.is_configured):
-            doorman = None
-        has_to_wait = params.offer is not None or doorman is not None
-        self._check(message, request, params, is_final=doorman is None)
+        if is_expected or (join_policy is not None and not join_policy.is_configured):
+            join_policy = None
+        has_to_wait = params.offer is not None or join_policy is not None
+        self._check(message, request, params, is_final=join_policy is None)
         joining = self._joining.get(claims.identity, 0)
         if session.is_joining or (has_to_wait and joining >= JOINS_IN_FLIGHT):
             raise ProtocolError("unavailable", "a join of this client is already in progress", after_ms=100)
@@ -199,7 +199,7 @@ class SessionHandler:
         if has_to_wait:
             session.is_joining = True
             self._joining[claims.identity] += 1
-            return self._join_later(message, request, params, doorman)
+            return self._join_later(message, request, params, join_policy)
         return self._add_participant(message, request, params)
 
     def _join_as_agent(self, message: Message, params: Join, claims: Claims) -> JoinResult:
@@ -311,7 +311,7 @@ class SessionHandler:
         return self._snapshot(message)
 
     async def _join_later(
-        self, message: Message, request: JoinRequest, params: Join, doorman: JoinPolicy | None
+        self, message: Message, request: JoinRequest, params: Join, join_policy: JoinPolicy | None
     ) -> JoinResult:
         """Join after asking the application and the media node. If either refuses, nothing has been changed."""
         session = message.session
@@ -319,11 +319,11 @@ class SessionHandler:
             if params.offer is not None:
                 with ProtocolError.prefix_path("offer"):
                     self._negotiation.check(params.offer.sdp, for_peer=False)
-            if doorman is not None:
+            if join_policy is not None:
                 self._keep_waiting(message, request.claims)
                 role = self._sessions.role_at(request.room, request.claims)
                 address, id = message.caller.connection.address, self._sessions.new_id("q")
-                request = await authorize_join(doorman, request, role, address, self._node, id, self._wall())
+                request = await authorize_join(join_policy, request, role, address, self._node, id, self._wall())
                 self._check_again(message, request, params)
             if params.offer is None:
                 return self._add_participant(message, request, params)

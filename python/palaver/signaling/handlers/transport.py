@@ -27,7 +27,7 @@ from palaver.rooms.peer_to_peer import PeerConnection
 from palaver.rooms.rights import NO_MEDIA
 from palaver.rooms.room import Room
 from palaver.settings import LiveSettings
-from palaver.signaling.media import Negotiation, Publishing, StreamRouter, declare_media, require_media
+from palaver.signaling.media import MediaNegotiator, ProducerManager, StreamRouter, declare_media, require_media
 from palaver.signaling.message import Message
 from palaver.signaling.ports import Answer, Direction, MediaNode, TransportHandle
 from palaver.signaling.router import HandlerMethod
@@ -47,7 +47,7 @@ MediaRequest = Callable[[MediaNode, TransportHandle], Awaitable[Answer]]
 
 class TransportHandler:
     def __init__(
-        self, streams: StreamRouter, publishing: Publishing, negotiation: Negotiation, settings: LiveSettings
+        self, streams: StreamRouter, publishing: ProducerManager, negotiation: MediaNegotiator, settings: LiveSettings
     ) -> None:
         self._settings = settings
         self._streams = streams
