@@ -189,10 +189,11 @@ node.drain: node_drain
 node.event_delivery: node_events journals_left=abandoned_journals webhooks_of=create_webhooks
 node.gossip_cluster_admin: node_cluster ClusterViews=GossipClusterAdmin view_of=member_view
 node.membership: node_membership membership_of=create_membership
-node.metrics: node_metrics sources_of=metric_sources
+node.metrics: node_metrics sources_of=optional_sources
 node.nats_cluster_admin: node_nats NatsViews=NatsClusterAdmin
 node.page_config: node_page page_config_of=page_config
-node.report: node_report api_of=create_node_api open_settings=public_settings report_of=node_report view_of=node_view
+node.report: node_report api_of=palaver.admin.NodeApi open_settings=public_settings report_of=node_report
+    view_of=node_view
 node.state_lock: node_lock DirectoryTaken=StateDirectoryInUse unusable=explain_unusable
 node.wiring: node_directory
 node.worker_handoff: node_siblings Siblings=WorkerHandoff
@@ -270,7 +271,6 @@ settings.tls: settings.certificates settings.own_certificate about_mismatch=mism
     own_certificate=self_signed_certificate shown_certificate=read_certificate
 settings.workers: STRIDE=PORT_STRIDE advertised_by=worker_advertise own_port=worker_port
 sharing.client_links: routing.ferries Ferries=ClientLinks
-sharing.clients.pending_clients: routing.early Early=PendingClients
 sharing.clients.proxies: routing.departures Departures=ClientProxies Held=BufferedMessages refuse=reject_requests
 sharing.clients.remote_clients: routing.hosting routing.visitor Hosting=RemoteClients
     Signaling=palaver.signaling.message_handler.SignalingMessageHandler Visitor=RemoteClient
@@ -285,7 +285,7 @@ sharing.replica.confirmations: routing.marks Marks=Confirmations
 sharing.replica.replica_sender: routing.copying Copying=ReplicaSender
 sharing.replica.replica_store: routing.copies Copies=ReplicaStore Copy=Replica
 sharing.roster: routing.roster
-sharing.router: routing.router
+sharing.router: routing.early routing.router Early=ClusterForwarding
 sharing.takeover_log: routing.handovers Handovers=TakeoverLog
 sharing.wire: routing.wire Answer=ClaimReply Arrived=ClientAttached Change=ReplicaChange Claim=OwnershipClaim
     Close=CloseClient Give=ReplicaRequest Given=ReplicaSent Gone=ClientDetached Known=KnownOwner

@@ -17,10 +17,11 @@ from palaver.links.port import Member
 from palaver.node.wiring import ClusterDirectory
 from palaver.rooms.observer import Observer
 from palaver.sharing import wire
+from palaver.sharing.media.hosted_media import HostedMedia
 from palaver.sharing.owner_requests import RequestHandler
-from palaver.sharing.router import RoomRouter
+from palaver.sharing.router import ClusterForwarding, RoomRouter
 from palaver.signaling.plane import SignalingPlane
-from palaver.signaling.ports import Connection, MediaEvents, Tracer
+from palaver.signaling.ports import Connection, MediaEvents, MediaNode, Tracer
 
 
 def _id(name: str) -> str:
@@ -43,21 +44,17 @@ class Node:
         self.runs = True
         self.answer: RequestHandler = lambda request, reply: reply(503, b"")
         """Handler of admin requests from other nodes."""
-        self.router = RoomRouter(
-            later=clock.later,
-            soon=lambda call: clock.later(0, call),
-            clock=lambda: clock.now,
-            next_id=self.connections.__next__,
-            promise=lambda: VirtualFuture(clock.later),
-            read=self.read_delayed_input,
-            write=self.write,
-            answer=lambda request, reply: self.answer(request, reply),
-            hand_off=self._hand_over if name in stage.workers else None,
-            engine=lambda events: stage.engine_at(name, events),
+        self.forwarding = ClusterForwarding()
+        media_nodes: dict[str, MediaNode] = dict(stage.media)
+
+        def soon(call: Callable[[], object]) -> None:
+            clock.later(0, call)
+
+        hosted_media = HostedMedia(
+            clock.later, soon, self.forwarding.owns, lambda events: stage.engine_at(name, events)
         )
-        self.engine = self.router.hosted_media.engine
+        self.engine = hosted_media.engine
         """Media engine, or None."""
-        self.router.media.by_node.update(stage.media)
 
         def wall() -> float:
             return clock.now + 1_700_000_000 + stage.skews.get(name, 0.0)
@@ -65,17 +62,33 @@ class Node:
         self.plane: SignalingPlane = make_plane(
             stage,
             node=name,
-            directory=ClusterDirectory(name, wall, self.router),
+            directory=ClusterDirectory(name, wall, self.forwarding),
             ledger=stage.ledgers.setdefault(name, MemoryLedger()),
             wall=wall,
-            forwarding=self.router,
+            forwarding=self.forwarding,
             clock=lambda: clock.now,
             tracer=stage.tracer_at(name),
             observer=stage.observer_at(name),
-            media=self.router.media.by_node,
+            media=media_nodes,
             spawn=stage.spawn,
         )
-        self.router.begin(self.plane, links, name=name)
+        self.router = RoomRouter(
+            plane=self.plane,
+            links=links,
+            media_nodes=media_nodes,
+            hosted_media=hosted_media,
+            later=clock.later,
+            soon=soon,
+            clock=lambda: clock.now,
+            next_id=self.connections.__next__,
+            promise=lambda: VirtualFuture(clock.later),
+            read=self.read_delayed_input,
+            write=self.write,
+            answer=lambda request, reply: self.answer(request, reply),
+            hand_off=self._hand_over if name in stage.workers else None,
+            name=name,
+        )
+        self.forwarding.start(self.router, self.plane.messages)
         self.router.set_capacity(1, 1000 if self.engine else 0)
         self.clients: list[ClusterClient] = []
         self.unread: list[Callable[[], None]] | None = None

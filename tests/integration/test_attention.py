@@ -26,7 +26,7 @@ from harness.node import RunningNode, running_node, wait_until
 from harness.operator import ADMIN_TOKEN
 from harness.process import serving_process
 from harness.raw_client import connected_client, joined_client
-from harness.settings import KEY_ID, SECRET
+from harness.settings import KEY_ID, SECRET, node_settings
 from harness.unreachable_addresses import UNUSED_ADDRESS
 from palaver.acceptor import RESERVED_DESCRIPTORS
 from palaver.cli.local_node import store_connection_info
@@ -35,6 +35,7 @@ from palaver.cluster import ClusterMember
 from palaver.core import events as told
 from palaver.errors import PalaverError
 from palaver.media import engine_choice
+from palaver.node import SignalingNode
 from palaver.node.expiry import WARNING_SECONDS
 from palaver.node.health import ISSUE_RULES
 from palaver.settings import ClusterSettings, Source, load
@@ -421,3 +422,12 @@ async def test_a_node_that_finds_no_other_says_so_in_the_same_words_everywhere(t
     async with alone(tmp_path) as node:
         message = (await attention(node))["alone"]["message"]
         assert (await node.ask("/readyz")).text == f"ok: {message.partition(': ')[0]}\n"
+
+
+async def test_health_checks_work_before_the_node_has_joined_its_cluster() -> None:
+    """The side port answers while the membership is still starting."""
+    node = SignalingNode(node_settings(cluster={"enabled": True}))
+    try:
+        assert node.why_not_ready() is None
+    finally:
+        await node.close()

@@ -19,7 +19,7 @@ async def two_nodes() -> AsyncIterator[tuple[RunningNode, RunningNode]]:
         seeds = (one.node.cluster.address,)
         async with running_node(cluster={"enabled": True, "seeds": seeds, "leave_seconds": 0.1}, **parts) as other:
             routers = [node.node.rooms.router for node in (one, other) if node.node.rooms]
-            await wait_until(lambda: all(len(router.client_urls) == 2 for router in routers))
+            await wait_until(lambda: all(len(router.roster.client_urls) == 2 for router in routers))
             yield one, other
 
 

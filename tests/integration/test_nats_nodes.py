@@ -34,7 +34,7 @@ def node_at(server: NatsServer, name: str, **rooms: Any) -> AbstractAsyncContext
 
 def linked(*nodes: RunningNode) -> bool:
     """Whether each knows where clients reach all of them."""
-    return all(each.node.rooms and len(each.node.rooms.router.client_urls) == len(nodes) for each in nodes)
+    return all(each.node.rooms and len(each.node.rooms.router.roster.client_urls) == len(nodes) for each in nodes)
 
 
 @asynccontextmanager

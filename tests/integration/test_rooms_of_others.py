@@ -157,7 +157,7 @@ async def test_the_log_of_a_room_comes_from_the_node_that_has_it_or_had_it(nodes
 
 async def test_the_log_of_a_room_goes_back_to_before_it_was_handed_over(nodes: Nodes) -> None:
     routers = {name: each.node.rooms.router for name, each in nodes.running.items() if each.node.rooms}
-    name_of = {router.indirect.me: name for name, router in routers.items()}
+    name_of = {router.links.me: name for name, router in routers.items()}
     for number in range(100):  # until it is one whose owner and successor keep events
         room = f"room{number}"
         alice = await nodes.guest("c", "alice", room)

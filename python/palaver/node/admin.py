@@ -51,6 +51,7 @@ class Admin(NamedTuple):
 
 
 def create_admin(
+    *,
     plane: SignalingPlane,
     webhooks: Webhooks | None,
     drain: NodeDrain,
@@ -61,7 +62,7 @@ def create_admin(
 ) -> Admin:
     """Create the admin API. `others` are further operations that nodes request from each other."""
     sessions, administration = plane.sessions, plane.administration
-    nodes = AdminNodes(rooms.router, cluster, sessions) if rooms and cluster else None
+    nodes = AdminNodes(rooms, cluster, sessions) if rooms and cluster else None
     events = EventsApi(sessions.rooms, webhooks, nodes)
     refusals = RefusalsApi(plane.refused_joins.recent, nodes)
     invitations = InvitationsApi(administration)

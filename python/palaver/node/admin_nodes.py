@@ -10,6 +10,7 @@ from typing import TypeVar
 from palaver.admin import AdminResponse, NodeRef, RoomLocation
 from palaver.links.port import NO_OWNER, Member
 from palaver.links.tcp import LINKABLE_STATUSES
+from palaver.node.cluster_rooms import ClusterRooms
 from palaver.node.membership import Membership
 from palaver.protocol.errors import ProtocolError
 from palaver.rooms.room import Room
@@ -17,7 +18,6 @@ from palaver.rooms.session import SignalingSession
 from palaver.rooms.session_manager import SessionManager
 from palaver.sharing import wire
 from palaver.sharing.clients.remote_clients import RemoteClient
-from palaver.sharing.router import RoomRouter
 
 T = TypeVar("T")
 
@@ -25,8 +25,8 @@ T = TypeVar("T")
 class AdminNodes:
     """Implementation of palaver.http.Nodes with a RoomRouter. Before the router starts, all rooms count as owned by this node."""
 
-    def __init__(self, router: RoomRouter, member: Membership, sessions: SessionManager) -> None:
-        self._router = router
+    def __init__(self, rooms: ClusterRooms, member: Membership, sessions: SessionManager) -> None:
+        self._rooms = rooms
         self._member = member
         self._sessions = sessions
 
@@ -34,7 +34,7 @@ class AdminNodes:
         return NodeRef(self._member.node_id, self._member.name)
 
     def location(self, room: Room) -> RoomLocation:
-        router = self._router
+        router = self._rooms.router
         successor = router.replica_sender.successor(room.id)
         return RoomLocation(
             node=self.this_node(),
@@ -44,7 +44,7 @@ class AdminNodes:
         )
 
     def would_own(self, room: str) -> bool:
-        return not self._router.has_begun or self._router.ownership.is_first(room)
+        return not self._rooms.has_started or self._rooms.router.ownership.is_first(room)
 
     def connected_node(self, session: SignalingSession) -> NodeRef | None:
         sink = session.sink
@@ -56,13 +56,13 @@ class AdminNodes:
         known = self._sessions.rooms.get(room)
         if known is not None:
             known.log.stir()  # marks the room as changed, so that it is replicated again
-        self._router.confirm(room, confirmed)
+        self._rooms.forwarding.confirm(room, confirmed)
 
     async def ask_owner(self, room: str, request: bytes, is_wanted: bool = False) -> AdminResponse | None:
-        if not self._router.has_begun or self._router.owns(room):
+        if not self._rooms.has_started or self._rooms.router.owns(room):
             return None
         told: asyncio.Future[tuple[Member | None, wire.RoomReply | None]] = asyncio.Future()
-        self._router.owner_requests.send_to_owner(
+        self._rooms.router.owner_requests.send_to_owner(
             room, request, lambda owner, reply: _set_result(told, (owner, reply)), is_wanted=is_wanted
         )
         owner, reply = await told
@@ -79,13 +79,13 @@ class AdminNodes:
 
     async def ask_node(self, node: str, request: bytes) -> AdminResponse | None:
         """Return the reply of one node, or None if it does not reply within two seconds."""
-        members = self._router.roster.members if self._router.has_begun else ()
+        members = self._rooms.router.roster.members if self._rooms.has_started else ()
         return await self._ask(next((each for each in members if each.node == node), None), request)
 
     async def ask_others(self, request: bytes) -> list[tuple[NodeRef, AdminResponse | None]]:
-        if not self._router.has_begun:
+        if not self._rooms.has_started:
             return []
-        linked = {each.node: each for each in self._router.roster.members}
+        linked = {each.node: each for each in self._rooms.router.roster.members}
         others = [
             each.node_id
             for each in self._member.members()
@@ -98,7 +98,7 @@ class AdminNodes:
         if member is None:  # unreachable, or a release without links
             return None
         told: asyncio.Future[wire.RoomReply | None] = asyncio.Future()
-        self._router.owner_requests.send(member, request, lambda reply: _set_result(told, reply))
+        self._rooms.router.owner_requests.send(member, request, lambda reply: _set_result(told, reply))
         reply = await told
         return None if reply is None else AdminResponse(reply.status, reply.body)
 

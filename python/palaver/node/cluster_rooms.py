@@ -16,10 +16,11 @@ from palaver.node.worker_handoff import WorkerHandoff
 from palaver.observe import IdleCpu
 from palaver.settings import GatewaySettings
 from palaver.settings.addresses import url_host
-from palaver.sharing.media.hosted_media import EngineFactory
+from palaver.sharing.media.hosted_media import EngineFactory, HostedMedia
 from palaver.sharing.owner_requests import RequestHandler
-from palaver.sharing.router import RoomRouter
+from palaver.sharing.router import ClusterForwarding, RoomRouter
 from palaver.signaling.plane import SignalingPlane
+from palaver.signaling.ports import MediaNode
 
 RETRY_SECONDS: Final = 1.0
 """Delay before the owner of a room is looked up again, in seconds."""
@@ -28,32 +29,14 @@ RETRY_SECONDS: Final = 1.0
 class ClusterRooms:
     """Adapter between the RoomRouter and the node: provides links, timers, and the members of the cluster."""
 
-    def __init__(
-        self,
-        *,
-        next_id: Callable[[], int],
-        read: Callable[[], object],
-        write: Callable[[], object],
-        answer: RequestHandler,
-        engine: EngineFactory,
-        siblings: WorkerHandoff | None,
-        weight: int,
-    ) -> None:
-        """`next_id` returns ids of gateway connections. `weight` is the relative share of rooms. See also RoomRouter."""
-        self.router = RoomRouter(
-            later=lambda seconds, call: asyncio.get_running_loop().call_later(seconds, call),
-            soon=lambda call: asyncio.get_running_loop().call_soon(call),
-            clock=time.monotonic,
-            next_id=next_id,
-            promise=lambda: asyncio.get_running_loop().create_future(),
-            read=read,
-            write=write,
-            answer=answer,
-            hand_off=None if siblings is None else siblings.hand_over,
-            engine=engine,
-        )
+    def __init__(self, engine: EngineFactory, worker_handoff: WorkerHandoff | None, weight: int) -> None:
+        """`weight` is this node's share of new rooms, relative to the other nodes."""
+        self.forwarding = ClusterForwarding()
+        self.media_nodes: dict[str, MediaNode] = {}
+        """Reachable media nodes by node id, which the router updates."""
+        self.hosted_media = HostedMedia(_call_later, _call_soon, self.forwarding.owns, engine)
         self.links: RoomLinks | None = None
-        self._worker_handoff = siblings
+        self._worker_handoff = worker_handoff
         self._weight = weight
         self._is_draining = False
         self._idle_cpu = IdleCpu()
@@ -61,18 +44,46 @@ class ClusterRooms:
         self._knows_all_members = False
         """Whether the list of members is complete. Before that, the node may know only some of many members."""
 
-    def start(self, cluster: Membership, plane: SignalingPlane, gateway: ClientGateway) -> None:
-        """Connect the rooms with the cluster. The membership must have been started."""
+    def start(self, cluster: Membership, plane: SignalingPlane, gateway: ClientGateway, answer: RequestHandler) -> None:
+        """Create the router and open the links.
+
+        `cluster` must have been started, and `answer` handles other nodes' admin requests.
+        """
         self._cluster = cluster
         self.links = links_of(cluster)
         if self._worker_handoff is not None:
             self._worker_handoff.start(self.links.me, gateway, plane.messages)
-        url = client_url(gateway.settings, gateway.address[1], cluster.advertised)
-        self.router.begin(plane, self.links, url, cluster.name)
+        router = RoomRouter(
+            plane=plane,
+            links=self.links,
+            media_nodes=self.media_nodes,
+            hosted_media=self.hosted_media,
+            later=_call_later,
+            soon=_call_soon,
+            clock=time.monotonic,
+            next_id=gateway.table.next_id,
+            promise=asyncio.get_running_loop().create_future,
+            read=gateway.table.read_deferred,
+            write=gateway.table.flush,
+            answer=answer,
+            hand_off=None if self._worker_handoff is None else self._worker_handoff.hand_over,
+            client_url=client_url(gateway.settings, gateway.address[1], cluster.advertised),
+            name=cluster.name,
+        )
+        self.forwarding.start(router, plane.messages)
         self.announce_capacity()
         cluster.on_event(self._handle_event)
         self._knows_all_members = not cluster.may_know_others
         self._update_members()
+
+    @property
+    def has_started(self) -> bool:
+        return self.forwarding.router is not None
+
+    @property
+    def router(self) -> RoomRouter:
+        assert self.forwarding.router is not None, "the router exists only after `start`"
+        return self.forwarding.router
 
     def set_draining(self, draining: bool) -> None:
         """Accept no rooms and no media while the node drains."""
@@ -81,16 +92,16 @@ class ClusterRooms:
 
     def announce_capacity(self) -> None:
         """Announce this node's capacity for rooms and media. Must be called regularly."""
-        if self.links is None:
+        if not self.has_started:
             return
         if self._is_draining:
             self.router.set_capacity(0, 0)
         else:
-            self.router.set_capacity(self._weight, self._idle_cpu.share if self.router.hosted_media.engine else 0)
+            self.router.set_capacity(self._weight, self._idle_cpu.share if self.hosted_media.engine else 0)
 
     async def hand_over(self, seconds: float) -> bool:
         """Move the rooms of this node to others, spread over some time. Return whether any room was moved."""
-        rooms = [*self.router.open_rooms] if self.links is not None else []
+        rooms = [*self.router.open_rooms] if self.has_started else []
         handed = 0
         for room in rooms:
             handed += self.router.hand_over(room)
@@ -106,13 +117,12 @@ class ClusterRooms:
     @property
     def replicated(self) -> frozenset[str]:
         """Rooms with a replica on another node, which continues them when this node stops."""
-        if self.links is None:
+        if not self.has_started:
             return frozenset()
         return frozenset(room for room in self.router.open_rooms if self.router.replica_sender.successor(room))
 
     async def is_elsewhere(self, room: str) -> bool:
         """Return whether another node owns the room. Waits until the owner is known."""
-        assert self.links is not None, "it has started"
         while True:
             found: asyncio.Future[Member | None] = asyncio.Future()
 
@@ -122,14 +132,15 @@ class ClusterRooms:
 
             self.router.ownership.find(room, tell, is_wanted=False)
             if (owner := await found) is not None:
-                return owner not in (NO_OWNER, self.links.me)
+                return owner not in (NO_OWNER, self.router.links.me)
             await asyncio.sleep(RETRY_SECONDS)
 
     async def stop(self) -> None:
         if self.links is not None:
             if self._worker_handoff is not None:
                 self._worker_handoff.stop()
-            self.router.replicas.clear()
+            if self.has_started:
+                self.router.replicas.clear()
             await self.links.stop()
 
     def _handle_event(self, event: told.Event) -> None:
@@ -154,6 +165,14 @@ class ClusterRooms:
             self.router.roster.expect(
                 there, sum(each.status == "unreachable" for each in linked if each.node_id not in there)
             )
+
+
+def _call_later(seconds: float, call: Callable[[], None]) -> None:
+    asyncio.get_running_loop().call_later(seconds, call)
+
+
+def _call_soon(call: Callable[[], object]) -> None:
+    asyncio.get_running_loop().call_soon(call)
 
 
 def _may_link(member: told.Member) -> bool:

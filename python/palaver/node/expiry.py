@@ -14,7 +14,8 @@ import msgspec
 from palaver.settings.tls import certificate_expiry
 
 if TYPE_CHECKING:
-    from palaver.node.wiring import Parts
+    from palaver.gossip.identity import Credentials
+    from palaver.settings import Settings
 
 WARNING_SECONDS: Final = 14 * 86_400
 """Time before an expiry at which the operator is warned, in seconds. Let's Encrypt clients renew 30 days before, so a certificate
@@ -28,16 +29,18 @@ class Expiry(NamedTuple):
     advice: str = RENEWAL_ADVICE
 
 
-def expiries_of(node: Parts) -> Iterator[tuple[str, Expiry]]:
-    """Yield the expiry dates by setting. For both ports, this is the certificate in use, even if its file has changed."""
-    shown = {"gateway.tls_certificate": node.gateway.certificate, "http.tls_certificate": node.side_port.certificate}
-    for setting, certificate in shown.items():
+def find_expiries(
+    settings: Settings, gateway_certificate: str, http_certificate: str, ticket: Credentials | None
+) -> Iterator[tuple[str, Expiry]]:
+    """Yield the expiry dates by setting. The certificates are those in use, even if their files have changed."""
+    in_use = {"gateway.tls_certificate": gateway_certificate, "http.tls_certificate": http_certificate}
+    for setting, certificate in in_use.items():
         if certificate and (end := certificate_expiry(certificate)) is not None:
             yield setting, Expiry(end)
-    if node.cluster is not None and (ticket := node.cluster.keeper.credentials) is not None:
+    if ticket is not None:
         cure = "give the node a new ticket (palaver cluster invite)"
         yield "cluster.invitation", Expiry(ticket.not_after, cure)
-    for group, access in (("cluster", node.settings.cluster), ("events", node.settings.events)):
+    for group, access in (("cluster", settings.cluster), ("events", settings.events)):
         for name, file, read in (
             ("nats_credentials", access.nats_credentials, _nats_user_expiry),
             ("nats_ca", access.nats_ca, certificate_expiry),

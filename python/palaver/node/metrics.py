@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 import platform
-from collections.abc import Callable, Mapping
+from collections.abc import Iterable, Mapping
 from functools import cache
 from typing import TYPE_CHECKING, Any
 
@@ -11,7 +11,7 @@ from palaver.cluster import ClusterMember
 from palaver.gateway import ClientGateway
 from palaver.node.agents import AgentDispatcher
 from palaver.node.cluster_rooms import ClusterRooms
-from palaver.node.expiry import expiries_of
+from palaver.node.expiry import Expiry
 from palaver.node.gossip_cluster_admin import cluster_metrics
 from palaver.node.membership import Membership
 from palaver.node.nats_cluster_admin import nats_metrics
@@ -23,26 +23,13 @@ from palaver.webhooks import Webhooks
 
 if TYPE_CHECKING:
     from palaver.media import EmbeddedMediaNode
-    from palaver.node.wiring import Parts
 
 
-def metric_sources(
-    node: Callable[[], Parts],
-    spans: SpanExport | None,
-    cluster: Membership | None,
-    rooms: ClusterRooms | None,
-    webhooks: Webhooks | None,
+def optional_sources(
+    *, spans: SpanExport | None, cluster: Membership | None, rooms: ClusterRooms | None, webhooks: Webhooks | None
 ) -> dict[str, MetricSource]:
-    """Return all metric sources by name. `node` is called for each scrape. The other arguments are optional parts of the node."""
-    sources: dict[str, MetricSource] = {
-        "gateway": lambda: gateway_metrics(node().gateway),
-        "signaling": lambda: signaling_metrics(node().plane),
-        "media": lambda: media_metrics(node().media),
-        "http": lambda: node().side_port.metrics(),
-        "agents": lambda: agent_metrics(node().agents),
-        "node": lambda: [*node_metrics(node().lag, node().drain.is_on), build_info()],
-        "attention": lambda: [*node().health.metrics(), certificate_expiries(node())],
-    }
+    """Return the metric sources of the parts that only some nodes have, by name."""
+    sources: dict[str, MetricSource] = {}
     if spans is not None:
         sources["tracing"] = spans.metrics
     if isinstance(cluster, ClusterMember):
@@ -164,9 +151,9 @@ def agent_metrics(agents: AgentDispatcher) -> list[Metric]:
 
 
 def room_metrics(rooms: ClusterRooms) -> list[Metric]:
-    links, router = rooms.links, rooms.router
-    if links is None:
+    if rooms.links is None:
         return []
+    links, router = rooms.links, rooms.router
     levels = {
         "decided": (len(router.ownership), "Number of rooms that this node owns."),
         "copies": (len(router.replicas), "Number of replicas of rooms that other nodes own."),
@@ -229,8 +216,8 @@ def build_info() -> Metric:
     return Metric("build_info", "gauge", help, {labels: 1.0}, ("version", "build", "python"))
 
 
-def certificate_expiries(node: Parts) -> Metric:
-    ends: dict[tuple[str, ...], float] = {(setting,): end.timestamp for setting, end in expiries_of(node)}
+def certificate_expiries(expiries: Iterable[tuple[str, Expiry]]) -> Metric:
+    ends: dict[tuple[str, ...], float] = {(setting,): end.timestamp for setting, end in expiries}
     help = "Expiry of a certificate or ticket of the node, in seconds since the Unix epoch."
     return Metric("certificate_end_timestamp_seconds", "gauge", help, ends, ("setting",))
 

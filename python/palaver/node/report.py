@@ -5,12 +5,11 @@ from __future__ import annotations
 import os
 import resource
 import time
-from collections.abc import Callable, Iterator
 from typing import TYPE_CHECKING, Any, Final
 
 import msgspec
 
-from palaver.admin import Attention, NodeApi, NodeReport, NodeView
+from palaver.admin import Attention, NodeReport, NodeView
 from palaver.cluster import ClusterMember, Vitals
 from palaver.node.page_config import gateway_url
 from palaver.settings import Settings, remarks
@@ -22,15 +21,14 @@ from palaver.version import VERSION
 
 if TYPE_CHECKING:
     from palaver.gateway import ClientGateway
-    from palaver.node.wiring import Parts
-    from palaver.observe import LoopLag
+    from palaver.node.health import HealthReport
+    from palaver.node.membership import Membership
+    from palaver.observe import LoopLag, SpanExport
+    from palaver.webhooks import Webhooks
+    from palaver.webhooks.join_authorizer import JoinAuthorizer
 
 OPERATOR: Final = "palaver-operator"
 """Identity for the TURN credentials in a report."""
-
-
-def create_node_api(node: Callable[[], Parts]) -> NodeApi:
-    return NodeApi(lambda: node_report(node()), lambda: node_view(node()))
 
 
 def node_vitals(gateway: ClientGateway, lag: LoopLag, sessions: int, draining: bool) -> Vitals:
@@ -39,55 +37,70 @@ def node_vitals(gateway: ClientGateway, lag: LoopLag, sessions: int, draining: b
     return Vitals(min(load, 1_000), sessions, draining)
 
 
-def node_report(node: Parts) -> NodeReport:
-    """Return the report of a node, which must have been started."""
-    settings, cluster = node.settings, node.cluster
+def node_report(
+    settings: Settings,
+    gateway: ClientGateway,
+    cluster: Membership | None,
+    health: HealthReport,
+    failing: dict[str, str],
+) -> NodeReport:
+    """Return the report of a started node. `failing` is the result of `failing_services`."""
     member = cluster if isinstance(cluster, ClusterMember) and cluster.is_member else None
     return NodeReport(
         pid=os.getpid(),
-        gateway=gateway_url(settings.gateway, node.gateway.address),
+        gateway=gateway_url(settings.gateway, gateway.address),
         gossip=member.address if member else "",
         advertised=member.advertised if member else "",
         descriptors=resource.getrlimit(resource.RLIMIT_NOFILE)[0],
         settings=public_settings(settings),
         remarks=list(remarks(settings)),
-        not_ready=node.health.why_not_ready(),
-        refused=node.gateway.table.refusal_log.recent_warnings(),
+        not_ready=health.why_not_ready(),
+        refused=gateway.table.refusal_log.recent_warnings(),
         ice_servers=ice_servers(settings.media, OPERATOR, time.time()),
-        away=dict(_service_problems(node)),
-        attention=_health_issues(node),
+        away=failing,
+        attention=_health_issues(health),
     )
 
 
-def _health_issues(node: Parts) -> list[Attention]:
-    return [Attention(each.kind, each.message, since, each.may_wait) for each, since in node.health.current_issues()]
+def _health_issues(health: HealthReport) -> list[Attention]:
+    return [Attention(issue.kind, issue.message, since, issue.may_wait) for issue, since in health.current_issues()]
 
 
-def _service_problems(node: Parts) -> Iterator[tuple[str, str]]:
-    if node.webhooks is not None and (why := node.webhooks.nats_waiting_reason):
-        yield "events.nats", why
-    if why := node.doorman.failure:
-        yield "auth.ask", why
-    if node.webhooks is not None and (why := node.webhooks.failures):
-        yield "webhooks.urls", why
-    if node.spans is not None and node.spans.is_failing:
-        yield "tracing.endpoint", "it does not take what the node sends"
+def failing_services(webhooks: Webhooks | None, authorizer: JoinAuthorizer, spans: SpanExport | None) -> dict[str, str]:
+    """Return the reasons why external services fail, by the setting that names the service."""
+    reasons = {
+        "events.nats": webhooks and webhooks.nats_waiting_reason,
+        "auth.ask": authorizer.failure,
+        "webhooks.urls": webhooks and webhooks.failures,
+        "tracing.endpoint": "it does not take what the node sends" if spans and spans.is_failing else "",
+    }
+    return {setting: reason for setting, reason in reasons.items() if reason}
 
 
-def node_view(node: Parts) -> NodeView:
-    vitals = node_vitals(node.gateway, node.lag, len(node.plane.sessions.sessions), node.drain.is_on)
+def node_view(
+    *,
+    id: str,
+    name: str,
+    settings: Settings,
+    vitals: Vitals,
+    rooms: int,
+    connections: int,
+    lag: LoopLag,
+    health: HealthReport,
+) -> NodeView:
+    """Return this node's row in the list of all nodes."""
     return NodeView(
-        id=node.cluster.node_id if node.cluster else node.name,
-        name=node.name,
+        id=id,
+        name=name,
         version=VERSION,
         time=time.time(),
-        rooms=len(node.plane.sessions.rooms),
+        rooms=rooms,
         sessions=vitals.sessions,
-        connections=len(node.gateway.table.sockets),
+        connections=connections,
         load=vitals.load,
-        lag_ms=round(node.lag.seconds * 1000, 1),
+        lag_ms=round(lag.seconds * 1000, 1),
         draining=vitals.draining,
-        attention=[*_health_issues(node), *(Attention("remark", each) for each in remarks(node.settings))],
+        attention=[*_health_issues(health), *(Attention("remark", remark) for remark in remarks(settings))],
     )
 
 

@@ -8,36 +8,38 @@ from __future__ import annotations
 import random
 import socket
 import time
-from collections.abc import Callable, Sequence
+from collections.abc import Callable, Iterator, Sequence
 from dataclasses import dataclass
 from functools import lru_cache
 from pathlib import Path
 from typing import TYPE_CHECKING, Final, cast
 
+from palaver.admin import NodeApi
+from palaver.cluster import Vitals
 from palaver.doors import Doors
 from palaver.gateway import ClientGateway
 from palaver.http import KeySets, SidePort
 from palaver.ledger import MemoryLedger, SqliteLedger
+from palaver.node import health_checks, metrics
 from palaver.node.admin import Admin, create_admin
 from palaver.node.agents import AgentDispatcher
 from palaver.node.cluster_rooms import ClusterRooms
 from palaver.node.drain import NodeDrain
 from palaver.node.event_delivery import create_webhooks
-from palaver.node.health import HealthReport
-from palaver.node.health_checks import find_issues
+from palaver.node.expiry import Expiry, find_expiries
+from palaver.node.health import HealthIssue, HealthReport
 from palaver.node.membership import Membership, create_membership
-from palaver.node.metrics import metric_sources
 from palaver.node.page_config import page_config
 from palaver.node.recorders import RecorderManager
 from palaver.node.reload import SettingsReloader
-from palaver.node.report import create_node_api, node_vitals
+from palaver.node.report import failing_services, node_report, node_view, node_vitals
 from palaver.node.state_lock import StateLock
 from palaver.node.tasks import Tasks
 from palaver.node.worker_handoff import WorkerHandoff
-from palaver.observe import LoopLag, MetricsExporter, SpanExport
+from palaver.observe import LoopLag, MetricsExporter, MetricSource, SpanExport
 from palaver.rooms.session_manager import RandomBytePool
 from palaver.settings import LiveSettings, Settings, Worker, rulings_file
-from palaver.sharing.router import RoomRouter
+from palaver.sharing.router import ClusterForwarding
 from palaver.signaling.plane import SignalingPlane
 from palaver.signaling.ports import MediaEvents, MediaNode
 from palaver.signaling.tokens import mint_for_room
@@ -90,26 +92,30 @@ class SingleNodeDirectory:
 class ClusterDirectory(SingleNodeDirectory):
     """RoomDirectory of a node in a cluster. The router determines the owner of a room."""
 
-    def __init__(self, node: str, wall: Callable[[], float], router: RoomRouter) -> None:
+    def __init__(self, node: str, wall: Callable[[], float], forwarding: ClusterForwarding) -> None:
         super().__init__(node, wall)
-        self._router = router
+        self._forwarding = forwarding
 
     def owner(self, room: str) -> tuple[str, int]:
-        self._router.opened(room)
+        if (router := self._forwarding.router) is not None:
+            router.opened(room)
         return super().owner(room)
 
     def is_here(self, room: str) -> bool:
-        return self._router.owns(room)
+        return self._forwarding.owns(room)
 
     def may_be_elsewhere(self) -> bool:
-        return self._router.has_recent_loss
+        router = self._forwarding.router
+        return router is not None and router.has_recent_loss
 
     def nodes(self, host: str) -> Sequence[str]:
-        doors = self._router.client_urls
-        return _shuffled_urls(doors, host, random.randrange(SHUFFLE_ORDERS)) if len(doors) > 1 else ()
+        router = self._forwarding.router
+        urls = () if router is None else router.roster.client_urls
+        return _shuffled_urls(urls, host, random.randrange(SHUFFLE_ORDERS)) if len(urls) > 1 else ()
 
     def closed(self, room: str) -> None:
-        self._router.closed(room)
+        if (router := self._forwarding.router) is not None:
+            router.closed(room)
 
 
 TICK_SECONDS: Final = 0.05
@@ -118,7 +124,7 @@ TICK_SECONDS: Final = 0.05
 
 @dataclass(frozen=True, slots=True)
 class Parts:
-    """All parts of a node. Metrics, health checks and reports read from here."""
+    """Parts of a node that SignalingNode starts, runs and closes."""
 
     live: LiveSettings
     name: str
@@ -131,7 +137,6 @@ class Parts:
     webhooks: Webhooks | None
     doorman: JoinAuthorizer
     rooms: ClusterRooms | None
-    directory: SingleNodeDirectory
     plane: SignalingPlane
     media: EmbeddedMediaNode | None
     gateway: ClientGateway
@@ -158,11 +163,11 @@ def create_parts(settings: Settings, source: Callable[[], Settings] | None, work
     lag, tasks = LoopLag(TICK_SECONDS), Tasks()
 
     # Persistent state, and the delivery of events.
-    directory_of_state = settings.node.state_dir
-    lock = StateLock.of(Path(directory_of_state)) if directory_of_state else None
+    state_dir = settings.node.state_dir
+    lock = StateLock.of(Path(state_dir)) if state_dir else None
     if lock is not None:
         lock.acquire()
-    ledger = SqliteLedger(rulings_file(settings, worker)) if directory_of_state else MemoryLedger()
+    ledger = SqliteLedger(rulings_file(settings, worker)) if state_dir else MemoryLedger()
     spans = SpanExport(settings.tracing, name) if settings.tracing.endpoint else None
     webhooks = create_webhooks(live, name, worker)
     doorman = JoinAuthorizer(lambda: live.auth)
@@ -190,17 +195,10 @@ def create_parts(settings: Settings, source: Callable[[], Settings] | None, work
     media_nodes: dict[str, MediaNode] = {}
     directory = SingleNodeDirectory(name, time.time)
     if settings.cluster.enabled:
-        rooms = ClusterRooms(
-            next_id=lambda: gateway.table.next_id(),
-            read=lambda: gateway.table.read_deferred(),
-            write=lambda: gateway.table.flush(),
-            answer=lambda request, reply: admin.answer(request, reply),
-            engine=engine,
-            siblings=WorkerHandoff(worker, settings.gateway) if worker and worker.inboxes else None,
-            weight=settings.cluster.weight,
-        )
-        media_nodes = rooms.router.media.by_node
-        directory = ClusterDirectory(name, time.time, rooms.router)
+        handoff = WorkerHandoff(worker, settings.gateway) if worker and worker.inboxes else None
+        rooms = ClusterRooms(engine, handoff, settings.cluster.weight)
+        media_nodes = rooms.media_nodes
+        directory = ClusterDirectory(name, time.time, rooms.forwarding)
     plane = SignalingPlane(
         settings,
         node=name,
@@ -215,7 +213,7 @@ def create_parts(settings: Settings, source: Callable[[], Settings] | None, work
         drain=lambda seconds: drain.fail_health_checks_for(seconds),
         observer=None if webhooks is None else webhooks.observe,
         tracer=spans,
-        forwarding=None if rooms is None else rooms.router,
+        forwarding=None if rooms is None else rooms.forwarding,
         within=tasks.within(lambda: live.media.answer_seconds),
         join_policy=doorman,
         expects_media=expects_media,
@@ -223,7 +221,7 @@ def create_parts(settings: Settings, source: Callable[[], Settings] | None, work
         why_no_recording=lambda: recorders.storage_problem,
     )
     if rooms is not None:
-        media = cast("EmbeddedMediaNode | None", rooms.router.hosted_media.engine)
+        media = cast("EmbeddedMediaNode | None", rooms.hosted_media.engine)
     elif media := engine(plane.media_reports):
         media_nodes[name] = media
 
@@ -232,10 +230,10 @@ def create_parts(settings: Settings, source: Callable[[], Settings] | None, work
         settings.gateway,
         plane.messages,
         token_in_query=settings.auth.token_in_query,
-        is_ready=lambda: attention.why_not_ready() is None,
+        is_ready=lambda: health.why_not_ready() is None,
         report_refusal=plane.record_gateway_refusal,
-        may_read=None if rooms is None else rooms.router.may_read,
-        may_write=None if rooms is None else rooms.router.may_write,
+        may_read=None if rooms is None else rooms.forwarding.may_read,
+        may_write=None if rooms is None else rooms.forwarding.may_write,
     )
     doors = Doors(
         settings.doors,
@@ -255,40 +253,88 @@ def create_parts(settings: Settings, source: Callable[[], Settings] | None, work
         plane.sessions,
         time.monotonic,
         time.time,
-        None if rooms is None else rooms.router.ask_owner,
+        None if rooms is None else lambda room, request, on_reply: rooms.router.ask_owner(room, request, on_reply),
     )
     key_sets = KeySets(settings.auth, plane.verifier.set_published_keys)
 
     # Other nodes, and operators.
+    def vitals() -> Vitals:
+        return node_vitals(gateway, lag, len(plane.sessions.sessions), drain.is_on)
+
     cluster: Membership | None = None
     if settings.cluster.enabled:
-        is_new = bool(worker and worker.invitation)
-        cluster = create_membership(
-            settings,
-            name,
-            lambda: node_vitals(gateway, lag, len(plane.sessions.sessions), drain.is_on),
-            is_new=is_new,
+        cluster = create_membership(settings, name, vitals, is_new=bool(worker and worker.invitation))
+
+    def expiries() -> Iterator[tuple[str, Expiry]]:
+        ticket = None if cluster is None else cluster.keeper.credentials
+        return find_expiries(live.tree, gateway.certificate, side_port.certificate, ticket)
+
+    def find_issues() -> Iterator[HealthIssue]:
+        """Yield all health issues, first those that keep clients away."""
+        yield from health_checks.check_readiness(
+            is_draining=drain.fails_health_checks,
+            is_out_of_descriptors=gateway.paused,
+            ledger_problem=ledger.why_not_ready(),
+            journal_problem=None if webhooks is None else webhooks.why_not_ready(),
         )
-    attention = HealthReport(lambda: find_issues(parts))
-    admin = create_admin(
-        plane,
-        webhooks,
-        drain,
-        create_node_api(lambda: parts),
-        cluster,
-        rooms,
-        (*doors.operations, *agents.operations),
+        yield from health_checks.check_load(lag.seconds)
+        yield from health_checks.check_settings(reloader.problem, key_sets, plane.auth.tokens.why_refused())
+        yield from health_checks.check_expiries(expiries())
+        if cluster is not None and rooms is not None:
+            yield from health_checks.check_cluster(cluster, rooms)
+        if media is not None:
+            yield from health_checks.check_media(media)
+        yield from health_checks.check_join_authorizer(doorman, live.auth.ask_away)
+        if webhooks is not None:
+            yield from health_checks.check_event_delivery(webhooks)
+        yield from health_checks.check_refusals(gateway.table.refusal_log.recent_warnings())
+        yield from health_checks.check_recording(recorders.storage_problem)
+        if spans is not None:
+            yield from health_checks.check_tracing(spans)
+
+    health = HealthReport(find_issues)
+    node_api = NodeApi(
+        lambda: node_report(live.tree, gateway, cluster, health, failing_services(webhooks, doorman, spans)),
+        lambda: node_view(
+            id=name if cluster is None else cluster.node_id,
+            name=name,
+            settings=live.tree,
+            vitals=vitals(),
+            rooms=len(plane.sessions.rooms),
+            connections=len(gateway.table.sockets),
+            lag=lag,
+            health=health,
+        ),
     )
+    admin = create_admin(
+        plane=plane,
+        webhooks=webhooks,
+        drain=drain,
+        about=node_api,
+        cluster=cluster,
+        rooms=rooms,
+        others=(*doors.operations, *agents.operations),
+    )
+    metric_sources: dict[str, MetricSource] = {
+        "gateway": lambda: metrics.gateway_metrics(gateway),
+        "signaling": lambda: metrics.signaling_metrics(plane),
+        "media": lambda: metrics.media_metrics(media),
+        "http": lambda: side_port.metrics(),
+        "agents": lambda: metrics.agent_metrics(agents),
+        "node": lambda: [*metrics.node_metrics(lag, drain.is_on), metrics.build_info()],
+        "attention": lambda: [*health.metrics(), metrics.certificate_expiries(expiries())],
+        **metrics.optional_sources(spans=spans, cluster=cluster, rooms=rooms, webhooks=webhooks),
+    }
     side_port = SidePort(
         settings=settings.http,
-        ready=attention.why_not_ready,
-        exporter=MetricsExporter(metric_sources(lambda: parts, spans, cluster, rooms, webhooks)),
+        ready=health.why_not_ready,
+        exporter=MetricsExporter(metric_sources),
         page_config=lambda host: page_config(live.tree, gateway.address, worker, directory.nodes, host),
         admin=admin.api,
-        remark=attention.summary,
+        remark=health.summary,
         gateway=gateway,
     )
-    reloading = SettingsReloader(
+    reloader = SettingsReloader(
         live=live,
         source=source,
         plane=plane,
@@ -296,9 +342,9 @@ def create_parts(settings: Settings, source: Callable[[], Settings] | None, work
         side_port=side_port,
         key_sets=key_sets,
         cluster=cluster,
-        attention=attention,
+        attention=health,
     )
-    parts = Parts(
+    return Parts(
         live=live,
         name=name,
         worker=worker,
@@ -310,7 +356,6 @@ def create_parts(settings: Settings, source: Callable[[], Settings] | None, work
         webhooks=webhooks,
         doorman=doorman,
         rooms=rooms,
-        directory=directory,
         plane=plane,
         media=media,
         gateway=gateway,
@@ -320,9 +365,8 @@ def create_parts(settings: Settings, source: Callable[[], Settings] | None, work
         agents=agents,
         cluster=cluster,
         key_sets=key_sets,
-        health=attention,
+        health=health,
         admin=admin,
         side_port=side_port,
-        reloader=reloading,
+        reloader=reloader,
     )
-    return parts

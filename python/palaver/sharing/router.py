@@ -2,13 +2,13 @@
 
 Also selects successors for replicas, and hands rooms over when this node drains.
 
-    router = RoomRouter(later=…, soon=…, clock=…, next_id=…, …)
-    plane = SignalingPlane(…, directory=…, forwarding=router)      # the directory asks the router for owners
-    router.begin(plane, links, client_url)
-    router.roster.expect(nodes)                                     # after every change of the membership
+    forwarding = ClusterForwarding()                   # for the SignalingPlane; clients wait until `start`
+    router = RoomRouter(plane=plane, links=links, …)   # once the node has links
+    forwarding.start(router, plane.messages)
+    router.roster.expect(nodes)                        # after every change of the membership
 
-Clients that connect before `begin` wait. The caller must call `tick` about twenty times a second, handle client messages only
-while `may_read` returns True, and write to clients only while `may_write` does.
+The caller must call `tick` about twenty times a second, handle client messages only while `may_read` returns True, and write to
+clients only while `may_write` does.
 
 After a stall of this process, other nodes may own its rooms. All messages from and to clients then
 wait until all members have answered.
@@ -29,15 +29,15 @@ from palaver.native import HeartbeatCaches
 from palaver.rooms.replica import Snapshot, take_snapshot
 from palaver.sharing import wire
 from palaver.sharing.client_links import ClientLinks
-from palaver.sharing.clients.pending_clients import PendingClients
 from palaver.sharing.clients.proxies import (
     HEARTBEAT_FORWARD_SECONDS,
     MIN_HEARTBEAT_SECONDS,
+    BufferedMessages,
     ClientProxies,
     ProcessHandoff,
 )
 from palaver.sharing.clients.remote_clients import RemoteClients
-from palaver.sharing.media.hosted_media import EngineFactory, HostedMedia
+from palaver.sharing.media.hosted_media import HostedMedia
 from palaver.sharing.media.media_nodes import MediaNodes
 from palaver.sharing.media.remote_media_node import Promise
 from palaver.sharing.orphaned_replicas import OrphanedReplicas
@@ -50,8 +50,9 @@ from palaver.sharing.replica.replica_sender import ReplicaSender
 from palaver.sharing.replica.replica_store import Replica, ReplicaStore
 from palaver.sharing.roster import PROBE_NUMBER, Roster, StallDetector
 from palaver.sharing.takeover_log import ReleaseReason, TakeoverLog, TakeoverReason
+from palaver.signaling.message_handler import SignalingMessageHandler
 from palaver.signaling.plane import SignalingPlane
-from palaver.signaling.ports import SOCKET_LOST, SOCKET_NODE_LOST, Connection, ForwardedClient
+from palaver.signaling.ports import SOCKET_LOST, SOCKET_NODE_LOST, Connection, ForwardedClient, MediaNode
 
 log = logging.getLogger(__name__)
 
@@ -68,15 +69,15 @@ CLIENT_MESSAGES: Final = (
 
 
 class RoomRouter:
-    """Implementation of signaling's Forwarding and the links' LinkListener.
-
-    `later` calls a function after a number of seconds, `soon` at the end of the current loop iteration; `next_id`
-    numbers connections.
-    """
+    """This node's part in all rooms of the cluster. Receives every message from other nodes and dispatches it."""
 
     def __init__(
         self,
         *,
+        plane: SignalingPlane,
+        links: Links,
+        media_nodes: dict[str, MediaNode],
+        hosted_media: HostedMedia,
         later: CallLater,
         soon: CallSoon,
         clock: Callable[[], float],
@@ -86,60 +87,46 @@ class RoomRouter:
         write: Callable[[], object],
         answer: RequestHandler,
         hand_off: ProcessHandoff | None,
-        engine: EngineFactory,
+        client_url: str = "",
+        name: str = "",
     ) -> None:
-        """Create a router that keeps clients waiting until `begin`.
+        """Create a router, which `ClusterForwarding.start` connects to the links.
 
-        `read` handles client messages that waited while `may_read` returned False. `write` sends data that waited while
-        `may_write` returned False. `promise` creates an awaitable result.
-
-        `answer` handles admin API requests from other nodes (see RequestHandler). `hand_off` passes clients to other processes on
-        this machine.
+        The router keeps `media_nodes` up to date for signaling. `next_id` numbers connections. `read` handles client messages
+        that waited while `may_read` returned False, and `write` sends data that waited while `may_write` did. `answer` handles
+        admin requests from other nodes. `hand_off` passes clients to other processes on this machine. `client_url` is the
+        WebSocket URL that other nodes announce for this one.
         """
-        self.media = MediaNodes(later, promise)
-        self.hosted_media = HostedMedia(later, soon, self.owns, engine)
-        """Media of rooms that other nodes own."""
-        self.takeovers = TakeoverLog(later)
+        self._plane = plane
         self._later = later
         self._soon = soon
         self._clock = clock
-        self._next_id = next_id
         self._read = read
         self._write = write
-        self._answer = answer
-        self._hand_off = hand_off
         self._local_nodes: frozenset[str] = frozenset()
-        """Nodes on this machine. If it fails, they fail together, so replicas go to other machines if there are any."""
+        """Nodes on this machine. They fail together, so replicas go to other machines if there are any."""
         self._stall_detector = StallDetector(clock)
         self._buffered: list[tuple[Member, wire.Message]] | None = None
         """Messages about clients received since a stall. None while this node knows which rooms it owns."""
-        self._plane: SignalingPlane
-        self._links: Links | None = None
-        self._pending_clients = PendingClients()
-        self._forwarding: PendingClients | ClientProxies = self._pending_clients
-        """Handler for clients whose rooms other nodes own."""
         self._pieces: dict[Member, bytearray] = {}
-        """Incomplete messages that are too long for a link, by member."""
+        """Received parts of messages that are too long for a link, by sender."""
 
-    def begin(self, plane: SignalingPlane, links: Links, client_url: str = "", name: str = "") -> None:
-        """Start routing. `client_url` is the WebSocket URL that other nodes announce for this one; see `Roster.client_urls`."""
-        self._plane, sessions, signaling = plane, plane.sessions, plane.messages
-        links = self.indirect = IndirectLinks(links, self._later, self._clock)
-        self.replicas = ReplicaStore(links, lambda: sessions.limits, self._clock)
-        self.ownership = Ownership(links, self, self.replicas, self._later, self._clock)
+        links = self.links = IndirectLinks(links, later, clock)
+        self.replicas = ReplicaStore(links, lambda: plane.sessions.limits, clock)
+        self.ownership = Ownership(links, self, self.replicas, later, clock)
         self.client_links = ClientLinks(links, self.replicas)
         self.replica_sender = ReplicaSender(
             links=links,
             client_links=self.client_links,
-            sessions=sessions,
-            clock=self._clock,
-            soon=self._soon,
+            sessions=plane.sessions,
+            clock=clock,
+            soon=soon,
             term_of=self.ownership.term,
         )
         self.roster = Roster(
             links=links,
-            later=self._later,
-            clock=self._clock,
+            later=later,
+            clock=clock,
             changed=self._membership_changed,
             is_in_sync=self._is_in_sync,
             client_url=client_url,
@@ -148,14 +135,14 @@ class RoomRouter:
         self.remote_clients = RemoteClients(
             links=links,
             client_links=self.client_links,
-            signaling=signaling,
-            soon=self._soon,
-            next_id=self._next_id,
+            signaling=plane.messages,
+            soon=soon,
+            next_id=next_id,
             write=self.may_write,
         )
         caches = HeartbeatCaches(
-            lambda: self.client_urls,
-            self._clock,
+            lambda: self.roster.client_urls,
+            clock,
             plane.wall,
             plane.router.calls,
             HEARTBEAT_FORWARD_SECONDS,
@@ -165,36 +152,39 @@ class RoomRouter:
             links=links,
             client_links=self.client_links,
             ownership=self.ownership,
-            signaling=signaling,
-            soon=self._soon,
+            signaling=plane.messages,
+            soon=soon,
             caches=caches,
-            hand_off=self._hand_off,
+            hand_off=hand_off,
         )
-        self.owner_requests = OwnerRequests(links, self.ownership, self._later, self._answer, self._answer_client)
-        self.orphans = OrphanedReplicas(
-            links.me, self.replicas, self.owner_requests, self._later, self.return_suspended
+        self.owner_requests = OwnerRequests(links, self.ownership, later, answer, self._answer_client)
+        self.orphans = OrphanedReplicas(links.me, self.replicas, self.owner_requests, later, self.return_suspended)
+        self.partition_merger = PartitionMerger(links, self.ownership, self._merge, clock)
+        self.takeovers = TakeoverLog(later)
+        self.rulings = SharedRulings(links, plane.administration, plane.rulings, clock)
+        self.register = SharedRegister(links, plane.register, clock)
+        self.hosted_media = hosted_media
+        hosted_media.begin(links, plane)
+        self.media = MediaNodes(
+            by_node=media_nodes,
+            links=links,
+            ownership=self.ownership,
+            plane=plane,
+            hosted_media=hosted_media,
+            later=later,
+            promise=promise,
         )
-        self.partition_merger = PartitionMerger(links, self.ownership, self._merge, self._clock)
-        self.rulings = SharedRulings(links, plane.administration, plane.rulings, self._clock)
-        self.register = SharedRegister(links, plane.register, self._clock)
-        self.hosted_media.begin(links, plane)
-        self.media.begin(links, self.ownership, plane, self.hosted_media)
         self._handlers = self._message_handlers()
-        self._links = links
-        links.listen(self)
-        self._forwarding = self.proxies
-        self._pending_clients.forward_all(self.proxies, signaling)
 
     def tick(self) -> None:
-        if self._links is not None:
-            self.check_stall()
-            self.roster.settle_if_complete()
-            self.proxies.update_slow_clients()
-            self.ownership.release_unopened()
-            self.replica_sender.send_changes()
-            self.rulings.tick()
-            self.register.tick()
-            self.indirect.search_relays(self.roster.missing)
+        self.check_stall()
+        self.roster.settle_if_complete()
+        self.proxies.update_slow_clients()
+        self.ownership.release_unopened()
+        self.replica_sender.send_changes()
+        self.rulings.tick()
+        self.register.tick()
+        self.links.search_relays(self.roster.missing)
 
     def check_stall(self) -> None:
         if self._stall_detector.check():
@@ -202,7 +192,7 @@ class RoomRouter:
 
     def _recover(self) -> None:
         """Hold back all messages about clients after a stall, because other nodes may own this node's rooms now."""
-        if self._links is not None and self.roster.recover():
+        if self.roster.recover():
             self.remote_clients.close_fast_paths()
             self._buffered = self._buffered or []
 
@@ -229,27 +219,12 @@ class RoomRouter:
         self.media.set_machines(machines)
         self._local_nodes = frozenset(node for node, machine in machines.items() if machine == own)
 
-    @property
-    def has_begun(self) -> bool:
-        return self._links is not None
-
-    @property
-    def is_cut_off(self) -> bool:
-        """Whether this node owns no rooms because it may be on the smaller side of a partition (rooms.partition)."""
-        return self._links is not None and self.ownership.is_cut_off
-
-    @property
-    def is_minority(self) -> bool:
-        """Whether this node reaches fewer than half of the cluster's nodes, itself included."""
-        return self._links is not None and self.roster.is_minority
-
     def ask_owner(self, room: str, request: bytes, on_reply: OwnerReplyCallback) -> None:
         """Send an admin request to the owner of a room; see `OwnerRequests.send_to_owner`."""
         self.owner_requests.send_to_owner(room, request, on_reply)
 
     def owns(self, room: str) -> bool:
-        """Return whether this node owns the room."""
-        return self._links is not None and self.ownership.owns(room)
+        return self.ownership.owns(room)
 
     @property
     def has_recent_loss(self) -> bool:
@@ -257,8 +232,6 @@ class RoomRouter:
 
         Clients may reach both sides of a partition. Participants are kept for the grace period.
         """
-        if self._links is None:
-            return False
         since = self._clock() - self._plane.sessions.settings.grace_ms / 1000
         return any(lost_at > since for lost_at in self.roster.lost_at.values())
 
@@ -268,13 +241,8 @@ class RoomRouter:
 
         With two nodes, both report a difference.
         """
-        skews = self.rulings.clock_skews.values() if self._links is not None else ()
+        skews = self.rulings.clock_skews.values()
         return -max(skews, key=abs) if 2 * len(skews) > len(self.roster.members) else 0.0
-
-    @property
-    def client_urls(self) -> tuple[str, ...]:
-        """WebSocket URLs at which nodes of the cluster accept clients, including this one's. Workers of one node share a URL."""
-        return () if self._links is None else self.roster.client_urls
 
     def may_read(self) -> bool:
         """Return whether this node may handle client messages and room timers, because it knows which rooms it owns.
@@ -292,8 +260,6 @@ class RoomRouter:
 
         Data for remote clients is also sent here: after the replicas, and in the same packet if there is only one other node.
         """
-        if self._links is None:
-            return True
         if not self.may_read():
             return False
         if not self.replica_sender.blocked:
@@ -338,7 +304,7 @@ class RoomRouter:
         self._merge(copy.snapshot(), copy.clock_offset)
 
     def _takeover_reason(self, owner: Member) -> TakeoverReason:
-        if self._links is not None and owner == self._links.me:
+        if owner == self.links.me:
             return "cut"
         return "drain" if owner in self.roster.members else "lost"
 
@@ -425,39 +391,18 @@ class RoomRouter:
         """Suspend a room: redirect its participants and keep a replica. The other side of the partition may continue the room."""
         sessions = self._plane.sessions
         sessions.deliver_all()
-        self.replicas.store(self.indirect.me, take_snapshot(sessions.rooms[room]), self.ownership.term(room))
+        self.replicas.store(self.links.me, take_snapshot(sessions.rooms[room]), self.ownership.term(room))
         self.ownership.release(room)
         self.replica_sender.drop_replicas(room)
-        self._release_room(self.indirect.me, room, "cut")
+        self._release_room(self.links.me, room, "cut")
 
     # --- interface for signaling ---
 
-    def forward(self, client: ForwardedClient) -> None:
-        self._forwarding.forward(client)
-
-    def received_together(self, connection: Connection, messages: list[bytes]) -> None:
-        self._forwarding.received_together(connection, messages)
-
-    def confirm(self, room: str, confirmed: Callable[[], None]) -> None:
-        if self._links is None:
-            confirmed()
-        else:
-            self.replica_sender.confirm(room, confirmed)
-
-    def has_successor(self, room: str) -> bool:
-        return self._links is not None and self.replica_sender.next_successor(room) is not None
-
-    def place_media(self, client: object) -> str:
-        return self.media.choose_node(client)
-
     def ask(self, room: str, question: bytes, on_reply: Callable[[bytes | None], None]) -> None:
-        links = self._links
-        if links is None:
-            on_reply(None)
-            return
+        """Send a client's query to the owner of a room. `on_reply` receives the answer, or None after a timeout."""
 
         def handle_reply(owner: Member | None, reply: wire.RoomReply | None) -> None:
-            if owner in (NO_OWNER, links.me):
+            if owner in (NO_OWNER, self.links.me):
                 on_reply(self._answer_client(question))
             else:
                 on_reply(None if reply is None else reply.body)
@@ -466,9 +411,6 @@ class RoomRouter:
 
     def _answer_client(self, question: bytes) -> bytes:
         return self._plane.room_queries.answer(question, self._clock())
-
-    def disconnected(self, connection: Connection, code: int) -> None:
-        self._forwarding.disconnected(connection, code)
 
     # --- interface for the links ---
 
@@ -588,4 +530,77 @@ class RoomRouter:
             self.replica_sender.confirmations.handle_confirmation(member, message.number)
 
     def _reply(self, member: Member, message: wire.Message) -> None:
-        self.indirect.send(member, wire.encode(message))
+        self.links.send(member, wire.encode(message))
+
+
+class ClusterForwarding:
+    """Access of signaling and the gateway to the RoomRouter, which exists only once the node has joined its cluster.
+
+    Until `start`, this node owns no rooms, and clients that ask for one wait in a queue.
+    """
+
+    def __init__(self) -> None:
+        self.router: RoomRouter | None = None
+        self._pending: dict[int, tuple[ForwardedClient, BufferedMessages]] = {}
+        """Clients that wait for the router, with the messages that they have sent since, by connection id."""
+
+    def start(self, router: RoomRouter, signaling: SignalingMessageHandler) -> None:
+        """Open the router's links, and forward the waiting clients."""
+        self.router = router
+        router.links.listen(router)
+        pending, self._pending = self._pending, {}
+        for client, buffered in pending.values():
+            router.proxies.forward(client)
+            if buffered:  # through signaling, because the client may have joined its room already
+                signaling.received_together(client.connection, buffered)
+
+    def forward(self, client: ForwardedClient) -> None:
+        if self.router is None:
+            self._pending[client.connection.id] = client, BufferedMessages()
+        else:
+            self.router.proxies.forward(client)
+
+    def received_together(self, connection: Connection, messages: list[bytes]) -> None:
+        if self.router is not None:
+            self.router.proxies.received_together(connection, messages)
+        elif connection.id in self._pending:
+            _, buffered = self._pending[connection.id]
+            buffered.add(connection, messages)
+
+    def disconnected(self, connection: Connection, code: int) -> None:
+        if self.router is None:
+            self._pending.pop(connection.id, None)
+        else:
+            self.router.proxies.disconnected(connection, code)
+
+    def ask(self, room: str, question: bytes, on_reply: Callable[[bytes | None], None]) -> None:
+        if self.router is None:
+            on_reply(None)
+        else:
+            self.router.ask(room, question, on_reply)
+
+    def confirm(self, room: str, confirmed: Callable[[], None]) -> None:
+        if self.router is None:
+            confirmed()
+        else:
+            self.router.replica_sender.confirm(room, confirmed)
+
+    def has_successor(self, room: str) -> bool:
+        return self.router is not None and self.router.replica_sender.next_successor(room) is not None
+
+    @property
+    def is_minority(self) -> bool:
+        return self.router is not None and self.router.roster.is_minority
+
+    def place_media(self, client: object) -> str:
+        assert self.router is not None, "rooms are only opened after `start`"
+        return self.router.media.choose_node(client)
+
+    def owns(self, room: str) -> bool:
+        return self.router is not None and self.router.ownership.owns(room)
+
+    def may_read(self) -> bool:
+        return self.router is None or self.router.may_read()
+
+    def may_write(self) -> bool:
+        return self.router is None or self.router.may_write()

@@ -6,8 +6,8 @@ import pytest
 
 from harness.nodes import Cluster
 from harness.plane import Client, Stage
-from palaver.sharing.clients.pending_clients import PendingClients
 from palaver.sharing.clients.proxies import MAX_BUFFERED_BYTES
+from palaver.sharing.router import ClusterForwarding
 from palaver.signaling.ports import ForwardedClient
 
 
@@ -16,22 +16,22 @@ def test_who_has_waited_is_answered_all_that_they_asked(home: str) -> None:
     """At the node that decides the room, and at the other."""
     cluster = Cluster("a", "b")
     node = cluster.nodes[home]
-    early = node.router._forwarding = PendingClients()
+    node.forwarding.router = None
     client = cluster.connect_at(home)
     requests = [
         client.request("join", room="room", token=cluster.token("alice")),
         client.request("createProducer", id="mic", transport="t", kind="audio", source="microphone"),
         client.request("heartbeat", t=1),
     ]
-    node.router._forwarding = node.router.proxies
-    early.forward_all(node.router.proxies, node.plane.messages)
+    assert not client.replies
+    node.forwarding.start(node.router, node.plane.messages)
     cluster.advance(0.1)
     joined, producer, beat = map(client.result, requests)
     assert (joined["you"]["identity"], producer["id"], beat["t"]) == ("alice", "mic", 1)
 
 
 def test_who_says_more_than_can_wait_is_sent_away() -> None:
-    client, early = Client(Stage(), 1, None, False), PendingClients()
+    client, early = Client(Stage(), 1, None, False), ClusterForwarding()
     early.forward(ForwardedClient(client, "room", "session", None, [b"join"]))
     message = b" " * (MAX_BUFFERED_BYTES // 16)
     early.received_together(client, [message] * 16)

@@ -30,26 +30,33 @@ RESTART_GRACE_SECONDS: Final = 5.0
 class MediaNodes:
     """Media nodes by node id (`by_node`), shared with StreamRouter. The rooms of a lost node are notified."""
 
-    def __init__(self, later: CallLater, promise: Callable[[], Promise]) -> None:
-        self.by_node: dict[str, MediaNode] = {}
-        self._machines: Mapping[str, str] = {}
+    def __init__(
+        self,
+        *,
+        by_node: dict[str, MediaNode],
+        links: Links,
+        ownership: Ownership,
+        plane: SignalingPlane,
+        hosted_media: HostedMedia,
+        later: CallLater,
+        promise: Callable[[], Promise],
+    ) -> None:
+        self.by_node = by_node
+        if hosted_media.engine is not None:
+            by_node[links.me.node] = hosted_media.engine
+        self._links = links
+        self._ownership = ownership
+        self._plane = plane
+        self._hosted_media = hosted_media
         self._later = later
         self._promise = promise
-        self._links: Links
-        self._ownership: Ownership
-        self._plane: SignalingPlane
-        self._hosted_media: HostedMedia
+        self._machines: Mapping[str, str] = {}
         self._remote_nodes: dict[Member, RemoteMediaNode] = {}
         self._free_capacities: dict[str, int] = {}
         """Free capacity of the engines by node id."""
         self._unreachable: set[Member] = set()
         self._unreported_losses: set[str] = set()
         """Lost nodes whose clients have not been notified, because there is no other media node yet."""
-
-    def begin(self, links: Links, ownership: Ownership, plane: SignalingPlane, carried: HostedMedia) -> None:
-        self._links, self._ownership, self._plane, self._hosted_media = links, ownership, plane, carried
-        if carried.engine is not None:
-            self.by_node[links.me.node] = carried.engine
 
     def choose_node(self, client: object) -> str:
         """Return the media node for a room whose first offer this client sends.
