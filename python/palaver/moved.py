@@ -163,20 +163,19 @@ http.pages: console_policy=console_security_headers host_asked=requested_host po
     seen_through=gateway_url_for
 http.side_port: http.passing_on EVERY_ANSWER=DEFAULT_HEADERS Gateway=palaver.gateway.ClientGateway
     passing_on=websocket_upgrade
-links.dialler: cluster.link_dialler
 links.handshake: cluster.link_greeting Greeter=Handshaker Half=LinkConnection NotGreeted=HandshakeError
     framed=with_length prepare=configure_socket
 links.indirect: routing.detours Carried=RelayedMessage Detours=IndirectLinks
 links.link: cluster.link
 links.nats.connection: cluster.nats_connection
 links.nats.discovery: cluster.nats_meetings NatsMeetings=NatsDiscovery
-links.nats.handshake: cluster.nats_greeting Subjects=palaver.links.nats.subjects.Subjects
+links.nats.handshake: cluster.nats_greeting Subjects=palaver.links.nats.discovery.Subjects
 links.nats.link: cluster.nats_link Missing=PacketStreamError
 links.nats.links: cluster.nats_links
 links.nats.member: cluster.nats_decrees cluster.nats_member NatsDecrees=NatsAuthorityNotices
 links.nats.roster: cluster.nats_roll NatsRoll=NatsRoster shown=as_gossip_member
 links.port: routing.ports
-links.tcp: cluster.links
+links.tcp: cluster.link_dialler cluster.links Links=ClusterLinks
 listening: takes_both=is_dual_stack why_not=explain_bind_error
 media: AiortcMediaNode=palaver.media.node.AiortcMediaNode
 media.aiortc_connection: media.link CONNECT_SECONDS=palaver.media.connection.CONNECT_SECONDS Link=AiortcConnection
@@ -275,18 +274,15 @@ sharing.clients.proxies: routing.departures Departures=ClientProxies Held=Buffer
 sharing.clients.remote_clients: routing.hosting routing.visitor Hosting=RemoteClients
     Signaling=palaver.signaling.message_handler.SignalingMessageHandler Visitor=RemoteClient
 sharing.clients.resume_point: routing.bookmark Bookmark=ResumePoint
-sharing.orphaned_replicas: routing.leftovers Leftovers=OrphanedReplicas
 sharing.owner_requests: routing.asking Asking=OwnerRequests
 sharing.ownership: routing.ownership Rooms=LocalRooms
-sharing.partition_merger: routing.reunions Reunions=PartitionMerger
-sharing.records.digests: routing.ruling_marks RulingMarks=RecordDigests mark_of=digest_of
-sharing.records.rulings: routing.shared_rulings
-sharing.replica.confirmations: routing.marks Marks=Confirmations
-sharing.replica.replica_sender: routing.copying Copying=ReplicaSender
+sharing.records: routing.ruling_marks routing.shared_rulings RulingMarks=RecordDigests mark_of=digest_of
+sharing.replica.replica_sender: routing.copying routing.marks Copying=ReplicaSender Marks=Confirmations
 sharing.replica.replica_store: routing.copies Copies=ReplicaStore Copy=Replica
 sharing.roster: routing.roster
 sharing.router: routing.early routing.router Early=ClusterForwarding
-sharing.takeover_log: routing.handovers Handovers=TakeoverLog
+sharing.takeover: routing.handovers routing.leftovers routing.reunions Handovers=TakeoverLog Leftovers=OrphanedReplicas
+    Reunions=PartitionMerger
 sharing.wire: routing.wire Answer=ClaimReply Arrived=ClientAttached Change=ReplicaChange Claim=OwnershipClaim
     Close=CloseClient Give=ReplicaRequest Given=ReplicaSent Gone=ClientDetached Known=KnownOwner
     LinkCopy=PeerConnectionCopy Mark=ConfirmationRequest Marked=Confirmation Mine=OwnedRooms Over=NotOwner

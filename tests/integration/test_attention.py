@@ -39,7 +39,7 @@ from palaver.node import SignalingNode
 from palaver.node.expiry import WARNING_SECONDS
 from palaver.node.health import ISSUE_RULES
 from palaver.settings import ClusterSettings, Source, load
-from palaver.sharing.records import record_sync
+from palaver.sharing import records
 from palaver.signaling.tokens import mint
 
 pytestmark = pytest.mark.uvloop
@@ -224,7 +224,7 @@ async def name(directory: Path) -> AsyncIterator[RunningNode]:
 async def clock(directory: Path) -> AsyncIterator[RunningNode]:
     """The clock of the second node is five minutes ahead."""
     with pytest.MonkeyPatch.context() as patch:
-        patch.setattr(record_sync, "SYNC_SECONDS", 0.1)
+        patch.setattr(records, "SYNC_SECONDS", 0.1)
         async with watched(cluster={"enabled": True}) as first:
             assert first.node.cluster is not None
             seeds = (first.node.cluster.address,)

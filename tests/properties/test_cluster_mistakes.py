@@ -15,11 +15,11 @@ from palaver.sharing import wire
 from palaver.sharing.clients.proxies import ClientProxies
 from palaver.sharing.clients.remote_clients import RemoteClients
 from palaver.sharing.ownership import Ownership
-from palaver.sharing.partition_merger import PartitionMerger
 from palaver.sharing.replica.replica_sender import ReplicaSender
 from palaver.sharing.replica.replica_store import ReplicaStore
 from palaver.sharing.roster import Roster
 from palaver.sharing.router import RoomRouter
+from palaver.sharing.takeover import PartitionMerger
 from properties import test_nothing_missed as talks
 from properties.test_cluster_machine import Moving, history
 from unit.sharing import test_copies as copies

@@ -11,7 +11,7 @@ from hypothesis import strategies as st
 from harness.settings import node_settings
 from palaver.ledger import MemoryLedger
 from palaver.settings import LiveSettings
-from palaver.sharing.records.digests import RecordDigests
+from palaver.sharing.records import RecordDigests
 from palaver.signaling.invitations import Entry, Register
 
 NOW = 1_700_000_000.0

@@ -12,7 +12,7 @@ from msgspec.structs import replace
 from harness.settings import node_settings
 from palaver.ledger import MemoryLedger
 from palaver.settings import LiveSettings
-from palaver.sharing.records.digests import RecordDigests
+from palaver.sharing.records import RecordDigests
 from palaver.signaling.bans import BanRecord, BanStore
 
 NOW = 1_700_000_000.0

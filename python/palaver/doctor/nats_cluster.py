@@ -7,7 +7,7 @@ from typing import TYPE_CHECKING
 
 from palaver.doctor.finding import Finding
 from palaver.doctor.nats import check_servers
-from palaver.links.nats.subjects import Subjects
+from palaver.links.nats.discovery import Subjects
 from palaver.links.port import Member
 from palaver.nats_client import ConnectionEnd
 from palaver.settings import ClusterSettings

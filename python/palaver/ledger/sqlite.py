@@ -1,4 +1,4 @@
-"""Storage of bans and revocations in the ledger file. Rulings are on disk when `record` returns.
+"""Storage of bans, revocations, prepared rooms and invitations in an SQLite file. Changes are on disk when `record` returns.
 
 All workers of a node share one file. Triggers record the id of each inserted or deleted ruling in the table "changes", and each
 process remembers the last number that it has read.
@@ -8,21 +8,30 @@ Lifted rulings and prepared rooms have separate tables. Earlier releases ignore 
 
 from __future__ import annotations
 
+import contextlib
+import errno
+import logging
 import sqlite3
 import time
 import zlib
-from collections.abc import Iterable, Mapping, Sequence
+from collections.abc import Iterable, Iterator, Mapping, Sequence
 from pathlib import Path
 from typing import Final
 
 import msgspec
 
+from palaver.database import LOCKED_SECONDS, open_database
 from palaver.errors import StartError
-from palaver.ledger.entries import SqliteEntries
-from palaver.ledger.file import PROBE_SECONDS as PROBE_SECONDS
-from palaver.ledger.file import LedgerFile
-from palaver.ledger.file import log as log
+from palaver.file_owner import explain_file_error
 from palaver.signaling.bans import BanRecord
+from palaver.signaling.invitations import Entry
+
+log = logging.getLogger(__name__)
+
+
+PROBE_SECONDS: Final = 1.0
+"""Minimum interval between checks whether a failed disk works again, in seconds."""
+
 
 VERSION: Final = 2
 """Version of the file format (PRAGMA user_version). 2 added the table "changes", 1 a checksum for each ruling."""
@@ -33,6 +42,93 @@ TABLES: Final = ("rulings", "lifted")
 _SELECT_FROM_BOTH: Final = " UNION ALL ".join(
     f"SELECT id, until, body, checksum FROM {table} WHERE id = ?" for table in TABLES
 )
+
+_decode_entry = msgspec.msgpack.Decoder(Entry).decode
+
+
+class LedgerFile:
+    """Database file with mode 0600.
+
+    Read within `reading()`, write within `writing()`, and call `close` at the end. PRAGMA data_version shows in 2 µs
+    whether other processes have written.
+    """
+
+    def __init__(self, path: Path) -> None:
+        """Open or create the file. Raises StartError if it is unusable, damaged, or locked by another process."""
+        self._path = path
+        self._last_error: str | None = None
+        self._next_probe = 0.0
+        with self.reading():
+            self._database = open_database(path)
+            (state,) = self._database.execute("PRAGMA integrity_check(1)").fetchone()
+        if state != "ok":
+            raise self.damage_error(str(state))
+
+    @contextlib.contextmanager
+    def reading(self) -> Iterator[None]:
+        """Convert read errors in this `with` block to StartError."""
+        try:
+            yield
+        except (OSError, sqlite3.OperationalError) as error:
+            raise StartError(
+                f"bans and revocations cannot be stored in {self._path}: {explain_file_error(self._path, error)}; set "
+                "node.state_dir to a writable directory"
+            ) from error
+        except (sqlite3.Error, msgspec.DecodeError, UnicodeDecodeError) as error:
+            raise self.damage_error(str(error)) from error  # the file is damaged, not the disk
+
+    @contextlib.contextmanager
+    def writing(self) -> Iterator[sqlite3.Connection]:
+        """Run the `with` block as a transaction, which is on disk at its end. Raises OSError on failure."""
+        try:
+            with self._database:  # commits or rolls back
+                self._database.execute("BEGIN IMMEDIATE")
+                yield self._database
+        except sqlite3.Error as error:
+            self.record_error(error)
+            raise OSError(errno.EIO, str(error)) from error
+        if self._last_error is not None:
+            log.info("bans and revocations can be stored again")
+            self._last_error = None
+
+    @property
+    def database(self) -> sqlite3.Connection:
+        return self._database
+
+    @property
+    def data_version(self) -> int:
+        """Number that changes when another process has written to the file."""
+        (version,) = self._database.execute("PRAGMA data_version").fetchone()
+        return int(version)
+
+    def damage_error(self, why: str) -> StartError:
+        return StartError(
+            f"the bans and revocations in {self._path} are damaged: {why}; restore the file, or move it away to "
+            "start without bans"
+        )
+
+    def record_error(self, error: Exception) -> None:
+        """Record a disk error for `why_not_ready`."""
+        if self._last_error is None:
+            log.error("bans and revocations cannot be stored", extra={"reason": str(error)})
+        self._last_error = f"bans and revocations cannot be stored: {error}"
+
+    def why_not_ready(self) -> str | None:
+        """Return why nothing can be stored, or None. After an error, checks the disk again, at most once per PROBE_SECONDS."""
+        if self._last_error is not None and time.monotonic() >= self._next_probe:
+            self._next_probe = time.monotonic() + PROBE_SECONDS
+            self._wait_for_others(0.0)  # waiting would block the event loop
+            with contextlib.suppress(OSError), self.writing() as database:
+                (version,) = database.execute("PRAGMA user_version").fetchone()
+                database.execute(f"PRAGMA user_version = {version}")
+            self._wait_for_others(LOCKED_SECONDS)
+        return self._last_error
+
+    def _wait_for_others(self, seconds: float) -> None:
+        self._database.execute(f"PRAGMA busy_timeout = {round(seconds * 1000)}")
+
+    def close(self) -> None:
+        self._database.close()
 
 
 class SqliteLedger:
@@ -173,3 +269,65 @@ class SqliteLedger:
 def _checksum(id: str, until: float | None, body: bytes) -> int:
     end = None if until is None else float(until)  # SQLite returns REAL values as float
     return zlib.crc32(body, zlib.crc32(f"{id}\n{end!r}\n".encode()))
+
+
+class SqliteEntries:
+    """Table of entries that all workers of a node share. Each write assigns a greater number, by which other workers find it."""
+
+    def __init__(self, file: LedgerFile) -> None:
+        """Create the table if necessary. Must be called within `file.reading()`."""
+        self._file = file
+        self._seen = self._data_version = 0
+        file.database.execute(
+            "CREATE TABLE IF NOT EXISTS entries (number INTEGER PRIMARY KEY AUTOINCREMENT, "
+            "kind TEXT NOT NULL, id TEXT NOT NULL, record BLOB NOT NULL, checksum INTEGER NOT NULL, UNIQUE (kind, id))"
+        )
+
+    def load(self) -> Sequence[Entry]:
+        with self._file.reading():
+            self._data_version = self._file.data_version  # must come first, so that no concurrent change is missed
+            self._seen = 0
+            return self._read_new()
+
+    def record(self, entries: Sequence[Entry]) -> None:
+        with self._file.writing() as database:
+            for each in entries:
+                key = each.kind, each.id
+                row = database.execute("SELECT record, checksum FROM entries WHERE kind = ? AND id = ?", key).fetchone()
+                if row is None or self._read(*row).stamp < each.stamp:  # another worker may have stored a newer version
+                    record = msgspec.msgpack.encode(each)
+                    database.execute(
+                        "INSERT OR REPLACE INTO entries (kind, id, record, checksum) VALUES (?, ?, ?, ?)",
+                        (*key, record, zlib.crc32(record)),
+                    )
+
+    def erase(self, entries: Sequence[Entry]) -> None:
+        keys = [(each.kind, each.id) for each in entries]
+        with self._file.writing() as database:
+            database.executemany("DELETE FROM entries WHERE kind = ? AND id = ?", keys)
+
+    def read_changes(self) -> Sequence[Entry]:
+        try:
+            version = self._file.data_version
+            if version == self._data_version:  # no other process has written
+                return ()
+            news = self._read_new()
+        except (sqlite3.Error, msgspec.DecodeError, StartError) as error:
+            self._file.record_error(error)
+            return ()
+        self._data_version = version
+        return news
+
+    def _read_new(self) -> list[Entry]:
+        rows = self._file.database.execute(
+            "SELECT record, checksum, number FROM entries WHERE number > ? ORDER BY number", (self._seen,)
+        ).fetchall()
+        entries = [self._read(record, checksum) for record, checksum, _ in rows]
+        self._seen = rows[-1][2] if rows else self._seen
+        return entries
+
+    def _read(self, record: bytes, checksum: int) -> Entry:
+        """Decode an entry. Raises StartError if the checksum is wrong."""
+        if checksum != zlib.crc32(record):
+            raise self._file.damage_error("a prepared room or invitation is damaged")
+        return _decode_entry(record)

@@ -10,9 +10,8 @@ from functools import partial
 from typing import Final, Protocol
 
 from palaver.core import CoreError, PairwiseLinks
-from palaver.links.figures import LinkFigures
 from palaver.links.handshake import LinkConnection
-from palaver.links.port import MAX_MESSAGE_BYTES, MAX_SILENT_HEARTBEATS, SILENCE_SECONDS
+from palaver.links.port import MAX_MESSAGE_BYTES, MAX_SILENT_HEARTBEATS, SILENCE_SECONDS, LinkFigures
 from palaver.native import LinkPipe
 
 RESET_ON_CLOSE: Final = struct.pack("ii", 1, 0)

@@ -7,8 +7,7 @@ from collections import Counter
 from collections.abc import Callable
 from typing import Final, Generic, ParamSpec, Protocol, TypeVar
 
-from palaver.links.figures import LinkFigures
-from palaver.links.port import LinkListener, Member
+from palaver.links.port import LinkFigures, LinkListener, Member
 
 log = logging.getLogger(__name__)
 

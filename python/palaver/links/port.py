@@ -99,3 +99,17 @@ CallSoon = Callable[[Callable[[], object]], object]
 def check_size(message: bytes) -> None:
     if len(message) > MAX_MESSAGE_BYTES:
         raise ValueError(f"a message of {len(message)} bytes is too long for a link, which takes {MAX_MESSAGE_BYTES}")
+
+
+class LinkFigures(Struct, frozen=True):
+    """Traffic of one link since it was opened."""
+
+    member: Member
+    since: float
+    """Time when the link was opened, in seconds since the Unix epoch."""
+    bytes_in: int
+    bytes_out: int
+    messages_in: int
+    messages_out: int
+    waiting: int
+    """Bytes queued for the member that the kernel has not accepted yet."""

@@ -28,7 +28,6 @@ from palaver.node.drain import NodeDrain
 from palaver.node.gossip_cluster_admin import GossipClusterAdmin
 from palaver.node.membership import Membership
 from palaver.node.nats_cluster_admin import NatsClusterAdmin
-from palaver.rooms.observer import RoomIncarnation
 from palaver.sharing.owner_requests import RequestHandler
 from palaver.signaling.plane import SignalingPlane
 from palaver.webhooks import Webhooks
@@ -101,15 +100,3 @@ def create_admin(
         table += ClusterApi(NatsClusterAdmin(cluster)).operations
     api = AdminApi(table, own.notify_participants, nodes)
     return Admin(api, answer, events, nodes, rooms_api)
-
-
-async def start_event_delivery(webhooks: Webhooks, events: EventsApi, rooms: ClusterRooms | None) -> None:
-    """Start sending events, except for rooms that another node has taken over since the last run: it sends theirs."""
-    if rooms is None:
-        await webhooks.start()
-        return
-
-    async def is_elsewhere(life: RoomIncarnation) -> bool:
-        return await rooms.is_elsewhere(life.room) or await events.has_newer_events_elsewhere(life)
-
-    await webhooks.start(is_elsewhere, events.event_ids_elsewhere)

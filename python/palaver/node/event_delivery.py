@@ -5,9 +5,12 @@ from __future__ import annotations
 from collections.abc import Iterator
 from pathlib import Path
 
+from palaver.admin import EventsApi
 from palaver.doors.livekit.webhooks import livekit_event
 from palaver.errors import StartError
+from palaver.node.cluster_rooms import ClusterRooms
 from palaver.node.state_lock import StateLock
+from palaver.rooms.observer import RoomIncarnation
 from palaver.settings import LiveSettings, Settings, Worker
 from palaver.webhooks import Webhooks
 from palaver.webhooks.journal import has_pending
@@ -34,6 +37,18 @@ def create_webhooks(live: LiveSettings, name: str, worker: Worker | None) -> Web
         left=left,
         convert=livekit_event if settings.webhooks.format == "livekit" else None,
     )
+
+
+async def start_event_delivery(webhooks: Webhooks, events: EventsApi, rooms: ClusterRooms | None) -> None:
+    """Start sending events, except for rooms that another node has taken over since the last run: it sends theirs."""
+    if rooms is None:
+        await webhooks.start()
+        return
+
+    async def is_elsewhere(life: RoomIncarnation) -> bool:
+        return await rooms.is_elsewhere(life.room) or await events.has_newer_events_elsewhere(life)
+
+    await webhooks.start(is_elsewhere, events.event_ids_elsewhere)
 
 
 def abandoned_journals(settings: Settings, worker: Worker | None) -> list[str]:

@@ -9,8 +9,7 @@ from typing import Protocol
 from palaver.cluster import ClusterMember, Vitals
 from palaver.core import events as told
 from palaver.gossip.credential_keeper import CredentialKeeper
-from palaver.links.figures import LinkFigures
-from palaver.links.port import Links
+from palaver.links.port import LinkFigures, Links
 from palaver.links.tcp import ClusterLinks
 from palaver.nats_client import require_client
 from palaver.settings import ClusterSettings, Settings

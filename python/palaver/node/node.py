@@ -11,7 +11,7 @@ from collections.abc import Callable, Sequence
 from contextlib import nullcontext
 from typing import Final
 
-from palaver.node.admin import start_event_delivery
+from palaver.node.event_delivery import start_event_delivery
 from palaver.node.reload import ReloadContext
 from palaver.node.wiring import TICK_SECONDS as TICK_SECONDS
 from palaver.node.wiring import create_parts

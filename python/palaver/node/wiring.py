@@ -5,14 +5,16 @@ Lambdas can refer to parts that are created later, because they are only called 
 
 from __future__ import annotations
 
+import asyncio
+import logging
 import random
 import socket
 import time
-from collections.abc import Callable, Iterator, Sequence
+from collections.abc import Awaitable, Callable, Coroutine, Iterator, Sequence
 from dataclasses import dataclass
 from functools import lru_cache
 from pathlib import Path
-from typing import TYPE_CHECKING, Final, cast
+from typing import TYPE_CHECKING, Any, Final, cast
 
 from palaver.admin import NodeApi
 from palaver.cluster import Vitals
@@ -34,12 +36,12 @@ from palaver.node.recorders import RecorderManager
 from palaver.node.reload import SettingsReloader
 from palaver.node.report import failing_services, node_report, node_view, node_vitals
 from palaver.node.state_lock import StateLock
-from palaver.node.tasks import Tasks
 from palaver.node.worker_handoff import WorkerHandoff
 from palaver.observe import LoopLag, MetricsExporter, MetricSource, SpanExport
 from palaver.rooms.session_manager import RandomBytePool
 from palaver.settings import LiveSettings, Settings, Worker, rulings_file
 from palaver.sharing.router import ClusterForwarding
+from palaver.signaling.media import T, TimeLimit
 from palaver.signaling.plane import SignalingPlane
 from palaver.signaling.ports import MediaEvents, MediaNode
 from palaver.signaling.tokens import mint_for_room
@@ -47,9 +49,14 @@ from palaver.version import VERSION
 from palaver.webhooks import Webhooks
 from palaver.webhooks.join_authorizer import JoinAuthorizer
 
+log = logging.getLogger(__name__)
+
 if TYPE_CHECKING:
     from palaver.media import EmbeddedMediaNode
 
+
+TICK_SECONDS: Final = 0.05
+"""Interval for processing expired session timers, in seconds: a twentieth of the shortest time that users notice."""
 
 SHUFFLE_ORDERS: Final = 64
 """Number of different random orders of the nodes. A new order for each keepalive would cost a tenth of its processing time."""
@@ -118,8 +125,37 @@ class ClusterDirectory(SingleNodeDirectory):
             router.closed(room)
 
 
-TICK_SECONDS: Final = 0.05
-"""Interval for processing expired session timers, in seconds: a twentieth of the shortest time that users notice."""
+class Tasks:
+    """Set of running tasks. `close` cancels them."""
+
+    def __init__(self) -> None:
+        self._running: set[asyncio.Task[None]] = set()
+
+    def spawn(self, work: Coroutine[Any, Any, None]) -> None:
+        task = asyncio.create_task(work, name="media request")
+        self._running.add(task)
+        task.add_done_callback(self._done)
+
+    @staticmethod
+    def within(seconds: Callable[[], float]) -> TimeLimit:
+        """Return a function that awaits an answer of a media node and raises TimeoutError after `seconds()`."""
+
+        async def within(answer: Awaitable[T]) -> T:
+            async with asyncio.timeout(seconds()):
+                return await answer
+
+        return within
+
+    async def close(self) -> None:
+        tasks = [*self._running]
+        for task in tasks:
+            task.cancel()
+        await asyncio.gather(*tasks, return_exceptions=True)
+
+    def _done(self, task: asyncio.Task[None]) -> None:
+        self._running.discard(task)
+        if not task.cancelled() and task.exception() is not None:
+            log.error("a media request failed", exc_info=task.exception())
 
 
 @dataclass(frozen=True, slots=True)

@@ -40,16 +40,13 @@ from palaver.sharing.clients.remote_clients import RemoteClients
 from palaver.sharing.media.hosted_media import HostedMedia
 from palaver.sharing.media.media_nodes import MediaNodes
 from palaver.sharing.media.remote_media_node import Promise
-from palaver.sharing.orphaned_replicas import OrphanedReplicas
 from palaver.sharing.owner_requests import OwnerReplyCallback, OwnerRequests, RequestHandler
 from palaver.sharing.ownership import Ownership
-from palaver.sharing.partition_merger import PartitionMerger
-from palaver.sharing.records.register import SharedRegister
-from palaver.sharing.records.rulings import SharedRulings
+from palaver.sharing.records import SharedRegister, SharedRulings
 from palaver.sharing.replica.replica_sender import ReplicaSender
 from palaver.sharing.replica.replica_store import Replica, ReplicaStore
 from palaver.sharing.roster import PROBE_NUMBER, Roster, StallDetector
-from palaver.sharing.takeover_log import ReleaseReason, TakeoverLog, TakeoverReason
+from palaver.sharing.takeover import OrphanedReplicas, PartitionMerger, ReleaseReason, TakeoverLog, TakeoverReason
 from palaver.signaling.message_handler import SignalingMessageHandler
 from palaver.signaling.plane import SignalingPlane
 from palaver.signaling.ports import SOCKET_LOST, SOCKET_NODE_LOST, Connection, ForwardedClient, MediaNode

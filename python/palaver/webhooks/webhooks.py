@@ -12,6 +12,7 @@ from contextlib import suppress
 from pathlib import Path
 from typing import Final, NamedTuple, TypeVar
 
+import msgspec
 from msgspec import Struct
 
 from palaver.observe import Metric, counters, gauges
@@ -20,7 +21,6 @@ from palaver.rooms.observer import ObservedEvent, UndeliveredEvents
 from palaver.settings import EventSettings, WebhookSettings
 from palaver.settings.groups import receiver_names
 from palaver.shared_secrets import secret_variants
-from palaver.webhooks import unconfirmed_events
 from palaver.webhooks.delivery import DISCARDED_HELP, Delivery
 from palaver.webhooks.event_encoder import EventEncoder, Record, RoomIncarnation
 from palaver.webhooks.http_delivery import Convert, HttpDelivery
@@ -28,11 +28,76 @@ from palaver.webhooks.journal import DeliveredEvent, Journal
 from palaver.webhooks.journal_writer import JournalWriter
 from palaver.webhooks.nats_delivery import NATS_RECEIVER, NatsDelivery
 from palaver.webhooks.signature import sign
-from palaver.webhooks.unconfirmed_events import UnconfirmedEvents
+
+MAX_UNCONFIRMED_SECONDS: Final = 10.0
+"""Time after which all unconfirmed events are sent, in seconds. Duplicates are better than long delays."""
+
+
+T = TypeVar("T")
+IsElsewhere = Callable[[RoomIncarnation], Awaitable[bool]]
+SentElsewhere = Callable[[RoomIncarnation], Awaitable[Collection[str]]]
+JOURNAL_FILE: Final = "events.sqlite"
+MAX_WRITE_WAIT_SECONDS: Final = 1.0
+"""Maximum time that a reader waits for the latest events to be stored, in seconds. A disk needs milliseconds."""
+HELP: Final = {
+    "pending": "Events waiting for delivery, counted for each URL.",
+    "sent": "Events answered with 2xx.",
+    "failed_attempts": "Attempts without an answer, or with another status than 2xx.",
+    "given_up": DISCARDED_HELP,
+    "lost_events": "Events that could not be stored, and were lost.",
+    "oldest_seconds": "Age of the oldest event that a receiver has not accepted, in seconds. 0 if no event is waiting.",
+}
+
 
 MAX_RETAINED_EVENTS: Final = 10_000
 MAX_RETAINED_BYTES: Final = 16 << 20
 """Maximum total size for all rooms, in bytes. During a long outage of a receiver, older events exist only on this node's disk."""
+
+
+class _Event(Struct):
+    id: str
+
+
+_id_of: Final = msgspec.json.Decoder(_Event).decode
+
+
+class UnconfirmedEvents:
+    """Events that this node had not sent before it crashed.
+
+    They are held back, because the node that took over their room may have sent them since.
+    """
+
+    def __init__(
+        self, body: Callable[[int], Awaitable[bytes | None]], settle: Callable[[tuple[str, int]], None]
+    ) -> None:
+        """`settle` removes an event from a receiver's queue, given the receiver's name and the event's number."""
+        self._body = body
+        self._settle = settle
+        self._waiting: dict[str, list[tuple[Delivery, int, float]]] = {}
+        """Unsent events by incarnation of the room, oldest first for each receiver."""
+
+    def add(self, delivery: Delivery, number: int, life: str, created: float) -> None:
+        self._waiting.setdefault(life, []).append((delivery, number, created))
+
+    async def drop_sent(self, life: str, sent: Collection[str]) -> None:
+        """Drop the events that another node has sent. The caller must then call `release` for the others."""
+        for event in self._waiting.get(life, [])[:]:
+            delivery, number, _ = event
+            body = await self._body(number)
+            if body is not None and _id_of(body).id in sent and event in self._waiting.get(life, ()):
+                self._waiting[life].remove(event)
+                self._settle((delivery.receiver, number))
+
+    def release(self, life: str) -> None:
+        """Send the remaining events of an incarnation."""
+        for delivery, number, created in self._waiting.pop(life, ()):
+            delivery.add(number, life, created)
+
+    def release_all(self, but: Collection[str] = ()) -> None:
+        """Send all events, except those of some incarnations."""
+        for life in [*self._waiting]:
+            if life not in but:
+                self.release(life)
 
 
 class _RetainedEvent(Struct):
@@ -69,22 +134,6 @@ class EventRetention:
         event = self._retained.pop(number)
         self._bytes -= event.size
         event.room.remove(event.seq)
-
-
-T = TypeVar("T")
-IsElsewhere = Callable[[RoomIncarnation], Awaitable[bool]]
-SentElsewhere = Callable[[RoomIncarnation], Awaitable[Collection[str]]]
-JOURNAL_FILE: Final = "events.sqlite"
-MAX_WRITE_WAIT_SECONDS: Final = 1.0
-"""Maximum time that a reader waits for the latest events to be stored, in seconds. A disk needs milliseconds."""
-HELP: Final = {
-    "pending": "Events waiting for delivery, counted for each URL.",
-    "sent": "Events answered with 2xx.",
-    "failed_attempts": "Attempts without an answer, or with another status than 2xx.",
-    "given_up": DISCARDED_HELP,
-    "lost_events": "Events that could not be stored, and were lost.",
-    "oldest_seconds": "Age of the oldest event that a receiver has not accepted, in seconds. 0 if no event is waiting.",
-}
 
 
 async def _sent_nowhere(life: RoomIncarnation) -> Collection[str]:
@@ -195,7 +244,7 @@ class Webhooks:
             self._resolve_interrupted(left, goes_on)
 
     async def _release_unconfirmed(self) -> None:
-        await asyncio.sleep(unconfirmed_events.MAX_WAIT_SECONDS)
+        await asyncio.sleep(MAX_UNCONFIRMED_SECONDS)
         self._unconfirmed.release_all()
 
     def why_not_ready(self) -> str | None:

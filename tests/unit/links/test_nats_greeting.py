@@ -10,8 +10,8 @@ import pytest
 from palaver.cluster import Authority
 from palaver.core import CoreError, KeyManager, PairwiseLinks, ProductionNode, sign_ticket
 from palaver.gossip.credential_keeper import CredentialKeeper
+from palaver.links.nats.discovery import Subjects
 from palaver.links.nats.handshake import Admission, Greeting
-from palaver.links.nats.subjects import Subjects
 from palaver.links.port import Member
 from palaver.settings.groups import ClusterSettings
 

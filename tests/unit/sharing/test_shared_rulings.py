@@ -13,7 +13,7 @@ from palaver.ledger import MemoryLedger
 from palaver.protocol.close_codes import CloseCode
 from palaver.protocol.errors import ProtocolError
 from palaver.sharing import wire
-from palaver.sharing.records.record_sync import SYNC_SECONDS
+from palaver.sharing.records import SYNC_SECONDS
 from palaver.signaling.administration import OPERATOR, Administration
 from palaver.signaling.bans import BanRecord
 

@@ -7,7 +7,7 @@ import logging
 import pytest
 
 from harness.nodes import Cluster
-from palaver.sharing import takeover_log as takeovers
+from palaver.sharing import takeover as takeovers
 
 
 def test_the_rooms_of_a_lost_node_are_one_line_at_each_that_takes_them_up(caplog: pytest.LogCaptureFixture) -> None:

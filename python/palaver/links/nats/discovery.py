@@ -7,6 +7,7 @@ import logging
 import secrets
 from collections.abc import Container
 from typing import Final, Protocol
+from urllib.parse import quote
 
 from msgspec import Struct
 from msgspec.msgpack import decode, encode
@@ -22,10 +23,10 @@ from palaver.links.nats.handshake import (
     Introduction,
 )
 from palaver.links.nats.link import NatsLink
-from palaver.links.nats.subjects import Subjects
 from palaver.links.port import Member
 
 log = logging.getLogger(__name__)
+
 
 CALL_RETRY_HEARTBEATS: Final = 4
 """Time until an unanswered call is repeated, in heartbeats."""
@@ -37,6 +38,18 @@ SEARCH_HEARTBEATS: Final = 4
 """Interval between greetings to all members while one is missing, in heartbeats."""
 REFUSAL_LOG_SECONDS: Final = 60.0
 """Minimum interval between log messages about refused nodes, in seconds."""
+
+
+class Subjects:
+    """Subjects of one cluster. A NATS administrator can restrict everything below `prefix` to its nodes."""
+
+    def __init__(self, cluster: str) -> None:
+        self.prefix = f"palaver.{quote(cluster, safe='').replace('.', '%2E')}"
+        self.all_members = f"{self.prefix}.all"
+
+    def of(self, member: Member, what: str) -> str:
+        """Return a subject of one process. `what` is "greeting", "call", "packet", or "*" for all of them."""
+        return f"{self.prefix}.{member.node}.{member.life}.{what}"
 
 
 class Links(Protocol):

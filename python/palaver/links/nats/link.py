@@ -13,9 +13,8 @@ from struct import Struct
 from typing import Final, Literal
 
 from palaver.core import CoreError
-from palaver.links.figures import LinkFigures
 from palaver.links.nats.handshake import Greeting
-from palaver.links.port import MAX_MESSAGE_BYTES, MAX_SILENT_HEARTBEATS, Member
+from palaver.links.port import MAX_MESSAGE_BYTES, MAX_SILENT_HEARTBEATS, LinkFigures, Member
 
 HEADER: Final = Struct("<QQQ")
 """Packet header: link id, packet number, and number of bytes received in the other direction."""

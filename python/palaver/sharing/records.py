@@ -1,0 +1,312 @@
+"""Replication of bans, revocations, prepared rooms and invitations to all nodes of a cluster (anti-entropy).
+
+A new record is sent to all members at once. Over a new link, both sides exchange their digest sums, and each requests the records
+that it lacks from one member after another, so that common records are sent once. The sums are also exchanged regularly, because
+two nodes without a link may have a common neighbour.
+"""
+
+from __future__ import annotations
+
+import logging
+from collections.abc import Callable, Iterable, Iterator, Mapping
+from hashlib import blake2b
+from typing import Final, Generic, NamedTuple, Protocol, TypeVar
+
+import msgspec
+
+from palaver.links.port import Links, Member
+from palaver.sharing import wire
+from palaver.signaling.administration import Administration
+from palaver.signaling.bans import BanRecord, BanStore
+from palaver.signaling.invitations import Entry, Register
+
+log = logging.getLogger(__name__)
+
+BUCKETS: Final = 1024
+"""Number of buckets. With 100,000 records, each difference requires the exchange of about a hundred digests."""
+
+
+class Record(Protocol):
+    @property
+    def stamp(self) -> tuple[object, ...]:
+        """Identifier of this version of the record, equal on all nodes."""
+
+
+R = TypeVar("R", bound=Record)
+
+
+def digest_of(record: Record) -> int:
+    return int.from_bytes(blake2b(wire.encode(record.stamp), digest_size=8).digest(), "little")
+
+
+class RecordDigests(Generic[R]):
+    def __init__(self, records: Iterable[R] = ()) -> None:
+        self._records: dict[int, dict[int, R]] = {}
+        """Records by bucket and digest."""
+        self._sums: dict[int, int] = {}
+        for record in records:
+            self.toggle(record)
+
+    def toggle(self, record: R) -> None:
+        """Add a new record, or remove a known one."""
+        digest = digest_of(record)
+        number = digest % BUCKETS
+        bucket = self._records.setdefault(number, {})
+        if bucket.pop(digest, None) is None:
+            bucket[digest] = record
+        self._sums[number] = self._sums.get(number, 0) ^ digest
+
+    def sums(self) -> dict[int, int]:
+        """Return the XOR of all digests by bucket. Empty buckets are omitted."""
+        return {number: sum for number, sum in self._sums.items() if sum}
+
+    def differing_buckets(self, sums: Mapping[int, int]) -> list[int]:
+        """Return the buckets whose sums differ from another node's."""
+        return [
+            bucket for bucket in sums.keys() | self._sums.keys() if sums.get(bucket, 0) != self._sums.get(bucket, 0)
+        ]
+
+    def digests_in(self, buckets: Iterable[int]) -> dict[int, list[int]]:
+        return {bucket: list(self._records.get(bucket, ())) for bucket in buckets}
+
+    def records_missing_from(self, digests: Mapping[int, Iterable[int]]) -> list[R]:
+        """Return the records in these buckets whose digests are not listed."""
+        records: list[R] = []
+        for number, theirs in digests.items():
+            ours = self._records.get(number, {})
+            records += [ours[digest] for digest in ours.keys() - theirs]
+        return records
+
+
+SYNC_SECONDS: Final = 5.0
+"""Interval at which the sums are sent to one member, in seconds."""
+BUCKETS_AT_ONCE: Final = 64
+"""Maximum number of buckets in one request, which limits the answer to some MiB with 100,000 records."""
+PIECE_BYTES: Final = 64 * 1024
+"""Approximate size of the records in one message, in bytes. Applying and writing them takes about 10 ms of CPU time."""
+
+
+class SyncMessages(NamedTuple):
+    """Constructors of the messages for one kind of records; see wire.RulingSums, wire.RulingsRequest and wire.Rulings."""
+
+    sums: Callable[[dict[int, int]], wire.Message]
+    request: Callable[[dict[int, list[int]]], wire.Message]
+    records: Callable[[list[bytes], bool], wire.Message]
+
+
+class RecordSync(Generic[R]):
+    """Synchronization of one kind of records.
+
+    `clock` returns monotonic seconds. `digests` must always cover all known records.
+    """
+
+    def __init__(
+        self, links: Links, digests: RecordDigests[R], words: SyncMessages, clock: Callable[[], float]
+    ) -> None:
+        self._links = links
+        self._digests = digests
+        self._messages = words
+        self._clock = clock
+        self._next_sums_at = 0.0
+        self._members: dict[Member, None] = {}
+        """Members as an ordered set. The first one receives the sums next."""
+        self._sums: dict[Member, dict[int, int]] = {}
+        """Received sums that have not been compared yet."""
+        self._requested_from: Member | None = None
+        self._missing: list[int] = []
+        """Buckets that are still to be requested from `_requested_from`."""
+
+    @property
+    def has_others(self) -> bool:
+        return bool(self._members)
+
+    @property
+    def is_in_sync(self) -> bool:
+        """Whether no member is known to have records that this node lacks."""
+        return self._requested_from is None
+
+    def linked(self, member: Member) -> None:
+        self._members[member] = None
+        self._send_sums(member)
+
+    def unlinked(self, member: Member) -> None:
+        del self._members[member]
+        self._sums.pop(member, None)
+        if self._requested_from == member:
+            self._missing = []
+            self._request_buckets()
+
+    def tick(self) -> bool:
+        """Send the sums to the next member if the interval has passed, and return whether it has. Must be called regularly."""
+        if self._clock() < self._next_sums_at:
+            return False
+        self._next_sums_at = self._clock() + SYNC_SECONDS
+        if self._members:
+            member = next(iter(self._members))
+            del self._members[member]
+            self._members[member] = None
+            self._send_sums(member)
+        return True
+
+    def broadcast(self, records: Iterable[R]) -> None:
+        """Send new records to all members."""
+        for piece in _pieces(records):
+            message = wire.encode(self._messages.records(piece, False))
+            for member in self._members:
+                self._links.send(member, message)
+
+    # --- messages from members ---
+
+    def compare_sums(self, member: Member, sums: dict[int, int]) -> None:
+        """Compare the sums of a member with those of this node."""
+        self._sums[member] = sums
+        if self._requested_from is None:
+            self._request_buckets()
+
+    def send_missing(self, member: Member, digests: Mapping[int, Iterable[int]]) -> None:
+        """Send the records that the member's digests do not cover."""
+        *pieces, last = _pieces(self._digests.records_missing_from(digests))
+        for piece in pieces:
+            self._links.send(member, wire.encode(self._messages.records(piece, False)))
+        self._links.send(member, wire.encode(self._messages.records(last, True)))
+
+    def request_next(self, member: Member) -> None:
+        """Continue after a member has sent all requested records."""
+        if member == self._requested_from:
+            self._request_buckets()
+
+    def _request_buckets(self) -> None:
+        """Request the next buckets, or continue with the next member."""
+        while not self._missing:
+            self._requested_from = next(iter(self._sums), None)
+            if self._requested_from is None:
+                return
+            self._missing = self._digests.differing_buckets(self._sums.pop(self._requested_from))
+        assert self._requested_from is not None, "something is missing that it has"
+        now, self._missing = self._missing[:BUCKETS_AT_ONCE], self._missing[BUCKETS_AT_ONCE:]
+        self._links.send(self._requested_from, wire.encode(self._messages.request(self._digests.digests_in(now))))
+
+    def _send_sums(self, member: Member) -> None:
+        self._links.send(member, wire.encode(self._messages.sums(self._digests.sums())))
+
+
+def decode_known(records: Iterable[bytes], decode: Callable[[bytes], R]) -> Iterator[R]:
+    """Decode records and skip kinds that a newer release introduced."""
+    for record in records:
+        try:
+            yield decode(record)
+        except msgspec.DecodeError:
+            continue
+
+
+def _pieces(records: Iterable[R]) -> Iterator[list[bytes]]:
+    """Yield encoded records in pieces of about PIECE_BYTES. There is at least one piece, which may be empty."""
+    piece: list[bytes] = []
+    size = 0
+    for record in records:
+        if size >= PIECE_BYTES:
+            yield piece
+            piece, size = [], 0
+        piece.append(wire.encode(record))
+        size += len(piece[-1])
+    yield piece
+
+
+MAX_CLOCK_SKEW_SECONDS: Final = 10.0
+"""Clock difference that is reported, in seconds. Clocks synchronized by NTP differ by some milliseconds."""
+
+_decode_ruling = msgspec.msgpack.Decoder(BanRecord).decode
+
+
+class SharedRulings:
+    """Connection between the local BanStore and other nodes. `clock` returns monotonic seconds."""
+
+    def __init__(
+        self, links: Links, administration: Administration, rulings: BanStore, clock: Callable[[], float]
+    ) -> None:
+        self._administration = administration
+        self._rulings = rulings
+        self.clock_skews: dict[Member, float] = {}
+        """Offsets of members' clocks from this node's clock, in seconds, if greater than MAX_CLOCK_SKEW_SECONDS."""
+        self._unconfirmed_skews: set[Member] = set()
+        """Members with one deviating message so far. A single message may have been delayed by a stall of this node."""
+        digests = RecordDigests(rulings.records())
+        words = SyncMessages(
+            sums=lambda sums: wire.RulingSums(sums, administration.wall()),
+            request=wire.RulingsRequest,
+            records=lambda records, is_last: wire.Rulings(administration.wall(), records, is_last),
+        )
+        self.sync = RecordSync(links, digests, words, clock)
+        rulings.connect_replication(digests.toggle, self.sync.broadcast, lambda: self.sync.has_others)
+
+    def linked(self, member: Member) -> None:
+        self.sync.linked(member)
+
+    def unlinked(self, member: Member) -> None:
+        self.sync.unlinked(member)
+        self._forget_skew(member)
+
+    def tick(self) -> None:
+        """Synchronize, and remove expired rulings. Must be called regularly."""
+        if self.sync.tick():
+            self._rulings.sweep(self._administration.wall())
+
+    def handle_message(self, member: Member, message: wire.RulingSums | wire.RulingsRequest | wire.Rulings) -> None:
+        match message:
+            case wire.RulingSums(sums=sums, now=now):
+                self._compare_clocks(member, now)
+                self.sync.compare_sums(member, sums)
+            case wire.RulingsRequest(digests=digests):
+                self.sync.send_missing(member, digests)
+            case wire.Rulings(now=now, rulings=rulings):
+                self._administration.apply_replicated(decode_known(rulings, _decode_ruling), now)
+                if message.is_last:
+                    self.sync.request_next(member)
+
+    def _compare_clocks(self, member: Member, now: float | None) -> None:
+        """Record and log a clock skew. Bans are converted between clocks, but each node checks tokens by its own clock."""
+        ahead = 0.0 if now is None else now - self._administration.wall()
+        if abs(ahead) <= MAX_CLOCK_SKEW_SECONDS:
+            self._forget_skew(member)
+        elif member not in self._unconfirmed_skews:
+            self._unconfirmed_skews.add(member)
+        else:
+            if member not in self.clock_skews:
+                extra = {"member": member.node, "aheadSeconds": round(ahead)}
+                log.warning("the clocks of this node and another one differ", extra=extra)
+            self.clock_skews[member] = ahead
+
+    def _forget_skew(self, member: Member) -> None:
+        self._unconfirmed_skews.discard(member)
+        self.clock_skews.pop(member, None)
+
+
+_decode_entry = msgspec.msgpack.Decoder(Entry).decode
+
+
+class SharedRegister:
+    """Connection between the local Register and other nodes. `clock` returns monotonic seconds."""
+
+    def __init__(self, links: Links, register: Register, clock: Callable[[], float]) -> None:
+        self._register = register
+        digests = RecordDigests(register.records())
+        words = SyncMessages(wire.EntrySums, wire.EntriesRequest, wire.Entries)
+        self.sync = RecordSync(links, digests, words, clock)
+        register.connect_replication(digests.toggle, self.sync.broadcast)
+        self.linked, self.unlinked = self.sync.linked, self.sync.unlinked
+
+    def tick(self) -> None:
+        """Synchronize, and remove old entries. Must be called regularly."""
+        if self.sync.tick():
+            self._register.sweep()
+
+    def handle_message(self, member: Member, message: wire.EntrySums | wire.EntriesRequest | wire.Entries) -> None:
+        match message:
+            case wire.EntrySums(sums=sums):
+                self.sync.compare_sums(member, sums)
+            case wire.EntriesRequest(digests=digests):
+                self.sync.send_missing(member, digests)
+            case wire.Entries(entries=entries):
+                self._register.apply_replicated(decode_known(entries, _decode_entry))
+                if message.is_last:
+                    self.sync.request_next(member)

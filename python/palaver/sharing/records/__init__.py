@@ -1,1 +1,0 @@
-"""Records that are replicated to all nodes: bans, revocations, prepared rooms, invitations."""

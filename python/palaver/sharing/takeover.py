@@ -1,0 +1,202 @@
+"""Aftermath of a change of owner: cleaning up orphaned replicas, merging rooms after a partition, and logging the takeover."""
+
+from __future__ import annotations
+
+import logging
+from collections.abc import Callable
+from functools import partial
+from typing import Any, Final, Literal
+
+import msgspec
+
+from palaver.links.port import NO_OWNER, CallLater, Links, Member
+from palaver.rooms.replica import Snapshot
+from palaver.sharing import wire
+from palaver.sharing.owner_requests import OwnerRequests
+from palaver.sharing.ownership import Ownership
+from palaver.sharing.replica.replica_store import Replica, ReplicaStore
+
+log = logging.getLogger(__name__)
+
+RENEWED_SECONDS: Final = 5.0
+"""Time after which a returned member has replicated all of its rooms again, in seconds."""
+
+
+class OrphanedReplicas:
+    """Cleanup of replicas whose owner was lost, or of rooms that this node has suspended during a partition.
+
+    Another node continues each of these rooms from the latest replica. All other replicas must be deleted, or a later room with
+    the same name would start with the old participants and lock.
+    """
+
+    def __init__(
+        self,
+        me: Member,
+        copies: ReplicaStore,
+        asking: OwnerRequests,
+        later: CallLater,
+        return_suspended: Callable[[str, Member], None],
+    ) -> None:
+        """`return_suspended(room, owner)` sends a room that was suspended here to its new owner."""
+        self._me = me
+        self._replicas = copies
+        self._owner_requests = asking
+        self._later = later
+        self._return_suspended = return_suspended
+        self._members: frozenset[Member] = frozenset()
+        self._searches: dict[str, Replica] = {}
+
+    def set_members(self, members: frozenset[Member]) -> None:
+        """Find the new owners of rooms whose owner is unreachable.
+
+        Participants reconnect there, or are removed after the grace period.
+        """
+        self._members = members
+        for room, copy in self._replicas.orphaned(members):
+            if self._searches.get(room) is not copy:
+                self._searches[room] = copy
+                self._owner_requests.send_to_owner(room, b"", partial(self._owner_found, room, copy), by_client=True)
+
+    def _owner_found(self, room: str, copy: Replica, owner: Member | None, reply: wire.RoomReply | None) -> None:
+        if self._searches.get(room) is copy:
+            del self._searches[room]
+        # Only the owner's own answer counts, because other members may have outdated information.
+        is_sure = owner == self._me or reply is not None
+        if owner is None or owner in (NO_OWNER, copy.owner) or not is_sure or self._replicas.get(room) is not copy:
+            return
+        if copy.owner == self._me:
+            self._return_suspended(room, owner)
+        else:
+            del self._replicas[room]
+
+    def member_returned(self, member: Member) -> None:
+        """Schedule a check of a returned member's replicas. Its rooms may have ended, or have another successor now."""
+        before = [(room, self._replicas[room]) for room in self._replicas.rooms_of(member)]
+        if before:
+            self._later(RENEWED_SECONDS, partial(self._drop_old, member, before))
+
+    def _drop_old(self, member: Member, before: list[tuple[str, Replica]]) -> None:
+        for room, copy in before if member in self._members else ():
+            if self._replicas.get(room) is copy:
+                del self._replicas[room]
+
+
+PIECE_BYTES: Final = 1 << 20
+"""Maximum part of a room's encoded state in one message, in bytes."""
+
+
+class PartitionMerger:
+    """Exchange of state between the two owners of a room.
+
+    `merge(records, ahead)` merges received state into a room of this node. `clock` returns monotonic seconds.
+    """
+
+    def __init__(
+        self, links: Links, ownership: Ownership, merge: Callable[[Snapshot, float], None], clock: Callable[[], float]
+    ) -> None:
+        self._links = links
+        self._ownership = ownership
+        self._merge = merge
+        self._clock = clock
+        self._incoming: dict[Member, dict[str, bytearray]] = {}
+        self._unconfirmed: dict[Member, dict[str, tuple[Snapshot, float]]] = {}
+        """Sent state that is not yet confirmed, with the offset of this node's clock to that of the records."""
+
+    def send(self, owner: Member, known: Snapshot, ahead: float = 0.0) -> None:
+        """Send a room's state to its owner. `ahead` is how many seconds this node's clock is ahead of the records' clock."""
+        room, now = known.room.id, self._clock() - ahead
+        self._unconfirmed.setdefault(owner, {})[room] = known, ahead
+        records = wire.encode(known)
+        for start in range(0, len(records), PIECE_BYTES):
+            end = start + PIECE_BYTES
+            piece = wire.MergeOffer(room, now, records[start:end], end >= len(records))
+            self._links.send(owner, wire.encode(piece))
+
+    def receive(self, member: Member, message: wire.MergeOffer) -> None:
+        coming = self._incoming.setdefault(member, {})
+        records = coming.setdefault(message.room, bytearray())
+        records += message.piece
+        if not message.is_last:
+            return
+        del coming[message.room]
+        self._links.send(member, wire.encode(wire.MergeDone(message.room)))
+        if not self._ownership.owns(message.room):
+            self._links.send(member, wire.encode(wire.NotOwner(message.room)))
+        known = msgspec.msgpack.decode(records, type=Snapshot)
+        on_owner = partial(self._owner_found, known, self._clock() - message.now)
+        self._ownership.find(message.room, on_owner)
+
+    def _owner_found(self, known: Snapshot, ahead: float, owner: Member | None) -> None:
+        if owner == self._links.me:
+            self._merge(known, ahead)
+        elif owner is not None:
+            self.send(owner, known, ahead)
+
+    def confirmed(self, member: Member, room: str) -> None:
+        self._unconfirmed.get(member, {}).pop(room, None)
+
+    def link_lost(self, member: Member) -> None:
+        """Send unconfirmed state to the current owner again after a link was lost."""
+        self._incoming.pop(member, None)
+        for room, (known, ahead) in self._unconfirmed.pop(member, {}).items():
+            self._ownership.find(room, partial(self._owner_found, known, ahead))
+
+
+COMBINE_SECONDS: Final = 1.0
+"""Time for which events with the same member are combined into one log line, in seconds. A
+failed node may leave a thousand rooms."""
+MAX_LOGGED_NAMES: Final = 5
+"""Maximum number of room names in a log line."""
+
+
+TakeoverReason = Literal["lost", "drain", "cut"]
+ReleaseReason = Literal["drain", "parted", "cut"]
+
+TAKEOVER_MESSAGES: Final[dict[TakeoverReason, str]] = {
+    "lost": "took over rooms of a node that is unreachable",
+    "drain": "took over rooms of a node that drains",
+    "cut": "reopened suspended rooms, because enough nodes are reachable again",
+}
+RELEASE_MESSAGES: Final[dict[ReleaseReason, str]] = {
+    "drain": "handed over rooms to another node, because this node drains",
+    "parted": "handed over rooms to another node that also owned them after a partition",
+    "cut": "suspended rooms, because fewer than half of the nodes are reachable",
+}
+"""Log messages by reason."""
+
+
+class TakeoverLog:
+    """Counters and log messages for rooms that this node takes over or gives up."""
+
+    def __init__(self, later: CallLater) -> None:
+        self.takeovers = dict.fromkeys(TAKEOVER_MESSAGES, 0)
+        self.releases = dict.fromkeys(RELEASE_MESSAGES, 0)
+        self._later = later
+        self._unlogged: dict[tuple[str, Member], list[tuple[str, int]]] = {}
+        """Rooms with their numbers of participants, by log message and member."""
+
+    def record_takeover(self, room: str, participants: int, owner: Member, why: TakeoverReason) -> None:
+        """Record a room that this node has taken over from `owner`."""
+        self.takeovers[why] += 1
+        self._queue(TAKEOVER_MESSAGES[why], owner, room, participants)
+
+    def record_release(self, room: str, participants: int, owner: Member, why: ReleaseReason) -> None:
+        """Record a room that this node has given up. `owner` is the new owner, or this node if there is none yet."""
+        self.releases[why] += 1
+        self._queue(RELEASE_MESSAGES[why], owner, room, participants)
+
+    def _queue(self, message: str, member: Member, room: str, participants: int) -> None:
+        rooms = self._unlogged.setdefault((message, member), [])
+        if not rooms:
+            self._later(COMBINE_SECONDS, lambda: self._write(message, member))
+        rooms.append((room, participants))
+
+    def _write(self, message: str, member: Member) -> None:
+        rooms = self._unlogged.pop((message, member))
+        facts: dict[str, Any] = {
+            "member": member.node,
+            "rooms": len(rooms),
+            "people": sum(participants for _, participants in rooms),
+            "names": [room for room, _ in rooms[:MAX_LOGGED_NAMES]],
+        }
+        log.info(message, extra=facts)
