@@ -11,7 +11,7 @@ from typing import Final
 
 import capacity
 
-from palaver.protocol.tables import tables
+from palaver.protocol.schema import tables
 from palaver.settings.describe import config_doc
 from palaver.settings.live import RELOADABLE
 from palaver.sharing.wire import Message

@@ -206,11 +206,11 @@ observe.metrics_tracker: Heartbeats=HeartbeatStats Summary=GossipSummary
 observe.opentelemetry: observe.spans LAST_SPANS=SHUTDOWN_THREAD
 observe.trace_context: observe.trace traced=trace_context
 private_file: cluster.private_file alone_in=lock_directory
-protocol.candidates: as_told=normalize_candidates
 protocol.codec: protocol.frames protocol.nesting protocol.whole_numbers head_size=header_size
     make_whole=floats_to_integers settle=normalize_text
+protocol.methods.transport: protocol.candidates as_told=normalize_candidates
 protocol.request: Identified=InvalidRequestId Refused=RefusedRequest
-protocol.schema: portable=to_ecma_pattern
+protocol.schema: protocol.tables portable=to_ecma_pattern
 protocol.text: protocol.free_text FREE=palaver.protocol.types.FREE_TEXT compose=normalize_fields fault_of=broken_rule
     find_fault=find_invalid_text
 rooms.event_dispatcher: rooms.conversation rooms.telling Conversation=RoomMessages Telling=EventDispatcher

@@ -16,8 +16,7 @@ def schema(
     \b
     Example: palaver schema > palaver.openrpc.json
     """
-    from palaver.protocol.schema import openrpc
-    from palaver.protocol.tables import tables
+    from palaver.protocol.schema import openrpc, tables
     from palaver.version import VERSION
 
     if markdown:

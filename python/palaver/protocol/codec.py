@@ -39,7 +39,9 @@ TEXT: Final = 0x1
 BINARY: Final = 0x2
 
 _FIN: Final = 0x80
-_SHORT: Final = {opcode: tuple(bytes((_FIN | opcode, size)) for size in range(126)) for opcode in (TEXT, BINARY)}
+_SHORT_HEADERS: Final = {
+    opcode: tuple(bytes((_FIN | opcode, size)) for size in range(126)) for opcode in (TEXT, BINARY)
+}
 _pack_16 = struct.Struct("!BBH").pack
 _pack_64 = struct.Struct("!BBQ").pack
 
@@ -47,7 +49,7 @@ _pack_64 = struct.Struct("!BBQ").pack
 def frame_header(opcode: int, size: int) -> bytes:
     """Return the header of a text or binary frame with a payload of `size` bytes."""
     if size < 126:
-        return _SHORT[opcode][size]
+        return _SHORT_HEADERS[opcode][size]
     if size < 65536:
         return _pack_16(_FIN | opcode, 126, size)
     return _pack_64(_FIN | opcode, 127, size)
@@ -72,14 +74,14 @@ def header_size(frame: bytes) -> int:
 
 
 def split_frames(frames: bytes) -> list[bytes]:
-    parts, at = [], 0
-    while at < len(frames):
-        size, end = frames[at + 1], at + 2
+    parts, offset = [], 0
+    while offset < len(frames):
+        size, end = frames[offset + 1], offset + 2
         if size > 125:
             end += 2 if size == 126 else 8
-            size = int.from_bytes(frames[at + 2 : end], "big")
-        parts.append(frames[at : end + size])
-        at = end + size
+            size = int.from_bytes(frames[offset + 2 : end], "big")
+        parts.append(frames[offset : end + size])
+        offset = end + size
     return parts
 
 
@@ -88,7 +90,7 @@ def json_nests_deeper(message: bytes, levels: int) -> bool:
     # An attacker chooses the input, so every step is a single pass in C. Remove strings and everything except brackets; then each
     # removal of innermost pairs reduces the depth by one.
     text = message.replace(rb"\\", b"").replace(rb"\"", b"")
-    brackets = b"".join(text.split(b'"')[::2]).translate(_SQUARE, _NO_BRACKETS)
+    brackets = b"".join(text.split(b'"')[::2]).translate(_BRACES_TO_BRACKETS, _NO_BRACKETS)
     for _ in range(levels):
         brackets = brackets.replace(b"[]", b"")
         if not brackets:
@@ -105,45 +107,45 @@ def msgpack_nests_deeper(message: bytes, levels: int) -> bool:
     except (msgspec.DecodeError, UnicodeDecodeError, RecursionError, TypeError):
         return True  # keys of a type that no object can have, or too deep for any decoder
     for _ in range(levels):
-        level = [inner for outer in level if outer.__class__ in _CONTAINERS for inner in _inner(outer)]
+        level = [inner for outer in level if outer.__class__ in _CONTAINERS for inner in _children(outer)]
         if not level:
             return False
     return any(outer.__class__ in _CONTAINERS for outer in level)
 
 
-def _inner(container: Any) -> Iterable[Any]:
+def _children(container: Any) -> Iterable[Any]:
     """Return the items of a decoded array, or the keys and values of a map. Arrays used as keys are tuples."""
     return chain(container, container.values()) if container.__class__ is dict else container
 
 
-_SQUARE: Final = bytes.maketrans(b"{}", b"[]")
-_NO_BRACKETS: Final = bytes(each for each in range(256) if each not in b"[]{}")
+_BRACES_TO_BRACKETS: Final = bytes.maketrans(b"{}", b"[]")
+_NO_BRACKETS: Final = bytes(byte for byte in range(256) if byte not in b"[]{}")
 _CONTAINERS: Final = frozenset({dict, list, tuple})
 
 
-_EXACT: Final = float(2**53)
+_MAX_EXACT_FLOAT: Final = float(2**53)
 """Largest float up to which every whole number has an exact representation."""
 MAX_VALUES: Final = 4096
-"""Maximum number of values to examine, which takes a few milliseconds. Params with whole numbers are much smaller."""
+"""Maximum number of values that `floats_to_integers` examines in one request, which bounds its time to a few milliseconds."""
 
 
 def floats_to_integers(params: Any) -> None:
     """Replace each float that is a whole number by an int, in place, anywhere in decoded params."""
-    containers: list[Any] = [params] if params.__class__ in _PAIRS else []
-    left = MAX_VALUES
+    containers: list[Any] = [params] if params.__class__ in _ITEM_ITERATORS else []
+    budget = MAX_VALUES
     for container in containers:  # the loop appends nested containers
-        left -= len(container)
-        if left < 0:
+        budget -= len(container)
+        if budget < 0:
             return
-        for key, item in _PAIRS[container.__class__](container):
+        for key, item in _ITEM_ITERATORS[container.__class__](container):
             if item.__class__ is float:
-                if item.is_integer() and abs(item) <= _EXACT:
+                if item.is_integer() and abs(item) <= _MAX_EXACT_FLOAT:
                     container[key] = int(item)
-            elif item.__class__ in _PAIRS:
+            elif item.__class__ in _ITEM_ITERATORS:
                 containers.append(item)
 
 
-_PAIRS: Final[dict[type, Callable[[Any], Iterable[tuple[Any, Any]]]]] = {list: enumerate, dict: dict.items}
+_ITEM_ITERATORS: Final[dict[type, Callable[[Any], Iterable[tuple[Any, Any]]]]] = {list: enumerate, dict: dict.items}
 
 
 MAX_NESTING: Final = 32
@@ -175,7 +177,7 @@ class Codec(ABC):
 
     name: str
     _format: ModuleType
-    """Module of msgspec for this encoding."""
+    """Module that implements the encoding: `msgspec.json` or `msgspec.msgpack`."""
     _nests_deeper: Callable[[bytes, int], bool]
     _is_msgpack: bool
     _null: bytes
@@ -190,35 +192,40 @@ class Codec(ABC):
         self._decode_envelope: Callable[[bytes], Envelope] = self._format.Decoder(Envelope).decode
         self._decoders: dict[type[Params], Callable[[bytes], Any]] = {}
         self._heads: dict[str, bytes] = {}
-        """Encoded start of a notification, by event name."""
+        """Cache of the encoded JSON-RPC prefix of a notification, by event name."""
         self._scratch = bytearray()
 
     @abstractmethod
     def request(self, message: bytes) -> Request | None:
-        """Decode a valid request. Return None if `requests` must examine the message, which may be invalid."""
+        """Decode a single valid request in one pass.
 
-    def _request(self, message: bytes, is_plain: bool) -> Request | None:
+        Return None for a batch or a possibly invalid message; the caller then uses `requests`.
+        """
+
+    def _request(self, message: bytes, skip_text_check: bool) -> Request | None:
         try:
             request = self._decode_request(message)
         except (msgspec.DecodeError, UnicodeDecodeError, RecursionError):
             return None
-        return request if is_plain or is_clean(request.params) else None
+        return request if skip_text_check or is_clean(request.params) else None
 
     def requests(self, message: bytes) -> tuple[list[Envelope | RefusedRequest], bool]:
         """Split a message into requests, and return whether it is a batch (JSON-RPC 2.0 § 6)."""
         message = mend_text(message, self._is_msgpack)
         may_be_deep = self._may_nest_deeper(message, MAX_NESTING)
         if not self._is_batch(message):
-            return [self._shallow(message, MAX_NESTING) if may_be_deep else self._envelope(message)], False
+            return [
+                self._envelope_within_depth(message, MAX_NESTING) if may_be_deep else self._envelope(message)
+            ], False
         try:
             parts: list[Raw] = self._decode(message, list[Raw])
         except (msgspec.DecodeError, UnicodeDecodeError, RecursionError) as error:
-            return [RefusedRequest(None, _unreadable(error))], False
+            return [RefusedRequest(None, _decode_error(error))], False
         if not 1 <= len(parts) <= MAX_BATCH:
             rule = f"a batch holds 1 to {MAX_BATCH} requests, this one {len(parts)}"
             return [RefusedRequest(None, ProtocolError("invalid_request", rule))], False
         if may_be_deep:
-            return [self._shallow(bytes(part), MAX_NESTING - 1) for part in parts], True
+            return [self._envelope_within_depth(bytes(part), MAX_NESTING - 1) for part in parts], True
         return [self._envelope(bytes(part)) for part in parts], True
 
     def decode_params(self, raw: Raw, kind: type[P]) -> P:
@@ -231,12 +238,12 @@ class Codec(ABC):
             raise ProtocolError("invalid_params", message, path=path) from None
         except (msgspec.DecodeError, UnicodeDecodeError, RecursionError) as error:
             raise ProtocolError("invalid_params", str(error), path="$") from None
-        if not self._is_plain(data):
+        if not self._needs_no_text_check(data):
             normalize_text(params)
         return params
 
     def decode_object(self, data: bytes, kind: type[P]) -> P:
-        """Decode an object that did not arrive in a request, by the same rules and with the same errors as `decode_params`."""
+        """Decode and validate data from another source than a client request, with the rules and errors of `decode_params`."""
         return self.decode_params(Raw(mend_text(data, self._is_msgpack)), kind)
 
     def reply(self, request: int | str, result: Any) -> bytes:
@@ -246,7 +253,7 @@ class Codec(ABC):
         return self._encode(_ErrorReply("2.0", request, error.body()))
 
     def with_traceparent(self, traceparent: str, message: bytes) -> bytes:
-        """Return the request with another traceparent. Batches are returned unchanged."""
+        """Return an encoded request with its W3C `traceparent` field replaced. Batches are returned unchanged."""
         if self._is_batch(message):
             return message
         fields: dict[str, Any] = self._decode(mend_text(message, self._is_msgpack), dict[str, Raw])
@@ -266,7 +273,7 @@ class Codec(ABC):
         return bytes(scratch)
 
     def translate(self, other: Codec, body: bytes) -> bytes:
-        """Convert the body of an event from another codec."""
+        """Re-encode the body of an event from the codec `other` in this codec."""
         return self._encode(other._decode(body, Any))
 
     def decode_event(self, kind: type[E], body: bytes) -> E:
@@ -277,17 +284,17 @@ class Codec(ABC):
         return data_frame(BINARY if self._is_msgpack else TEXT, message)
 
     def kind_and_body(self, frame: bytes) -> tuple[str, bytes]:
-        """Return the name and the encoded body of the event in a frame that the fast path has created."""
-        told: _Notification = self._decode(payload_of(frame), _Notification)
-        body = {name: value for name, value in told.params.items() if name not in ("epoch", "seq", "prev")}
-        return told.method, self._encode(body)
+        """Extract the event name and the encoded fields from a WebSocket frame that the native fast path has built."""
+        notification: _Notification = self._decode(payload_of(frame), _Notification)
+        body = {name: value for name, value in notification.params.items() if name not in ("epoch", "seq", "prev")}
+        return notification.method, self._encode(body)
 
     @abstractmethod
     def event(self, method: str, epoch: int, seq: int, prev: int, body: bytes) -> bytes:
-        """Return a complete notification: the header for one receiver and the shared body."""
+        """Return a JSON-RPC notification made of one recipient's sequence numbers and the event's pre-encoded `body`."""
 
-    def _shallow(self, message: bytes, levels: int) -> Envelope | RefusedRequest:
-        """Return the envelope of a message that has many containers, or a refusal if it is nested deeper than `levels`."""
+    def _envelope_within_depth(self, message: bytes, levels: int) -> Envelope | RefusedRequest:
+        """Decode the JSON-RPC envelope of a message, or return a refusal if the message is nested deeper than `levels`."""
         envelope = self._envelope(message)
         if isinstance(envelope, RefusedRequest) or not self._nests_deeper(message, levels):
             return envelope
@@ -301,14 +308,14 @@ class Codec(ABC):
             return self._decode_envelope(message)
         except msgspec.ValidationError as error:
             text, path = split_path(str(error))
-            if path == "$.id" and (wide := self._wide_envelope(message)) is not None:
+            if path == "$.id" and (wide := self._envelope_with_large_id(message)) is not None:
                 return wide
             return RefusedRequest(self._id_of(message), ProtocolError("invalid_request", text, path=path))
         except (msgspec.DecodeError, UnicodeDecodeError, RecursionError) as error:
-            return RefusedRequest(None, _unreadable(error))
+            return RefusedRequest(None, _decode_error(error))
 
-    def _wide_envelope(self, message: bytes) -> Envelope | None:
-        """Return the envelope if its id is a valid 64-bit integer, or None."""
+    def _envelope_with_large_id(self, message: bytes) -> Envelope | None:
+        """Decode an envelope whose id needs all 64 bits, which msgspec cannot validate. Return None if the id is invalid."""
         try:
             envelope: Envelope = self._decode(message, WideEnvelope)
         # ValueError: an integer with more digits than Python converts.
@@ -318,10 +325,10 @@ class Codec(ABC):
 
     def _id_of(self, message: bytes) -> int | str | None:
         try:
-            found: int | str = self._decode(message, InvalidRequestId).id
+            id: int | str = self._decode(message, InvalidRequestId).id
         except (msgspec.DecodeError, UnicodeDecodeError, RecursionError, ValueError):
             return None
-        return found if is_id(found) else None
+        return id if is_id(id) else None
 
     def _decode_params(self, data: bytes, kind: type[P]) -> P:
         decode = self._decoders.get(kind)
@@ -332,15 +339,15 @@ class Codec(ABC):
         except msgspec.ValidationError as error:
             if "got `float`" not in str(error):
                 raise
-            params = self._convert(data, kind, error)
+            params = self._decode_with_floats(data, kind, error)
         return params
 
-    def _convert(self, data: bytes, kind: type[P], fault: msgspec.ValidationError) -> P:
-        """Decode params that contain whole numbers written as floats. Raises `fault` if that is not the only problem."""
+    def _decode_with_floats(self, data: bytes, kind: type[P], validation_error: msgspec.ValidationError) -> P:
+        """Decode params in which integers are written as floats. Raise `validation_error` if decoding still fails."""
         try:
             params = self._decode(data, Any)
         except (msgspec.DecodeError, RecursionError, TypeError, ValueError):
-            raise fault from None
+            raise validation_error from None
         floats_to_integers(params)
         return msgspec.convert(params, kind)
 
@@ -352,11 +359,11 @@ class Codec(ABC):
 
     @abstractmethod
     def _may_nest_deeper(self, message: bytes, levels: int) -> bool:
-        """Return whether a message might be nested deeper. Fast, with false positives but no false negatives."""
+        """Return whether a message might be nested deeper than `levels`. Fast, with false positives but no false negatives."""
 
     @abstractmethod
-    def _is_plain(self, data: bytes) -> bool:
-        """Return whether the bytes alone prove that all text is valid, so that no further check is needed."""
+    def _needs_no_text_check(self, data: bytes) -> bool:
+        """Return whether the raw bytes prove that no string contains control characters or needs normalization."""
 
 
 class JsonCodec(Codec):
@@ -368,7 +375,7 @@ class JsonCodec(Codec):
 
     def request(self, message: bytes) -> Request | None:
         shape = json_shape(message, MAX_NESTING)
-        if shape & _DEEP or message[:1] != b"{":
+        if shape & _MAYBE_TOO_DEEP or message[:1] != b"{":
             return None
         return self._request(message, not shape)
 
@@ -376,10 +383,10 @@ class JsonCodec(Codec):
         return message[:1] != b"{" and message[:64].lstrip(b" \t\r\n")[:1] == b"["
 
     def _may_nest_deeper(self, message: bytes, levels: int) -> bool:
-        return json_shape(message, levels) & _DEEP != 0
+        return json_shape(message, levels) & _MAYBE_TOO_DEEP != 0
 
-    def _is_plain(self, data: bytes) -> bool:
-        return json_shape(data, MAX_NESTING) & _ODD == 0
+    def _needs_no_text_check(self, data: bytes) -> bool:
+        return json_shape(data, MAX_NESTING) & _UNUSUAL_TEXT == 0
 
     def batch(self, replies: list[bytes]) -> bytes:
         return b"[" + b",".join(replies) + b"]"
@@ -408,7 +415,7 @@ class MsgpackCodec(Codec):
     def request(self, message: bytes) -> Request | None:
         if self._is_batch(message) or self._may_nest_deeper(message, MAX_NESTING):
             return None
-        return self._request(message, is_plain=False)
+        return self._request(message, skip_text_check=False)
 
     def _is_batch(self, message: bytes) -> bool:
         first = message[0] if message else 0
@@ -417,7 +424,7 @@ class MsgpackCodec(Codec):
     def _may_nest_deeper(self, message: bytes, levels: int) -> bool:
         return len(message) - len(message.translate(None, _MSGPACK_OPENERS)) > levels
 
-    def _is_plain(self, data: bytes) -> bool:
+    def _needs_no_text_check(self, data: bytes) -> bool:
         return False  # MessagePack headers are not ASCII
 
     def batch(self, replies: list[bytes]) -> bytes:
@@ -440,13 +447,16 @@ class MsgpackCodec(Codec):
         return b"".join((head, size, keys[0], encode(epoch), keys[1], encode(seq), keys[2], encode(prev), body[rest:]))
 
 
-_ODD, _DEEP = 1, 2
-"""Bits in the result of json_shape."""
-_ONE_BYTE: Final = tuple(bytes((each,)) for each in range(256))
+_UNUSUAL_TEXT, _MAYBE_TOO_DEEP = 1, 2
+"""Flags that `json_shape` returns: strings need a check of their characters; the nesting may exceed the limit."""
+_ONE_BYTE: Final = tuple(bytes((byte,)) for byte in range(256))
 
 
 def normalize_text(params: Struct) -> None:
-    """Normalize free text. Raises ProtocolError invalid_params if other text breaks a rule."""
+    """Convert the free-text fields of params to Unicode NFC.
+
+    Raise ProtocolError invalid_params for control characters, or for a name or id that is not in NFC.
+    """
     if is_clean(params):
         return
     normalize_fields(params)
@@ -465,7 +475,7 @@ def split_path(message: str) -> tuple[str, str]:
     return match[1], match[2] or "$"
 
 
-def _unreadable(error: Exception) -> ProtocolError:
+def _decode_error(error: Exception) -> ProtocolError:
     if isinstance(error, RecursionError):
         return ProtocolError("parse_error", f"nested deeper than {MAX_NESTING} levels")
     if isinstance(error, msgspec.ValidationError):
@@ -490,5 +500,5 @@ MSGPACK: Final = MsgpackCodec()
 
 
 def codec_of(frame: bytes) -> Codec:
-    """Return the codec of a data frame from the server."""
+    """Return the codec of a WebSocket frame that this node has built: MessagePack if the frame is binary, otherwise JSON."""
     return MSGPACK if frame[0] & 0x0F == BINARY else JSON

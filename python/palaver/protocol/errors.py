@@ -46,7 +46,7 @@ REASONS: Final[dict[str, tuple[int, Retry, str]]] = {
 
 
 class ProtocolError(PalaverError):
-    """Error for a refused request that has changed nothing.
+    """Error with which the node rejects a client request. A rejected request has changed no state.
 
     `reason` is a key of REASONS. `extra` is added to the `data` of the error (`need`, `path`, `line`, `winner`, `ref`, …).
     """
@@ -60,14 +60,14 @@ class ProtocolError(PalaverError):
 
     @classmethod
     @contextmanager
-    def prefix_path(cls, place: str) -> Iterator[None]:
-        """Prefix the path of errors in nested params with `place`: `$.sdp` of a join's offer becomes `$.offer.sdp`."""
+    def prefix_path(cls, prefix: str) -> Iterator[None]:
+        """Prefix the path of errors in nested params with `prefix`: `$.sdp` of a join's offer becomes `$.offer.sdp`."""
         try:
             yield
         except cls as error:
             path = error.extra.get("path")
             if path is not None:
-                error.extra["path"] = f"$.{place}{path[1:]}"
+                error.extra["path"] = f"$.{prefix}{path[1:]}"
             raise
 
     def body(self) -> dict[str, Any]:

@@ -42,7 +42,7 @@ class PeerJoined(Event):
 
 
 class PeerUpdated(Event):
-    """Current name and attributes of a participant. Empty fields are omitted."""
+    """Event with the changed name and attributes of a participant. Empty fields are omitted."""
 
     peer: str
     by: str
@@ -58,6 +58,8 @@ class PeerLeft(Event):
 
 
 class PeerSuspended(Event):
+    """Event for a participant who has lost the connection and may still resume the session."""
+
     peer: str
 
 
@@ -111,7 +113,7 @@ class TransportOffer(Event):
     generation: int
     glare: bool = False
     muted: list[Source] = []
-    """Sources of the offering peer that a moderator has muted."""
+    """Track sources (camera, microphone, …) of the offering peer that a moderator has muted."""
 
 
 class TransportAnswer(Event):
@@ -143,7 +145,7 @@ class MediaMuted(Event):
     producers: list[str]
     by: str
     sources: list[Source] = []
-    """Muted sources, including unannounced ones. Only for peers with a direct connection to the muted peer."""
+    """Muted track sources for which no producer exists. Only sent to peers with a peer-to-peer connection to the muted peer."""
 
 
 class MediaUnmuted(Event):
@@ -157,11 +159,15 @@ class MediaUnmuted(Event):
 
 
 class YouMuted(Event):
+    """Event for a participant whom a moderator has muted."""
+
     by: str
     producers: list[str]
 
 
 class YouUnmuteRequested(Event):
+    """Event for a participant whom a moderator asks to turn on the microphone or camera again."""
+
     by: str
     producers: list[str]
 
@@ -178,20 +184,22 @@ class ProducerReplaced(Event):
 
 
 class ProducerLayers(Event):
+    """Event for subscribers when a publisher has changed the simulcast layers of a track."""
+
     id: str
     layers: list[Encoding]
     version: int
 
 
 class ProducerWanted(Event):
-    """Spatial layers that have subscribers, for the publisher. If there are none, the publisher can stop encoding."""
+    """Event that tells a publisher which spatial layers have subscribers. The publisher can stop encoding the others."""
 
     id: str
     layers: list[int]
 
 
 class ConsumerLayers(Event):
-    """Layer that a consumer receives from now on. Sent if the producer has several encodings or the receiver lacks its codec."""
+    """Event with the simulcast layer that a subscriber now receives, or the reason why the subscriber receives none."""
 
     id: str
     spatial: int
@@ -201,6 +209,8 @@ class ConsumerLayers(Event):
 
 
 class TransportRestart(Event):
+    """Event for a peer whose remote peer is about to restart ICE."""
+
     from_: str
     transport: str
     generation: int
@@ -208,7 +218,7 @@ class TransportRestart(Event):
 
 
 class ActiveSpeakers(Event):
-    """Peers that currently speak, loudest first."""
+    """Event with the ids of the peers that currently speak, loudest first."""
 
     droppable: ClassVar[bool] = True
 
@@ -224,26 +234,28 @@ class PeerQuality(Event):
 
 
 class Message(Event):
-    """Message of a participant: text or any other JSON value."""
+    """Chat or application message of a participant: text or any other JSON value."""
 
     from_: str
     identity: str
-    """Identity of the sender, which remains valid after the peer has left."""
+    """Identity of the sender. Unlike the peer id in `from`, the identity still names the sender after they have left."""
     topic: str
     data: Any
     id: str
     at: int
-    """Time in milliseconds since the Unix epoch."""
+    """Time when the node accepted the message, in milliseconds since the Unix epoch."""
     name: str = ""
-    """Name of the sender, in messages that are stored for later participants."""
+    """Display name of the sender. Only set in messages that are retained for participants who join later."""
 
 
 class LossyMessage(Message):
+    """Message that may be dropped for slow recipients."""
+
     droppable: ClassVar[bool] = True
 
 
 class RoomUpdated(Event):
-    """Current attributes and size limit of the room. Empty fields are omitted."""
+    """Event with the changed attributes and participant limit of the room. Empty fields are omitted."""
 
     by: str
     attributes: dict[str, str] = {}
@@ -261,15 +273,17 @@ class RoomUnlocked(Event):
 
 
 class RecordingStarted(Event):
-    """Sent when a recording of the room starts."""
+    """Event for the start of a recording of the room."""
 
 
 class RecordingEnded(Event):
     reason: str = ""
-    """Reason if the recording ended unexpectedly."""
+    """Cause of an unexpected end of the recording; empty after a normal stop."""
 
 
 class LeaseTaken(Event):
+    """Event for a participant who has acquired a lease, a named lock of the room. `number` is the fencing token."""
+
     name: str
     peer: str
     number: int
@@ -299,17 +313,23 @@ class JobOffered(Event):
 
 
 class PeerKnocking(Event):
+    """Event for moderators about a person who waits for admission to the room."""
+
     identity: str
     name: str = ""
 
 
 class YouKicked(Event):
+    """Event for a participant whom a moderator removes from the room."""
+
     by: str
     reason: str = ""
     ban_id: str | None = None
 
 
 class PeerRole(Event):
+    """Event for a change of another participant's role."""
+
     for_others: ClassVar[bool] = True
 
     peer: str
@@ -318,19 +338,23 @@ class PeerRole(Event):
 
 
 class YouRole(Event):
+    """Event for a participant whose own role or grants have changed."""
+
     role: Role
     grants: dict[str, Any]
     by: str
 
 
 class YouToken(Event):
-    """Reminder at half of the token's lifetime, with a new token. Without `token`, the client must send one by refreshToken."""
+    """Event at half of the token's lifetime, with a renewed token. If `token` is missing, the client must call refreshToken."""
 
     expires_at: int
     token: str | None = None
 
 
 class Trace(Event):
+    """Event with a debugging mark that a participant has published by traceEvent."""
+
     droppable: ClassVar[bool] = True
 
     peer: str

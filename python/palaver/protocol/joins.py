@@ -10,8 +10,10 @@ from palaver.protocol.types import Attributes, Label, Params, Result, Role, Sour
 
 
 class JoinQuestion(Result):
-    id: Annotated[str, Meta(description="Id of the question, unchanged when the node repeats it.")]
-    node: Annotated[str, Meta(description="Node that owns the room and asks the question.")]
+    """Request in which a node asks the application's server to authorize a join."""
+
+    id: Annotated[str, Meta(description="Id of the request, unchanged when the node retries.")]
+    node: Annotated[str, Meta(description="Node that owns the room and sends the request.")]
     room: str
     identity: str
     address: Annotated[str, Meta(description="IP address of the client.")]
@@ -23,7 +25,7 @@ class JoinQuestion(Result):
 
 
 class JoinGrants(Params, forbid_unknown_fields=True):
-    """Grants that an application can change. null keeps the value from the token."""
+    """Permissions of a participant that the application's server can override. null keeps the value from the token."""
 
     can_publish: bool | None = None
     can_publish_data: bool | None = None
@@ -35,7 +37,7 @@ class JoinGrants(Params, forbid_unknown_fields=True):
 
 
 class JoinReply(Params, forbid_unknown_fields=True):
-    """Decision of an application about a join. Omitted fields keep the values from the token or the join request.
+    """Decision of the application's server about a join. Omitted fields keep the values from the token or the join request.
 
     Unknown fields make the reply invalid, because a misspelt one could have been meant to remove a right.
     """

@@ -1,4 +1,4 @@
-"""Structs that decode requests: in one pass (Request), or only the envelope if a closer check is needed (Envelope)."""
+"""Structs for JSON-RPC requests: `Request` with decoded params, and `Envelope` with raw params that still need validation."""
 
 from __future__ import annotations
 
@@ -11,10 +11,10 @@ from palaver.protocol.errors import ProtocolError
 from palaver.protocol.methods.table import METHODS
 
 MAX_ID: Final = 2**64 - 1
-"""Largest integer that both encodings can represent. Clients in JavaScript are limited to 2**53."""
+"""Largest numeric request id, which both JSON and MessagePack can represent. Clients in JavaScript are limited to 2**53."""
 MAX_ID_LENGTH: Final = 64
 Id = Annotated[int, Meta(ge=0, le=2**63 - 1)] | Annotated[str, Meta(max_length=MAX_ID_LENGTH)]
-"""Request id. msgspec only checks bounds of up to 63 bits, so larger ids are decoded as WideEnvelope."""
+"""JSON-RPC request id. msgspec only checks bounds of up to 63 bits, so larger ids are decoded as WideEnvelope."""
 TraceParent = Annotated[str, Meta(max_length=64)]
 
 
@@ -29,7 +29,7 @@ class Request(Struct, frozen=True, kw_only=True):
     params: Any
 
 
-def _request(method: str) -> type[Request]:
+def _request_struct(method: str) -> type[Request]:
     params = METHODS[method].params
     may_be_absent = not any(field.required for field in msgspec.structs.fields(params))
     kind = msgspec.defstruct(
@@ -46,7 +46,7 @@ def _request(method: str) -> type[Request]:
     return kind
 
 
-AnyRequest: Final = Union[tuple(map(_request, METHODS))]  # noqa: UP007 — built from a table
+AnyRequest: Final = Union[tuple(map(_request_struct, METHODS))]  # noqa: UP007 — built from a table
 """Union of the requests of all methods, distinguished by `method`."""
 
 
@@ -61,26 +61,26 @@ class Envelope(Struct, frozen=True):
 
 
 def is_id(id: int | str | UnsetType) -> bool:
-    """Return whether a request may have this id."""
+    """Return whether a value is a valid JSON-RPC request id: an unsigned 64-bit integer or a short string."""
     if isinstance(id, int):
         return 0 <= id <= MAX_ID
     return isinstance(id, str) and len(id) <= MAX_ID_LENGTH
 
 
 class WideEnvelope(Envelope, frozen=True):
-    """Envelope with an unchecked id."""
+    """JSON-RPC envelope whose id has no bounds, for ids above 63 bits. `is_id` validates the id afterwards."""
 
     id: int | str | UnsetType = UNSET
 
 
 class InvalidRequestId(Struct):
-    """Id of an invalid request, which can itself be invalid."""
+    """Decoder target that extracts only the id from an invalid request, so that the error reply can carry the id."""
 
     id: int | str | UnsetType = UNSET
 
 
 class RefusedRequest(Struct):
-    """Refusal of a request in place of its envelope, with the error that is returned.
+    """Request that could not be decoded, with the error for the reply.
 
     `id` is None if it could not be read, and UNSET for a notification, which gets no reply.
     """

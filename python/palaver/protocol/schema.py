@@ -1,10 +1,11 @@
-"""OpenRPC document of the protocol, generated from the Structs that the node decodes with."""
+"""Descriptions of the protocol, generated from the Structs that the node decodes with: OpenRPC, and the tables of the manual."""
 
 from __future__ import annotations
 
 from typing import Any, Final, get_args
 
 import msgspec
+from msgspec import inspect
 
 from palaver.protocol.close_codes import CloseCode
 from palaver.protocol.errors import REASONS
@@ -16,15 +17,15 @@ _REF: Final = "#/components/schemas/{name}"
 
 
 def events() -> dict[str, type[Event]]:
-    return {each.method: each for each in Event.__subclasses__()}
+    return {event.method: event for event in Event.__subclasses__()}
 
 
 def openrpc(version: str) -> dict[str, Any]:
     """Return the OpenRPC document. It lists events as `x-events`, errors as `x-errors` and close codes as `x-closeCodes`."""
-    told = events()
-    structs = {each for method in METHODS.values() for each in (method.params, *_alternatives(method.result))}
-    ordered = sorted(structs, key=lambda each: each.__name__)
-    _, components = msgspec.json.schema_components([*ordered, *told.values()], ref_template=_REF)
+    event_types = events()
+    structs = {struct for method in METHODS.values() for struct in (method.params, *_alternatives(method.result))}
+    ordered = sorted(structs, key=lambda struct: struct.__name__)
+    _, components = msgspec.json.schema_components([*ordered, *event_types.values()], ref_template=_REF)
     components = to_ecma_pattern(components)
     return {
         "openrpc": OPENRPC,
@@ -42,7 +43,7 @@ def openrpc(version: str) -> dict[str, Any]:
         ],
         "components": {"schemas": components},
         "x-events": {
-            name: {"params": _reference(event), "head": ["epoch", "seq", "prev"]} for name, event in told.items()
+            name: {"params": _reference(event), "head": ["epoch", "seq", "prev"]} for name, event in event_types.items()
         },
         "x-errors": {
             reason: {"code": code, "retry": retry, "message": message}
@@ -61,7 +62,7 @@ def _reference(struct: Any) -> dict[str, Any]:
 
 
 def _result(result: Any) -> dict[str, Any]:
-    references = [_reference(each) for each in _alternatives(result)]
+    references = [_reference(struct) for struct in _alternatives(result)]
     return references[0] if len(references) == 1 else {"oneOf": references}
 
 
@@ -77,7 +78,43 @@ def _descriptors(struct: dict[str, Any]) -> list[dict[str, Any]]:
 def to_ecma_pattern(value: Any) -> Any:
     r"""Convert regular expressions from Python to ECMA-262, which JSON Schema uses: \Z becomes $."""
     if isinstance(value, dict):
-        return {key: to_ecma_pattern(each) for key, each in value.items()}
+        return {key: to_ecma_pattern(item) for key, item in value.items()}
     if isinstance(value, list):
-        return [to_ecma_pattern(each) for each in value]
+        return [to_ecma_pattern(item) for item in value]
     return value.replace("\\Z", "$") if isinstance(value, str) else value
+
+
+def tables() -> str:
+    """Return Markdown tables of methods, events and errors."""
+    methods = [
+        "| method | params | result | what it does |",
+        "|---|---|---|---|",
+        *(
+            f"| **{name}** | {_fields_cell(method.params)} | {_result_cell(method.result)} | {method.summary} |"
+            for name, method in METHODS.items()
+        ),
+    ]
+    event_rows = [
+        "| event | fields after epoch, seq, prev |",
+        "|---|---|",
+        *(f"| **{name}** | {_fields_cell(event)} |" for name, event in events().items()),
+    ]
+    errors = [
+        "| code | reason | retry | message |",
+        "|---|---|---|---|",
+        *(f"| {code} | {reason} | {retry} | {text} |" for reason, (code, retry, text) in REASONS.items()),
+    ]
+    return "\n".join(["### Methods", "", *methods, "", "### Events", "", *event_rows, "", "### Errors", "", *errors])
+
+
+def _result_cell(result: Any) -> str:
+    return " or ".join(_fields_cell(struct) for struct in _alternatives(result))
+
+
+def _fields_cell(struct: Any) -> str:
+    """Return the JSON field names of a Struct for a Markdown table. A question mark follows optional fields."""
+    info = inspect.type_info(struct)
+    assert isinstance(info, inspect.StructType), "params, results and events are Structs"
+    may_be_left_out = issubclass(struct, msgspec.Struct) and struct.__struct_config__.omit_defaults
+    words = [field.encode_name + ("" if field.required or not may_be_left_out else "?") for field in info.fields]
+    return f"`{{{', '.join(words)}}}`"

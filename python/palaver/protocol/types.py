@@ -14,17 +14,17 @@ _NAME = {"pattern": "^[^\\x00-\\x1f\\x7f-\\x9f\\u2028\\u2029]+\\Z"}
 Name = Annotated[str, Meta(min_length=1, max_length=128, extra_json_schema=_NAME)]
 """Name or id: 1–128 characters, NFC, no control characters."""
 FREE_TEXT = {"free": True}
-"""Marker for free text, which is normalized to NFC instead of being rejected (protocol.free_text)."""
+"""Annotation for human-written text, which is converted to Unicode NFC instead of being rejected (protocol/text.py)."""
 Text = Annotated[str, Meta(max_length=1024, extra_json_schema=_TEXT, extra=FREE_TEXT)]
-"""Free text without line breaks."""
+"""Human-written text without line breaks, such as the reason for a kick."""
 Label = Annotated[str, Meta(min_length=1, max_length=128, extra_json_schema=_NAME, extra=FREE_TEXT)]
 """Display name."""
 TypedName = Annotated[str, Meta(max_length=128, extra_json_schema=_TEXT, extra=FREE_TEXT)]
-"""Name from a form that participants fill in before they join. Empty is the same as omitted."""
+"""Display name that a participant has typed into a form. An empty name counts as omitted."""
 MAX_TOKEN_BYTES: Final = 16 * 1024
 Token = Annotated[str, Meta(min_length=1, max_length=MAX_TOKEN_BYTES)]
 Sdp = Annotated[str, Meta(min_length=1)]
-"""SDP. Its size is limited by limits.sdp_bytes, and admission checks its lines."""
+"""Session description. Its size and syntax are checked later, by `signaling.media.check_sdp`."""
 CandidateLine = Annotated[str, Meta(max_length=1024, extra_json_schema=_TEXT)]
 Mid = Annotated[str, Meta(max_length=128, extra_json_schema=_TEXT)]
 LineIndex = Annotated[int, Meta(ge=0, le=65535)]
@@ -36,24 +36,24 @@ Ratio = Annotated[float, Meta(ge=0, le=1)]
 StatNumber = Annotated[int, Meta(ge=-(2**63), le=2**63 - 1)] | Annotated[float, Meta(ge=-1e300, le=1e300)]
 Clock = Annotated[int, Meta(ge=-(2**53), le=2**53)] | Annotated[float, Meta(ge=-(2**53), le=2**53)]
 MAX_ATTRIBUTES: Final = 16 * 1024
-"""Maximum size of all attributes as JSON, in bytes. Every new participant receives all of them."""
+"""Maximum size of the attributes of one participant or room as JSON, in bytes. Every new participant receives them."""
 AttributeValue = Annotated[str, Meta(max_length=MAX_ATTRIBUTES, extra=FREE_TEXT)]
 Attributes = Annotated[dict[Label, AttributeValue], Meta(max_length=64)]
 
 LIVEKIT_METADATA: Final = "lk.metadata"
-"""Attribute that contains the metadata of a participant or room, which LiveKit's tokens and SDKs have beside attributes."""
+"""Name of the attribute that stores LiveKit's `metadata` string of a participant or room."""
 LIVEKIT_KIND: Final = "lk.kind"
-"""Attribute with LiveKit's kind of a participant, such as `agent` or `sip`. Missing for people."""
+"""Name of the attribute that stores LiveKit's kind of participant, such as `agent` or `sip`. Missing for people."""
 
 Kind = Literal["audio", "video", "data"]
 Source = Literal["camera", "microphone", "screen", "screenAudio", "data"]
 LayerReason = Literal["asked", "publisher", "line", "codec"]
-"""Reason for the layer of a consumer: the consumer asked for no better one, the publisher sends none, the receiver's connection
-is too slow, or the receiver has not negotiated the publisher's codec and gets nothing."""
+"""Reason why a subscriber gets no higher simulcast layer: its own preference ("asked"), the publisher sends none ("publisher"),
+too little bandwidth ("line"), or no common codec ("codec")."""
 Restart = Literal["ice", "connection"]
-"""New part of a connection with the media node: its ICE credentials, or the whole connection."""
+"""Scope of a restart of the connection to the media node: new ICE credentials, or a new peer connection."""
 CallKind = Literal["node", "p2p"]
-"""Call over the media node, or peer to peer."""
+"""Topology of a call: through the SFU ("node"), or peer to peer."""
 Role = Literal["owner", "moderator", "presenter", "participant", "observer"]
 
 Fingerprint = Annotated[str, Meta(max_length=256, pattern="^[0-9A-Fa-f:]+\\Z")]

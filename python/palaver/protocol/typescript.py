@@ -33,11 +33,11 @@ export interface EventHead {
 def declarations(*others: type[msgspec.Struct]) -> str:
     """Return a module with an interface for each Struct, `Verbs`, `Events`, and the names of errors.
 
-    `others` are further Structs, which applications' servers receive.
+    `others` are further Structs to declare, such as the bodies of webhooks.
     """
     document = openrpc("")
-    _, beside = msgspec.json.schema_components(others, ref_template="#/components/schemas/{name}")
-    structs = document["components"]["schemas"] | to_ecma_pattern(beside)
+    _, other_schemas = msgspec.json.schema_components(others, ref_template="#/components/schemas/{name}")
+    structs = document["components"]["schemas"] | to_ecma_pattern(other_schemas)
     return "\n".join(
         [
             _HEAD,
@@ -78,7 +78,7 @@ def _table(name: str, comment: str, rows: Iterator[str]) -> str:
 
 
 def _union(name: str, comment: str, values: Iterable[str]) -> str:
-    alternatives = "".join(f"\n  | {json.dumps(each)}" for each in values)
+    alternatives = "".join(f"\n  | {json.dumps(value)}" for value in values)
     return f"/** {comment} */\nexport type {name} ={alternatives};\n"
 
 
@@ -91,13 +91,13 @@ def _type(schema: Schema) -> str:
     match schema:
         case {"$ref": reference}:
             return str(reference).rpartition("/")[2]
-        case {"anyOf": some} | {"oneOf": some}:
-            return " | ".join(dict.fromkeys(map(_type, some)))
+        case {"anyOf": alternatives} | {"oneOf": alternatives}:
+            return " | ".join(dict.fromkeys(map(_type, alternatives)))
         case {"enum": values}:
             return " | ".join(map(json.dumps, values))
         case {"type": "array"}:
-            each = _type(schema.get("items", {}))
-            return f"({each})[]" if " | " in each else f"{each}[]"
+            item = _type(schema.get("items", {}))
+            return f"({item})[]" if " | " in item else f"{item}[]"
         case {"type": "object"}:
             return f"Record<string, {_type(schema.get('additionalProperties', {}))}>"
         case {"type": "integer"}:

@@ -79,7 +79,7 @@ class WebhookActor(Result):
     """Participant who caused an event. For the admin API, `identity` and `sid` are both `operator`."""
 
     identity: str
-    sid: Annotated[str, Meta(description="Peer id. Omitted for somebody outside of the room.")] = ""
+    sid: Annotated[str, Meta(description="Peer id. Omitted if the actor is not in the room.")] = ""
 
 
 class WebhookLock(Result):
@@ -89,7 +89,7 @@ class WebhookLock(Result):
 
 
 class WebhookMute(Result):
-    """Sources and participants that a moderator has muted or unmuted, now and in the future."""
+    """Track sources and participants that a moderator has muted or unmuted. Also applies to tracks published later."""
 
     sources: list[TrackSource]
     identities: Annotated[list[str], Meta(description="Muted identities. Omitted: everybody, even later.")] = []
@@ -97,7 +97,7 @@ class WebhookMute(Result):
 
 
 class WebhookRuling(Result):
-    """Ban of a participant, or revocation of tokens."""
+    """Ban of a participant, or revocation of their tokens."""
 
     id: str
     identity: str
@@ -108,7 +108,7 @@ class WebhookRuling(Result):
 
 
 class WebhookInvitation(Result):
-    """Invitation link for guests, without its code. Their identities begin with `guest-` and its id."""
+    """Invitation link for guests, without its secret code. The guests' identities begin with `guest-` and the invitation's id."""
 
     id: str
     role: Role
@@ -120,7 +120,7 @@ class WebhookInvitation(Result):
 
 
 class WebhookMessage(Result):
-    """Message of a participant, if `events.messages` contains its topic."""
+    """Message of a participant. Only reported if the setting `events.messages` lists the message's topic."""
 
     id: str
     topic: str
@@ -139,7 +139,9 @@ class WebhookEvent(Result):
     room: WebhookRoom
     participant: WebhookParticipant | None = None
     track: WebhookTrack | None = None
-    reason: Annotated[str, Meta(description="Reason for the end, in events about an end.")] = ""
+    reason: Annotated[
+        str, Meta(description="Reason why a participant left, or why a room, track or recording ended.")
+    ] = ""
     by: Annotated[WebhookActor | None, Meta(description="Participant who caused the event, if any.")] = None
     note: Annotated[str, Meta(description="Reason given by the participant who caused the event.")] = ""
     changes: Annotated[int, Meta(description="Number of changes that this `participant_updated` summarizes.")] = 1

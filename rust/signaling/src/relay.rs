@@ -151,7 +151,7 @@ fn name<'a>(cursor: &mut impl Plain<'a>) -> Option<(&'a [u8], Range<usize>)> {
     cursor.string().filter(|(name, _)| (1..=MAX_NAME).contains(&name.len()))
 }
 
-/// Validate a candidate: a text, or an RTCIceCandidateInit (webrtc-pc § 4.8.1.1). `palaver/protocol/candidates.py` handles the other forms
+/// Validate a candidate: a text, or an RTCIceCandidateInit (webrtc-pc § 4.8.1.1). `protocol/methods/transport.py` handles the other forms
 /// that clients use.
 fn candidate<'a, P: Plain<'a>>(cursor: &mut P) -> Option<()> {
     let text = |cursor: &mut P, limit| (cursor.string()?.0.len() <= limit).then_some(());

@@ -10,8 +10,7 @@ import pytest
 
 from palaver.cli.schema import types
 from palaver.protocol.methods.table import METHODS
-from palaver.protocol.schema import events, openrpc
-from palaver.protocol.tables import tables
+from palaver.protocol.schema import events, openrpc, tables
 
 DOCUMENT = openrpc("0")
 REPOSITORY = Path(__file__).parents[3]

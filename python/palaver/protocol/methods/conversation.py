@@ -24,7 +24,7 @@ class SendMessage(Params):
         Annotated[list[Name], Meta(min_length=1, max_length=1000)] | Literal["moderators"] | None,
         Meta(description="Peer ids of the recipients. Omitted: everybody."),
     ] = None
-    keep: Annotated[bool, Meta(description="Whether later participants receive it, too.")] = False
+    keep: Annotated[bool, Meta(description="Whether to retain the message for participants who join later.")] = False
     lossy: Annotated[bool, Meta(description="Whether slow recipients may miss the message.")] = False
     id: Annotated[Name | None, Meta(description="Messages with the same id are delivered once.")] = None
 

@@ -29,7 +29,7 @@ class CreateInvitation(Params):
     ] = ""
     key: Annotated[
         Name | None,
-        Meta(description="Random key. Requests with the same key return the same invitation."),
+        Meta(description="Idempotency key. Requests with the same key return the same invitation."),
     ] = None
 
 
@@ -40,7 +40,7 @@ class Invitation(Result):
     by: Annotated[str, Meta(description="Identity of the creator.")]
     code: Annotated[
         str | None,
-        Meta(description="Code in place of a token. Omitted without the right to create this invitation."),
+        Meta(description="Code with which guests join. Omitted if you could not create this invitation yourself."),
     ] = None
     until: Annotated[int | None, Meta(description="Unix time of the expiry. Omitted if unlimited.")] = None
     uses: int | None = None
@@ -70,4 +70,4 @@ class Admit(Params):
 
 
 class Admitted(Result, omit_defaults=False):
-    changed: Annotated[bool, Meta(description="Whether the person needed the admission.")]
+    changed: Annotated[bool, Meta(description="Whether the person was waiting for admission.")]

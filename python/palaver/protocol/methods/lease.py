@@ -10,6 +10,8 @@ from palaver.protocol.types import Count, Name, Params, Result
 
 
 class Claim(Params):
+    """Request to acquire or extend a lease, a named lock that one participant of a room holds at a time."""
+
     name: Annotated[Name, Meta(description="Name of the lease, chosen by the application.")]
     ttl_ms: Annotated[
         Annotated[int, Meta(ge=500, le=86_400_000)] | None,
@@ -18,14 +20,16 @@ class Claim(Params):
 
 
 class ClaimResult(Result):
-    number: Annotated[int, Meta(description="Fencing number, higher than those of all previous holders.")]
+    number: Annotated[int, Meta(description="Fencing token, higher than those of all previous holders.")]
 
 
 class Release(Params):
     name: Name
-    number: Annotated[Count | None, Meta(description="Number of the lease. Default: the current one.")] = None
+    number: Annotated[Count | None, Meta(description="Fencing token of the lease. Default: the current one.")] = None
 
 
 class Lease(Result):
+    """Current holder of a lease, with the fencing token."""
+
     peer: str
     number: int

@@ -53,7 +53,7 @@ class NetworkQualityResult(Result):
 
 
 StatRecord = Annotated[dict[Name, StatNumber], Meta(max_length=32)]
-"""Nested record of numbers, such as qualityLimitationDurations. The largest one in webrtc-stats has five entries."""
+"""Nested dictionary of numbers in WebRTC statistics, such as qualityLimitationDurations, which has up to five entries."""
 Sample = Annotated[
     dict[Name, StatNumber | bool | Annotated[str, Meta(max_length=256)] | StatRecord | None], Meta(max_length=128)
 ]

@@ -1,4 +1,4 @@
-"""Settings of prepared rooms: opening times, lock, and lifetime when empty. Only the admin API has such requests."""
+"""Requests of the admin API that configure a room before its first join: opening times, lock, and lifetime when empty."""
 
 from __future__ import annotations
 
@@ -11,7 +11,7 @@ from palaver.protocol.methods.room_admin import LockRoom
 from palaver.protocol.types import Attributes, CallKind, Count, Name, Params
 
 Time = Annotated[float, Meta(ge=0, le=1e11)]
-"""Time in seconds since the Unix epoch. The limit detects milliseconds."""
+"""Time in seconds since the Unix epoch. The upper limit rejects values that are mistakenly in milliseconds."""
 OpensAt = Annotated[
     Time | None,
     Meta(description="Opening time in seconds since the Unix epoch. Earlier joins are refused (`room_not_open`)."),
@@ -40,7 +40,7 @@ class PrepareRoom(Params):
 
 
 class ChangeRoom(UpdateRoom):
-    """Changes to a room. Only prepared rooms accept more fields than `updateRoom`. null resets a setting."""
+    """Changes to a room. Lock, kind of call and times only apply to prepared rooms. null resets a setting."""
 
     lock: LockRoom | UnsetType | None = UNSET
     call: CallKind | UnsetType | None = UNSET

@@ -39,12 +39,14 @@ class CreateProducerResult(Result):
 
 
 class PauseBits(Result):
+    """Independent pause flags of a producer: that of its publisher (`self`), and that of the moderators."""
+
     self: bool
     moderator: bool
 
 
 class OwnProducer(CreateProducerResult, kw_only=True):
-    """Your own producer in a snapshot: the result of its creation, in the current state."""
+    """Current state of one of the caller's own producers, in the result of a join."""
 
     transport: str
     kind: Kind

@@ -9,7 +9,7 @@ from msgspec import Meta
 from palaver.protocol.types import Count, Name, Params, Result, Role, Text
 
 MAX_ADMITTED: Final = 1000
-"""Maximum number of identities that a lock admits."""
+"""Maximum number of identities that may join a locked room as exceptions."""
 
 
 class LockRoom(Params):
@@ -58,7 +58,7 @@ class KickUser(Params):
 
 class KickUserResult(Result):
     kicked: bool
-    converged: Annotated[bool, Meta(description="Whether the decision already applies on all nodes.")]
+    converged: Annotated[bool, Meta(description="Whether the ban or revocation already applies on all nodes.")]
     ban_id: str | None = None
 
 

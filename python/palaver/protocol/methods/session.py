@@ -35,7 +35,7 @@ class Empty(Result):
 
 EMPTY: Final = Empty()
 MAX_NODES: Final = 8
-"""Maximum number of other nodes named to a client."""
+"""Maximum number of alternative nodes whose URLs a client receives for failover."""
 
 
 class Resume(Params):
@@ -81,6 +81,8 @@ class SessionInfo(Result):
 
 
 class You(Result):
+    """The caller's own participant, in the result of a join."""
+
     peer: str
     identity: str
     role: Role
@@ -98,10 +100,12 @@ class PeerInfo(Result):
     attributes: dict[str, str] = {}
     suspended: bool = False
     muted: list[Source] = []
-    """Sources muted by a moderator, whether or not they have producers. Only in the result of a join."""
+    """Track sources (camera, microphone, …) that a moderator has muted, published or not. Only in the result of a join."""
 
 
 class RoomHead(Result, omit_defaults=False):
+    """Properties of a room, without its participants and tracks."""
+
     id: str
     epoch: int
     locked: bool
@@ -115,7 +119,7 @@ class RoomHead(Result, omit_defaults=False):
         Meta(description="Kind of call: media node or peer to peer."),
     ] = "node"
     leases: dict[str, Lease] | UnsetType = UNSET
-    """Leases by name."""
+    """Holders of the room's leases (named locks), by lease name."""
     recorded: Annotated[bool | UnsetType, Meta(description="Whether the call is being recorded.")] = UNSET
 
 

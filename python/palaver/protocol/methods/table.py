@@ -26,12 +26,12 @@ class Method(NamedTuple):
     handler: str
     params: type[Params]
     result: Any
-    """A Struct, or a union of several."""
+    """Type of the result: a Struct, or a union of several."""
     summary: str
     rate: Literal["candidate", "request", "ping", "stats"] = "request"
     copied: Literal["soon", "first", "never"] = "soon"
-    """When changes are replicated to the room's successor: "first" before the reply, "soon" after it. "never" is for methods
-    that change nothing, unless their handler decides otherwise."""
+    """When the method's changes are replicated to the standby node: "first" before the reply, "soon" after the reply, or "never"
+    unless the handler marks a change itself."""
 
 
 # fmt: off
@@ -123,7 +123,7 @@ METHODS: dict[str, Method] = {
     ),
     "iceRestart": Method(
         "TransportHandler", transport.IceRestart, transport.IceRestartResult,
-        "Request generation and ICE servers for an ICE restart.",
+        "Get ICE servers and the next offer generation for an ICE restart.",
     ),
     "connectTransport": Method(
         "TransportHandler", transport.ConnectTransport, transport.ConnectTransportResult,
@@ -219,7 +219,7 @@ METHODS: dict[str, Method] = {
     ),
     "admit": Method(
         "InvitationHandler", invitation.Admit, invitation.Admitted,
-        "Admit a person who waits outside.", copied="first",
+        "Admit a person from the waiting room.", copied="first",
     ),
     "debugPing": Method(
         "DiagnosticsHandler", diagnostics.DebugPing, diagnostics.DebugPingResult,

@@ -1,28 +1,70 @@
 """Params and results of TransportHandler: the WebRTC handshake.
 
 The native core also decodes messages between peers (rust/signaling/src/relay.rs, relay_frames.rs), so it must know every field
-of SdpOffer, SdpAnswer and IceCandidate.
+of SdpOffer, SdpAnswer and IceCandidate. Candidates that need a conversion are left to Python.
 """
 
 from __future__ import annotations
 
+from collections.abc import Sequence
 from typing import TYPE_CHECKING, Annotated, Final, Literal
 
-from msgspec import Meta
+from msgspec import Meta, Struct
 
-from palaver.protocol.candidates import CandidateInit, RawCandidateLine, normalize_candidates
 from palaver.protocol.types import (
     Candidate,
     DtlsParameters,
     Generation,
     IceServer,
+    LineIndex,
+    Mid,
     Name,
     Params,
     Restart,
     Result,
     Sdp,
     Text,
+    UsernameFragment,
 )
+
+RawCandidateLine = Annotated[
+    str, Meta(max_length=1024, extra_json_schema={"pattern": "^[^\\x00-\\x1f\\x7f-\\x9f\\u2028\\u2029]*[\\r\\n]*\\Z"})
+]
+"""Candidate attribute as text, which may still have the line end that it had in an SDP."""
+_END: Final = ""
+
+
+class CandidateInit(Struct, frozen=True):
+    """RTCIceCandidateInit as a client may send it. A missing or null `candidate` means end-of-candidates."""
+
+    candidate: RawCandidateLine | None = None
+    sdpMid: Mid | LineIndex | None = None
+    sdpMLineIndex: LineIndex | Annotated[str, Meta(pattern="^[0-9]{1,4}\\Z")] | None = None
+    usernameFragment: UsernameFragment | None = None
+
+
+def normalize_candidates(candidates: Sequence[Candidate | CandidateInit | str | None] | None) -> list[Candidate | str]:
+    """Convert candidates to the form that is forwarded to peers and media nodes.
+
+    An empty string, or null in the input, means end-of-candidates.
+    """
+    return [_END] if candidates is None else [_normalize_candidate(candidate) for candidate in candidates]
+
+
+def _normalize_candidate(candidate: Candidate | CandidateInit | str | None) -> Candidate | str:
+    if isinstance(candidate, CandidateInit):
+        mid, index = candidate.sdpMid, candidate.sdpMLineIndex
+        return Candidate(
+            _normalize_line(candidate.candidate),
+            str(mid) if isinstance(mid, int) else mid,
+            int(index) if isinstance(index, str) else index,
+            candidate.usernameFragment,
+        )
+    return candidate if isinstance(candidate, Candidate) else _normalize_line(candidate)
+
+
+def _normalize_line(line: str | None) -> str:
+    return _END if line is None else line.rstrip("\r\n")
 
 
 class SdpOffer(Params):
