@@ -105,8 +105,8 @@ HEARTBEAT_SECONDS: Final = 1.0
 MAX_SEED_LOOKUP_SECONDS: Final = 2.0
 """Time that a start waits for the addresses of seeds, in seconds. Without a name server, each name takes ten seconds or more."""
 TICKET_DELAY_SECONDS: Final = 5.0
-"""Delay before a new ticket is used, in seconds. Until all members know its signer, some would reject the node's record. Gossip
-is unordered, and a broadcast takes about a second."""
+"""Delay between a new key of the authority and the use of a new ticket, in seconds. Until all members know the key, some would
+reject the node's record. Gossip is unordered, and a broadcast takes about a second."""
 MEMBERS_PER_SECOND: Final = 1_000
 """Number of members checked per second. Checking one takes about 1 µs, so larger clusters are checked less often."""
 
@@ -152,6 +152,9 @@ class ClusterMember:
         self._vitals = vitals
         self._watchers: list[Watcher] = []
         self._next_member_check = 0.0
+        self._ticket_due = 0.0
+        """Time of the event loop at which all members should know the newest key of the authority."""
+        self._ticket_timer: asyncio.TimerHandle | None = None
         self._tasks: list[asyncio.Task[None]] = []
         self._running = False
         self._left = False
@@ -412,9 +415,14 @@ class ClusterMember:
             admission = self.keeper.admission()
             admission.pop("ticket", None)
             self.driver.set_admission(**admission)
-            # If a key was revoked, stop using the ticket it has signed immediately.
-            wait = TICKET_DELAY_SECONDS if before <= set(self.keeper.authorities) else 0.0
-            asyncio.get_running_loop().call_later(wait, self._announce_ticket)
+            # Even a revocation must not shorten the delay: members that lack the new key would drop the packets with the
+            # notices about that key, and the cluster would split for good.
+            loop = asyncio.get_running_loop()
+            if not before.issuperset(self.keeper.authorities):
+                self._ticket_due = loop.time() + TICKET_DELAY_SECONDS
+            if self._ticket_timer is not None:
+                self._ticket_timer.cancel()
+            self._ticket_timer = loop.call_at(self._ticket_due, self._announce_ticket)
         for changed in changes:
             self.journal.add(time.time(), "credentials", {"what": changed})
             log.info("credentials changed", extra={"what": changed})

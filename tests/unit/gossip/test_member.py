@@ -4,13 +4,14 @@ from __future__ import annotations
 
 import asyncio
 from collections.abc import AsyncIterator
-from contextlib import asynccontextmanager
+from contextlib import AsyncExitStack, asynccontextmanager
 from itertools import count
 from pathlib import Path
 from typing import Any
 
 import pytest
 
+from harness.media import eventually
 from harness.unreachable_addresses import UNUSED_ADDRESS
 from palaver.cluster import ClusterMember, IdentityStore, Vitals
 from palaver.core import events as told
@@ -121,6 +122,31 @@ async def test_a_node_that_is_banned_starts_again_and_serves_alone(tmp_path: Pat
             await over.wait()
         assert member.why_alone() == "banned from its cluster"
         await member.close()
+
+
+async def test_a_revocation_right_after_a_rotation_reaches_the_other_members(tmp_path: Path) -> None:
+    """Members that lack the new key drop all packets of a node with the new ticket, and so the notices in these packets."""
+    authority = Authority.create(tmp_path / "authority", "garden")
+    (old,) = authority.ledger.keys
+
+    async def start(name: str, *seeds: str) -> ClusterMember:
+        invitation = authority.invite(name=name, ttl_seconds=3600, seeds=seeds).token()
+        member = ClusterMember(ClusterSettings(enabled=True, port=0, invitation=invitation), name=name)
+        stack.push_async_callback(member.close)
+        await member.start()
+        return member
+
+    async with AsyncExitStack() as stack:
+        a = await start("a")
+        b = await start("b", a.address)
+        await eventually(lambda: len(a.members()) == len(b.members()) == 2, "a and b know each other")
+        notices = [*authority.rotate(), *authority.revoke_key(old.id)]
+        for notice in notices:  # applied before any is sent, as when the next gossip round comes late
+            a._handle(told.BroadcastReceived(origin="c" * 32, urgent=True, payload=notice))
+        await asyncio.to_thread(a.members)  # lets the timers run that are due
+        for notice in notices:
+            a.manager.broadcast_change(notice, urgent=True)
+        await eventually(lambda: b.keeper.authorities == authority.trusted, "b trusts only the new key")
 
 
 async def test_a_member_that_is_started_twice_goes_on() -> None:
