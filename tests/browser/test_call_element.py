@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import asyncio
 import time
 from importlib.resources import files
 
@@ -9,9 +10,13 @@ import pytest
 from aiohttp import web
 from playwright.async_api import Page, expect
 
+from harness.browser import DEADLINE, chromium, participant
 from harness.meeting_page import PUT_ELEMENT, ROOM, Meeting
+from harness.operator import ADMIN_TOKEN
 from harness.web_app import serve_application
+from palaver.client import RequestRefused
 from palaver.protocol.methods.prepared import ChangeRoom, PrepareRoom
+from palaver.server import Admin
 
 COUNTED = """{
     const ask = navigator.mediaDevices.getUserMedia.bind(navigator.mediaDevices);
@@ -30,6 +35,11 @@ MEASURES = """async () => {
 TRACKS = """() => {
     const { devices, call } = document.querySelector("palaver-call");
     return [devices.tracks.microphone?.id, call?.local.get("microphone")?.track.id];
+}"""
+SENT_CAMERA = """async (id) => {
+    const { call } = document.querySelector("palaver-call");
+    const isChosen = ({ track }) => track?.readyState === "live" && track.getSettings().deviceId === id;
+    while (!call.connections.flatMap((pc) => pc.getSenders()).some(isChosen)) await new Promise(requestAnimationFrame);
 }"""
 OFF = {"microphone": "off", "camera": "off"}
 
@@ -73,6 +83,35 @@ async def test_the_call_begins_with_what_the_preview_has_open(meeting: Meeting) 
     await expect(page.get_by_role("button", name="Microphone")).to_have_attribute("aria-pressed", "true")
 
 
+async def test_the_chosen_camera_and_speaker_last_over_off_and_on_and_a_reload(meeting: Meeting) -> None:
+    node = await meeting.node()
+    attributes = {"url": node.url, "token": node.token("anna", room=ROOM), "auto": "", "microphone": "off"}
+    async with (
+        chromium(None, "--use-fake-device-for-media-stream=fps=5,device-count=2") as browser,
+        participant(browser, node.http, "anna", camera="") as anna,
+    ):
+        page, chosen = anna.page, {}
+
+        async def expect_choice() -> None:
+            await expect(page.locator("palaver-tile[part~=camera]")).to_be_visible()
+            await asyncio.wait_for(page.evaluate(SENT_CAMERA, chosen["Camera"]), DEADLINE)
+            await expect(page.locator("palaver-tile video")).to_have_js_property("sinkId", chosen["Speaker"])
+
+        await page.evaluate(PUT_ELEMENT, attributes)
+        await expect(page.locator("palaver-tile[part~=camera]")).to_be_visible()
+        await page.get_by_role("button", name="Devices").click()
+        for kind in ("Camera", "Speaker"):
+            (chosen[kind],) = await page.get_by_role("combobox", name=kind).select_option(index=1)
+        await page.get_by_role("button", name="Microphone off").click()  # the first audio arrives after the choice
+        await expect_choice()
+        await page.get_by_role("button", name="Camera", exact=True).click()
+        await page.get_by_role("button", name="Camera off").click()
+        await expect_choice()
+        await page.reload()
+        await page.evaluate(PUT_ELEMENT, attributes)
+        await expect_choice()
+
+
 async def test_a_keyboard_is_enough(meeting: Meeting) -> None:
     node = await meeting.node()
     page = await meeting.page_with_element(token=node.token("anna", room=ROOM), **OFF)
@@ -86,6 +125,17 @@ async def test_a_keyboard_is_enough(meeting: Meeting) -> None:
     await page.get_by_role("button", name="Leave").focus()
     await page.keyboard.press("Enter")
     await expect(page.get_by_role("button", name="Join")).to_be_focused()
+
+
+async def test_buttons_disappear_with_the_grant_to_publish(meeting: Meeting) -> None:
+    node = await meeting.node(http={"admin_token": ADMIN_TOKEN})
+    page = await meeting.page_with_element(token=node.token("anna", room=ROOM), auto="", **OFF)
+    await expect(page.get_by_role("status")).to_have_text("Nobody else is here yet.")
+    await expect(page.get_by_role("button", name="Microphone")).to_be_visible()
+    peer = await page.locator("palaver-call").evaluate("(call) => call.client.you.id")
+    path, change = f"rooms/{ROOM}/participants/{peer}", {"grants": {"canPublish": False}}
+    await asyncio.to_thread(Admin(node.http, ADMIN_TOKEN).call, "PATCH", path, change)
+    await expect(page.get_by_role("button", name="Microphone")).to_be_hidden()
 
 
 async def test_the_chat_has_its_history_and_counts_unread_messages(meeting: Meeting) -> None:
@@ -116,22 +166,33 @@ async def test_the_chat_has_its_history_and_counts_unread_messages(meeting: Meet
     await expect(quiet.get_by_role("button", name="Chat")).to_be_hidden()
 
 
-async def test_a_moderator_lets_in_who_knocks_now_or_later(meeting: Meeting) -> None:
+async def test_a_moderator_sees_who_still_knocks_and_admits_a_guest_with_a_newer_token(meeting: Meeting) -> None:
     node = await meeting.node()
     moderator = node.token("maud", room=ROOM, role="moderator")
-    maud = await meeting.page_with_element(token=moderator, auto="", **OFF)
+    maud = await meeting.page()
+    await maud.clock.install()
+    await maud.evaluate(PUT_ELEMENT, {"url": node.url, "token": moderator, "auto": "", **OFF})
     await expect(maud.get_by_role("status")).to_have_text("Nobody else is here yet.")
     await maud.evaluate("document.querySelector('palaver-call').client.call('lockRoom', { mode: 'knock' })")
+    with pytest.raises(RequestRefused, match="locked"):
+        await meeting.bot("carl")  # knocks once, and gives up
+    await expect(maud.get_by_text("carl would like to come in.")).to_be_visible()
+    await maud.clock.fast_forward(15_000)
+    await expect(maud.get_by_text("carl would like to come in.")).to_have_count(0)
     ben = await meeting.page_with_element(token=node.token("ben", room=ROOM, name="Ben <i>O</i>"), auto="", **OFF)
     await expect(ben.get_by_role("status")).to_have_text("Somebody inside has to let you in.")
     guest = maud.get_by_role("listitem").filter(has_text="Ben <i>O</i> would like to come in.")
     await guest.get_by_role("button", name="Not now").click()
     await expect(guest).to_have_count(0)
     await maud.get_by_role("button", name="Show who waits outside").click()
+    await expect(guest).to_be_visible()
+    newer = node.token("ben", room=ROOM, name="Ben <i>O</i>", role="presenter")
+    await ben.locator("palaver-call").evaluate("(call, token) => call.setAttribute('token', token)", newer)
     await guest.get_by_role("button", name="Let in").click()
     for page in (ben, maud):
         await expect(page.locator("palaver-tile")).to_have_count(2)
     await expect(guest).to_have_count(0)
+    assert await ben.locator("palaver-call").evaluate("(call) => call.client.you.role") == "presenter"
 
 
 async def test_a_guest_who_is_early_reads_when_the_call_opens_and_joins_by_itself(meeting: Meeting) -> None:

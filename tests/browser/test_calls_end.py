@@ -47,6 +47,15 @@ CASES = {
         during = () => call.close();
         await call.publish({ camera: camera() });
     }""",
+    "closing a connection while a candidate is being added ends the wait": """async () => {
+        const { Transport } = await import("/palaver-call.js");
+        const [transport, other] = [new Transport(anna, "one"), new RTCPeerConnection()];
+        other.addTransceiver("audio");
+        await transport.accept(await other.createOffer());
+        const adding = transport.addCandidates(["candidate:1 1 udp 1 127.0.0.1 9 typ host", null]);
+        for (const connection of [transport, other]) connection.close();
+        await adding;
+    }""",
     "a session that is lost in the middle of an offer is sent to again": """async () => {
         const call = begin();
         during = () => anna.emit("snapshot", { fresh: true });

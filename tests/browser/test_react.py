@@ -10,6 +10,7 @@ import pytest
 from aiohttp import web
 from playwright.async_api import Page, expect
 
+from harness.browser import WebSocketProxy
 from harness.meeting_page import ROOM, Meeting
 from harness.npm import CLIENT, installed, needs_npm
 from harness.web_app import serve_application
@@ -34,7 +35,7 @@ def bundle(tmp_path_factory: pytest.TempPathFactory) -> str:
     return done.stdout
 
 
-async def app(meeting: Meeting, bundle: str, path: str, **given: str) -> Page:
+async def app(meeting: Meeting, bundle: str, path: str, wire: WebSocketProxy | None = None, **given: str) -> Page:
     async def page(request: web.Request) -> web.Response:
         return web.Response(text=PAGE, content_type="text/html")
 
@@ -43,7 +44,7 @@ async def app(meeting: Meeting, bundle: str, path: str, **given: str) -> Page:
 
     server = await meeting.enter_context(serve_application(web.get("/react.js", script), web.get("/{path}", page)))
     query = urlencode({"url": (await meeting.node()).url, **given})
-    return (await meeting.open(f"{server}/{path}?{query}")).page
+    return (await meeting.open(f"{server}/{path}?{query}", wire=wire)).page
 
 
 async def test_the_devices_of_a_preview_go_into_a_call_of_ones_own(meeting: Meeting, bundle: str) -> None:
@@ -73,14 +74,29 @@ async def test_a_guest_with_an_invitation_for_one_knocks_enters_and_may_reload(m
     await expect(page.locator("palaver-tile")).to_have_count(2)
 
 
+async def test_a_guest_who_knocks_enters_with_a_newer_token(meeting: Meeting, bundle: str) -> None:
+    olga = await meeting.bot("olga", role="owner")
+    await olga.call("lockRoom", mode="knock")
+    node = await meeting.node()
+    token, newer = node.token("anna", room=ROOM), node.token("anna", room=ROOM, role="moderator")
+    page = await app(meeting, bundle, "own", token=token, newer=newer)
+    await page.get_by_role("button", name="Enter").click()
+    await expect(page.get_by_role("status")).to_have_text("knocking")
+    await page.get_by_role("button", name="Renew").click()
+    await expect(page.get_by_role("status")).to_have_text("joined")  # a lock does not keep moderators out
+
+
 async def test_a_conference_goes_on_with_a_newer_token_for_the_same_person(meeting: Meeting, bundle: str) -> None:
     node = await meeting.node()
-    token, newer = (node.token("anna", room=ROOM, ttl_seconds=seconds) for seconds in (60, 90))
-    page = await app(meeting, bundle, "ready", token=token, newer=newer)
+    token, newer = (node.token("anna", room=ROOM, ttl_seconds=seconds) for seconds in (600, 900))
+    wire = WebSocketProxy()
+    page = await app(meeting, bundle, "ready", wire, token=token, newer=newer)
     log = page.locator("pre")
     await expect(log).to_have_text(f"joined {ROOM}")
     await expect(page.locator("palaver-call.large palaver-tile")).to_have_count(1)
     await page.get_by_role("button", name="Renew").click()
+    await wire.wait_for_request("refreshToken", 1)
+    assert [request["params"] for request in wire.sent if request["method"] == "refreshToken"] == [{"token": newer}]
     await page.evaluate("document.querySelector('palaver-call').client.call('roomInfo', {})")
     await expect(log).to_have_text(f"joined {ROOM}")
     await page.get_by_role("button", name="Leave").click()

@@ -10,15 +10,16 @@ interface Given {
 }
 
 /** A call of one's own: the preview and the call have the same devices. */
-function Own({ url, token }: Given) {
+function Own({ url, token, newer = token }: Given) {
   const { devices, on, toggle } = useDevices();
-  const [isIn, setIn] = useState(false);
-  const { state, participants } = useCall({ url, token: isIn ? token : "", name: "Anna", devices });
+  const [current, setCurrent] = useState("");
+  const { state, participants } = useCall({ url, token: current, name: "Anna", devices });
   return <main>
     <p role="status">{state}</p>
     <button onClick={() => toggle("camera")}>{on.camera ? "Hide" : "Show"}</button>
-    {!isIn && <Preview devices={devices} auto />}
-    <button onClick={() => setIn(true)}>Enter</button>
+    {!current && <Preview devices={devices} auto />}
+    <button onClick={() => setCurrent(token)}>Enter</button>
+    <button onClick={() => setCurrent(newer)}>Renew</button>
     {participants.map((who) => <Tile key={who.peer} who={who} />)}
   </main>;
 }

@@ -138,6 +138,12 @@ def test_jest_finds_the_package(commonjs: Path) -> None:
     run("../node_modules/.bin/jest", cwd=commonjs)
 
 
+def test_the_entry_points_for_react_are_client_modules() -> None:
+    """Without the directive before all statements, Next.js fails to build a server component that renders `Conference`."""
+    for entry in json.loads((CLIENT / "package.json").read_text())["exports"]["./react"].values():
+        assert re.match(r'("use strict";\s*)?"use client";', (CLIENT / entry).read_text("utf-8")), entry
+
+
 def test_a_page_loads_less_than_25_kb_of_it() -> None:
     modules, wanted = texts(CLIENT / "dist", "*.js"), {"index.js"}
     loaded: dict[str, str] = {}

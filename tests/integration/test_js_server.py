@@ -242,3 +242,22 @@ async def test_a_server_in_javascript_looks_into_rooms_and_sends_people_out() ->
         assert (gone["error"]["status"], gone["error"]["reason"]) == (404, "not_found")
         assert unnamed["error"]["message"] == "no URL can name the room .."
         assert (wrong["error"]["name"], wrong["error"]["status"]) == ("AdminError", 401)
+
+
+async def test_a_server_in_javascript_bans_and_lifts_only_the_named_ban() -> None:
+    async with running_node(http={"admin_token": ADMIN_TOKEN}, media={"embedded": False}) as node:
+        admin = [node.http, ADMIN_TOKEN]
+        async with connect(node.url, make_token(KEY_ID, SECRET, "alice", "garden")) as alice:
+            await alice.join("garden")
+            answers = await asyncio.to_thread(
+                ask,
+                ["Admin.ban", admin, "alice", {"room": "garden", "ttlS": 600}],
+                ["Admin.ban", admin, "alice"],
+                ["Admin.ban", admin, "bob", {"room": "garden"}],
+                ["Admin.unban", admin, "alice", "garden"],
+                ["Admin.unban", admin, "bob"],
+                ["Admin.bans", admin],
+            )
+        banned, _, _, *lifted, bans = (answer["result"] for answer in answers)
+        assert (banned["ended"], round(banned["ban"]["until"] - banned["ban"]["madeAt"]), lifted) == (1, 600, [1, 0])
+        assert {(ban["identity"], ban.get("room")) for ban in bans} == {("alice", None), ("bob", "garden")}

@@ -110,78 +110,77 @@ emit("change",{})}}async join(){if(this.#t)return;const[t,e,s]=["url","room","na
 n=s??this.#a.value.trim(),i=this.#i??this.getAttribute("token")??(()=>this.#x(n));if(!t)return this.#w({...j,state:"clos\
 ed",error:new Error("<palaver-call> needs a url")});this.#s=!1;const o=this.#t=new U({url:t,room:e,token:i,name:n},this.
 devices);o.on("view",a=>this.#w(a)),await o.join()}async leave(){await this.#t?.leave()}async toggle(t){await this.#t?.toggle(
-t)}#g(t){typeof t=="string"&&this.client?.state==="joined"&&this.client.call("refreshToken",{token:t}).catch(()=>{}),this.#f()}async#x(t){
-const e=this.getAttribute("token-url");if(e===null)throw new Error("<palaver-call> has neither a token nor a token-url");
-const s=new URL(e,document.baseURI);return s.searchParams.set("name",t),X(s)}#w(t){const[e,{client:s,call:n}]=[this.view,
-this];this.#s||=t.state==="joined",this.view=t.error?.reason==="token_expired"&&!this.#s?{...t,error:this.#y(t.error)}:t;
-const{state:i,error:o,problem:a}=this.view;i==="closed"&&([this.#t,this.#r]=[null,null]),this.#f();const l=(r,h)=>this.dispatchEvent(
-new CustomEvent(r,{detail:h}));i==="joined"&&!["joined","reconnecting"].includes(e.state)&&l("joined",{client:s,call:n}),
-a&&a!==e.problem&&l("problem",{error:a}),i==="closed"&&e.state!=="closed"&&l("left",{error:o}),l("view",this.view)}#y({message:t}){
-const e=this.#i===null&&!this.hasAttribute("token")&&this.getAttribute("token-url"),s=e?`${A(new URL(e,document.baseURI))}\
- gave an old token`:"<palaver-call> has an old token";return new T(`${s}: ${t}`,"token_expired")}#k(){const t=this.#m,e=r=>r?.
-catch(h=>this.call?.problem(h));this.#h=Object.assign(new w,{devices:this.devices,words:t}),this.#h.setAttribute("part",
-"preview"),this.#h.toggleAttribute("auto",this.hasAttribute("preview")),this.#a=c("input","input"),Object.assign(this.#a,
-{required:!0,autocomplete:"name",value:R(O)});const s=c("form","door","",c("p","title",t.ready),c("label","label",t.name,
-this.#a),f("join strong",t.join));s.onsubmit=r=>{r.preventDefault(),this.#a.disabled||N(O,this.#a.value.trim()),this.join()},
-this.#p=new V(t,{admit:r=>{e(this.#t?.guests.admit(r))},dismiss:r=>this.#t?.guests.dismiss(r),recall:()=>this.#t?.guests.
-recall()}),this.#d=new G(t,async r=>{await this.#t?.chat.say(r).catch(h=>{throw this.call?.problem(h),h})}),this.#u=new D(
-t,(r,h)=>this.devices.choose(r,h)),this.#o=c("div","tiles"),Object.assign(this.#o,{role:"group",ariaLabel:t.participants,
-tabIndex:0});const n=c("section","panel","",this.#d.element,c("div","devices-panel","",this.#u.element));n.onkeydown=({key:r})=>{
-r==="Escape"&&this.#r&&this.#b(this.#r)};const i=[...b,...m].map(r=>[r,x(r,t[r]??"")]);this.#l=Object.fromEntries(i);for(const r of b)
-this.#l[r].onclick=()=>{this.toggle(r)};for(const r of m)this.#l[r].onclick=()=>this.#b(r);const o=x("leave",t.leave??"");
-o.onclick=()=>{this.leave()};const a=c("div","controls","",...i.map(([,r])=>r),o);Object.assign(a,{role:"group",ariaLabel:t.
-controls,tabIndex:-1});const l=c("p","status");l.setAttribute("role","status"),this.#n=c("div","frame","",this.#p.element,
-c("p","recorded",t.recorded),c("div","stage","",this.#o,n),c("div","lobby","",s),l,a),this.#n.className="frame",this.attachShadow(
-{mode:"open"}).append(this.#n);for(const r of[_,M,W])$(this.#n,r);new ResizeObserver(([r])=>this.#n?.classList.toggle("n\
-arrow",(r?.contentRect.width??0)<B)).observe(this)}#b(t){this.#r=t===this.#r?null:t,this.#f(),this.#r==="chat"?this.#d.focus():
-this.#r||this.#l[t].focus()}#e(t){return this.#n?.querySelector(`[part=${t}]`)}#f(){if(!this.#n)return;const{state:t,recorded:e,
-guests:s,messages:n,options:i}=this.view,[o,a]=[["idle","closed"].includes(t),["joined","reconnecting"].includes(t)],l=this.#i??
-this.getAttribute("token")??"",r=!this.hasAttribute("name")&&(!l||typeof l=="string"&&P(l));this.#a.parentElement.hidden=
-this.#a.disabled=!r;const h=!a&&this.getAttribute("preview")!=="off"&&!(this.hasAttribute("auto")&&t==="connecting");h?this.#h.
-isConnected||this.#e("lobby").prepend(this.#h):this.#h.remove(),this.#e("recorded").hidden=!e,this.#p.draw(s),this.#p.element.
-hidden||=!a,this.#C(),this.#d.draw(n,this.#r==="chat"),this.#u.draw(i);const p=this.#j();this.#e("status").textContent!==
-p&&(this.#e("status").textContent=p),this.#O(),this.#e("stage").hidden=!a,this.#v(this.#e("door"),!o),this.#e("lobby").hidden=
-!h&&!o,this.#v(this.#e("controls"),o)}#v(t,e){const s=e&&!t.hidden&&t.contains(this.shadowRoot?.activeElement??null);if(t.
-hidden=e,!s)return;const n=t===this.#e("door")?this.#e("controls"):this.#e("door").querySelector("button");queueMicrotask(
-()=>n?.focus())}#j(){const{state:t,error:e,problem:s,participants:n,you:i}=this.view,o=s?.reason==="no_device"&&!i,[a,l]=[
-this.#m,e??(o?null:s)];if(!l)return u(a[t]??(n.length===1?a.alone:""),{});if(l.reason==="no_device"&&this.#c)return this.#c;
-if(l.reason==="token_expired"&&!this.#s)return l.message;if(t!=="waiting")return a[l.reason??""]??l.message;const r=a[l.
-reason==="room_not_open"?"room_not_open":"waiting"];return u(r,{reason:l.message,time:S(Number(l.data?.opensAt)*1e3)})}#O(){
-const{you:t}=this.view,e=this.#m;for(const r of b){const[h,p,g=""]=[this.#l[r],t?.on[r]??!1,e[r]];h.hidden=!this.#t?.maySend(
-r)||r==="screen"&&!q(),h.setAttribute("aria-pressed",String(p)),r==="screen"?y(h,p&&e.sharing||g):y(h,p?g:u(e.off,{name:g}))}
-const{unread:s}=this.#d,{chat:n,devices:i}=this.#l;n.hidden=!t||this.getAttribute("chat")==="off",i.hidden=!t||this.#u.element.
-hidden;const{chat:o=""}=e;n.setAttribute("aria-label",s?u(e.unread,{name:o,count:String(s)}):o);const a=n.querySelector(
-"[part=unread]")??n.appendChild(c("span","unread"));Object.assign(a,{hidden:!s,textContent:s>99?"99+":String(s)});for(const r of m){
-const h=this.#r===r&&!this.#l[r].hidden;this.#l[r].setAttribute("aria-expanded",String(h)),this.#e(`${r}-panel`).hidden=
-!h}const l=m.some(r=>!this.#e(`${r}-panel`).hidden);this.#e("panel").hidden=!l,this.#e("stage").classList.toggle("beside",
-l)}#C(){const{participants:t,screens:e}=this.view,s=(i,o)=>i.map(a=>({who:a,isScreen:o,id:`${o?"screen":"camera"} ${a.peer}`}));
-C(this.#o,[...s(e,!0),...s(t,!1)],()=>new k,(i,{who:o,isScreen:a})=>{i.toggleAttribute("screen",a),i.who=o});const n=Math.
-ceil(Math.sqrt(t.length))||1;this.#o.style.setProperty("--columns",String(n)),this.#o.style.setProperty("--rows",String(
-Math.ceil(t.length/n))),this.#o.classList.toggle("many",t.length>=J),this.#o.classList.toggle("presenting",e.length>0)}}
-class V{words;actions;element;#i=c("ul","waiting");#t;constructor(t,e){this.words=t,this.actions=e,this.#t=f("recall",t.
-recall),this.#t.hidden=!0,this.#t.onclick=()=>{this.#t.hidden=!0,e.recall()},this.element=c("div","guests","",this.#i,this.#t),
-this.#i.setAttribute("aria-live","polite")}draw(t){const{words:e,actions:s}=this,n=(i,o,{identity:a})=>{const l=f(o,e[i]);
-return l.onclick=()=>{i==="dismiss"&&(this.#t.hidden=!1),s[i](a)},l};C(this.#i,t.map(i=>({...i,id:i.identity})),i=>c("li",
-"guest","",c("span","who",u(e.guest,{name:i.name})),n("admit","admit strong",i),n("dismiss","dismiss",i))),this.element.
-hidden=t.length===0&&this.#t.hidden}}class G{element;unread=0;#i=c("ol","list");#t=c("div","messages","",this.#i);#s=c("\
-input","input");#r=[];#c="";constructor(t,e){Object.assign(this.#s,{required:!0,autocomplete:"off",ariaLabel:t.message,placeholder:t.
-message});const s=c("form","say","",this.#s,f("send strong",t.send));s.onsubmit=async n=>{n.preventDefault();const i=this.#s.
-value.trim();i&&(this.#s.value="",await e(i).catch(()=>this.#s.value||=i))},this.element=c("div","chat-panel","",this.#t,
-s),Object.assign(this.#t,{role:"log",ariaLabel:t.chat,tabIndex:0})}focus(){this.#s.focus()}draw(t,e){e&&(this.#c=t.at(-1)?.
-id??this.#c);const s=t.findIndex(({id:o})=>o===this.#c);if(this.unread=t.slice(s+1).filter(({isYou:o})=>!o).length,t===this.#r)
-return;const n=t.slice(t.indexOf(this.#r.at(-1))+1);let i=t[t.length-n.length-1];for(const o of n)this.#i.append(H(o,o.identity===
-i?.identity)),i=o;for(;this.#i.children.length>t.length;)this.#i.firstChild?.remove();this.#r=t,n.at(-1)?.isYou&&(this.#t.
-scrollTop=0)}}const F=/(https?:\/\/[^\s<>"]*[^\s<>".,;:!?)\]}'])/;function H({name:d,text:t,at:e,isYou:s},n){const i=t.split(
-F).map((a,l)=>l%2===0?new Text(a):Object.assign(c("a","link",a),{href:a,target:"_blank",rel:"noopener noreferrer"})),o=c(
-"span","author",`${s?"":`${d} \xB7 `}${S(e)}`);return o.hidden=n,c("li",s?"message own":"message","",o,c("p","text","",...i))}
-function f(d,t=""){const[e="",s=""]=d.split(" ");return Object.assign(c("button",`button ${e}`,t),{className:`plain ${s}`})}
-function C(d,t,e,s){const n=new Map([...d.children].map(i=>[i.id,i]));for(const i of t){const o=n.get(i.id)??Object.assign(
-e(i),{id:i.id});n.delete(i.id),s?.(o,i),o.isConnected||d.append(o)}for(const i of n.values())i.remove()}function S(d){const t=new Date(
-d);if(Number.isNaN(t.valueOf()))return"";const e=t.toDateString()===new Date().toDateString();return t.toLocaleString([],
-e?{timeStyle:"short"}:{dateStyle:"medium",timeStyle:"short"})}const A=({origin:d,pathname:t})=>d+t;async function X(d){const t=A(
-d),e=await fetch(d).catch(async()=>{const n=await fetch(d,{mode:"no-cors",method:"HEAD"}).then(()=>!0,()=>!1);throw new Error(
-n?`${t} answers, but not to pages from ${location.origin}: it has to send the header Access-Control-Allow-Origin`:`nobod\
-y answers at ${t}, which should give a token`)});if(!e.ok)throw new Error(`${t} gave no token, but HTTP ${e.status}`);const s=(await e.
-text()).trim();if(/^[\w.~-]+$/.test(s))return s;throw new Error(`${t} has to answer with a token as plain text, and noth\
-ing else; it sent ${JSON.stringify(s.slice(0,40))}`)}globalThis.customElements?.get("palaver-call")??globalThis.customElements?.
-define("palaver-call",PalaverCall);
+t)}#g(t){t&&this.#t?.setToken(t),this.#f()}async#x(t){const e=this.getAttribute("token-url");if(e===null)throw new Error(
+"<palaver-call> has neither a token nor a token-url");const s=new URL(e,document.baseURI);return s.searchParams.set("nam\
+e",t),X(s)}#w(t){const[e,{client:s,call:n}]=[this.view,this];this.#s||=t.state==="joined",this.view=t.error?.reason==="t\
+oken_expired"&&!this.#s?{...t,error:this.#y(t.error)}:t;const{state:i,error:o,problem:a}=this.view;i==="closed"&&([this.#t,
+this.#r]=[null,null]),this.#f();const l=(r,h)=>this.dispatchEvent(new CustomEvent(r,{detail:h}));i==="joined"&&!["joined",
+"reconnecting"].includes(e.state)&&l("joined",{client:s,call:n}),a&&a!==e.problem&&l("problem",{error:a}),i==="closed"&&
+e.state!=="closed"&&l("left",{error:o}),l("view",this.view)}#y({message:t}){const e=this.#i===null&&!this.hasAttribute("\
+token")&&this.getAttribute("token-url"),s=e?`${A(new URL(e,document.baseURI))} gave an old token`:"<palaver-call> has an\
+ old token";return new T(`${s}: ${t}`,"token_expired")}#k(){const t=this.#m,e=r=>r?.catch(h=>this.call?.problem(h));this.#h=
+Object.assign(new w,{devices:this.devices,words:t}),this.#h.setAttribute("part","preview"),this.#h.toggleAttribute("auto",
+this.hasAttribute("preview")),this.#a=c("input","input"),Object.assign(this.#a,{required:!0,autocomplete:"name",value:R(
+O)});const s=c("form","door","",c("p","title",t.ready),c("label","label",t.name,this.#a),f("join strong",t.join));s.onsubmit=
+r=>{r.preventDefault(),this.#a.disabled||N(O,this.#a.value.trim()),this.join()},this.#p=new V(t,{admit:r=>{e(this.#t?.guests.
+admit(r))},dismiss:r=>this.#t?.guests.dismiss(r),recall:()=>this.#t?.guests.recall()}),this.#d=new G(t,async r=>{await this.#t?.
+chat.say(r).catch(h=>{throw this.call?.problem(h),h})}),this.#u=new D(t,(r,h)=>this.devices.choose(r,h)),this.#o=c("div",
+"tiles"),Object.assign(this.#o,{role:"group",ariaLabel:t.participants,tabIndex:0});const n=c("section","panel","",this.#d.
+element,c("div","devices-panel","",this.#u.element));n.onkeydown=({key:r})=>{r==="Escape"&&this.#r&&this.#b(this.#r)};const i=[
+...b,...m].map(r=>[r,x(r,t[r]??"")]);this.#l=Object.fromEntries(i);for(const r of b)this.#l[r].onclick=()=>{this.toggle(
+r)};for(const r of m)this.#l[r].onclick=()=>this.#b(r);const o=x("leave",t.leave??"");o.onclick=()=>{this.leave()};const a=c(
+"div","controls","",...i.map(([,r])=>r),o);Object.assign(a,{role:"group",ariaLabel:t.controls,tabIndex:-1});const l=c("p",
+"status");l.setAttribute("role","status"),this.#n=c("div","frame","",this.#p.element,c("p","recorded",t.recorded),c("div",
+"stage","",this.#o,n),c("div","lobby","",s),l,a),this.#n.className="frame",this.attachShadow({mode:"open"}).append(this.#n);
+for(const r of[_,M,W])$(this.#n,r);new ResizeObserver(([r])=>this.#n?.classList.toggle("narrow",(r?.contentRect.width??0)<
+B)).observe(this)}#b(t){this.#r=t===this.#r?null:t,this.#f(),this.#r==="chat"?this.#d.focus():this.#r||this.#l[t].focus()}#e(t){
+return this.#n?.querySelector(`[part=${t}]`)}#f(){if(!this.#n)return;const{state:t,recorded:e,guests:s,messages:n,options:i}=this.
+view,[o,a]=[["idle","closed"].includes(t),["joined","reconnecting"].includes(t)],l=this.#i??this.getAttribute("token")??
+"",r=!this.hasAttribute("name")&&(!l||typeof l=="string"&&P(l));this.#a.parentElement.hidden=this.#a.disabled=!r;const h=!a&&
+this.getAttribute("preview")!=="off"&&!(this.hasAttribute("auto")&&t==="connecting");h?this.#h.isConnected||this.#e("lob\
+by").prepend(this.#h):this.#h.remove(),this.#e("recorded").hidden=!e,this.#p.draw(s),this.#p.element.hidden||=!a,this.#C(),
+this.#d.draw(n,this.#r==="chat"),this.#u.draw(i);const p=this.#j();this.#e("status").textContent!==p&&(this.#e("status").
+textContent=p),this.#O(),this.#e("stage").hidden=!a,this.#v(this.#e("door"),!o),this.#e("lobby").hidden=!h&&!o,this.#v(this.#e(
+"controls"),o)}#v(t,e){const s=e&&!t.hidden&&t.contains(this.shadowRoot?.activeElement??null);if(t.hidden=e,!s)return;const n=t===
+this.#e("door")?this.#e("controls"):this.#e("door").querySelector("button");queueMicrotask(()=>n?.focus())}#j(){const{state:t,
+error:e,problem:s,participants:n,you:i}=this.view,o=s?.reason==="no_device"&&!i,[a,l]=[this.#m,e??(o?null:s)];if(!l)return u(
+a[t]??(n.length===1?a.alone:""),{});if(l.reason==="no_device"&&this.#c)return this.#c;if(l.reason==="token_expired"&&!this.#s)
+return l.message;if(t!=="waiting")return a[l.reason??""]??l.message;const r=a[l.reason==="room_not_open"?"room_not_open":
+"waiting"];return u(r,{reason:l.message,time:S(Number(l.data?.opensAt)*1e3)})}#O(){const{you:t}=this.view,e=this.#m;for(const r of b){
+const[h,p,g=""]=[this.#l[r],t?.on[r]??!1,e[r]];h.hidden=!this.#t?.maySend(r)||r==="screen"&&!q(),h.setAttribute("aria-pr\
+essed",String(p)),r==="screen"?y(h,p&&e.sharing||g):y(h,p?g:u(e.off,{name:g}))}const{unread:s}=this.#d,{chat:n,devices:i}=this.#l;
+n.hidden=!t||this.getAttribute("chat")==="off",i.hidden=!t||this.#u.element.hidden;const{chat:o=""}=e;n.setAttribute("ar\
+ia-label",s?u(e.unread,{name:o,count:String(s)}):o);const a=n.querySelector("[part=unread]")??n.appendChild(c("span","un\
+read"));Object.assign(a,{hidden:!s,textContent:s>99?"99+":String(s)});for(const r of m){const h=this.#r===r&&!this.#l[r].
+hidden;this.#l[r].setAttribute("aria-expanded",String(h)),this.#e(`${r}-panel`).hidden=!h}const l=m.some(r=>!this.#e(`${r}\
+-panel`).hidden);this.#e("panel").hidden=!l,this.#e("stage").classList.toggle("beside",l)}#C(){const{participants:t,screens:e}=this.
+view,s=(i,o)=>i.map(a=>({who:a,isScreen:o,id:`${o?"screen":"camera"} ${a.peer}`}));C(this.#o,[...s(e,!0),...s(t,!1)],()=>new k,
+(i,{who:o,isScreen:a})=>{i.toggleAttribute("screen",a),i.who=o});const n=Math.ceil(Math.sqrt(t.length))||1;this.#o.style.
+setProperty("--columns",String(n)),this.#o.style.setProperty("--rows",String(Math.ceil(t.length/n))),this.#o.classList.toggle(
+"many",t.length>=J),this.#o.classList.toggle("presenting",e.length>0)}}class V{words;actions;element;#i=c("ul","waiting");#t;constructor(t,e){
+this.words=t,this.actions=e,this.#t=f("recall",t.recall),this.#t.hidden=!0,this.#t.onclick=()=>{this.#t.hidden=!0,e.recall()},
+this.element=c("div","guests","",this.#i,this.#t),this.#i.setAttribute("aria-live","polite")}draw(t){const{words:e,actions:s}=this,
+n=(i,o,{identity:a})=>{const l=f(o,e[i]);return l.onclick=()=>{i==="dismiss"&&(this.#t.hidden=!1),s[i](a)},l};C(this.#i,
+t.map(i=>({...i,id:i.identity})),i=>c("li","guest","",c("span","who",u(e.guest,{name:i.name})),n("admit","admit strong",
+i),n("dismiss","dismiss",i))),this.element.hidden=t.length===0&&this.#t.hidden}}class G{element;unread=0;#i=c("ol","list");#t=c(
+"div","messages","",this.#i);#s=c("input","input");#r=[];#c="";constructor(t,e){Object.assign(this.#s,{required:!0,autocomplete:"\
+off",ariaLabel:t.message,placeholder:t.message});const s=c("form","say","",this.#s,f("send strong",t.send));s.onsubmit=async n=>{
+n.preventDefault();const i=this.#s.value.trim();i&&(this.#s.value="",await e(i).catch(()=>this.#s.value||=i))},this.element=
+c("div","chat-panel","",this.#t,s),Object.assign(this.#t,{role:"log",ariaLabel:t.chat,tabIndex:0})}focus(){this.#s.focus()}draw(t,e){
+e&&(this.#c=t.at(-1)?.id??this.#c);const s=t.findIndex(({id:o})=>o===this.#c);if(this.unread=t.slice(s+1).filter(({isYou:o})=>!o).
+length,t===this.#r)return;const n=t.slice(t.indexOf(this.#r.at(-1))+1);let i=t[t.length-n.length-1];for(const o of n)this.#i.
+append(H(o,o.identity===i?.identity)),i=o;for(;this.#i.children.length>t.length;)this.#i.firstChild?.remove();this.#r=t,
+n.at(-1)?.isYou&&(this.#t.scrollTop=0)}}const F=/(https?:\/\/[^\s<>"]*[^\s<>".,;:!?)\]}'])/;function H({name:d,text:t,at:e,
+isYou:s},n){const i=t.split(F).map((a,l)=>l%2===0?new Text(a):Object.assign(c("a","link",a),{href:a,target:"_blank",rel:"\
+noopener noreferrer"})),o=c("span","author",`${s?"":`${d} \xB7 `}${S(e)}`);return o.hidden=n,c("li",s?"message own":"mes\
+sage","",o,c("p","text","",...i))}function f(d,t=""){const[e="",s=""]=d.split(" ");return Object.assign(c("button",`butt\
+on ${e}`,t),{className:`plain ${s}`})}function C(d,t,e,s){const n=new Map([...d.children].map(i=>[i.id,i]));for(const i of t){
+const o=n.get(i.id)??Object.assign(e(i),{id:i.id});n.delete(i.id),s?.(o,i),o.isConnected||d.append(o)}for(const i of n.values())
+i.remove()}function S(d){const t=new Date(d);if(Number.isNaN(t.valueOf()))return"";const e=t.toDateString()===new Date().
+toDateString();return t.toLocaleString([],e?{timeStyle:"short"}:{dateStyle:"medium",timeStyle:"short"})}const A=({origin:d,
+pathname:t})=>d+t;async function X(d){const t=A(d),e=await fetch(d).catch(async()=>{const n=await fetch(d,{mode:"no-cors",
+method:"HEAD"}).then(()=>!0,()=>!1);throw new Error(n?`${t} answers, but not to pages from ${location.origin}: it has to\
+ send the header Access-Control-Allow-Origin`:`nobody answers at ${t}, which should give a token`)});if(!e.ok)throw new Error(
+`${t} gave no token, but HTTP ${e.status}`);const s=(await e.text()).trim();if(/^[\w.~-]+$/.test(s))return s;throw new Error(
+`${t} has to answer with a token as plain text, and nothing else; it sent ${JSON.stringify(s.slice(0,40))}`)}globalThis.
+customElements?.get("palaver-call")??globalThis.customElements?.define("palaver-call",PalaverCall);

@@ -1,3 +1,3 @@
-const t=new Set;let o="";export const canChooseSpeaker=()=>"setSinkId"in(globalThis.HTMLMediaElement?.prototype??{}),chosenSpeaker=()=>o;
-export function playThroughSpeaker(e){return t.add(e),o&&n(e),()=>{t.delete(e)}}export function chooseSpeaker(e){o=e,t.forEach(
-n)}function n(e){e.setSinkId?.(o).catch(()=>{})}
+const o=new Set;let t="";export const canChooseSpeaker=()=>"setSinkId"in(globalThis.HTMLMediaElement?.prototype??{}),chosenSpeaker=()=>t;
+export function playThroughSpeaker(e){return o.add(e),restoreSpeaker(e),()=>{o.delete(e)}}export function restoreSpeaker(e){
+t&&o.has(e)&&n(e)}export function chooseSpeaker(e){t=e,o.forEach(n)}function n(e){e.setSinkId?.(t).catch(()=>{})}

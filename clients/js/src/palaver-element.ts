@@ -254,9 +254,8 @@ export class PalaverCall extends Base {
     await this.#visit?.toggle(source);
   }
 
-  /** Send a renewed token to the node. The call continues even if the node refuses it. */
   #renew(token: Token | null): void {
-    if (typeof token === "string" && this.client?.state === "joined") void this.client.call("refreshToken", { token }).catch(() => {});
+    if (token) this.#visit?.setToken(token);
     this.#draw();
   }
 

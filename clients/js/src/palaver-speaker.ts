@@ -12,8 +12,13 @@ export const chosenSpeaker = (): string => speaker;
 /** Play an element through the chosen speaker, and follow later choices. Return a function that stops this. */
 export function playThroughSpeaker(player: HTMLMediaElement): () => void {
   players.add(player);
-  if (speaker) apply(player);
+  restoreSpeaker(player);
   return () => void players.delete(player);
+}
+
+/** Route a media element to the chosen output after it got an audio track. Chromium rejects `setSinkId` for a stream without audio. */
+export function restoreSpeaker(player: HTMLMediaElement): void {
+  if (speaker && players.has(player)) apply(player);
 }
 
 export function chooseSpeaker(id: string): void {

@@ -3,6 +3,8 @@
  * a track, and `told` reports the size to the call.
  */
 
+import { restoreSpeaker } from "./palaver-speaker.js";
+
 /** Size in device pixels; null while the video is not visible. */
 export type Shown = { width: number; height: number } | null;
 
@@ -54,10 +56,12 @@ export class Viewer {
     const old = stream.getTracks();
     for (const track of old) if (!tracks.includes(track)) stream.removeTrack(track);
     const fresh = tracks.flatMap((track) => (track && !old.includes(track) ? [track] : []));
+    const addsAudio = fresh.some(({ kind }) => kind === "audio");
     // Chromium plays an audio track that is added beside another one only if the new one comes first.
-    const later = fresh.some(({ kind }) => kind === "audio") ? stream.getAudioTracks() : [];
+    const later = addsAudio ? stream.getAudioTracks() : [];
     for (const track of later) stream.removeTrack(track);
     for (const track of [...fresh, ...later]) stream.addTrack(track);
+    if (addsAudio) restoreSpeaker(this.#video);
     this.look();
     return fresh.length > 0;
   }

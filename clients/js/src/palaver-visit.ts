@@ -66,7 +66,7 @@ export class Visit extends Emitter<VisitEvents> {
   view: View;
   readonly chat: Chat;
   readonly guests: WaitingGuests;
-  readonly #where: Where;
+  #where: Where;
   /** Current call. Null before you have joined, because the room decides the kind of call. */
   #media: { call: Call; sending: Sending } | null = null;
   #hasLeft = false;
@@ -84,6 +84,7 @@ export class Visit extends Emitter<VisitEvents> {
       devices.on("problem", ({ error, missing }) => this.#show({ problem: error.reason ? error : noDevice(missing, error) })),
       devices.on("options", (options) => this.#show({ options })),
       devices.watch(),
+      client.on("youRole", () => this.#show({})), // new grants change `maySend`, which is not part of the view
       client.on("state", ({ state, error = null }) => {
         if (state === "closed") this.#end(this.#hasLeft ? null : error);
         else if (state === "waiting") this.#wait(error);
@@ -101,6 +102,12 @@ export class Visit extends Emitter<VisitEvents> {
     const { room, token, name, attributes, call } = this.#where;
     setTimeout(prepareConnections); // after the join request is on its way
     await this.client.join({ room, token, name: name || undefined, attributes, call, wait: true }).catch(() => {}); // the view has the error
+  }
+
+  /** Replace the token by a newer one for the same identity and room, in any state of the visit. */
+  setToken(token: Where["token"]): void {
+    this.#where = { ...this.#where, token };
+    this.client.setToken(token);
   }
 
   #wait(error: View["error"]): void {

@@ -154,6 +154,14 @@ export class Palaver extends Emitter<ClientEvents> {
   }
 
   /**
+   * Replace the token that was given to `join` by a newer one for the same identity and room. A joined client sends the new token to the
+   * node at once; a client that waits or reconnects uses the new token for its next attempt.
+   */
+  setToken(token: Token): void {
+    void this.#credentials.replace(this, token);
+  }
+
+  /**
    * Send a request and return its result. The request waits while the client connects, and is sent again after a resume. That is safe
    * because all methods of the protocol are idempotent, if you choose the `id` of what you create. If the node asks for a later attempt,
    * the client makes it within `timeoutMs`.
@@ -473,6 +481,7 @@ export class Palaver extends Emitter<ClientEvents> {
     }
     this.#seq = reply.seq;
     for (const message of waiting) this.#send(message);
+    if (this.#credentials.isUnsent) void this.#credentials.renew(this); // `setToken` was called while the join was in flight
     const silent = () => this.#socket && this.#lost(this.#socket, 4003, "the server is silent");
     this.#heartbeat.start(reply.session.pingMs, () => this.#beat(), silent, () => this.rttMs ?? 0);
     this.emit("state", { state: "joined", resumed: Boolean(resumed) });

@@ -136,9 +136,8 @@ export function useCall(where: CallRequest): CallInReact {
     };
   }, [url, room, who, devices]);
   useEffect(() => {
-    const isNewer = typeof token === "string" && visit?.client.state === "joined";
-    if (isNewer) void visit.client.call("refreshToken", { token }).catch(() => {}); // the old token may still be valid
-  }, [token]);
+    if (token && typeof token === "string") visit?.setToken(token);
+  }, [token, visit]);
   const actions = useMemo<Omit<CallInReact, keyof View | "client" | "call">>(() => ({
     toggle: async (source) => visit?.toggle(source),
     leave: async () => visit?.leave(),

@@ -15,6 +15,7 @@ const JOINED = {
 };
 const answers = {
   join: ({ resume }) => ({ result: { ...JOINED, resumed: Boolean(resume), missed: resume && [] } }),
+  refreshToken: ({ token }) => (token === "forged" ? { error: { code: -32001, message: "forged", data: { retry: "never" } } } : { result: {} }),
   busy: () => ({ error: { code: -32010, message: "busy", data: { reason: "unavailable", retry: "same", afterMs: 9000 } } }),
 };
 
@@ -25,6 +26,7 @@ function sockets({ open = true } = {}) {
     static isThere = open;
     readyState = 0;
     asked = [];
+    tokens = [];
 
     constructor(url) {
       if (!url.startsWith("ws")) throw new DOMException("not a URL", "SyntaxError");
@@ -35,6 +37,7 @@ function sockets({ open = true } = {}) {
     send(text) {
       const { id, method, params } = JSON.parse(text);
       this.asked.push(method);
+      if (params.token) this.tokens.push(`${method} ${params.token}`);
       const answer = (answers[method] ?? ((result) => ({ result })))(params);
       setImmediate(() => this.onmessage?.({ data: JSON.stringify({ jsonrpc: "2.0", id, ...answer }) }));
     }
@@ -169,6 +172,33 @@ test("a token that the node does not renew is replaced before it ends", async ()
   }
   await turn();
   assert.deepEqual([socket.asked, tokens], [["join", "refreshToken"], []]);
+  await client.leave();
+});
+
+test("a new token is used while the client joins, has joined or reconnects, unless the node refuses it", async (t) => {
+  t.mock.method(console, "warn", () => {});
+  const WebSocket = sockets();
+  const { made } = WebSocket;
+  const client = new Palaver("ws://node/v1", { WebSocket });
+  const reconnect = (meanwhile = () => {}) => new Promise((resolve) => {
+    made.at(-1).close(1006);
+    const stop = client.on("state", ({ state }) => (state === "joined" ? resolve(stop()) : meanwhile()));
+  });
+  const joining = client.join({ room: "r", token: "first" });
+  while (!made[0]?.tokens.length) await turn();
+  client.setToken("joining");
+  await joining;
+  for (const token of ["joining", "joined", "forged"]) {
+    await client.call("echo");
+    client.setToken(token);
+    await client.call("echo");
+  }
+  await turn();
+  await reconnect();
+  await reconnect(() => client.setToken("reconnecting"));
+  assert.deepEqual(made.map(({ tokens }) => tokens), [
+    ["join first", "refreshToken joining", "refreshToken joined", "refreshToken forged"], ["join joined"], ["join reconnecting"],
+  ]);
   await client.leave();
 });
 

@@ -6,7 +6,11 @@ export type Token = string | (() => string | Promise<string>);
 export declare function holderOf(token: string): string;
 export declare class Credentials {
     #private;
+    /** Whether the application has replaced the token since the client last sent a token to the node. */
+    isUnsent: boolean;
     begin(token: Token): void;
+    /** Use another token for all later attempts, and send it now if the client has joined. If the node refuses it, keep the previous one. */
+    replace(client: Palaver, token: Token): Promise<void>;
     /** Return a token, or the pass for an invitation. The previous one is used again if it was returned at most `maxAgeMs` ago. */
     token(maxAgeMs?: number): Promise<string>;
     /** Release the pass, so that the next client of this browser can use it. */
@@ -17,6 +21,6 @@ export declare class Credentials {
     aged(client: Palaver, token?: string): Promise<void>;
     /** Return whether to renew the TURN credentials, at each half of their remaining lifetime. `now` is the clock of the node, in seconds. */
     aging(servers: readonly RTCIceServer[], now: number): boolean;
-    /** Send a current token to the node, which replies with new TURN credentials. Never rejects: a later heartbeat tries again. */
-    renew(client: Palaver): Promise<void>;
+    /** Send a current token to the node, which replies with new TURN credentials. Return false if the node refuses the token. */
+    renew(client: Palaver): Promise<boolean>;
 }

@@ -2,6 +2,7 @@
 Object.defineProperty(exports, "__esModule", { value: true });
 exports.Credentials = void 0;
 exports.holderOf = holderOf;
+const palaver_errors_js_1 = require("./palaver-errors.js");
 const palaver_pass_js_1 = require("./palaver-pass.js");
 function holderOf(token) {
     try {
@@ -14,25 +15,39 @@ function holderOf(token) {
     }
 }
 class Credentials {
+    isUnsent = false;
+    #supplied = "";
     #token = "";
-    #pass = null;
+    #passes = new Map();
     #latest = { text: "", at: -Infinity };
     #servers = null;
     #next = Infinity;
     begin(token) {
-        this.#token = token;
+        this.#supplied = this.#token = token;
+    }
+    async replace(client, token) {
+        if (token === this.#supplied)
+            return;
+        const previous = this.#token;
+        this.begin(token);
+        this.isUnsent = true;
+        if (client.state === "joined" && !(await this.renew(client)) && this.#token === token)
+            this.#token = previous;
     }
     async token(maxAgeMs = 0) {
         const now = performance.now();
-        if (now - this.#latest.at >= maxAgeMs) {
+        if (this.isUnsent || now - this.#latest.at >= maxAgeMs) {
+            this.isUnsent = false;
             const token = typeof this.#token === "function" ? await this.#token() : this.#token;
-            const text = (0, palaver_pass_js_1.isInvitation)(token) ? (await (this.#pass ??= (0, palaver_pass_js_1.takePass)(token))).text : token;
-            this.#latest = { text, at: now };
+            if ((0, palaver_pass_js_1.isInvitation)(token) && !this.#passes.has(token))
+                this.#passes.set(token, (0, palaver_pass_js_1.takePass)(token));
+            this.#latest = { text: (await this.#passes.get(token))?.text ?? token, at: now };
         }
         return this.#latest.text;
     }
     release() {
-        void this.#pass?.then(({ release }) => release());
+        for (const pass of this.#passes.values())
+            void pass.then(({ release }) => release());
     }
     keep(token) {
         if (token && typeof this.#token === "string")
@@ -59,7 +74,10 @@ class Credentials {
         }
         catch (error) {
             console.warn("no new token or TURN credentials", error);
+            if (error instanceof palaver_errors_js_1.RequestRefused && error.retry === "never")
+                return false;
         }
+        return true;
     }
 }
 exports.Credentials = Credentials;

@@ -215,8 +215,8 @@ class PalaverCall extends palaver_tile_js_1.Base {
         await this.#visit?.toggle(source);
     }
     #renew(token) {
-        if (typeof token === "string" && this.client?.state === "joined")
-            void this.client.call("refreshToken", { token }).catch(() => { });
+        if (token)
+            this.#visit?.setToken(token);
         this.#draw();
     }
     async #ask(name) {

@@ -5,4 +5,6 @@ export declare const canChooseSpeaker: () => boolean;
 export declare const chosenSpeaker: () => string;
 /** Play an element through the chosen speaker, and follow later choices. Return a function that stops this. */
 export declare function playThroughSpeaker(player: HTMLMediaElement): () => void;
+/** Route a media element to the chosen output after it got an audio track. Chromium rejects `setSinkId` for a stream without audio. */
+export declare function restoreSpeaker(player: HTMLMediaElement): void;
 export declare function chooseSpeaker(id: string): void;

@@ -2,6 +2,7 @@
 Object.defineProperty(exports, "__esModule", { value: true });
 exports.chosenSpeaker = exports.canChooseSpeaker = void 0;
 exports.playThroughSpeaker = playThroughSpeaker;
+exports.restoreSpeaker = restoreSpeaker;
 exports.chooseSpeaker = chooseSpeaker;
 const players = new Set();
 let speaker = "";
@@ -11,9 +12,12 @@ const chosenSpeaker = () => speaker;
 exports.chosenSpeaker = chosenSpeaker;
 function playThroughSpeaker(player) {
     players.add(player);
-    if (speaker)
-        apply(player);
+    restoreSpeaker(player);
     return () => void players.delete(player);
+}
+function restoreSpeaker(player) {
+    if (speaker && players.has(player))
+        apply(player);
 }
 function chooseSpeaker(id) {
     speaker = id;

@@ -3,6 +3,7 @@ Object.defineProperty(exports, "__esModule", { value: true });
 exports.Viewer = void 0;
 exports.told = told;
 exports.forget = forget;
+const palaver_speaker_js_1 = require("./palaver-speaker.js");
 const places = new WeakMap();
 const listeners = new WeakMap();
 const areaOf = (shown) => (shown ? shown.width * shown.height : 0);
@@ -42,11 +43,14 @@ class Viewer {
             if (!tracks.includes(track))
                 stream.removeTrack(track);
         const fresh = tracks.flatMap((track) => (track && !old.includes(track) ? [track] : []));
-        const later = fresh.some(({ kind }) => kind === "audio") ? stream.getAudioTracks() : [];
+        const addsAudio = fresh.some(({ kind }) => kind === "audio");
+        const later = addsAudio ? stream.getAudioTracks() : [];
         for (const track of later)
             stream.removeTrack(track);
         for (const track of [...fresh, ...later])
             stream.addTrack(track);
+        if (addsAudio)
+            (0, palaver_speaker_js_1.restoreSpeaker)(this.#video);
         this.look();
         return fresh.length > 0;
     }

@@ -69,6 +69,8 @@ export declare class Visit extends Emitter<VisitEvents> {
     get call(): Call | null;
     /** Join the room. Never rejects: a failure is the `error` of the view. Does not wait for your devices. */
     join(): Promise<void>;
+    /** Replace the token by a newer one for the same identity and room, in any state of the visit. */
+    setToken(token: Where["token"]): void;
     protected makeCall(): ReturnType<typeof callOf>;
     protected makeSending(call: Call): Sending;
     /** Return whether your token and role allow you to send a source. */

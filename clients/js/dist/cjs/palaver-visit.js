@@ -38,6 +38,7 @@ class Visit extends palaver_emitter_js_1.Emitter {
             devices.on("problem", ({ error, missing }) => this.#show({ problem: error.reason ? error : noDevice(missing, error) })),
             devices.on("options", (options) => this.#show({ options })),
             devices.watch(),
+            client.on("youRole", () => this.#show({})),
             client.on("state", ({ state, error = null }) => {
                 if (state === "closed")
                     this.#end(this.#hasLeft ? null : error);
@@ -55,6 +56,10 @@ class Visit extends palaver_emitter_js_1.Emitter {
         const { room, token, name, attributes, call } = this.#where;
         setTimeout(palaver_call_js_1.prepareConnections);
         await this.client.join({ room, token, name: name || undefined, attributes, call, wait: true }).catch(() => { });
+    }
+    setToken(token) {
+        this.#where = { ...this.#where, token };
+        this.client.setToken(token);
     }
     #wait(error) {
         const state = error?.reason === "room_locked" ? "knocking" : "waiting";

@@ -65,6 +65,11 @@ export declare class Palaver extends Emitter<ClientEvents> {
      */
     authenticate(token: Token): Promise<AuthResult>;
     /**
+     * Replace the token that was given to `join` by a newer one for the same identity and room. A joined client sends the new token to the
+     * node at once; a client that waits or reconnects uses the new token for its next attempt.
+     */
+    setToken(token: Token): void;
+    /**
      * Send a request and return its result. The request waits while the client connects, and is sent again after a resume. That is safe
      * because all methods of the protocol are idempotent, if you choose the `id` of what you create. If the node asks for a later attempt,
      * the client makes it within `timeoutMs`.

@@ -91,6 +91,9 @@ class Palaver extends palaver_emitter_js_1.Emitter {
             return result;
         });
     }
+    setToken(token) {
+        void this.#credentials.replace(this, token);
+    }
     async call(method, params = {}, { timeoutMs = CALL_MS } = {}) {
         const ends = Date.now() + timeoutMs;
         for (;;) {
@@ -395,6 +398,8 @@ class Palaver extends palaver_emitter_js_1.Emitter {
         this.#seq = reply.seq;
         for (const message of waiting)
             this.#send(message);
+        if (this.#credentials.isUnsent)
+            void this.#credentials.renew(this);
         const silent = () => this.#socket && this.#lost(this.#socket, 4003, "the server is silent");
         this.#heartbeat.start(reply.session.pingMs, () => this.#beat(), silent, () => this.rttMs ?? 0);
         this.emit("state", { state: "joined", resumed: Boolean(resumed) });

@@ -71,10 +71,9 @@ function useCall(where) {
         };
     }, [url, room, who, devices]);
     (0, react_1.useEffect)(() => {
-        const isNewer = typeof token === "string" && visit?.client.state === "joined";
-        if (isNewer)
-            void visit.client.call("refreshToken", { token }).catch(() => { });
-    }, [token]);
+        if (token && typeof token === "string")
+            visit?.setToken(token);
+    }, [token, visit]);
     const actions = (0, react_1.useMemo)(() => ({
         toggle: async (source) => visit?.toggle(source),
         leave: async () => visit?.leave(),

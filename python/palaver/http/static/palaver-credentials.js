@@ -1,4 +1,5 @@
 /** Credentials of a client and their renewal: the access token, and the user names and passwords of the TURN servers. */
+import { RequestRefused } from "./palaver-errors.js";
 import { isInvitation, takePass } from "./palaver-pass.js";
 /** Return identity and room of a token as one text, by which a page recognises a renewed token. Return other texts unchanged. */
 export function holderOf(token) {
@@ -12,27 +13,45 @@ export function holderOf(token) {
     }
 }
 export class Credentials {
+    /** Whether the application has replaced the token since the client last sent a token to the node. */
+    isUnsent = false;
+    /** Latest token of the application. `#token` differs after the node has renewed or refused this token. */
+    #supplied = "";
     #token = "";
-    #pass = null;
+    /** Passes by invitation code. */
+    #passes = new Map();
     #latest = { text: "", at: -Infinity };
     #servers = null;
     #next = Infinity;
     begin(token) {
-        this.#token = token;
+        this.#supplied = this.#token = token;
+    }
+    /** Use another token for all later attempts, and send it now if the client has joined. If the node refuses it, keep the previous one. */
+    async replace(client, token) {
+        if (token === this.#supplied)
+            return;
+        const previous = this.#token;
+        this.begin(token);
+        this.isUnsent = true;
+        if (client.state === "joined" && !(await this.renew(client)) && this.#token === token)
+            this.#token = previous;
     }
     /** Return a token, or the pass for an invitation. The previous one is used again if it was returned at most `maxAgeMs` ago. */
     async token(maxAgeMs = 0) {
         const now = performance.now();
-        if (now - this.#latest.at >= maxAgeMs) {
+        if (this.isUnsent || now - this.#latest.at >= maxAgeMs) {
+            this.isUnsent = false;
             const token = typeof this.#token === "function" ? await this.#token() : this.#token;
-            const text = isInvitation(token) ? (await (this.#pass ??= takePass(token))).text : token;
-            this.#latest = { text, at: now };
+            if (isInvitation(token) && !this.#passes.has(token))
+                this.#passes.set(token, takePass(token));
+            this.#latest = { text: (await this.#passes.get(token))?.text ?? token, at: now };
         }
         return this.#latest.text;
     }
     /** Release the pass, so that the next client of this browser can use it. */
     release() {
-        void this.#pass?.then(({ release }) => release());
+        for (const pass of this.#passes.values())
+            void pass.then(({ release }) => release());
     }
     /** Store a renewed token for later attempts. Does nothing if the application supplies tokens by a function. */
     keep(token) {
@@ -56,14 +75,17 @@ export class Credentials {
         this.#next = next;
         return true;
     }
-    /** Send a current token to the node, which replies with new TURN credentials. Never rejects: a later heartbeat tries again. */
+    /** Send a current token to the node, which replies with new TURN credentials. Return false if the node refuses the token. */
     async renew(client) {
         try {
             await client.call("refreshToken", { token: await this.token() });
         }
         catch (error) {
-            console.warn("no new token or TURN credentials", error);
+            console.warn("no new token or TURN credentials", error); // a later heartbeat or join tries again
+            if (error instanceof RequestRefused && error.retry === "never")
+                return false;
         }
+        return true;
     }
 }
 /** Return when TURN credentials expire. Their user name begins with that time in seconds (draft-uberti-behave-turn-rest-00). */

@@ -231,10 +231,9 @@ export class PalaverCall extends Base {
     async toggle(source) {
         await this.#visit?.toggle(source);
     }
-    /** Send a renewed token to the node. The call continues even if the node refuses it. */
     #renew(token) {
-        if (typeof token === "string" && this.client?.state === "joined")
-            void this.client.call("refreshToken", { token }).catch(() => { });
+        if (token)
+            this.#visit?.setToken(token);
         this.#draw();
     }
     async #ask(name) {

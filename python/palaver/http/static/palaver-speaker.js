@@ -8,9 +8,13 @@ export const chosenSpeaker = () => speaker;
 /** Play an element through the chosen speaker, and follow later choices. Return a function that stops this. */
 export function playThroughSpeaker(player) {
     players.add(player);
-    if (speaker)
-        apply(player);
+    restoreSpeaker(player);
     return () => void players.delete(player);
+}
+/** Route a media element to the chosen output after it got an audio track. Chromium rejects `setSinkId` for a stream without audio. */
+export function restoreSpeaker(player) {
+    if (speaker && players.has(player))
+        apply(player);
 }
 export function chooseSpeaker(id) {
     speaker = id;

@@ -2,6 +2,7 @@
  * Displayed size of remote videos, so that the media node sends no more pixels than are visible. A `Viewer` measures the element that plays
  * a track, and `told` reports the size to the call.
  */
+import { restoreSpeaker } from "./palaver-speaker.js";
 /** Viewers of each track, with the size in which each one shows it. */
 const places = new WeakMap();
 const listeners = new WeakMap();
@@ -47,12 +48,15 @@ export class Viewer {
             if (!tracks.includes(track))
                 stream.removeTrack(track);
         const fresh = tracks.flatMap((track) => (track && !old.includes(track) ? [track] : []));
+        const addsAudio = fresh.some(({ kind }) => kind === "audio");
         // Chromium plays an audio track that is added beside another one only if the new one comes first.
-        const later = fresh.some(({ kind }) => kind === "audio") ? stream.getAudioTracks() : [];
+        const later = addsAudio ? stream.getAudioTracks() : [];
         for (const track of later)
             stream.removeTrack(track);
         for (const track of [...fresh, ...later])
             stream.addTrack(track);
+        if (addsAudio)
+            restoreSpeaker(this.#video);
         this.look();
         return fresh.length > 0;
     }

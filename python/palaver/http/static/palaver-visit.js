@@ -39,6 +39,7 @@ export class Visit extends Emitter {
             devices.on("problem", ({ error, missing }) => this.#show({ problem: error.reason ? error : noDevice(missing, error) })),
             devices.on("options", (options) => this.#show({ options })),
             devices.watch(),
+            client.on("youRole", () => this.#show({})), // new grants change `maySend`, which is not part of the view
             client.on("state", ({ state, error = null }) => {
                 if (state === "closed")
                     this.#end(this.#hasLeft ? null : error);
@@ -57,6 +58,11 @@ export class Visit extends Emitter {
         const { room, token, name, attributes, call } = this.#where;
         setTimeout(prepareConnections); // after the join request is on its way
         await this.client.join({ room, token, name: name || undefined, attributes, call, wait: true }).catch(() => { }); // the view has the error
+    }
+    /** Replace the token by a newer one for the same identity and room, in any state of the visit. */
+    setToken(token) {
+        this.#where = { ...this.#where, token };
+        this.client.setToken(token);
     }
     #wait(error) {
         const state = error?.reason === "room_locked" ? "knocking" : "waiting";

@@ -121,6 +121,13 @@ export class Palaver extends Emitter {
             return result;
         });
     }
+    /**
+     * Replace the token that was given to `join` by a newer one for the same identity and room. A joined client sends the new token to the
+     * node at once; a client that waits or reconnects uses the new token for its next attempt.
+     */
+    setToken(token) {
+        void this.#credentials.replace(this, token);
+    }
     async call(method, params = {}, { timeoutMs = CALL_MS } = {}) {
         const ends = Date.now() + timeoutMs;
         for (;;) {
@@ -454,6 +461,8 @@ export class Palaver extends Emitter {
         this.#seq = reply.seq;
         for (const message of waiting)
             this.#send(message);
+        if (this.#credentials.isUnsent)
+            void this.#credentials.renew(this); // `setToken` was called while the join was in flight
         const silent = () => this.#socket && this.#lost(this.#socket, 4003, "the server is silent");
         this.#heartbeat.start(reply.session.pingMs, () => this.#beat(), silent, () => this.rttMs ?? 0);
         this.emit("state", { state: "joined", resumed: Boolean(resumed) });
