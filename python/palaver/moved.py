@@ -166,10 +166,11 @@ http.side_port: http.passing_on EVERY_ANSWER=DEFAULT_HEADERS Gateway=palaver.gat
 links.handshake: cluster.link_greeting Greeter=Handshaker Half=LinkConnection NotGreeted=HandshakeError
     framed=with_length prepare=configure_socket
 links.indirect: routing.detours Carried=RelayedMessage Detours=IndirectLinks
-links.link: cluster.link
-links.nats.connection: cluster.nats_connection
-links.nats.discovery: cluster.nats_meetings NatsMeetings=NatsDiscovery
-links.nats.handshake: cluster.nats_greeting Subjects=palaver.links.nats.discovery.Subjects
+links.link: cluster.link LinkFigures=LinkTraffic
+links.nats.connection: cluster.nats_connection NatsOwner=NatsConnectionListener
+links.nats.discovery: cluster.nats_meetings Links=LinkRegistry NatsMeetings=NatsDiscovery
+links.nats.handshake: cluster.nats_greeting Admission=MemberAdmission Call=LinkRequest
+    Subjects=palaver.links.nats.discovery.NatsSubjects
 links.nats.link: cluster.nats_link Missing=PacketStreamError
 links.nats.links: cluster.nats_links
 links.nats.member: cluster.nats_decrees cluster.nats_member NatsDecrees=NatsAuthorityNotices
@@ -195,7 +196,7 @@ node.report: node_report api_of=palaver.admin.NodeApi open_settings=public_setti
     view_of=node_view
 node.state_lock: node_lock DirectoryTaken=StateDirectoryInUse unusable=explain_unusable
 node.wiring: node_directory
-node.worker_handoff: node_siblings Siblings=WorkerHandoff
+node.worker_handoff: node_siblings Client=TransferredClient Hello=WorkerAnnouncement Siblings=WorkerHandoff
 observe: Report=DiagnosticReport Source=MetricSource Summary=GossipSummary
 observe.diagnostic_tool: LATE=LATE_INTERVALS QUIET=QUIET_SHARE Report=DiagnosticReport TURNS=MIN_PROBE_ROUNDS
 observe.logs: KNOWN_EVENTS=MAX_COUNTED_EVENTS REPEATS=MAX_REPEATS
@@ -276,20 +277,22 @@ sharing.clients.remote_clients: routing.hosting routing.visitor Hosting=RemoteCl
 sharing.clients.resume_point: routing.bookmark Bookmark=ResumePoint
 sharing.owner_requests: routing.asking Asking=OwnerRequests
 sharing.ownership: routing.ownership Rooms=LocalRooms
-sharing.records: routing.ruling_marks routing.shared_rulings RulingMarks=RecordDigests mark_of=digest_of
-sharing.replica.replica_sender: routing.copying routing.marks Copying=ReplicaSender Marks=Confirmations
+sharing.records: routing.ruling_marks routing.shared_rulings RulingMarks=RecordDigests SharedRulings=BanReplication
+    mark_of=digest_of
+sharing.replica.replica_sender: routing.copying routing.marks Copying=ReplicaSender Marks=PendingConfirmations
 sharing.replica.replica_store: routing.copies Copies=ReplicaStore Copy=Replica
 sharing.roster: routing.roster
 sharing.router: routing.early routing.router Early=ClusterForwarding
 sharing.takeover: routing.handovers routing.leftovers routing.reunions Handovers=TakeoverLog Leftovers=OrphanedReplicas
     Reunions=PartitionMerger
 sharing.wire: routing.wire Answer=ClaimReply Arrived=ClientAttached Change=ReplicaChange Claim=OwnershipClaim
-    Close=CloseClient Give=ReplicaRequest Given=ReplicaSent Gone=ClientDetached Known=KnownOwner
-    LinkCopy=PeerConnectionCopy Mark=ConfirmationRequest Marked=Confirmation Mine=OwnedRooms Over=NotOwner
-    Pace=ClientBackpressure Parted=MergeOffer Reply=RoomReply Request=RoomRequest Ruled=Rulings
-    RulingsWanted=RulingsRequest Said=ClientMessages SaidCopy=MessageCopy SeatCopy=ParticipantCopy
-    SentOn=ClientRedirected Standing=NodeStatus Taken=MergeDone There=OwnerReply Told=ClientFrames
-    Uncopied=ReplicaDropped Unkept=ReplicaConflict Where=OwnerQuery Yours=Handover
+    Close=CloseClient EventsCopy=ReplicatedEvents Give=ReplicaRequest Given=ReplicaSent Gone=ClientDetached
+    Known=KnownOwner LinkCopy=ReplicatedPeerConnection Mark=ConfirmationRequest Marked=Confirmation Mine=OwnedRooms
+    Over=NotOwner Pace=ClientBackpressure Parted=MergeOffer Piece=MessageFragment Reply=RoomReply Request=RoomRequest
+    RoomCopy=ReplicatedRoom Ruled=BanRecords RulingSums=BanDigestSums RulingsWanted=BanRecordsRequest
+    Said=ClientMessages SaidCopy=ReplicatedMessage SeatCopy=ReplicatedParticipant SentOn=ClientRedirected
+    Standing=NodeStatus Taken=MergeDone There=OwnerReply Told=ClientFrames Uncopied=ReplicaDropped
+    Unkept=ReplicaConflict Where=OwnerQuery Yours=Handover
 signaling.administration: signaling.muting PRIVATE=OWNER_ENABLED_SOURCES mute_by=mute_as unmute_by=unmute_as
 signaling.admission: signaling.attributes signaling.refusals CLASSES=RATE_CLASSES NEEDS=REQUIRED_GRANTS
     Refusals=ErrorLimiter STATES=ALLOWED_STATES Shed=LoadShedding TOLD=BROADCAST_METHODS changed=changed_attributes
@@ -314,7 +317,7 @@ signaling.tokens: signaling.jws signaling.payload signaling.plain_token signalin
     why_not_signed=explain_bad_signature
 webhooks.delivery: Away=ReceiverUnavailable
 webhooks.event_encoder: webhooks.narrator Life=palaver.rooms.observer.RoomIncarnation Narrator=EventEncoder
-    TYPES=TRACK_TYPES
+    Record=JournalRecord TYPES=TRACK_TYPES
 webhooks.http_delivery: webhooks.deliverer CONCURRENCY=palaver.webhooks.delivery.MAX_CONCURRENT_REQUESTS
     Deliverer=HttpDelivery
 webhooks.journal: Settled=DeliveredEvent

@@ -11,7 +11,7 @@ from harness.settings import node_settings
 from palaver.rooms.observer import Observer
 from palaver.settings import EventSettings, WebhookSettings
 from palaver.webhooks import Webhooks
-from palaver.webhooks.event_encoder import Record
+from palaver.webhooks.event_encoder import JournalRecord
 
 
 class WebhookCluster(Cluster):
@@ -29,7 +29,7 @@ class WebhookCluster(Cluster):
         )
         return self.webhooks[name].observe
 
-    def waiting(self, name: str) -> list[Record]:
+    def waiting(self, name: str) -> list[JournalRecord]:
         return [each for each in self.webhooks[name]._journal_writer._buffer if each.body]
 
     def send(self, name: str, most: int = 1000) -> None:

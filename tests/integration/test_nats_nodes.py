@@ -80,8 +80,8 @@ async def test_an_operator_sees_the_members_and_is_told_what_only_gossip_has(tmp
             assert (view["state"], view["members"], view["address"]) == ("member", 2, server.url)
             found = (await b.ask("/v1/cluster/reachability")).json["findings"]
             assert found == ["all 2 members can be reached"]
-            figures = await asyncio.to_thread(metrics, a.http)
-            assert (figures["palaver_cluster_size"], figures["palaver_links_open"]) == (2, 1)
+            traffic = await asyncio.to_thread(metrics, a.http)
+            assert (traffic["palaver_cluster_size"], traffic["palaver_links_open"]) == (2, 1)
             refused = await a.ask("/v1/cluster/leave", "POST", {})
             assert refused.status >= 400 and "this command needs gossip" in refused.text
 

@@ -39,6 +39,7 @@ __all__ = [
     "LogFailed",
     "MediaKind",
     "Member",
+    "MemberChange",
     "Members",
     "MessageSizeError",
     "PartitionEnded",

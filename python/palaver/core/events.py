@@ -12,7 +12,7 @@ from palaver.core.types import Status
 
 
 @dataclass(frozen=True, slots=True)
-class Change:
+class MemberChange:
     """Change of one member's status."""
 
     node_id: str
@@ -23,11 +23,15 @@ class Change:
     incarnation: int
 
 
+Change = MemberChange
+"""Earlier name of MemberChange, which the native core also uses."""
+
+
 @dataclass(frozen=True, slots=True)
 class ViewChanged:
     """The view of the cluster has changed. Each member occurs once per event."""
 
-    changes: tuple[Change, ...]
+    changes: tuple[MemberChange, ...]
 
 
 @dataclass(frozen=True, slots=True)

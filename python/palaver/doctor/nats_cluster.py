@@ -7,7 +7,7 @@ from typing import TYPE_CHECKING
 
 from palaver.doctor.finding import Finding
 from palaver.doctor.nats import check_servers
-from palaver.links.nats.discovery import Subjects
+from palaver.links.nats.discovery import NatsSubjects
 from palaver.links.port import Member
 from palaver.nats_client import ConnectionEnd
 from palaver.settings import ClusterSettings
@@ -19,7 +19,7 @@ if TYPE_CHECKING:
 
 async def check(settings: ClusterSettings, cluster: str, seconds: float) -> list[Finding]:
     """Check the servers. `cluster` is the name of the cluster."""
-    subjects = Subjects(cluster)
+    subjects = NatsSubjects(cluster)
 
     async def talk(client: Client, over: ConnectionEnd) -> list[Finding]:
         """Publish a message that only this client receives."""

@@ -18,7 +18,7 @@ from typing import Any, Final, TypeVar
 from msgspec import Struct
 
 from palaver.core import ClusterDriver, CoreError, DecodeError, NodeMetadata, StoppedError
-from palaver.core import events as told
+from palaver.core import events as cluster_events
 from palaver.errors import SettingsError, StartError
 from palaver.file_owner import explain_file_error
 from palaver.gossip.bootstrap import Address, BootstrapConfig
@@ -37,53 +37,53 @@ LogEntry = tuple[int, str, str, dict[str, Any]]
 _PROBLEM_STATUSES = frozenset({"unreachable", "dead", "banned"})
 
 
-def log_entries(event: told.Event) -> Iterator[LogEntry]:
+def log_entries(event: cluster_events.Event) -> Iterator[LogEntry]:
     """Yield a log message for each change in an event. Broadcasts are not logged; they only concern their listeners."""
     match event:
-        case told.ViewChanged(changes=changes):
+        case cluster_events.ViewChanged(changes=changes):
             for change in changes:
                 yield from _change(change)
-        case told.Suspected(node_id=node, suspect=suspect):
+        case cluster_events.Suspected(node_id=node, suspect=suspect):
             words = "this node misses a member's answers" if suspect else "a member answers this node again"
             yield logging.DEBUG, "suspected" if suspect else "trusted", words, {"member": node}
-        case told.BroadcastsLost(count=count):
+        case cluster_events.BroadcastsLost(count=count):
             words = "broadcasts were lost: the loop was too slow"
             yield logging.WARNING, "broadcastsLost", words, {"count": count}
-        case told.PartitionSuspected(unreachable=unreachable, members=members):
+        case cluster_events.PartitionSuspected(unreachable=unreachable, members=members):
             words = "a partition is suspected: nobody is declared dead"
             facts = {"unreachable": unreachable, "members": members}
             yield logging.WARNING, "partitionSuspected", words, facts
-        case told.PartitionEnded():
+        case cluster_events.PartitionEnded():
             yield logging.INFO, "partitionEnded", "the partition has ended", {}
-        case told.Paused(seconds=seconds):
+        case cluster_events.Paused(seconds=seconds):
             yield logging.WARNING, "paused", "the process stood still", {"seconds": round(seconds, 3)}
-        case told.Blocked(seconds=seconds):
+        case cluster_events.Blocked(seconds=seconds):
             yield logging.WARNING, "blocked", "the loop does not come by", {"seconds": round(seconds, 3)}
-        case told.Unblocked(seconds=seconds):
+        case cluster_events.Unblocked(seconds=seconds):
             yield logging.INFO, "unblocked", "the loop comes by again", {"seconds": round(seconds, 3)}
-        case told.Equivocation(node_id=node):
+        case cluster_events.Equivocation(node_id=node):
             words = "a member has signed two records for one moment"
             yield logging.ERROR, "equivocation", words, {"member": node}
-        case told.IdentityConflict():
+        case cluster_events.IdentityConflict():
             yield logging.ERROR, "identityConflict", "another process uses this node's key", {}
-        case told.Refused(node_id=node, why=why):
+        case cluster_events.Refused(node_id=node, why=why):
             yield logging.WARNING, "refused", "a node was not let in", {"member": node, "why": why}
-        case told.Joined():
+        case cluster_events.Joined():
             yield logging.INFO, "joined", "found the cluster", {}
-        case told.Alone():
+        case cluster_events.Alone():
             yield logging.WARNING, "alone", "no seed or earlier member has answered; alone, trying again", {}
-        case told.LogFailed(why=why):
+        case cluster_events.LogFailed(why=why):
             yield logging.ERROR, "logFailed", "the membership cannot be written to the disk", {"why": why}
-        case told.Stopped(why="banned"):
+        case cluster_events.Stopped(why="banned"):
             words = "an authority has banned this node: it needs a new key to be a member"
             yield logging.ERROR, "stopped", words, {"acknowledged": 0, "why": "banned"}
-        case told.Stopped(acknowledged=acknowledged, why=why):
+        case cluster_events.Stopped(acknowledged=acknowledged, why=why):
             yield logging.INFO, "stopped", "out of the cluster", {"acknowledged": acknowledged, "why": why}
-        case told.BroadcastReceived() | told.LinkOffered():
+        case cluster_events.BroadcastReceived() | cluster_events.LinkOffered():
             return
 
 
-def _change(change: told.Change) -> Iterator[LogEntry]:
+def _change(change: cluster_events.MemberChange) -> Iterator[LogEntry]:
     facts = {
         "member": change.node_id,
         "before": change.before,
@@ -111,7 +111,7 @@ MEMBERS_PER_SECOND: Final = 1_000
 """Number of members checked per second. Checking one takes about 1 µs, so larger clusters are checked less often."""
 
 Broadcast = Callable[[str, bytes], None]
-Watcher = Callable[[told.Event], None]
+Watcher = Callable[[cluster_events.Event], None]
 T = TypeVar("T")
 
 
@@ -253,16 +253,16 @@ class ClusterMember:
         """Whether the node has started and has not left the cluster."""
         return self._running and not self._left
 
-    def members(self) -> list[told.Member]:
+    def members(self) -> list[cluster_events.Member]:
         """Return all members as seen by this node, including itself, or an empty list after it has left."""
-        found: list[told.Member] = self._query_driver(self.driver.members, [])
+        found: list[cluster_events.Member] = self._query_driver(self.driver.members, [])
         return [self._with_link_status(each) for each in found]
 
-    def member(self, node: str) -> told.Member | None:
+    def member(self, node: str) -> cluster_events.Member | None:
         found = self._query_driver(lambda: self.driver.member(node), None)
         return None if found is None else self._with_link_status(found)
 
-    def reachability(self) -> told.Reachability | None:
+    def reachability(self) -> cluster_events.Reachability | None:
         """Return which members this node reaches, or None after it has left."""
         found = self._query_driver(self.driver.reachability, None)
         if found is None:
@@ -274,7 +274,7 @@ class ClusterMember:
             unreachable=tuple(sorted({*found.unreachable, *lost})),
         )
 
-    def _with_link_status(self, member: told.Member) -> told.Member:
+    def _with_link_status(self, member: cluster_events.Member) -> cluster_events.Member:
         """Return the member, with the status "unreachable" if it answers no probe and its link is closed.
 
         Gossip needs the agreement of other members for this status, but in a small cluster all of them may have failed.
@@ -306,8 +306,8 @@ class ClusterMember:
     def on_broadcast(self, listener: Broadcast) -> None:
         """Call `listener(origin, payload)` for each broadcast, except notices of authorities."""
 
-        def hear(event: told.Event) -> None:
-            if isinstance(event, told.BroadcastReceived) and not is_notice(event.payload):
+        def hear(event: cluster_events.Event) -> None:
+            if isinstance(event, cluster_events.BroadcastReceived) and not is_notice(event.payload):
                 listener(event.origin, event.payload)
 
         self.on_event(hear)
@@ -369,16 +369,16 @@ class ClusterMember:
                 except Exception:  # the remaining events must be processed even if one fails
                     log.exception("an event of the cluster could not be handled", extra={"event": type(event).__name__})
 
-    def _handle(self, event: told.Event) -> None:
+    def _handle(self, event: cluster_events.Event) -> None:
         match event:
-            case told.BroadcastReceived(origin=origin, payload=payload):
+            case cluster_events.BroadcastReceived(origin=origin, payload=payload):
                 self.tracker.record_gossip(origin)
                 if is_notice(payload):
                     self._handle_notice(origin, payload)
                 return
-            case told.Suspected(node_id=node_id, suspect=True):
+            case cluster_events.Suspected(node_id=node_id, suspect=True):
                 self.tracker.record_suspicion(node_id)
-            case told.ViewChanged(changes=changes):
+            case cluster_events.ViewChanged(changes=changes):
                 for change in changes:
                     if (member := self.member(change.node_id)) is not None:
                         member_names.set_name(change.node_id, member.name)
@@ -387,9 +387,9 @@ class ClusterMember:
                     elif change.after is None:
                         self.tracker.forget(change.node_id)
                         member_names.remove_name(change.node_id)
-            case told.Alone() | told.Joined():
-                self._is_unanswered = isinstance(event, told.Alone)
-            case told.Stopped(acknowledged=acknowledged, why=why):
+            case cluster_events.Alone() | cluster_events.Joined():
+                self._is_unanswered = isinstance(event, cluster_events.Alone)
+            case cluster_events.Stopped(acknowledged=acknowledged, why=why):
                 self._acknowledged = acknowledged
                 self.is_banned = why == "banned"
                 self._left = True

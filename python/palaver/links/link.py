@@ -11,7 +11,7 @@ from typing import Final, Protocol
 
 from palaver.core import CoreError, PairwiseLinks
 from palaver.links.handshake import LinkConnection
-from palaver.links.port import MAX_MESSAGE_BYTES, MAX_SILENT_HEARTBEATS, SILENCE_SECONDS, LinkFigures
+from palaver.links.port import MAX_MESSAGE_BYTES, MAX_SILENT_HEARTBEATS, SILENCE_SECONDS, LinkTraffic
 from palaver.native import LinkPipe
 
 RESET_ON_CLOSE: Final = struct.pack("ii", 1, 0)
@@ -65,9 +65,9 @@ class Link:
         self._loop.add_reader(self._in, self._read)
         self._loop.add_reader(self._out, self._detect_peer_close)
 
-    def figures(self) -> LinkFigures:
+    def figures(self) -> LinkTraffic:
         pipe = self.pipe
-        return LinkFigures(
+        return LinkTraffic(
             self.member, self._since, pipe.bytes_in, pipe.bytes_out, pipe.messages_in, pipe.messages_out, pipe.waiting
         )
 

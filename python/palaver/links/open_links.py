@@ -7,7 +7,7 @@ from collections import Counter
 from collections.abc import Callable
 from typing import Final, Generic, ParamSpec, Protocol, TypeVar
 
-from palaver.links.port import LinkFigures, LinkListener, Member
+from palaver.links.port import LinkListener, LinkTraffic, Member
 
 log = logging.getLogger(__name__)
 
@@ -19,7 +19,7 @@ class OpenLink(Protocol):
     end_reason: str
     """Reason why the link has ended; empty while it is open."""
 
-    def figures(self) -> LinkFigures: ...
+    def figures(self) -> LinkTraffic: ...
 
 
 L = TypeVar("L", bound=OpenLink)
@@ -35,15 +35,15 @@ class OpenLinks(Generic[L]):
         """Open links by node id. A link is removed when the listener has been notified of its end."""
         self._closed_totals: Counter[str] = Counter()
 
-    def figures(self) -> list[LinkFigures]:
+    def figures(self) -> list[LinkTraffic]:
         """Return the traffic counters of each open link."""
         return [link.figures() for link in self._links.values()]
 
     def totals(self) -> dict[str, int]:
         """Return the sums of the COUNTED figures over all links since the start, including closed ones."""
-        figures = self.figures()
+        traffic = self.figures()
         return {
-            name: self._closed_totals[name] + sum(getattr(each, name) for each in figures) for name in TOTALED_COUNTERS
+            name: self._closed_totals[name] + sum(getattr(each, name) for each in traffic) for name in TOTALED_COUNTERS
         }
 
     def _link(self, to: Member) -> L | None:
@@ -51,8 +51,8 @@ class OpenLinks(Generic[L]):
         return link if link is not None and link.member == to else None
 
     def _remove(self, link: L) -> None:
-        figures = self._links.pop(link.member.node).figures()
-        self._closed_totals.update({name: getattr(figures, name) for name in TOTALED_COUNTERS})
+        traffic = self._links.pop(link.member.node).figures()
+        self._closed_totals.update({name: getattr(traffic, name) for name in TOTALED_COUNTERS})
         log.info("a link was closed: %s", link.end_reason, extra={"member": link.member.node})
 
     def _notify(self, call: Callable[P, None], *args: P.args, **kwargs: P.kwargs) -> None:

@@ -33,7 +33,7 @@ from palaver.signaling.plane import SignalingPlane
 from palaver.webhooks import Webhooks
 
 
-class Admin(NamedTuple):
+class NodeAdmin(NamedTuple):
     api: AdminApi | None
     """API for the operator, or None if it is disabled."""
     answer: RequestHandler
@@ -58,7 +58,7 @@ def create_admin(
     cluster: Membership | None,
     rooms: ClusterRooms | None,
     others: Sequence[Operation],
-) -> Admin:
+) -> NodeAdmin:
     """Create the admin API. `others` are further operations that nodes request from each other."""
     sessions, administration = plane.sessions, plane.administration
     nodes = AdminNodes(rooms, cluster, sessions) if rooms and cluster else None
@@ -82,7 +82,7 @@ def create_admin(
         answer = RequestExecutor(operations, own.notify_participants, nodes.confirm).execute
     rooms_api = AdminApi((*own.operations, *agents.operations, *others), own.notify_participants, nodes)
     if webhooks is None:
-        return Admin(None, answer, events, nodes, rooms_api)
+        return NodeAdmin(None, answer, events, nodes, rooms_api)
     table = [
         *own.operations,
         *BansApi(administration).operations,
@@ -99,4 +99,4 @@ def create_admin(
     elif cluster is not None:
         table += ClusterApi(NatsClusterAdmin(cluster)).operations
     api = AdminApi(table, own.notify_participants, nodes)
-    return Admin(api, answer, events, nodes, rooms_api)
+    return NodeAdmin(api, answer, events, nodes, rooms_api)

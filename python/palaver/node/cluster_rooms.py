@@ -8,7 +8,7 @@ import time
 from collections.abc import Callable
 from typing import Final
 
-from palaver.core import events as told
+from palaver.core import events as cluster_events
 from palaver.gateway import ClientGateway
 from palaver.links.port import NO_OWNER, Member
 from palaver.node.membership import Membership, RoomLinks, links_of
@@ -143,14 +143,14 @@ class ClusterRooms:
                 self.router.replicas.clear()
             await self.links.stop()
 
-    def _handle_event(self, event: told.Event) -> None:
+    def _handle_event(self, event: cluster_events.Event) -> None:
         match event:
-            case told.ViewChanged():
+            case cluster_events.ViewChanged():
                 self._update_members()
-            case told.Joined() | told.Alone():
+            case cluster_events.Joined() | cluster_events.Alone():
                 self._knows_all_members = True
                 self._update_members()
-            case told.Stopped():
+            case cluster_events.Stopped():
                 self.router.replicas.clear()
 
     def _update_members(self) -> None:
@@ -175,7 +175,7 @@ def _call_soon(call: Callable[[], object]) -> None:
     asyncio.get_running_loop().call_soon(call)
 
 
-def _may_link(member: told.Member) -> bool:
+def _may_link(member: cluster_events.Member) -> bool:
     """Return whether a member supports links. Nodes of release 0.1 do not; they keep their rooms and are ignored here."""
     return member.takes_links or member.address is None  # unknown until its record arrives
 

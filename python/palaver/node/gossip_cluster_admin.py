@@ -20,7 +20,7 @@ from palaver.admin.cluster_schemas import (
 )
 from palaver.cluster import ClusterMember, NoticeError
 from palaver.core import CoreError, Status
-from palaver.core import events as told
+from palaver.core import events as cluster_events
 from palaver.errors import SettingsError
 from palaver.node.membership import Membership
 from palaver.observe import DiagnosticReport, DiagnosticTool, Metric, counters, gauges
@@ -154,7 +154,7 @@ class GossipClusterAdmin:
     def _explain_absence(self) -> str:
         return f"this node {'is banned from' if self._member.is_banned else 'has left'} the cluster"
 
-    def _reachability(self) -> told.Reachability | None:
+    def _reachability(self) -> cluster_events.Reachability | None:
         return self._member.reachability()
 
     def _state(self) -> Literal["member", "alone", "left", "banned"]:
@@ -165,7 +165,7 @@ class GossipClusterAdmin:
         return "member" if self._member.why_alone() is None else "alone"
 
 
-def _findings(reach: told.Reachability) -> Iterable[str]:
+def _findings(reach: cluster_events.Reachability) -> Iterable[str]:
     if reach.members == 1:
         yield "this node is alone"
         if reach.seeds in ("asking", "silent"):
@@ -198,7 +198,7 @@ def apply_notice(member: Membership, notice: bytes) -> None:
         raise ProtocolError("unavailable", "the node cannot store the notice") from None
 
 
-def member_view(member: told.Member, own: str, now: float) -> MemberView:
+def member_view(member: cluster_events.Member, own: str, now: float) -> MemberView:
     heard = member.last_heartbeat
     return MemberView(
         node_id=member.node_id,

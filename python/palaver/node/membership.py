@@ -7,9 +7,9 @@ from pathlib import Path
 from typing import Protocol
 
 from palaver.cluster import ClusterMember, Vitals
-from palaver.core import events as told
+from palaver.core import events as cluster_events
 from palaver.gossip.credential_keeper import CredentialKeeper
-from palaver.links.port import LinkFigures, Links
+from palaver.links.port import Links, LinkTraffic
 from palaver.links.tcp import ClusterLinks
 from palaver.nats_client import require_client
 from palaver.settings import ClusterSettings, Settings
@@ -37,11 +37,11 @@ class Membership(Protocol):
 
     async def start(self) -> None: ...
     async def close(self) -> None: ...
-    def members(self) -> list[told.Member]:
+    def members(self) -> list[cluster_events.Member]:
         """Return all known members, possibly including this node."""
 
-    def member(self, node: str) -> told.Member | None: ...
-    def on_event(self, watcher: Callable[[told.Event], None]) -> None:
+    def member(self, node: str) -> cluster_events.Member | None: ...
+    def on_event(self, watcher: Callable[[cluster_events.Event], None]) -> None:
         """Call the watcher for cluster events, at least for ViewChanged, Joined and Alone."""
 
     def why_alone(self) -> str | None: ...
@@ -59,7 +59,7 @@ class Membership(Protocol):
 class RoomLinks(Links, Protocol):
     """Links to other nodes, with their statistics."""
 
-    def figures(self) -> Sequence[LinkFigures]: ...
+    def figures(self) -> Sequence[LinkTraffic]: ...
     def totals(self) -> dict[str, int]: ...
     async def stop(self) -> None: ...
 

@@ -162,10 +162,10 @@ def room_metrics(rooms: ClusterRooms) -> list[Metric]:
         "carried": (len(router.hosted_media), "Number of rooms of other nodes whose media pass through this node."),
     }
     skew = "Seconds by which the clock of this node is ahead of most other nodes; 0 if less than 10 s apart."
-    figures, totals = links.figures(), links.totals()
+    traffic, totals = links.figures(), links.totals()
     open_links = {
-        "open": (len(figures), "Number of links to other nodes."),
-        "waiting_bytes": (sum(each.waiting for each in figures), "Bytes queued for other nodes."),
+        "open": (len(traffic), "Number of links to other nodes."),
+        "waiting_bytes": (sum(each.waiting for each in traffic), "Bytes queued for other nodes."),
     }
     carried = {
         "received_bytes": (totals["bytes_in"], "Bytes received over links since the start."),

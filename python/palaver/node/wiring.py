@@ -23,7 +23,7 @@ from palaver.gateway import ClientGateway
 from palaver.http import KeySets, SidePort
 from palaver.ledger import MemoryLedger, SqliteLedger
 from palaver.node import health_checks, metrics
-from palaver.node.admin import Admin, create_admin
+from palaver.node.admin import NodeAdmin, create_admin
 from palaver.node.agents import AgentDispatcher
 from palaver.node.cluster_rooms import ClusterRooms
 from palaver.node.drain import NodeDrain
@@ -125,7 +125,7 @@ class ClusterDirectory(SingleNodeDirectory):
             router.closed(room)
 
 
-class Tasks:
+class MediaRequestTasks:
     """Set of running tasks. `close` cancels them."""
 
     def __init__(self) -> None:
@@ -159,7 +159,7 @@ class Tasks:
 
 
 @dataclass(frozen=True, slots=True)
-class Parts:
+class NodeParts:
     """Parts of a node that SignalingNode starts, runs and closes."""
 
     live: LiveSettings
@@ -167,7 +167,7 @@ class Parts:
     worker: Worker | None
     lock: StateLock | None
     lag: LoopLag
-    tasks: Tasks
+    tasks: MediaRequestTasks
     ledger: SqliteLedger | MemoryLedger
     spans: SpanExport | None
     webhooks: Webhooks | None
@@ -183,7 +183,7 @@ class Parts:
     cluster: Membership | None
     key_sets: KeySets
     health: HealthReport
-    admin: Admin
+    admin: NodeAdmin
     side_port: SidePort
     reloader: SettingsReloader
 
@@ -192,11 +192,11 @@ class Parts:
         return self.live.tree
 
 
-def create_parts(settings: Settings, source: Callable[[], Settings] | None, worker: Worker | None) -> Parts:
+def create_parts(settings: Settings, source: Callable[[], Settings] | None, worker: Worker | None) -> NodeParts:
     """Create a node, which locks its state directory but does not serve yet. Raises StartError and SettingsError."""
     live = LiveSettings(settings)
     name = settings.node.name or socket.gethostname()
-    lag, tasks = LoopLag(TICK_SECONDS), Tasks()
+    lag, tasks = LoopLag(TICK_SECONDS), MediaRequestTasks()
 
     # Persistent state, and the delivery of events.
     state_dir = settings.node.state_dir
@@ -380,7 +380,7 @@ def create_parts(settings: Settings, source: Callable[[], Settings] | None, work
         cluster=cluster,
         attention=health,
     )
-    return Parts(
+    return NodeParts(
         live=live,
         name=name,
         worker=worker,

@@ -34,7 +34,7 @@ MAX_CLIENTS_PER_TURN: Final = 64
 """Maximum number of clients accepted in one turn of the event loop, as in the gateway."""
 
 
-class Hello(Struct, frozen=True, tag=True, array_like=True):
+class WorkerAnnouncement(Struct, frozen=True, tag="Hello", array_like=True):
     """Announcement of the cluster member that reads the inbox with this number."""
 
     number: int
@@ -42,7 +42,7 @@ class Hello(Struct, frozen=True, tag=True, array_like=True):
     is_answer: bool
 
 
-class Client(Struct, frozen=True, tag=True, array_like=True):
+class TransferredClient(Struct, frozen=True, tag="Client", array_like=True):
     """Client that is handed over. Its socket is attached to the message."""
 
     arrived: wire.ClientAttached
@@ -50,7 +50,7 @@ class Client(Struct, frozen=True, tag=True, array_like=True):
 
 
 _encode = msgspec.msgpack.Encoder().encode
-_decode = msgspec.msgpack.Decoder(Hello | Client).decode
+_decode = msgspec.msgpack.Decoder(WorkerAnnouncement | TransferredClient).decode
 
 
 class WorkerHandoff:
@@ -92,13 +92,13 @@ class WorkerHandoff:
             url = worker_url(self._settings, self._worker, number, connection.host)
             connection.close(CloseCode.SHUTDOWN, f"go to {url}")
             return True
-        client = _encode(Client(arrived, messages))
+        client = _encode(TransferredClient(arrived, messages))
         return len(client) <= MAX_CLIENT_BYTES and connection.hand_over(
             lambda descriptor: self._send(number, client, [descriptor])
         )
 
     def _say_hello(self, number: int, is_answer: bool) -> None:
-        self._send(number, _encode(Hello(self._number, self._own_member, is_answer)), [])
+        self._send(number, _encode(WorkerAnnouncement(self._number, self._own_member, is_answer)), [])
 
     def _send(self, number: int, message: bytes, descriptors: list[int]) -> bool:
         try:
@@ -123,7 +123,7 @@ class WorkerHandoff:
                 self.stop()
                 return
             message = _decode(memoryview(self._buffer)[:size])
-            if isinstance(message, Client):
+            if isinstance(message, TransferredClient):
                 for _, _, descriptor in ancillary:  # missing if this process has no free file descriptors
                     self._adopt(message, socket.socket(fileno=int.from_bytes(descriptor, "little")))
             else:
@@ -134,7 +134,7 @@ class WorkerHandoff:
                 if not message.is_answer:
                     self._say_hello(message.number, is_answer=True)
 
-    def _adopt(self, client: Client, connected: socket.socket) -> None:
+    def _adopt(self, client: TransferredClient, connected: socket.socket) -> None:
         arrived = client.arrived
 
         def begin(connection: WebSocketConnection) -> None:

@@ -26,16 +26,16 @@ BUCKETS: Final = 1024
 """Number of buckets. With 100,000 records, each difference requires the exchange of about a hundred digests."""
 
 
-class Record(Protocol):
+class ReplicatedRecord(Protocol):
     @property
     def stamp(self) -> tuple[object, ...]:
         """Identifier of this version of the record, equal on all nodes."""
 
 
-R = TypeVar("R", bound=Record)
+R = TypeVar("R", bound=ReplicatedRecord)
 
 
-def digest_of(record: Record) -> int:
+def digest_of(record: ReplicatedRecord) -> int:
     return int.from_bytes(blake2b(wire.encode(record.stamp), digest_size=8).digest(), "little")
 
 
@@ -87,7 +87,7 @@ PIECE_BYTES: Final = 64 * 1024
 
 
 class SyncMessages(NamedTuple):
-    """Constructors of the messages for one kind of records; see wire.RulingSums, wire.RulingsRequest and wire.Rulings."""
+    """Constructors of the three messages that synchronize one kind of records."""
 
     sums: Callable[[dict[int, int]], wire.Message]
     request: Callable[[dict[int, list[int]]], wire.Message]
@@ -218,7 +218,7 @@ MAX_CLOCK_SKEW_SECONDS: Final = 10.0
 _decode_ruling = msgspec.msgpack.Decoder(BanRecord).decode
 
 
-class SharedRulings:
+class BanReplication:
     """Connection between the local BanStore and other nodes. `clock` returns monotonic seconds."""
 
     def __init__(
@@ -232,9 +232,9 @@ class SharedRulings:
         """Members with one deviating message so far. A single message may have been delayed by a stall of this node."""
         digests = RecordDigests(rulings.records())
         words = SyncMessages(
-            sums=lambda sums: wire.RulingSums(sums, administration.wall()),
-            request=wire.RulingsRequest,
-            records=lambda records, is_last: wire.Rulings(administration.wall(), records, is_last),
+            sums=lambda sums: wire.BanDigestSums(sums, administration.wall()),
+            request=wire.BanRecordsRequest,
+            records=lambda records, is_last: wire.BanRecords(administration.wall(), records, is_last),
         )
         self.sync = RecordSync(links, digests, words, clock)
         rulings.connect_replication(digests.toggle, self.sync.broadcast, lambda: self.sync.has_others)
@@ -251,14 +251,16 @@ class SharedRulings:
         if self.sync.tick():
             self._rulings.sweep(self._administration.wall())
 
-    def handle_message(self, member: Member, message: wire.RulingSums | wire.RulingsRequest | wire.Rulings) -> None:
+    def handle_message(
+        self, member: Member, message: wire.BanDigestSums | wire.BanRecordsRequest | wire.BanRecords
+    ) -> None:
         match message:
-            case wire.RulingSums(sums=sums, now=now):
+            case wire.BanDigestSums(sums=sums, now=now):
                 self._compare_clocks(member, now)
                 self.sync.compare_sums(member, sums)
-            case wire.RulingsRequest(digests=digests):
+            case wire.BanRecordsRequest(digests=digests):
                 self.sync.send_missing(member, digests)
-            case wire.Rulings(now=now, rulings=rulings):
+            case wire.BanRecords(now=now, rulings=rulings):
                 self._administration.apply_replicated(decode_known(rulings, _decode_ruling), now)
                 if message.is_last:
                     self.sync.request_next(member)
@@ -284,13 +286,13 @@ class SharedRulings:
 _decode_entry = msgspec.msgpack.Decoder(Entry).decode
 
 
-class SharedRegister:
+class RegisterReplication:
     """Connection between the local Register and other nodes. `clock` returns monotonic seconds."""
 
     def __init__(self, links: Links, register: Register, clock: Callable[[], float]) -> None:
         self._register = register
         digests = RecordDigests(register.records())
-        words = SyncMessages(wire.EntrySums, wire.EntriesRequest, wire.Entries)
+        words = SyncMessages(wire.RegisterDigestSums, wire.RegisterEntriesRequest, wire.RegisterEntries)
         self.sync = RecordSync(links, digests, words, clock)
         register.connect_replication(digests.toggle, self.sync.broadcast)
         self.linked, self.unlinked = self.sync.linked, self.sync.unlinked
@@ -300,13 +302,15 @@ class SharedRegister:
         if self.sync.tick():
             self._register.sweep()
 
-    def handle_message(self, member: Member, message: wire.EntrySums | wire.EntriesRequest | wire.Entries) -> None:
+    def handle_message(
+        self, member: Member, message: wire.RegisterDigestSums | wire.RegisterEntriesRequest | wire.RegisterEntries
+    ) -> None:
         match message:
-            case wire.EntrySums(sums=sums):
+            case wire.RegisterDigestSums(sums=sums):
                 self.sync.compare_sums(member, sums)
-            case wire.EntriesRequest(digests=digests):
+            case wire.RegisterEntriesRequest(digests=digests):
                 self.sync.send_missing(member, digests)
-            case wire.Entries(entries=entries):
+            case wire.RegisterEntries(entries=entries):
                 self._register.apply_replicated(decode_known(entries, _decode_entry))
                 if message.is_last:
                     self.sync.request_next(member)

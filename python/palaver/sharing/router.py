@@ -42,7 +42,7 @@ from palaver.sharing.media.media_nodes import MediaNodes
 from palaver.sharing.media.remote_media_node import Promise
 from palaver.sharing.owner_requests import OwnerReplyCallback, OwnerRequests, RequestHandler
 from palaver.sharing.ownership import Ownership
-from palaver.sharing.records import SharedRegister, SharedRulings
+from palaver.sharing.records import BanReplication, RegisterReplication
 from palaver.sharing.replica.replica_sender import ReplicaSender
 from palaver.sharing.replica.replica_store import Replica, ReplicaStore
 from palaver.sharing.roster import PROBE_NUMBER, Roster, StallDetector
@@ -158,8 +158,8 @@ class RoomRouter:
         self.orphans = OrphanedReplicas(links.me, self.replicas, self.owner_requests, later, self.return_suspended)
         self.partition_merger = PartitionMerger(links, self.ownership, self._merge, clock)
         self.takeovers = TakeoverLog(later)
-        self.rulings = SharedRulings(links, plane.administration, plane.rulings, clock)
-        self.register = SharedRegister(links, plane.register, clock)
+        self.rulings = BanReplication(links, plane.administration, plane.rulings, clock)
+        self.register = RegisterReplication(links, plane.register, clock)
         self.hosted_media = hosted_media
         hosted_media.begin(links, plane)
         self.media = MediaNodes(
@@ -463,7 +463,7 @@ class RoomRouter:
         else:
             self._handlers[type(message)](member, message)
 
-    def _handle_piece(self, member: Member, piece: wire.Piece) -> None:
+    def _handle_piece(self, member: Member, piece: wire.MessageFragment) -> None:
         pieces = self._pieces.setdefault(member, bytearray())
         pieces += piece.payload
         if piece.is_last:
@@ -473,7 +473,7 @@ class RoomRouter:
         """Return the handlers by message type. A `match` statement would take up to 16 µs."""
         remote_clients, proxies, ownership = self.remote_clients, self.proxies, self.ownership
         return {
-            wire.Piece: self._handle_piece,
+            wire.MessageFragment: self._handle_piece,
             wire.ClientMessages: lambda member, it: remote_clients.received(member, it.client, it.messages),
             wire.ClientFrames: lambda member, it: proxies.send_frames(member, it.client, it.frames),
             wire.ClientAttached: self._attach_client,
@@ -502,8 +502,11 @@ class RoomRouter:
             wire.MediaReleased: lambda member, it: self.hosted_media.owner_left(member, it.room),
             wire.RoomRequest: self.owner_requests.handle_request,
             wire.RoomReply: self.owner_requests.handle_reply,
-            **dict.fromkeys((wire.RulingSums, wire.RulingsRequest, wire.Rulings), self.rulings.handle_message),
-            **dict.fromkeys((wire.EntrySums, wire.EntriesRequest, wire.Entries), self.register.handle_message),
+            **dict.fromkeys((wire.BanDigestSums, wire.BanRecordsRequest, wire.BanRecords), self.rulings.handle_message),
+            **dict.fromkeys(
+                (wire.RegisterDigestSums, wire.RegisterEntriesRequest, wire.RegisterEntries),
+                self.register.handle_message,
+            ),
             **dict.fromkeys(wire.REPLICA_MESSAGES, self.replicas.apply),
         }
 

@@ -26,7 +26,7 @@ class Message(Struct, frozen=True, tag=True, array_like=True):
     """Roles of the sender and the receiver, in the words of docs/glossary.md. A `member` is any node of the cluster."""
 
 
-class Piece(Message, frozen=True):
+class MessageFragment(Message, frozen=True, tag="Piece"):
     """Part of an encoded message that is too long for a link, such as the join reply for a very large room.
 
     The next part follows directly.
@@ -116,7 +116,7 @@ class NodeStatus(Message, frozen=True, tag="Standing"):
     name: str = ""
     """Display name of the node."""
     reads_answers: bool = False
-    """Whether the sender reads `EventsCopy.answers`. Older releases need a `ParticipantCopy` instead."""
+    """Whether the sender reads `ReplicatedEvents.answers`. Older releases need a `ReplicatedParticipant` instead."""
 
 
 class MediaCall(Message, frozen=True, tag="MediaOrder"):
@@ -267,7 +267,7 @@ class ReplicaChange(Message, frozen=True, tag="Change"):
     count: int
 
 
-class RoomCopy(Message, frozen=True):
+class ReplicatedRoom(Message, frozen=True, tag="RoomCopy"):
     """State of the room itself. Records are encoded structs of rooms/replica.py."""
 
     route = "owner", "successor"
@@ -280,7 +280,7 @@ class RoomCopy(Message, frozen=True):
     record: bytes
 
 
-class ParticipantCopy(Message, frozen=True, tag="SeatCopy"):
+class ReplicatedParticipant(Message, frozen=True, tag="SeatCopy"):
     """State of one participant."""
 
     route = "owner", "successor"
@@ -290,7 +290,7 @@ class ParticipantCopy(Message, frozen=True, tag="SeatCopy"):
     """Encoded participant; None: the participant has left."""
 
 
-class MessageCopy(Message, frozen=True, tag="SaidCopy"):
+class ReplicatedMessage(Message, frozen=True, tag="SaidCopy"):
     """Message of the room's conversation."""
 
     route = "owner", "successor"
@@ -301,7 +301,7 @@ class MessageCopy(Message, frozen=True, tag="SaidCopy"):
     """Encoded message; None: the message is no longer stored."""
 
 
-class PeerConnectionCopy(Message, frozen=True, tag="LinkCopy"):
+class ReplicatedPeerConnection(Message, frozen=True, tag="LinkCopy"):
     """State of a connection between two peers."""
 
     route = "owner", "successor"
@@ -311,7 +311,7 @@ class PeerConnectionCopy(Message, frozen=True, tag="LinkCopy"):
     """Encoded connection between peers; None: the connection has ended."""
 
 
-class EventsCopy(Message, frozen=True):
+class ReplicatedEvents(Message, frozen=True, tag="EventsCopy"):
     """Events that were not replicated as relays by the native core."""
 
     route = "owner", "successor"
@@ -325,7 +325,7 @@ class EventsCopy(Message, frozen=True):
     delivered: list[int] = []
     """Numbers of events that have been delivered to all observers."""
     answers: list[tuple[str, str, int]] = []
-    """Replies to `sendMessage` since the sender's last `ParticipantCopy`: peer id, message id, time."""
+    """Replies to `sendMessage` since the sender's last `ReplicatedParticipant`: peer id, message id, time."""
 
 
 class ConfirmationRequest(Message, frozen=True, tag="Mark"):
@@ -388,7 +388,7 @@ class RoomReply(Message, frozen=True, tag="Reply"):
     body: bytes
 
 
-class RulingSums(Message, frozen=True):
+class BanDigestSums(Message, frozen=True, tag="RulingSums"):
     """Digest sums of the sender's bans and revocations (see RecordDigests). Nodes with equal sums have the same records."""
 
     route = "member", "member"
@@ -397,15 +397,15 @@ class RulingSums(Message, frozen=True):
     """Current time on the sender's clock."""
 
 
-class RulingsRequest(Message, frozen=True, tag="RulingsWanted"):
+class BanRecordsRequest(Message, frozen=True, tag="RulingsWanted"):
     """Request for bans and revocations that the sender lacks, with the digests of its own records by bucket."""
 
     route = "member", "member"
     digests: dict[int, list[int]]
 
 
-class Rulings(Message, frozen=True, tag="Ruled"):
-    """Bans and revocations, including lifted ones: new ones, or the answer to `RulingsRequest`."""
+class BanRecords(Message, frozen=True, tag="Ruled"):
+    """Bans and revocations, including lifted ones: new ones, or the answer to `BanRecordsRequest`."""
 
     route = "member", "member"
     now: float
@@ -415,22 +415,22 @@ class Rulings(Message, frozen=True, tag="Ruled"):
     """Whether this message completes an answer."""
 
 
-class EntrySums(Message, frozen=True):
-    """Digest sums of the sender's prepared rooms and invitations, see `RulingSums`."""
+class RegisterDigestSums(Message, frozen=True, tag="EntrySums"):
+    """Digest sums of the sender's prepared rooms and invitations, see `BanDigestSums`."""
 
     route = "member", "member"
     sums: dict[int, int]
 
 
-class EntriesRequest(Message, frozen=True, tag="EntriesWanted"):
-    """Request for prepared rooms and invitations that the sender lacks, see `RulingsRequest`."""
+class RegisterEntriesRequest(Message, frozen=True, tag="EntriesWanted"):
+    """Request for prepared rooms and invitations that the sender lacks, see `BanRecordsRequest`."""
 
     route = "member", "member"
     digests: dict[int, list[int]]
 
 
-class Entries(Message, frozen=True):
-    """Prepared rooms and invitations, see `Rulings`."""
+class RegisterEntries(Message, frozen=True, tag="Entries"):
+    """Prepared rooms and invitations, see `BanRecords`."""
 
     route = "member", "member"
     entries: list[bytes]
@@ -441,11 +441,11 @@ AnyMessage: Final = Union[tuple(Message.__subclasses__())]  # noqa: UP007 — al
 
 REPLICA_MESSAGES: Final = (
     ReplicaChange,
-    RoomCopy,
-    ParticipantCopy,
-    MessageCopy,
-    PeerConnectionCopy,
-    EventsCopy,
+    ReplicatedRoom,
+    ReplicatedParticipant,
+    ReplicatedMessage,
+    ReplicatedPeerConnection,
+    ReplicatedEvents,
     ReplicaDropped,
 )
 """Messages from a room's owner to its successor."""
@@ -461,7 +461,7 @@ def send(links: Links, to: Member, message: Message) -> None:
         links.send(to, whole)
         return
     for end in range(PIECE_BYTES, len(whole) + PIECE_BYTES, PIECE_BYTES):
-        links.send(to, encode(Piece(whole[end - PIECE_BYTES : end], end >= len(whole))))
+        links.send(to, encode(MessageFragment(whole[end - PIECE_BYTES : end], end >= len(whole))))
 
 
 def send_change(links: Links, to: Member, messages: list[Message]) -> None:

@@ -40,7 +40,7 @@ _FIELDS: Final[dict[object, str]] = {
 """Field of the webhook event for each type of additional data."""
 
 
-class Record(Struct, frozen=True):
+class JournalRecord(Struct, frozen=True):
     """Webhook event for the journal."""
 
     number: int
@@ -67,7 +67,7 @@ class EventEncoder:
         self._no_room = RoomIncarnation(self._new_id("ND"), "", 0)
         """Pseudo-incarnation for events that do not belong to an open room."""
 
-    def encode(self, seen: ObservedEvent) -> Record:
+    def encode(self, seen: ObservedEvent) -> JournalRecord:
         incarnation = self._no_room if seen.is_independent else self._incarnations.get(seen.room)
         if (
             incarnation is not None
@@ -83,19 +83,19 @@ class EventEncoder:
             del self._incarnations[seen.room]
         match seen.event:
             case "moved_here":
-                return Record(self.last, copy(incarnation), self._wall(), b"")
+                return JournalRecord(self.last, copy(incarnation), self._wall(), b"")
             case "moved_away":
                 return self.record_move(copy(incarnation))
             case event:
                 return self._record(incarnation, seen, event, ends or seen.is_independent)
 
-    def encode_again(self, incarnation: RoomIncarnation, seq: int, event: bytes) -> Record:
+    def encode_again(self, incarnation: RoomIncarnation, seq: int, event: bytes) -> JournalRecord:
         """Encode an event that the room's former owner may not have sent to all receivers, with a new number of this node."""
         webhook_event = msgspec.json.decode(event, type=WebhookEvent)
         self.last += 1
         webhook_event.number = self.last
         body = msgspec.json.encode(webhook_event)
-        return Record(
+        return JournalRecord(
             self.last, RoomIncarnation(incarnation.sid, incarnation.room, incarnation.epoch, seq), self._wall(), body
         )
 
@@ -104,7 +104,7 @@ class EventEncoder:
         incarnation = self._incarnations.get(room)
         return None if incarnation is None else incarnation.sid
 
-    def end(self, incarnations: Iterable[RoomIncarnation], reason: str) -> list[Record]:
+    def end(self, incarnations: Iterable[RoomIncarnation], reason: str) -> list[JournalRecord]:
         """Return a "room_finished" event for each incarnation that ends without one, after a crash or at shutdown."""
         return [
             self._record(
@@ -116,17 +116,17 @@ class EventEncoder:
             for incarnation in incarnations
         ]
 
-    def record_move(self, incarnation: RoomIncarnation) -> Record:
+    def record_move(self, incarnation: RoomIncarnation) -> JournalRecord:
         """Return a record that another node continues the incarnation."""
-        return Record(self.last, incarnation, self._wall(), b"", is_last=True)
+        return JournalRecord(self.last, incarnation, self._wall(), b"", is_last=True)
 
-    def end_all(self, reason: str, goes_on: Callable[[str], bool] = lambda room: False) -> list[Record]:
+    def end_all(self, reason: str, goes_on: Callable[[str], bool] = lambda room: False) -> list[JournalRecord]:
         """End the incarnations of all rooms, except those that continue at another node."""
         incarnations, self._incarnations = self._incarnations.values(), {}
         left = [self.record_move(incarnation) for incarnation in incarnations if goes_on(incarnation.room)]
         return left + self.end([incarnation for incarnation in incarnations if not goes_on(incarnation.room)], reason)
 
-    def _record(self, incarnation: RoomIncarnation, seen: ObservedEvent, event: EventName, ends: bool) -> Record:
+    def _record(self, incarnation: RoomIncarnation, seen: ObservedEvent, event: EventName, ends: bool) -> JournalRecord:
         room = WebhookRoom(incarnation.sid, seen.room, incarnation.epoch)
         if isinstance(seen.details, RoomHead):
             room.attributes, room.max_peers = seen.details.attributes, seen.details.max_peers or None
@@ -151,7 +151,7 @@ class EventEncoder:
             changes=seen.changes,
             **more,
         )
-        return Record(self.last, copy(incarnation), created, msgspec.json.encode(webhook_event), ends)
+        return JournalRecord(self.last, copy(incarnation), created, msgspec.json.encode(webhook_event), ends)
 
     def _new_id(self, prefix: str) -> str:
         return f"{prefix}_{self._entropy(9).hex()}"

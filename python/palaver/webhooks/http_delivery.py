@@ -16,7 +16,7 @@ from palaver.webhooks.delivery import log as log
 if TYPE_CHECKING:
     import aiohttp
 
-Convert = Callable[[bytes], bytes | None]
+EventConverter = Callable[[bytes], bytes | None]
 """Function that converts an encoded event to the format of a receiver, or returns None if the receiver does not expect it."""
 CONTENT_TYPE: Final = "application/webhook+json"
 SIGNATURE_REJECTED: Final = frozenset({400, 401, 403})
@@ -43,7 +43,7 @@ class HttpDelivery(Delivery):
         body: Callable[[int], Awaitable[bytes | None]],
         settle: Callable[[tuple[str, int]], None],
         sign: Callable[[bytes], Sequence[str]],
-        convert: Convert | None = None,
+        convert: EventConverter | None = None,
     ) -> None:
         """Create the delivery to one receiver.
 

@@ -20,7 +20,7 @@ import msgspec
 from palaver.database import open_database
 from palaver.errors import StartError
 from palaver.file_owner import explain_file_error
-from palaver.webhooks.event_encoder import Record, RoomIncarnation
+from palaver.webhooks.event_encoder import JournalRecord, RoomIncarnation
 
 log = logging.getLogger(__name__)
 
@@ -142,7 +142,7 @@ class Journal:
         row = self._database.execute("SELECT life FROM ended WHERE room = ?", (room,)).fetchone()
         return None if row is None else row[0]
 
-    def write(self, records: Sequence[Record], settled: Sequence[DeliveredEvent]) -> None:
+    def write(self, records: Sequence[JournalRecord], settled: Sequence[DeliveredEvent]) -> None:
         """Store events and update the queues in one transaction. Can be repeated safely. Raises OSError on failure."""
         database = self._database
         try:
@@ -152,7 +152,7 @@ class Journal:
         except sqlite3.Error as error:
             raise OSError(errno.EIO, str(error)) from error
 
-    def _write(self, records: Sequence[Record], settled: Sequence[DeliveredEvent]) -> None:
+    def _write(self, records: Sequence[JournalRecord], settled: Sequence[DeliveredEvent]) -> None:
         database = self._database
         for record in records:
             life = record.incarnation

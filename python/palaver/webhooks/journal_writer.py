@@ -9,7 +9,7 @@ from collections.abc import Callable
 from concurrent.futures import ThreadPoolExecutor
 from typing import Final, TypeVar
 
-from palaver.webhooks.event_encoder import Record
+from palaver.webhooks.event_encoder import JournalRecord
 from palaver.webhooks.journal import DeliveredEvent, Journal
 
 log = logging.getLogger(__name__)
@@ -27,7 +27,7 @@ class JournalWriter:
     disk, in order. If the disk fails, at most `bound` events are buffered in memory; further ones are lost and counted.
     """
 
-    def __init__(self, journal: Journal, bound: int, written: Callable[[list[Record]], None]) -> None:
+    def __init__(self, journal: Journal, bound: int, written: Callable[[list[JournalRecord]], None]) -> None:
         self.problem: str | None = None
         """Description of the problem while events cannot be stored, otherwise None."""
         self.lost = 0
@@ -35,12 +35,12 @@ class JournalWriter:
         self._bound = bound
         self._written = written
         self._thread = ThreadPoolExecutor(1, "events")
-        self._buffer: deque[Record] = deque()
+        self._buffer: deque[JournalRecord] = deque()
         self._settled: list[DeliveredEvent] = []
         self._wake = asyncio.Event()
         self._closed = False
 
-    def add(self, record: Record) -> None:
+    def add(self, record: JournalRecord) -> None:
         if len(self._buffer) >= self._bound:
             self.lost += 1
             return

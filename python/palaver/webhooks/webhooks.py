@@ -22,8 +22,8 @@ from palaver.settings import EventSettings, WebhookSettings
 from palaver.settings.groups import receiver_names
 from palaver.shared_secrets import secret_variants
 from palaver.webhooks.delivery import DISCARDED_HELP, Delivery
-from palaver.webhooks.event_encoder import EventEncoder, Record, RoomIncarnation
-from palaver.webhooks.http_delivery import Convert, HttpDelivery
+from palaver.webhooks.event_encoder import EventEncoder, JournalRecord, RoomIncarnation
+from palaver.webhooks.http_delivery import EventConverter, HttpDelivery
 from palaver.webhooks.journal import DeliveredEvent, Journal
 from palaver.webhooks.journal_writer import JournalWriter
 from palaver.webhooks.nats_delivery import NATS_RECEIVER, NatsDelivery
@@ -165,7 +165,7 @@ class Webhooks:
         secret: Callable[[], str],
         events: EventSettings,
         left: Sequence[str] = (),
-        convert: Convert | None = None,
+        convert: EventConverter | None = None,
     ) -> None:
         """`left` contains state directories of former worker processes, whose unsent events are sent, too.
 
@@ -223,7 +223,7 @@ class Webhooks:
                 self._store(self._encoder.encode_again(seen.incarnation, seq, event), room)
         self._store(self._encoder.encode(seen), room)
 
-    def _store(self, record: Record, room: UndeliveredEvents | None) -> None:
+    def _store(self, record: JournalRecord, room: UndeliveredEvents | None) -> None:
         if room is not None and record.body:
             self._retention.add(record.number, record.incarnation.seq, record.body, room)
         self._journal_writer.add(record)
@@ -375,7 +375,7 @@ class Webhooks:
         self._journal_writer.mark_done(event)
         self._retention.confirm(event[1])
 
-    def _written(self, records: list[Record]) -> None:
+    def _written(self, records: list[JournalRecord]) -> None:
         for record in records:
             self._retention.confirm(record.number)
         if records:

@@ -10,8 +10,8 @@ import pytest
 from palaver.cluster import Authority
 from palaver.core import CoreError, KeyManager, PairwiseLinks, ProductionNode, sign_ticket
 from palaver.gossip.credential_keeper import CredentialKeeper
-from palaver.links.nats.discovery import Subjects
-from palaver.links.nats.handshake import Admission, Greeting
+from palaver.links.nats.discovery import NatsSubjects
+from palaver.links.nats.handshake import Greeting, MemberAdmission
 from palaver.links.port import Member
 from palaver.settings.groups import ClusterSettings
 
@@ -22,10 +22,10 @@ def invited(directory: Path, authority: Authority, name: str) -> CredentialKeepe
 
 
 def test_a_greeting_says_whose_it_is(tmp_path: Path) -> None:
-    admission = Admission(CredentialKeeper(ClusterSettings(), tmp_path), 77)
+    admission = MemberAdmission(CredentialKeeper(ClusterSettings(), tmp_path), 77)
     keeper = CredentialKeeper(ClusterSettings(), tmp_path)
     assert admission.sender_of(admission.greeting) == Member(keeper.keys.node_id, 77)
-    other = Admission(CredentialKeeper(ClusterSettings(name="other"), None), 1)
+    other = MemberAdmission(CredentialKeeper(ClusterSettings(name="other"), None), 1)
     with pytest.raises(CoreError):
         admission.sender_of(other.greeting)
 
@@ -33,7 +33,7 @@ def test_a_greeting_says_whose_it_is(tmp_path: Path) -> None:
 def test_tickets_count_as_the_engine_counts_them(tmp_path: Path) -> None:
     authority = Authority.create(tmp_path / "authority", "garden")
     keeper = invited(tmp_path, authority, "a")
-    mine = Admission(keeper, 1)
+    mine = MemberAdmission(keeper, 1)
     keys, soon = KeyManager(), int(time.time()) + 100
     signer = KeyManager(
         bytes.fromhex(next((tmp_path / "authority").glob("*.key")).read_text().strip())
@@ -58,9 +58,9 @@ def test_tickets_count_as_the_engine_counts_them(tmp_path: Path) -> None:
 
 
 def test_listed_keys_count_and_the_own_one(tmp_path: Path) -> None:
-    listed, stranger = (Admission(CredentialKeeper(ClusterSettings(), None), 1) for _ in range(2))
+    listed, stranger = (MemberAdmission(CredentialKeeper(ClusterSettings(), None), 1) for _ in range(2))
     key = listed.greeting.hello[56:88].hex()
-    admission = Admission(CredentialKeeper(ClusterSettings(admission="keys", keys=(key,)), None), 1)
+    admission = MemberAdmission(CredentialKeeper(ClusterSettings(admission="keys", keys=(key,)), None), 1)
     assert admission.refusal_reason(listed.greeting) is None
     assert admission.refusal_reason(admission.greeting) is None
     assert admission.refusal_reason(stranger.greeting) == "its key is not on the list"
@@ -68,7 +68,7 @@ def test_listed_keys_count_and_the_own_one(tmp_path: Path) -> None:
 
 def test_a_cluster_name_is_one_word_of_a_subject() -> None:
     for name in ("palaver", "a.b", "*", ">", "x/y%z", "all"):
-        subject = Subjects(name).of(Member("n", 5), "packet")
+        subject = NatsSubjects(name).of(Member("n", 5), "packet")
         assert subject.count(".") == 4
         assert not set("*> ") & set(subject)
-    assert Subjects("a.b").prefix != Subjects("a%2Eb").prefix
+    assert NatsSubjects("a.b").prefix != NatsSubjects("a%2Eb").prefix

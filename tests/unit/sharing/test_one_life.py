@@ -12,14 +12,14 @@ import pytest
 from harness.nodes import Cluster
 from harness.takeover import drain
 from palaver.rooms.observer import Observer
-from palaver.webhooks.event_encoder import EventEncoder, Record
+from palaver.webhooks.event_encoder import EventEncoder, JournalRecord
 
 
 class Narrated(Cluster):
     """What every node keeps for its webhooks."""
 
     def __init__(self, *names: str) -> None:
-        self.records: list[tuple[str, Record]] = []
+        self.records: list[tuple[str, JournalRecord]] = []
         super().__init__(*names)
 
     def observer_at(self, name: str) -> Observer:

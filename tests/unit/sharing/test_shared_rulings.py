@@ -209,7 +209,7 @@ def test_little_is_said_where_nodes_know_the_same(monkeypatch: pytest.MonkeyPatc
     cluster.start("b")
     cluster.advance(1.0)
     assert {len(each) for each in bans(cluster).values()} == {5001}
-    told = [each for message in said if isinstance(each := wire.decode(message), wire.Rulings)]
+    told = [each for message in said if isinstance(each := wire.decode(message), wire.BanRecords)]
     assert sum(len(each.rulings) for each in told) == 1
     assert sum(map(len, said)) < 50_000
 
@@ -248,6 +248,6 @@ def test_a_ban_of_another_node_holds_before_a_full_disk_takes_it() -> None:
 
 
 def test_a_ruling_of_a_kind_that_only_a_later_release_has_is_passed_over(cluster: Cluster) -> None:
-    message = wire.Rulings(0.0, [wire.encode({"id": "x", "kind": "warn"}), b"\xc1"])
+    message = wire.BanRecords(0.0, [wire.encode({"id": "x", "kind": "warn"}), b"\xc1"])
     cluster.nodes["a"].router.received(cluster.nodes["b"].member, [wire.encode(message)])
     assert {len(each) for each in bans(cluster).values()} == {0}

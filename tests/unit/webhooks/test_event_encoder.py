@@ -9,7 +9,7 @@ import msgspec
 
 from harness.plane import Stage
 from palaver.rooms.observer import ObservedEvent
-from palaver.webhooks.event_encoder import EventEncoder, Record, RoomIncarnation
+from palaver.webhooks.event_encoder import EventEncoder, JournalRecord, RoomIncarnation
 
 NOW = 1_700_000_000.5
 
@@ -18,7 +18,7 @@ def narrator(last: int = 0) -> EventEncoder:
     return EventEncoder("node-1", last, lambda: NOW, random.Random(1).randbytes)
 
 
-def body(record: Record) -> dict[str, Any]:
+def body(record: JournalRecord) -> dict[str, Any]:
     decoded: dict[str, Any] = msgspec.json.decode(record.body)
     return decoded
 

@@ -9,14 +9,14 @@ from pathlib import Path
 import pytest
 
 from palaver.errors import StartError
-from palaver.webhooks.event_encoder import Record, RoomIncarnation
+from palaver.webhooks.event_encoder import JournalRecord, RoomIncarnation
 from palaver.webhooks.journal import Journal
 
 URLS = ("http://one", "http://two")
 
 
-def record(number: int, sid: str = "RM_a", seq: int = 1, ends: bool = False) -> Record:
-    return Record(number, RoomIncarnation(sid, "room", 1, seq), 100.0 + number, b'{"n":%d}' % number, ends)
+def record(number: int, sid: str = "RM_a", seq: int = 1, ends: bool = False) -> JournalRecord:
+    return JournalRecord(number, RoomIncarnation(sid, "room", 1, seq), 100.0 + number, b'{"n":%d}' % number, ends)
 
 
 def numbers(journal: Journal, url: str) -> list[int]:
@@ -62,7 +62,7 @@ def test_a_life_is_read_backwards_by_the_numbers_that_its_events_have_in_it() ->
     journal = Journal(None, URLS, 10)
     lives = [("RM_a", 1), ("RM_b", 1), ("RM_a", 2), ("RM_b", 2), ("RM_a", 6), ("RM_a", 7)]
     for number, (sid, seq) in enumerate(lives, 1):
-        journal.write([Record(number, RoomIncarnation(sid, "room", 1, seq), 1.0, b'{"seq":%d}' % seq)], [])
+        journal.write([JournalRecord(number, RoomIncarnation(sid, "room", 1, seq), 1.0, b'{"seq":%d}' % seq)], [])
     for before, seqs in ((None, [2, 6, 7]), (9, [2, 6, 7]), (7, [1, 2, 6]), (5, [1, 2]), (2, [1]), (1, [])):
         assert journal.incarnation_page("RM_a", before, 3) == [b'{"seq":%d}' % seq for seq in seqs]
 
@@ -118,10 +118,10 @@ def test_what_was_acknowledged_outlives_a_kill(tmp_path: Path) -> None:
 import itertools
 from pathlib import Path
 from palaver.webhooks.journal import Journal
-from palaver.webhooks.event_encoder import Life, Record
+from palaver.webhooks.event_encoder import Life, JournalRecord
 journal = Journal(Path({str(path)!r}), {URLS!r}, 100000)
 for number in itertools.count(1):
-    journal.write([Record(number, Life("RM_a", "room", 1, number), 0.0, b"{{}}")], [])
+    journal.write([JournalRecord(number, Life("RM_a", "room", 1, number), 0.0, b"{{}}")], [])
     print(number, flush=True)
 """
     with subprocess.Popen([sys.executable, "-c", endless], stdout=subprocess.PIPE, text=True) as writer:

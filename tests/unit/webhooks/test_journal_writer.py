@@ -8,7 +8,7 @@ from collections.abc import Sequence
 import pytest
 
 from palaver.webhooks import recorder as module
-from palaver.webhooks.event_encoder import Record, RoomIncarnation
+from palaver.webhooks.event_encoder import JournalRecord, RoomIncarnation
 from palaver.webhooks.journal import DeliveredEvent, Journal
 from palaver.webhooks.journal_writer import JournalWriter
 
@@ -22,15 +22,15 @@ class Disk(Journal):
         self.refused = asyncio.Event()
         self.loop = asyncio.get_running_loop()
 
-    def write(self, records: Sequence[Record], settled: Sequence[DeliveredEvent]) -> None:
+    def write(self, records: Sequence[JournalRecord], settled: Sequence[DeliveredEvent]) -> None:
         if self.full:
             self.loop.call_soon_threadsafe(self.refused.set)
             raise OSError(28, "database or disk is full")
         super().write(records, settled)
 
 
-def record(number: int) -> Record:
-    return Record(number, RoomIncarnation("RM_a", "room", 1, number), 0.0, b"{}")
+def record(number: int) -> JournalRecord:
+    return JournalRecord(number, RoomIncarnation("RM_a", "room", 1, number), 0.0, b"{}")
 
 
 async def test_a_full_disk_is_said_and_got_over(monkeypatch: pytest.MonkeyPatch) -> None:
@@ -38,7 +38,7 @@ async def test_a_full_disk_is_said_and_got_over(monkeypatch: pytest.MonkeyPatch)
     written: asyncio.Queue[int] = asyncio.Queue()
     disk = Disk()
 
-    def note(records: list[Record]) -> None:
+    def note(records: list[JournalRecord]) -> None:
         for each in records:
             written.put_nowait(each.number)
 

@@ -11,7 +11,7 @@ from palaver.node.event_delivery import abandoned_journals
 from palaver.rooms.observer import ObservedEvent, RoomIncarnation
 from palaver.settings import EventSettings, NodeSettings, Settings, WebhookSettings, Worker, worker_settings
 from palaver.webhooks import Webhooks
-from palaver.webhooks.event_encoder import Record
+from palaver.webhooks.event_encoder import JournalRecord
 from palaver.webhooks.journal import Journal
 
 
@@ -53,7 +53,7 @@ async def test_a_crash_ends_the_rooms_at_the_next_start(tmp_path: Path) -> None:
 
 async def test_a_ban_says_nothing_of_a_room_that_a_crash_has_left_behind(tmp_path: Path) -> None:
     journal = Journal(tmp_path / "events.sqlite", (), 10)
-    journal.write([Record(1, RoomIncarnation("RM_a", "room", 1, 1), 0.0, b"{}")], [])
+    journal.write([JournalRecord(1, RoomIncarnation("RM_a", "room", 1, 1), 0.0, b"{}")], [])
     journal.close()
     again = begin(tmp_path)
     again.observe(ObservedEvent("participant_banned", "room", 0, is_independent=True))
@@ -106,7 +106,7 @@ def test_each_journal_that_is_left_has_one_heir(tmp_path: Path) -> None:
     for name in ("", "node-1", "node-2", "node-3", "other"):
         journal = Journal(tmp_path / name / "events.sqlite", ("http://one",), 10)
         if name != "other":
-            journal.write([Record(1, RoomIncarnation("RM_a", "room", 1, 1), 0.0, b"{}")], [])
+            journal.write([JournalRecord(1, RoomIncarnation("RM_a", "room", 1, 1), 0.0, b"{}")], [])
         journal.close()
     shared = Settings(node=NodeSettings(state_dir=str(tmp_path)))
     assert abandoned_journals(shared, None) == [str(tmp_path / f"node-{number}") for number in (1, 2, 3)]

@@ -29,7 +29,7 @@ MIN_PAYLOAD_BYTES: Final = 2_048
 """Minimum `max_payload` of the server, in bytes. A greeting with its introduction takes up to half of this."""
 
 
-class NatsOwner(Protocol):
+class NatsConnectionListener(Protocol):
     """Receiver of messages and connection events, called on the event loop."""
 
     def connected(self) -> None:
@@ -46,7 +46,9 @@ class NatsOwner(Protocol):
 class NatsConnection:
     """Connection to the NATS server. Call `start` first, then `check_server` every HEARTBEAT_SECONDS, and `close` at the end."""
 
-    def __init__(self, settings: ClusterSettings, name: str, subjects: tuple[str, ...], owner: NatsOwner) -> None:
+    def __init__(
+        self, settings: ClusterSettings, name: str, subjects: tuple[str, ...], owner: NatsConnectionListener
+    ) -> None:
         """Subscribe to `subjects`. The last one must end with `*` and also receives the marks that confirm earlier messages."""
         self._settings = settings
         self._name = name

@@ -17,10 +17,10 @@ from palaver.gossip.credential_keeper import CredentialKeeper
 from palaver.links.nats.connection import NatsConnection
 from palaver.links.nats.handshake import (
     INTRODUCTION,
-    Admission,
-    Call,
     Greeting,
     Introduction,
+    LinkRequest,
+    MemberAdmission,
 )
 from palaver.links.nats.link import NatsLink
 from palaver.links.port import Member
@@ -40,7 +40,7 @@ REFUSAL_LOG_SECONDS: Final = 60.0
 """Minimum interval between log messages about refused nodes, in seconds."""
 
 
-class Subjects:
+class NatsSubjects:
     """Subjects of one cluster. A NATS administrator can restrict everything below `prefix` to its nodes."""
 
     def __init__(self, cluster: str) -> None:
@@ -52,7 +52,7 @@ class Subjects:
         return f"{self.prefix}.{member.node}.{member.life}.{what}"
 
 
-class Links(Protocol):
+class LinkRegistry(Protocol):
     connection: NatsConnection
 
     def link_with(self, node: str) -> NatsLink | None: ...
@@ -72,9 +72,11 @@ class _PendingCall(Struct):
 class NatsDiscovery:
     """Handshakes with other members. The `handle_…` methods raise CoreError or DecodeError for invalid messages."""
 
-    def __init__(self, keeper: CredentialKeeper, banned: Container[str], me: Member, name: str, links: Links) -> None:
-        self.subjects = Subjects(keeper.cluster)
-        self.admission = Admission(keeper, me.life, banned)
+    def __init__(
+        self, keeper: CredentialKeeper, banned: Container[str], me: Member, name: str, links: LinkRegistry
+    ) -> None:
+        self.subjects = NatsSubjects(keeper.cluster)
+        self.admission = MemberAdmission(keeper, me.life, banned)
         self.pairwise = self.admission.pairwise
         self._me = me
         self._name = name
@@ -172,13 +174,13 @@ class NatsDiscovery:
     def _call(self, member: Member, greeting: Greeting) -> None:
         link = secrets.randbits(63)
         self._pending_calls[member.node] = _PendingCall(member, greeting, link)
-        call = Call(self.admission.greeting, self._introduction(member, link))
+        call = LinkRequest(self.admission.greeting, self._introduction(member, link))
         self._links.connection.publish(self.subjects.of(member, "call"), encode(call))
 
     def _introduction(self, member: Member, link: int) -> bytes:
         return self.pairwise.seal(member.node, encode(Introduction(link, self._name)), type=INTRODUCTION)
 
-    def handle_call(self, call: Call) -> None:
+    def handle_call(self, call: LinkRequest) -> None:
         member = self._admit(call.greeting)
         if member is None or member.node > self._me.node:
             return

@@ -1,7 +1,7 @@
 """Handshake of links over NATS, and the admission of members.
 
 Each node regularly publishes a `Greeting` to all others. A node without a link to the sender replies with its own. Once both
-have the other's greeting, the node with the smaller id sends a `Call` with an encrypted `Introduction`, and the other one
+have the other's greeting, the node with the smaller id sends a `LinkRequest` with an encrypted `Introduction`, and the other one
 replies with its own `Introduction`. Anybody can send or replay greetings. Encrypted messages can only come from their sender,
 and are accepted once.
 """
@@ -36,7 +36,7 @@ class Greeting(Struct, frozen=True):
     version: int = VERSION
 
 
-class Call(Struct, frozen=True):
+class LinkRequest(Struct, frozen=True):
     greeting: Greeting
     introduction: bytes
     """Encrypted Introduction."""
@@ -49,7 +49,7 @@ class Introduction(Struct, frozen=True):
     """Name of the node."""
 
 
-class Admission:
+class MemberAdmission:
     """Admission of members by the same rules as in the gossip (rust/gossip/src/engine/admission.rs)."""
 
     def __init__(self, keeper: CredentialKeeper, life: int, banned: Container[str] = ()) -> None:

@@ -27,7 +27,14 @@ from palaver.core import CoreError
 from palaver.gossip.credential_keeper import CredentialKeeper
 from palaver.links.nats.connection import NatsConnection
 from palaver.links.nats.discovery import NatsDiscovery
-from palaver.links.nats.handshake import AUTHORITY_NOTICE, INTRODUCTION, TICKET_RENEWAL, Call, Greeting, Introduction
+from palaver.links.nats.handshake import (
+    AUTHORITY_NOTICE,
+    INTRODUCTION,
+    TICKET_RENEWAL,
+    Greeting,
+    Introduction,
+    LinkRequest,
+)
 from palaver.links.nats.link import DATA, LINK_ABORTED, LINK_CLOSED, NODE_LEFT, NatsLink, PacketType
 from palaver.links.nats.roster import NatsRoster
 from palaver.links.open_links import OpenLinks
@@ -162,7 +169,7 @@ class NatsLinks(OpenLinks[NatsLink]):
                 case "greeting":
                     self.discovery.handle_greeting(decode(payload, type=Greeting))
                 case "call":
-                    self.discovery.handle_call(decode(payload, type=Call))
+                    self.discovery.handle_call(decode(payload, type=LinkRequest))
         except (CoreError, DecodeError) as error:
             log.debug("ignored an invalid message over NATS: %s", error)
 

@@ -12,7 +12,7 @@ from pathlib import Path
 from typing import Final
 
 from palaver.core import CoreError, PairwiseLinks, StateStore
-from palaver.core import events as told
+from palaver.core import events as cluster_events
 from palaver.errors import SettingsError, StartError
 from palaver.gossip.credential_keeper import CredentialKeeper
 from palaver.gossip.notice import NoticeError, is_notice
@@ -99,7 +99,7 @@ class NatsMember:
         self.advertised = reached_at
         self._settings = settings
         self._directory = directory
-        self._watchers: list[Callable[[told.Event], None]] = []
+        self._watchers: list[Callable[[cluster_events.Event], None]] = []
         self._roster = NatsRoster(self._notify_watchers)
         self._notices = NatsAuthorityNotices(self.keeper, directory)
         self._links: NatsLinks | None = None
@@ -132,24 +132,24 @@ class NatsMember:
         assert self._links is not None, "it has started"
         return self._links
 
-    def on_event(self, watcher: Callable[[told.Event], None]) -> None:
+    def on_event(self, watcher: Callable[[cluster_events.Event], None]) -> None:
         """Call a function whenever members join or leave."""
         self._watchers.append(watcher)
 
-    def _notify_watchers(self, event: told.Event) -> None:
+    def _notify_watchers(self, event: cluster_events.Event) -> None:
         for watcher in self._watchers:
             try:
                 watcher(event)
             except Exception:  # an error in one watcher must not break the links
                 log.exception("a change of the membership could not be handled")
 
-    def members(self) -> list[told.Member]:
+    def members(self) -> list[cluster_events.Member]:
         """Return all known members, including this node."""
         if self._links is None:
             return []
         return [as_gossip_member(self._links.me, self.name, True), *self._roster.members()]
 
-    def member(self, node: str) -> told.Member | None:
+    def member(self, node: str) -> cluster_events.Member | None:
         return next((each for each in self.members() if each.node_id == node), None)
 
     def why_alone(self) -> str | None:

@@ -13,7 +13,7 @@ from typing import Final
 from msgspec import Struct
 
 from palaver.core import Status
-from palaver.core import events as told
+from palaver.core import events as cluster_events
 from palaver.links.port import HEARTBEAT_SECONDS, Member
 from palaver.observe import member_names
 
@@ -33,7 +33,7 @@ class _KnownMember(Struct):
 class NatsRoster:
     """List of members that NatsLinks updates. `changed` receives the same events as from a ClusterDriver."""
 
-    def __init__(self, changed: Callable[[told.Event], None]) -> None:
+    def __init__(self, changed: Callable[[cluster_events.Event], None]) -> None:
         self._changed = changed
         self._known: dict[str, _KnownMember] = {}
         self._heartbeats_left: int | None = None
@@ -43,7 +43,7 @@ class NatsRoster:
     def has_missing_members(self) -> bool:
         return any(not member.is_linked for member in self._known.values())
 
-    def members(self) -> list[told.Member]:
+    def members(self) -> list[cluster_events.Member]:
         """Return all members except this node."""
         return [as_gossip_member(member.member, member.name, member.is_linked) for member in self._known.values()]
 
@@ -71,7 +71,7 @@ class NatsRoster:
         if self._heartbeats_left:
             self._heartbeats_left -= 1
             if not self._heartbeats_left:
-                self._changed(told.Joined() if self._known else told.Alone())
+                self._changed(cluster_events.Joined() if self._known else cluster_events.Alone())
         present = 1 + sum(member.is_linked for member in self._known.values())
         for node, member in list(self._known.items()):
             member.missing_heartbeats = 0 if member.is_linked else member.missing_heartbeats + 1
@@ -81,13 +81,13 @@ class NatsRoster:
 
     def _report(self) -> None:
         if self._heartbeats_left == 0:
-            self._changed(told.ViewChanged(()) if self._known else told.Alone())
+            self._changed(cluster_events.ViewChanged(()) if self._known else cluster_events.Alone())
 
 
-def as_gossip_member(member: Member, name: str, is_here: bool) -> told.Member:
+def as_gossip_member(member: Member, name: str, is_here: bool) -> cluster_events.Member:
     """Return a member in the format of the gossip, with default values for unknown fields."""
     status: Status = "alive" if is_here else "unreachable"
-    return told.Member(
+    return cluster_events.Member(
         node_id=member.node,
         status=status,
         suspected=False,

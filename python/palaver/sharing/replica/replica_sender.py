@@ -32,7 +32,7 @@ PIECE_BYTES: Final = 1 << 20
 ConfirmedCallback = Callable[[], None]
 
 
-class Confirmations:
+class PendingConfirmations:
     """Callbacks that wait until a successor has applied the changes of a room.
 
     Replies to clients are sent from these callbacks.
@@ -122,7 +122,7 @@ class ReplicaSender:
         self._clock = clock
         self._soon = soon
         self._term_of = term_of
-        self.confirmations = Confirmations(links)
+        self.confirmations = PendingConfirmations(links)
         self._weights: dict[str, int] = {}
         self._members_by_node: dict[str, Member] = {}
         self._without_answers: frozenset[Member] = frozenset()
@@ -295,25 +295,25 @@ class ReplicaSender:
             record = wire.encode(replica.room_record(room))
             if is_new or record != copied.room:
                 copied.room = record
-                messages.append(wire.RoomCopy(room.id, self._term_of(room.id), self._clock(), is_new, record))
+                messages.append(wire.ReplicatedRoom(room.id, self._term_of(room.id), self._clock(), is_new, record))
         for peer in filter(None, seats):
             seat = room.participants.get(peer)
             copy = None if seat is None else wire.encode(replica.participant_record(seat))
-            messages.append(wire.ParticipantCopy(room.id, peer, copy))
+            messages.append(wire.ReplicatedParticipant(room.id, peer, copy))
         for link in links:
             copy = None if link.is_over else wire.encode(replica.connection_record(link))
-            messages.append(wire.PeerConnectionCopy(room.id, link.key, copy))
+            messages.append(wire.ReplicatedPeerConnection(room.id, link.key, copy))
         for number in said:
             message = conversation.get(number)
-            messages.append(wire.MessageCopy(room.id, number, None if message is None else wire.encode(message)))
+            messages.append(wire.ReplicatedMessage(room.id, number, None if message is None else wire.encode(message)))
         messages += _events(room, log.copied or 0)
         added, taken = room.undelivered_events.changes()
         if is_new:
             added, taken = room.undelivered_events.events, []
         answers = [answer for answer in answers if answer[0] not in seats]
         if added or taken or answers:
-            last = messages.pop() if messages and isinstance(messages[-1], wire.EventsCopy) else None
-            events = last or wire.EventsCopy(room.id, log.seq, log.old, [])
+            last = messages.pop() if messages and isinstance(messages[-1], wire.ReplicatedEvents) else None
+            events = last or wire.ReplicatedEvents(room.id, log.seq, log.old, [])
             messages.append(replace(events, undelivered_events=added, delivered=taken, answers=answers))
         wire.send_change(self._links, copied.successor, messages)
         relays = self._relays.get(copied.successor)
@@ -324,7 +324,7 @@ class ReplicaSender:
             self.confirmations.wait(room.id, partial(self._drop_previous, room.id, copied.formers))
 
 
-def _events(room: Room, seq: int) -> Iterator[wire.EventsCopy]:
+def _events(room: Room, seq: int) -> Iterator[wire.ReplicatedEvents]:
     """Yield the events after a sequence number, in messages of limited size."""
     log = room.log
     last = max(seq, log.seq - len(log))
@@ -334,7 +334,7 @@ def _events(room: Room, seq: int) -> Iterator[wire.EventsCopy]:
         size += len(piece[-1])
         last += 1
         if size >= PIECE_BYTES:
-            yield wire.EventsCopy(room.id, last, log.old, piece)
+            yield wire.ReplicatedEvents(room.id, last, log.old, piece)
             piece, size = [], 0
     if piece or not len(log):
-        yield wire.EventsCopy(room.id, log.seq, log.old, piece)
+        yield wire.ReplicatedEvents(room.id, log.seq, log.old, piece)

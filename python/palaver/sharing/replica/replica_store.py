@@ -60,7 +60,7 @@ class Replica:
         """Term and sequence number of the replica. The greater value is newer."""
         return self.term, self.seq
 
-    def add_events(self, message: wire.EventsCopy) -> None:
+    def add_events(self, message: wire.ReplicatedEvents) -> None:
         before = message.seq - len(message.events)
         if self.seq != before:  # the owner has no older events either
             self.log.leap(before)
@@ -104,17 +104,17 @@ class Replica:
 
     def transfer_messages(self, room: str, now: float) -> Iterator[wire.Message]:
         """Yield the messages that create the same replica at another member, of any release. `now` is this node's clock."""
-        yield wire.RoomCopy(room, self.term, now - self.clock_offset, True, self.room)
+        yield wire.ReplicatedRoom(room, self.term, now - self.clock_offset, True, self.room)
         for peer, seat in self.seats.items():
             record = wire.encode(self._seat(peer)) if peer in self.answers else seat
-            yield wire.ParticipantCopy(room, peer, record)
+            yield wire.ReplicatedParticipant(room, peer, record)
         for number, message in self.conversation.items():
-            yield wire.MessageCopy(room, number, message)
+            yield wire.ReplicatedMessage(room, number, message)
         for link in self._links():
-            yield wire.PeerConnectionCopy(room, link.key, wire.encode(link))
+            yield wire.ReplicatedPeerConnection(room, link.key, wire.encode(link))
         for number, event in enumerate(self._events(), self.seq - len(self.log) + 1):
-            yield wire.EventsCopy(room, number, self.old, [wire.encode(event)])
-        yield wire.EventsCopy(room, self.seq, self.old, [], self.undelivered_events)
+            yield wire.ReplicatedEvents(room, number, self.old, [wire.encode(event)])
+        yield wire.ReplicatedEvents(room, self.seq, self.old, [], self.undelivered_events)
 
     def snapshot(self) -> Snapshot:
         return Snapshot(
@@ -168,7 +168,9 @@ class ReplicaStore(dict[str, Replica]):
         copy.seats = {seat.peer: wire.encode(seat) for seat in known.participants}
         copy.conversation = {number: wire.encode(message) for number, message in known.messages.items()}
         copy.peer_connections = {link.key: wire.encode(link) for link in known.connections}
-        events = wire.EventsCopy(known.room.id, known.seq, known.old, [wire.encode(event) for event in known.events])
+        events = wire.ReplicatedEvents(
+            known.room.id, known.seq, known.old, [wire.encode(event) for event in known.events]
+        )
         copy.add_events(events)
 
     def rooms_of(self, owner: Member) -> list[str]:
@@ -204,7 +206,7 @@ class ReplicaStore(dict[str, Replica]):
 
     def _apply(self, owner: Member, message: wire.Message) -> None:
         match message:
-            case wire.RoomCopy(room=room):
+            case wire.ReplicatedRoom(room=room):
                 known = self.get(room)
                 # Of two owners, the one with the higher term keeps the room (`resolve_conflicts`). The other has not noticed that
                 # yet.
@@ -217,13 +219,13 @@ class ReplicaStore(dict[str, Replica]):
                     copy = self[room]
                     copy.term, copy.room = message.term, message.record
                     copy.clock_offset = min(copy.clock_offset, self._clock() - message.now)
-            case wire.ParticipantCopy(room=room, peer=peer, record=record) if self._is_from_owner(owner, room):
+            case wire.ReplicatedParticipant(room=room, peer=peer, record=record) if self._is_from_owner(owner, room):
                 self[room].put_participant(peer, record)
-            case wire.MessageCopy(room=room, number=number, record=record) if self._is_from_owner(owner, room):
+            case wire.ReplicatedMessage(room=room, number=number, record=record) if self._is_from_owner(owner, room):
                 _put(self[room].conversation, number, record)
-            case wire.PeerConnectionCopy(room=room, link=link, record=record) if self._is_from_owner(owner, room):
+            case wire.ReplicatedPeerConnection(room=room, link=link, record=record) if self._is_from_owner(owner, room):
                 self[room].put_peer_connection(link, record)
-            case wire.EventsCopy(room=room) if self._is_from_owner(owner, room):
+            case wire.ReplicatedEvents(room=room) if self._is_from_owner(owner, room):
                 self[room].add_events(message)
             case wire.ReplicaDropped(room=room) if self._is_from_owner(owner, room):
                 del self[room]
