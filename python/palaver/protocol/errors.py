@@ -74,3 +74,8 @@ class ProtocolError(PalaverError):
         """Return the JSON-RPC error object."""
         data = {"reason": self.reason, "retry": self.retry, "afterMs": self.after_ms, **self.extra}
         return {"code": self.code, "message": str(self), "data": data}
+
+
+def stale_generation(current: int | None) -> ProtocolError:
+    """Return the error for an offer, answer or candidate of another negotiation than the transport's current one."""
+    return ProtocolError("stale_generation", f"the current generation is {current}", generation=current)

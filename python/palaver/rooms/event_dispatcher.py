@@ -21,20 +21,26 @@ if TYPE_CHECKING:
 
 
 class ProducerSubscribers:
-    """Participants with `subscribe: "none"`, by consumed producer. Saves a search through all participants for each event."""
+    """Index of the consumers of each producer, for participants who opted out of producer events (`subscribe: "none"`).
+
+    These participants still get the events of the producers that they consume. The index saves a scan of the room per event.
+    """
 
     def __init__(self) -> None:
         self._by_producer: dict[str, set[str]] = {}
-        """Peer ids by producer id."""
+        """Peer ids of the consuming participants, by producer id."""
         self._closed: dict[str, set[str]] = {}
-        """Peer ids by id of a closed producer, until its `producerClosed` event has been sent."""
+        """Peer ids of the former consumers of each closed producer, kept until its `producerClosed` event is sent."""
 
     def add(self, participant: Participant, producer: str) -> None:
         if participant.subscribe == "none":
             self._by_producer.setdefault(producer, set()).add(participant.peer)
 
     def remove(self, participant: Participant, producer: str, is_lost: bool = False) -> None:
-        """Remove a participant after one of their consumers was closed. `is_lost`: because the producer was closed."""
+        """Unregister a participant from a producer after their last consumer of that producer was closed.
+
+        `is_lost` says that the producer itself was closed, so the participant must still receive `producerClosed`.
+        """
         peers = self._by_producer.get(producer)
         if peers is None or participant.peer not in peers or producer in participant.consumer_counts:
             return
@@ -49,17 +55,17 @@ class ProducerSubscribers:
         self._closed.clear()
 
     def peers_for(self, event: Event | None) -> set[str]:
-        """Return the peer ids that receive an event about a producer in any case: its owner and its consumers."""
+        """Return the ids of the peers that publish or consume the producer that an event is about."""
         producer = getattr(event, "id", "")
         lost = self._closed.get(producer, ()) if type(event) is ProducerClosed else ()
         return {getattr(event, "peer", ""), *self._by_producer.get(producer, ()), *lost}
 
 
 WRITES_PER_REQUEST: Final = 20
-"""Number of socket writes that are charged as one request. A write takes about 5 µs, so a participant at the rate limit uses a
-quarter of a core, in a room of any size."""
+"""Number of socket writes of a broadcast that the rate limiter charges as one request. A write takes about 5 µs, so a participant
+at the rate limit uses a quarter of a core, in a room of any size."""
 EVENTS_PER_REQUEST: Final = 200
-"""Number of additional events in the same writes that are charged as one request."""
+"""Number of event deliveries that the rate limiter charges as one request, in addition to the socket writes."""
 
 
 class EventDispatcher:
@@ -76,9 +82,9 @@ class EventDispatcher:
         log: RoomLog,
         faults: FaultInjector,
         on_change: Callable[[EventDispatcher], None],
-        by_socket: Callable[[LogEntry, list[SignalingSession]], list[SignalingSession]],
+        send_lossy: Callable[[LogEntry, list[SignalingSession]], list[SignalingSession]],
     ) -> None:
-        """`by_socket` sends a lossy message over data channels and returns the sessions that need it by WebSocket."""
+        """Create a dispatcher. `send_lossy` sends over data channels and returns the sessions that have none."""
         self.log = log
         self.faults = faults
         self.participants: dict[str, Participant] = {}
@@ -88,22 +94,23 @@ class EventDispatcher:
         self.recorders: set[str] = set()
         """Peer ids of participants who record the room."""
         self.disconnected: set[str] = set()
-        """Peer ids of participants without a socket."""
+        """Peer ids of participants who have lost their WebSocket and may still resume."""
         self.subscribers = ProducerSubscribers()
-        """Participants who receive events only about the producers they consume."""
+        """Index of the participants who receive events only about the producers that they consume."""
         self._sessions: dict[str, SignalingSession] = {}
         """Sessions of all participants by peer id."""
-        self._unfiltered: dict[str, SignalingSession] = {}
+        self._auto_subscribed: dict[str, SignalingSession] = {}
         """Sessions that receive the events of all producers, by peer id."""
-        self._slowest: list[tuple[int, str]] = []
-        """Heap of (sequence number, peer id). The peer needs no events up to this number. Entries may be outdated."""
+        self._ack_heap: list[tuple[int, str]] = []
+        """Min-heap of (acknowledged sequence number, peer id), to find how much of the event log can be dropped. Entries are
+        updated lazily."""
         self.work = 0
-        """Total cost of sent events. AdmissionController.charge_work charges the increase to the request that caused it."""
+        """Running total of the cost of broadcasts. The rate limiter charges each increase to the request that caused it."""
         self._pending: list[LogEntry] = []
         self._queued_writes = 0
         """Number of sockets that the queued events will be written to."""
         self._on_change = on_change
-        self._send_lossy = by_socket
+        self._send_lossy = send_lossy
 
     def add(self, participant: Participant) -> None:
         """Add a participant, who receives all events from now on."""
@@ -112,17 +119,17 @@ class EventDispatcher:
         self.peer_of[participant.identity] = peer
         self._sessions[peer] = session
         if participant.subscribe != "none":
-            self._unfiltered[peer] = session
+            self._auto_subscribed[peer] = session
         if participant.grants.recorder:
             self.recorders.add(peer)
-        heapq.heappush(self._slowest, (0, peer))
-        if len(self._slowest) > 2 * len(self._sessions):  # most entries belong to peers that have left
-            self._slowest = sorted((0, id) for id in self._sessions)
+        heapq.heappush(self._ack_heap, (0, peer))
+        if len(self._ack_heap) > 2 * len(self._sessions):  # most entries belong to peers that have left
+            self._ack_heap = sorted((0, id) for id in self._sessions)
 
     def remove(self, participant: Participant) -> None:
         peer = participant.peer
         del self.participants[peer], self._sessions[peer]
-        self._unfiltered.pop(peer, None)
+        self._auto_subscribed.pop(peer, None)
         self.disconnected.discard(peer)
         self.recorders.discard(peer)
         if self.peer_of.get(participant.identity) == peer:
@@ -132,7 +139,7 @@ class EventDispatcher:
         return [participant for participant in self.participants.values() if not participant.hidden]
 
     def is_visible(self, entry: LogEntry, participant: Participant) -> bool:
-        """Return whether an event is intended for a participant."""
+        """Return whether a participant is among the recipients of a logged event."""
         peer, to, event = participant.peer, entry.to, entry.event
         if isinstance(to, str):
             return peer == to
@@ -160,10 +167,10 @@ class EventDispatcher:
         pending.append(self.log.append(event, to, but, codec))
         self.work += 1
         if type(to) is not str:
-            listeners = len(self.participants if to is None else to)
-            newcomers = max(0, listeners - self._queued_writes)
-            self.work += newcomers // WRITES_PER_REQUEST + listeners // EVENTS_PER_REQUEST
-            self._queued_writes += newcomers
+            recipients = len(self.participants if to is None else to)
+            new_writes = max(0, recipients - self._queued_writes)
+            self.work += new_writes // WRITES_PER_REQUEST + recipients // EVENTS_PER_REQUEST
+            self._queued_writes += new_writes
 
     def deliver(self) -> None:
         """Send the queued events in order."""
@@ -180,19 +187,19 @@ class EventDispatcher:
         self.subscribers.forget_closed()
 
     def _send_to_many(self, entry: LogEntry) -> None:
-        present = self.participants
-        if not present or (len(present) == 1 and entry.but in present):
+        participants = self.participants
+        if not participants or (len(participants) == 1 and entry.but in participants):
             return
         if self.faults.active:
-            for participant in present.values():
+            for participant in participants.values():
                 if self.is_visible(entry, participant):
                     participant.session.push(entry)
         else:
-            but = None if entry.but is None else self._sessions.get(entry.but)
-            listeners = self._listeners(entry)
+            excluded = None if entry.but is None else self._sessions.get(entry.but)
+            recipients = self._recipients(entry)
             tell_all(
-                self._send_lossy(entry, listeners) if entry.kind is LossyMessage else listeners,
-                but,
+                self._send_lossy(entry, recipients) if entry.kind is LossyMessage else recipients,
+                excluded,
                 entry.seq,
                 entry.frame_in_sequence,
                 entry.kind.droppable,
@@ -200,12 +207,12 @@ class EventDispatcher:
             )
         entry.drop_frames()
 
-    def _listeners(self, entry: LogEntry) -> list[SignalingSession]:
-        """Return the sessions for which `is_visible` is true. `entry.but` may be among them."""
+    def _recipients(self, entry: LogEntry) -> list[SignalingSession]:
+        """Return the sessions that must receive an event. The caller still has to exclude the peer `entry.but`."""
         sessions, kind = self._sessions, entry.kind
-        if kind.of_producers and len(sessions) > len(self._unfiltered):
-            concerned = self.subscribers.peers_for(entry.event)
-            sessions = self._unfiltered | {peer: sessions[peer] for peer in concerned if peer in sessions}
+        if kind.of_producers and len(sessions) > len(self._auto_subscribed):
+            consuming = self.subscribers.peers_for(entry.event)
+            sessions = self._auto_subscribed | {peer: sessions[peer] for peer in consuming if peer in sessions}
         if kind.for_others:
             sessions = sessions.copy()
             sessions.pop(getattr(entry.event, "peer", ""), None)
@@ -214,7 +221,7 @@ class EventDispatcher:
         return [*filter(None, map(sessions.get, entry.to))]
 
     def deliver_to(self, participant: Participant) -> None:
-        """Send the queued events to a participant who is about to leave. The others receive them with `deliver`."""
+        """Send the queued events to one participant now, because the participant is about to be removed."""
         session = participant.session
         if session.corked:
             if not session.awaits_join_reply:
@@ -227,21 +234,21 @@ class EventDispatcher:
                 session.push(entry)
 
     def trim_log(self) -> None:
-        """Drop the log entries that no client can request any more. Only the peers that lag most behind are examined."""
-        slowest = self._slowest
-        while slowest:
-            seq, peer = slowest[0]
-            known = self._sessions.get(peer)
-            if known is None:
-                heapq.heappop(slowest)
-            elif known.seq_done > seq:
-                heapq.heapreplace(slowest, (known.seq_done, peer))
+        """Drop the entries of the event log that all participants have acknowledged."""
+        heap = self._ack_heap
+        while heap:
+            seq, peer = heap[0]
+            session = self._sessions.get(peer)
+            if session is None:
+                heapq.heappop(heap)
+            elif session.seq_done > seq:
+                heapq.heapreplace(heap, (session.seq_done, peer))
             else:
                 self.log.trim(seq)
                 return
 
     def visible_actor(self, by: str) -> str:
-        """Return the peer id that others may see as the cause of an event: "hidden" for a hidden participant."""
+        """Return the peer id to show as `by` in an event, or "hidden" if that peer is a hidden participant."""
         actor = self.participants.get(by)
         return "hidden" if actor is not None and actor.hidden else by
 
@@ -252,10 +259,12 @@ class EventDispatcher:
 Recipients = frozenset[str] | str | None
 """Peer ids of a message's recipients, or a single one. None: everybody except the sender."""
 MessageListener = Callable[["Room", Message, Recipients], None]
-"""Function that passes messages on to participants whose clients receive messages in a protocol of their own."""
+"""Callback for each chat message in a room, by which protocol adapters (LiveKit) forward messages to their clients."""
 
 
 class RoomMessages:
+    """Chat messages of one room: sending, and the history for participants who join or resume later."""
+
     def __init__(self, room: Room, listeners: Sequence[MessageListener]) -> None:
         self._room = room
         self._listeners = listeners
@@ -275,33 +284,33 @@ class RoomMessages:
             room.log.stir()
 
     def visible_to(self, participant: Participant) -> list[Message]:
-        """Return the retained and logged messages that a participant may see, oldest first."""
+        """Return the chat history that a participant may see, oldest first: retained messages and those in the event log."""
         logged = self.logged(participant)
-        known = {message.id for message in logged}
-        return [*(message for message in self.retained.messages.values() if message.id not in known), *logged]
+        logged_ids = {message.id for message in logged}
+        return [*(message for message in self.retained.messages.values() if message.id not in logged_ids), *logged]
 
     def logged(self, to: Participant | None = None) -> list[Message]:
         """Return the messages in the event log, oldest first. With `to`, return only those sent to this participant."""
         room, since = self._room, 0 if to is None else to.session.joined_seq
         messages: list[Message] = []
         for number, entry in enumerate(room.log.newest(len(room.log)), room.log.seq - len(room.log) + 1):
-            is_one = type(entry) is LogEntry and entry.kind is Message
-            if is_one and number > since and (to is None or room.dispatcher.is_visible(entry, to)):
+            is_message = type(entry) is LogEntry and entry.kind is Message
+            if is_message and number > since and (to is None or room.dispatcher.is_visible(entry, to)):
                 messages.append(message_of(entry))
         return messages
 
 
 def message_of(entry: LogEntry) -> Message:
-    """Return the message of a log entry. An entry for a single peer contains only its encoding."""
+    """Return the chat message in a log entry, decoding it if the entry holds only the encoded form."""
     return entry.event if isinstance(entry.event, Message) else entry.codec.decode_event(Message, entry.body)
 
 
 class RetainedMessages:
-    """Newest messages of each topic, with a limit on the total size."""
+    """Chat history for participants who join later: the newest messages of each topic, with a limit on the total size."""
 
     def __init__(self, messages: Mapping[int, Message] = {}) -> None:
         self.messages: dict[int, Message] = {}
-        """Messages by their permanent number, oldest first."""
+        """Retained messages by their serial number, oldest first."""
         self._topics: dict[str, dict[int, int]] = {}
         """Encoded size in bytes, by topic and message number."""
         self._bytes = 0
@@ -309,16 +318,16 @@ class RetainedMessages:
         for number, message in messages.items():
             self._insert(number, message)
 
-    def add(self, message: Message, of_topic: int, of_bytes: int) -> list[int]:
-        """Retain a message and drop the oldest ones beyond `of_topic` messages per topic or `of_bytes` in total.
+    def add(self, message: Message, max_per_topic: int, max_bytes: int) -> list[int]:
+        """Retain a message, and drop the oldest ones beyond `max_per_topic` in its topic or `max_bytes` in total.
 
         Returns the numbers of the added and dropped messages.
         """
         self._insert(self._last_number + 1, message)
         changed = [self._last_number]
-        if len(known := self._topics[message.topic]) > of_topic:
-            changed.append(self._remove(next(iter(known))))
-        while self._bytes > of_bytes:
+        if len(in_topic := self._topics[message.topic]) > max_per_topic:
+            changed.append(self._remove(next(iter(in_topic))))
+        while self._bytes > max_bytes:
             changed.append(self._remove(next(iter(self.messages))))
         return changed
 

@@ -42,7 +42,7 @@ class Fault(Struct, frozen=True):
 
 
 class FaultInjector:
-    """Active faults of a node. `active` is empty in normal operation, which is all that the fast path checks."""
+    """Injected faults of a node. `active` is empty in normal operation, which is all that the fast path checks."""
 
     def __init__(self, timers: TimerQueue, clock: Callable[[], float], entropy: Callable[[int], bytes]) -> None:
         self.active: list[Fault] = []
@@ -68,11 +68,11 @@ class FaultInjector:
         return any(fault.kind == "drain" and fault.scope == "node" for fault in self.active)
 
     def is_partitioned(self, session: SignalingSession) -> bool:
-        """Return whether messages from the session are dropped."""
+        """Return whether an injected partition drops the messages from this session."""
         return any(fault.kind == "partition" and fault.applies_to(session) for fault in self.active)
 
     def send(self, session: SignalingSession, send: Callable[[], object]) -> None:
-        """Send a message to a session, or apply the first matching fault to it."""
+        """Call `send` to deliver a message to a session, unless an injected fault drops, delays, duplicates or reorders it."""
         overtaken = self._reordered.pop(session.session_id, None)
         if overtaken is not None:
             send()
@@ -95,18 +95,18 @@ class FaultInjector:
     def _is_triggered(self, fault: Fault) -> bool:
         return fault.probability >= 1 or int.from_bytes(self._entropy(4), "big") < fault.probability * 2**32
 
-    def _reorder(self, session: SignalingSession, send: Callable[[], object], ms: float) -> None:
+    def _reorder(self, session: SignalingSession, send: Callable[[], object], delay_ms: float) -> None:
         sent = False
 
-        def once() -> None:
+        def send_once() -> None:
             nonlocal sent
             if not sent:
                 sent = True
                 self._reordered.pop(session.session_id, None)
                 send()
 
-        self._reordered[session.session_id] = once
-        self._timers.call_at(self._clock() + ms / 1000, once)
+        self._reordered[session.session_id] = send_once
+        self._timers.call_at(self._clock() + delay_ms / 1000, send_once)
 
 
 _MESSAGE_FAULTS: Final = frozenset({"drop", "delay", "duplicate", "reorder", "partition"})

@@ -1,10 +1,8 @@
-"""Merge of the two copies of a room that a partition has left.
+"""Merge of the two diverged copies of a room after a network partition has healed.
 
-    for participant in merge_rooms(room, theirs, manager, ahead, may_stay): …
-
-`room` stays open and takes over participants, media, locks, mutes and roles from the other side. Its own participants receive
-events about this. Participants from the other side resume later in their reserved seats and get a snapshot. An identity on both
-sides keeps the seat where its client connected last.
+The local room stays open and takes over participants, media, locks, mutes and roles from the remote copy. Local participants
+receive events about these changes. Remote participants are added as suspended, and get a snapshot when they resume. An identity
+that is in both copies keeps the session whose client connected last.
 """
 
 from __future__ import annotations
@@ -35,105 +33,107 @@ from palaver.rooms.room import LeaseTable, Room, is_unreplicated, last_common_se
 from palaver.rooms.session_manager import SessionManager
 
 COMPARED_FIELDS = ("transport", "kind", "source", "label", "mid", "encodings", "allow", "generation")
-"""Fields that are equal in both copies of a producer. Otherwise it was closed and created again."""
+"""Fields that identify a producer across both copies of a room. If one differs, the producer was closed and created again."""
 
 
 def merge_rooms(
-    room: Room, theirs: Snapshot, manager: SessionManager, ahead: float, may_stay: Callable[[ParticipantRecord], bool]
+    room: Room,
+    remote: Snapshot,
+    manager: SessionManager,
+    clock_offset: float,
+    may_stay: Callable[[ParticipantRecord], bool],
 ) -> list[Participant]:
-    """Merge the copy `theirs` into `room`, and return the participants whose seat comes from that copy.
+    """Merge the snapshot `remote` from the other side of a partition into `room`. Return the participants taken from it.
 
-    `ahead` has the same meaning as in `restore_room`. `may_stay` returns whether a participant of the other side may enter: this
-    side may have banned them. Size limits do not apply, so that nobody has to leave.
+    `clock_offset` is the local clock minus the snapshot's, in seconds. `may_stay` returns False for a remote participant whom
+    this side has banned. Size limits do not apply, so that nobody has to leave.
     """
-    common_seq = last_common_seq(room.term_history, theirs.room.term_history)
-    reunion = _RoomMerger(room, manager, RoomRestorer(room, manager, ahead), common_seq, _sent_messages(room))
-    manager.raise_epoch(theirs.room.epoch)
-    room.version = max(room.version, theirs.room.version) + 1
-    life = theirs.room.incarnation
-    if life is not None and life.sid == room.incarnation.sid:
-        room.incarnation.seq = max(room.incarnation.seq, life.seq)
-    room.role_revocations.merge(theirs.room.role_revocations)
+    common_seq = last_common_seq(room.term_history, remote.room.term_history)
+    merger = _RoomMerger(room, manager, RoomRestorer(room, manager, clock_offset), common_seq, _sent_messages(room))
+    manager.raise_epoch(remote.room.epoch)
+    room.version = max(room.version, remote.room.version) + 1
+    incarnation = remote.room.incarnation
+    if incarnation is not None and incarnation.sid == room.incarnation.sid:
+        room.incarnation.seq = max(room.incarnation.seq, incarnation.seq)
+    room.role_revocations.merge(remote.room.role_revocations)
     with room.muting(by=EXTERNAL_ACTOR):
-        room.mutes.merge(theirs.room.mutes)
-    room.set_lock(merge_locks(room.lock, theirs.room.lock), by=EXTERNAL_ACTOR)
-    if theirs.room.recording and not room.recording.requested_id:
-        manager.index.record(room, theirs.room.recording)
-    reunion.merge_jobs(theirs)
-    restored = [(reunion.restore_participant(seat), seat) for seat in theirs.participants if may_stay(seat)]
-    seats = [(participant, record) for participant, record in restored if participant is not None]
-    reunion.restore_producers(seats)
-    for participant, record in seats:
-        reunion.restore_consumers(participant, record)
-    peers = {participant.peer for participant, _ in seats}
-    for link in theirs.connections:
-        if peers.issuperset(link.key[1:]):
-            reunion.restoring.restore_connection(link)
-    reunion.apply_mutes()
-    reunion.merge_leases(theirs.room.leases)
-    reunion.send_missing_messages(theirs)
-    for peer, reason in theirs.departed.items():
-        reunion.remove_participant(peer, reason)
-    if life is not None and life.sid not in (
-        "",
-        room.incarnation.sid,
-    ):  # both sides had opened a room of this name independently
-        room.observe("room_finished", reason="reunited", incarnation=life)
-    return [participant for participant, _ in seats]
+        room.mutes.merge(remote.room.mutes)
+    room.set_lock(merge_locks(room.lock, remote.room.lock), by=EXTERNAL_ACTOR)
+    if remote.room.recording and not room.recording.requested_id:
+        manager.index.record(room, remote.room.recording)
+    merger.merge_jobs(remote)
+    restored = [(merger.restore_participant(record), record) for record in remote.participants if may_stay(record)]
+    adopted = [(participant, record) for participant, record in restored if participant is not None]
+    merger.restore_producers(adopted)
+    for participant, record in adopted:
+        merger.restore_consumers(participant, record)
+    peers = {participant.peer for participant, _ in adopted}
+    for connection in remote.connections:
+        if peers.issuperset(connection.key[1:]):
+            merger.restorer.restore_connection(connection)
+    merger.apply_mutes()
+    merger.merge_leases(remote.room.leases)
+    merger.send_missing_messages(remote)
+    for peer, reason in remote.departed.items():
+        merger.remove_participant(peer, reason)
+    if incarnation is not None and incarnation.sid not in ("", room.incarnation.sid):
+        # Both sides had opened a room of this name independently.
+        room.observe("room_finished", reason="reunited", incarnation=incarnation)
+    return [participant for participant, _ in adopted]
 
 
 class _RoomMerger(Struct, frozen=True):
-    """Steps of `merge_rooms`."""
+    """Steps of merging a remote copy of a room into the local room."""
 
     room: Room
     manager: SessionManager
-    restoring: RoomRestorer
+    restorer: RoomRestorer
     common_seq: int
-    """Last sequence number that refers to the same event on both sides."""
+    """Last sequence number of the event log that both sides of the partition have in common."""
     known_messages: frozenset[str]
-    """Ids of the chat messages that this side has sent to its participants."""
+    """Ids of the chat messages that the local participants have already received."""
 
-    # --- people ---
+    # --- participants ---
 
-    def merge_jobs(self, theirs: Snapshot) -> None:
-        """Merge the jobs of agents, except for those that have ended on this side."""
+    def merge_jobs(self, remote: Snapshot) -> None:
+        """Adopt the agent jobs of the remote copy, except for jobs that have ended in the local room."""
         room, departed = self.room, self.room.departed.reasons
-        ended = {seat.identity for seat in theirs.participants if seat.peer in departed}
-        for id, job in theirs.room.jobs.items():
-            known = room.jobs.get(id)
-            if known is None and id not in ended:
+        ended = {record.identity for record in remote.participants if record.peer in departed}
+        for id, job in remote.room.jobs.items():
+            local_job = room.jobs.get(id)
+            if local_job is None and id not in ended:
                 room.jobs[id] = job
                 self.manager.index.staffed[room.id] = room
-            elif known is not None and job.number > known.number:  # older offers of both sides become void
-                known.number = job.number
+            elif local_job is not None and job.number > local_job.number:  # older offers of both sides become void
+                local_job.number = job.number
 
     def restore_participant(self, record: ParticipantRecord) -> Participant | None:
-        """Restore a participant from the other side, or return None if the seat on this side takes precedence."""
+        """Adopt a participant of the remote copy. Return None if the identity's local session takes precedence."""
         room = self.room
-        known = room.participants.get(room.peer_of.get(record.identity, ""))
-        if known is None:
+        existing = room.participants.get(room.peer_of.get(record.identity, ""))
+        if existing is None:
             return None if record.peer in room.departed.reasons else self._add_participant(record, record.role)
-        if known.identity in room.jobs and known.session.sink is not None:
+        if existing.identity in room.jobs and existing.session.sink is not None:
             return None  # Both sides may have had an agent for the same job.
-        role = min(known.role, record.role, key=RANK.__getitem__)
-        theirs, ours = record.session, known.session
-        came_at = theirs.connected_at + self.restoring.ahead
-        if (ours.state == "joined", ours.connected_at) >= (theirs.state == "joined", came_at):
-            if known.peer == record.peer:  # the client may repeat requests that the other side has handled
-                known.reply_cache.merge(self.restoring.restore_participant(record).reply_cache)
-                self.room.mark_changed(known.peer)
-            room.set_role(known, role, by=EXTERNAL_ACTOR)
+        role = min(existing.role, record.role, key=RANK.__getitem__)
+        remote, local = record.session, existing.session
+        remote_connected_at = remote.connected_at + self.restorer.clock_offset
+        if (local.state == "joined", local.connected_at) >= (remote.state == "joined", remote_connected_at):
+            if existing.peer == record.peer:  # the client may repeat requests that the other side has handled
+                existing.reply_cache.merge(self.restorer.restore_participant(record).reply_cache)
+                self.room.mark_changed(existing.peer)
+            room.set_role(existing, role, by=EXTERNAL_ACTOR)
             return None
-        if known.peer != record.peer:
-            self.manager.replace_session(known)
+        if existing.peer != record.peer:
+            self.manager.replace_session(existing)
             return self._add_participant(record, role)
-        self._update_participant(known, record)
-        room.set_role(known, role, by=EXTERNAL_ACTOR)
-        return known
+        self._update_participant(existing, record)
+        room.set_role(existing, role, by=EXTERNAL_ACTOR)
+        return existing
 
     def _add_participant(self, record: ParticipantRecord, role: Role) -> Participant:
         room = self.room
-        participant = self.restoring.restore_participant(record)
+        participant = self.restorer.restore_participant(record)
         session = participant.session
         session.joined_seq = session.seq_seen = session.seq_done = self.common_seq
         participant.role = role
@@ -144,64 +144,64 @@ class _RoomMerger(Struct, frozen=True):
         self._await_client(participant, record.session, -1)
         return participant
 
-    def _update_participant(self, known: Participant, record: ParticipantRecord) -> None:
-        """Update a participant who reconnected on the other side while this side was waiting."""
-        theirs = self.restoring.restore_participant(record)
-        session = known.session
+    def _update_participant(self, participant: Participant, record: ParticipantRecord) -> None:
+        """Update a locally suspended participant from the remote copy, where the client reconnected during the partition."""
+        remote = self.restorer.restore_participant(record)
+        session = participant.session
         for name in ("claims", "decision", "ticket", "previous_ticket", "renews_at", "connected_at"):
-            setattr(session, name, getattr(theirs.session, name))
-        self.room.set_grants(known, record.grants)
-        known.closed_ids |= theirs.closed_ids
-        known.reply_cache.merge(theirs.reply_cache)
-        known.lost_producers |= theirs.lost_producers
-        known.transports = theirs.transports | known.transports
+            setattr(session, name, getattr(remote.session, name))
+        self.room.set_grants(participant, record.grants)
+        participant.closed_ids |= remote.closed_ids
+        participant.reply_cache.merge(remote.reply_cache)
+        participant.lost_producers |= remote.lost_producers
+        participant.transports = remote.transports | participant.transports
         session.seq_seen = min(session.seq_seen, self.common_seq)
         session.seq_done = min(session.seq_done, self.common_seq)
-        self._await_client(known, record.session, self.common_seq)
+        self._await_client(participant, record.session, self.common_seq)
 
     def _await_client(self, participant: Participant, record: SessionRecord, common_seq: int) -> None:
-        """Reserve the seat for a client that may know sequence numbers of the other side."""
+        """Suspend a merged session until its client resumes, possibly with sequence numbers of the other side."""
         session = participant.session
         session.has_foreign_seq, session.common_seq = True, common_seq
         session.last_seq = self.room.log.seq
-        self.restoring.await_client(participant, record)
+        self.restorer.await_client(participant, record)
 
     def remove_participant(self, peer: str, reason: str) -> None:
-        """Remove a participant whom the other side has removed, or who has left there and is not connected here."""
-        known = self.room.participants.get(peer)
-        if known is None or (reason != "kicked" and known.session.state != "suspended"):
+        """Apply a departure from the remote copy: a kick always, other reasons only if the participant is not connected here."""
+        participant = self.room.participants.get(peer)
+        if participant is None or (reason != "kicked" and participant.session.state != "suspended"):
             return
-        sink = known.session.sink
-        self.manager.end(known.session, "kicked" if reason == "kicked" else "left")
+        sink = participant.session.sink
+        self.manager.end(participant.session, "kicked" if reason == "kicked" else "left")
         if sink is not None:
             sink.close(CloseCode.KICKED, "kicked")
 
-    # --- what they send and receive ---
+    # --- media, leases and messages ---
 
-    def restore_producers(self, seats: list[tuple[Participant, ParticipantRecord]]) -> None:
-        """Restore the producers of the other side, oldest first. A producer is dropped if its id has been taken on this side."""
+    def restore_producers(self, adopted: list[tuple[Participant, ParticipantRecord]]) -> None:
+        """Adopt the producers of the remote copy, oldest first, except those whose id is taken in the local room."""
         room = self.room
-        for owner, record in seats:
-            theirs = {producer.id: producer for producer in record.producers}
-            for known in [*owner.producers.values()]:
-                if known.id not in theirs or not _is_same(known, theirs[known.id]):
-                    room.media.close_producer(known, by=owner.peer, reason="closed")
+        for owner, record in adopted:
+            remote = {producer.id: producer for producer in record.producers}
+            for existing in [*owner.producers.values()]:
+                if existing.id not in remote or not _is_same(existing, remote[existing.id]):
+                    room.media.close_producer(existing, by=owner.peer, reason="closed")
         producers = [
-            (producer.creation_number, owner, producer) for owner, record in seats for producer in record.producers
+            (producer.creation_number, owner, producer) for owner, record in adopted for producer in record.producers
         ]
         for _, owner, producer in sorted(producers, key=itemgetter(0)):
             if producer.id in owner.producers:
                 room.media.set_paused(owner.producers[producer.id], by=owner.peer, self_bit=producer.paused_by_self)
             elif owner.role != "observer" and not room.media.producers.is_taken(owner.identity, producer.id):
-                more = fields(producer, "media_id", "announced_layers", "creation_number")
-                room.media.add_producer(owner, Producer(peer=owner.peer, identity=owner.identity, **more))
+                values = fields(producer, "media_id", "announced_layers", "creation_number")
+                room.media.add_producer(owner, Producer(peer=owner.peer, identity=owner.identity, **values))
 
     def restore_consumers(self, participant: Participant, record: ParticipantRecord) -> None:
         """Restore the consumers whose producer still exists and is visible to the participant."""
         room = self.room
-        theirs = {consumer.id for consumer in record.consumers}
-        for known in [consumer for consumer in participant.consumers.values() if consumer.id not in theirs]:
-            room.media.close_consumer(participant, known)
+        remote = {consumer.id for consumer in record.consumers}
+        for existing in [consumer for consumer in participant.consumers.values() if consumer.id not in remote]:
+            room.media.close_consumer(participant, existing)
         for consumer in record.consumers:
             owner = room.participants.get(consumer.of[0])
             source = None if owner is None else owner.producers.get(consumer.of[1])
@@ -214,72 +214,73 @@ class _RoomMerger(Struct, frozen=True):
                     participant, Consumer(peer=participant.peer, source=source, **fields(consumer, "of"))
                 )
 
-    def merge_leases(self, theirs: LeaseTable) -> None:
-        """Merge the leases.
+    def merge_leases(self, remote: LeaseTable) -> None:
+        """Merge the leases (named locks) of both copies. Of two holders of one lease, the later one keeps it.
 
-        If two peers hold the same lease, the later holder keeps it. A holder known to only one side gets a new number,
-        because there may have been later holders on the other side.
+        A holder that only one copy knows gets a new fencing token, because the other side may have issued higher ones.
         """
-        room, ours = self.room, self.room.leases
-        ours.last = max(ours.last, theirs.last)
-        theirs = theirs.shift_clock(self.restoring.ahead)
-        for name in sorted(ours.held.keys() | theirs.held.keys()):
-            known = ours.held.get(name)
-            holders = [lease for lease in (known, theirs.held.get(name)) if lease and lease.peer in room.participants]
+        room, local = self.room, self.room.leases
+        local.last = max(local.last, remote.last)
+        remote = remote.shift_clock(self.restorer.clock_offset)
+        for name in sorted(local.held.keys() | remote.held.keys()):
+            local_lease = local.held.get(name)
+            holders = [
+                lease for lease in (local_lease, remote.held.get(name)) if lease and lease.peer in room.participants
+            ]
             if not holders or len({lease.number for lease in holders}) < len(holders):
                 continue
             latest = max(holders, key=lambda lease: lease.number)
-            ends = (ours if latest is known else theirs).ends.get(name)
-            if known is not None and known.peer != latest.peer:
+            expiry = (local if latest is local_lease else remote).ends.get(name)
+            if local_lease is not None and local_lease.peer != latest.peer:
                 room.end_lease(name, "released", by=EXTERNAL_ACTOR)
             room.lease(name, latest.peer)
-            ours.end_at(name, ends)
+            local.end_at(name, expiry)
         self.manager.expire_leases(room)
 
-    def send_missing_messages(self, theirs: Snapshot) -> None:
-        """Send the messages that only the other side has seen, and retain those that it had retained.
+    def send_missing_messages(self, remote: Snapshot) -> None:
+        """Deliver the chat messages that were sent on the other side of the partition, and adopt the retained ones.
 
         A participant who was on the other side before is not sent the messages that it received there.
         """
-        room, known, history = self.room, {*self.known_messages}, theirs.room.term_history
+        room, delivered, history = self.room, {*self.known_messages}, remote.room.term_history
         since = last_repeated(history, self.common_seq)
-        sent = [*messages_after(since, theirs)]
-        retained = self._retained_by_other_side(theirs, None if theirs.seq - len(theirs.events) > since else sent)
+        sent = [*messages_after(since, remote)]
+        retained = self._retained_by_other_side(remote, None if remote.seq - len(remote.events) > since else sent)
         received = {
             peer: last_seq
             for peer, participant in room.participants.items()
-            if self.common_seq < (last_seq := participant.session.former_seq) <= theirs.seq
+            if self.common_seq < (last_seq := participant.session.former_seq) <= remote.seq
             and not is_unreplicated(history, last_seq)
         }
         for seq, message, record in sent:
-            if message.id not in known:
-                known.add(message.id)
+            if message.id not in delivered:
+                delivered.add(message.id)
                 to = frozenset({record.to}) if isinstance(record.to, str) else record.to
                 if informed := {peer for peer, last_seq in received.items() if last_seq >= seq}:
                     to = (frozenset(room.participants) if to is None else to) - informed
                 room.messages.send(message, to)
         for message in retained:
-            if message.id not in known:
+            if message.id not in delivered:
                 room.messages.send(message)
-        ours = {message.id for message in room.messages.retained.messages.values()}
+        local = {message.id for message in room.messages.retained.messages.values()}
         for message in retained:
-            if message.id not in ours:
+            if message.id not in local:
                 room.messages.retain(message, self.manager.limits)
 
     def _retained_by_other_side(
-        self, theirs: Snapshot, sent: list[tuple[int, Message, EventRecord]] | None
+        self, remote: Snapshot, sent: list[tuple[int, Message, EventRecord]] | None
     ) -> list[Message]:
-        """Return the messages that the other side has retained since the partition. This side may have dropped older ones.
+        """Return the chat messages that the remote copy has added to its history since the partition began.
 
-        `sent` are the messages that the other side has sent since then. If its log does not reach back that far, `sent` is None,
-        and messages are older up to the last one that both sides have retained under the same number.
+        `sent` are all messages of the remote copy since then, or None if its event log is too short. In that case, the result
+        begins after the last message that both histories have under the same number.
         """
         if sent is not None:
             ids = {message.id for _, message, _ in sent}
-            return [message for message in theirs.messages.values() if message.id in ids]
-        ours = self.room.messages.retained.messages
-        common = [n for n, message in theirs.messages.items() if n in ours and ours[n].id == message.id]
-        return [message for n, message in theirs.messages.items() if n > max(common, default=0)]
+            return [message for message in remote.messages.values() if message.id in ids]
+        local = self.room.messages.retained.messages
+        common = [n for n, message in remote.messages.items() if n in local and local[n].id == message.id]
+        return [message for n, message in remote.messages.items() if n > max(common, default=0)]
 
     def apply_mutes(self) -> None:
         """Apply the merged mutes to all producers."""
@@ -302,5 +303,5 @@ def _sent_messages(room: Room) -> frozenset[str]:
     )
 
 
-def _is_same(known: Producer, record: ProducerRecord) -> bool:
-    return all(getattr(known, name) == getattr(record, name) for name in COMPARED_FIELDS)
+def _is_same(producer: Producer, record: ProducerRecord) -> bool:
+    return all(getattr(producer, name) == getattr(record, name) for name in COMPARED_FIELDS)

@@ -1,4 +1,4 @@
-"""Interface through which replication follows the rooms of a node, and events that no client has received yet."""
+"""Events that rooms report to webhooks and the event stream, and the store for those that are not delivered yet."""
 
 from __future__ import annotations
 
@@ -21,11 +21,11 @@ from palaver.protocol.webhooks import (
 
 
 class UndeliveredEvents:
-    """Store of events that are still to be confirmed. `changes` returns the differences for replication."""
+    """Webhook events of one room that are not delivered yet. Replicated, so that they survive the loss of the room's owner."""
 
     def __init__(self, changed: Callable[[], None]) -> None:
         self.events: dict[int, bytes] = {}
-        """Encoded events by their number within the room's incarnation."""
+        """Encoded webhook events by their sequence number within the room."""
         self._changed = changed
         self._added: dict[int, None] = {}
         self._removed: list[int] = []
@@ -47,15 +47,15 @@ class UndeliveredEvents:
     def changes(self) -> tuple[dict[int, bytes], list[int]]:
         """Return the events that were added and the numbers that were removed since the previous call."""
         added, self._added = {number: self.events[number] for number in self._added}, {}
-        taken, self._removed = self._removed, []
-        return added, taken
+        removed, self._removed = self._removed, []
+        return added, removed
 
 
 EXTERNAL_ACTOR: Final = "hidden"
-"""Actor in an event whose cause is outside the room. Participants are not told who it was."""
+"""Value of `by` in events that no participant of the room has caused, such as a ban from another room."""
 
 OPERATOR: Final = "operator"
-"""Actor in place of a peer id and identity if the node's operator caused an event. Peer ids begin with "p_"."""
+"""Value of `by` in events that the admin API has caused. Cannot collide with a peer id, which begins with "p_"."""
 
 
 class RemovalCause(Struct, frozen=True):
@@ -66,18 +66,18 @@ class RemovalCause(Struct, frozen=True):
 
 
 class RoomIncarnation(Struct):
-    """Incarnation of a room, from its first participant to its last, at one node or several."""
+    """One lifetime of a room name, from opening to closing. Continues when the room moves to another node."""
 
     sid: str
-    """Unique id, set by the observer; empty until then."""
+    """Unique id of this lifetime of the room (`room.sid` in webhooks); empty until the first webhook event assigns one."""
     room: str
     epoch: int
     seq: int = 0
-    """Number of events reported so far."""
+    """Number of webhook events that the room has reported so far."""
 
 
 ObservedEventName = EventName | Literal["moved_here", "moved_away"]
-"""Event names for observers. The last two report that a room has moved to or from this node."""
+"""Names of webhook events, and of two internal events for a room that has moved to or from this node."""
 
 
 EventDetails = RoomHead | WebhookLock | WebhookMute | WebhookRuling | WebhookMessage | WebhookInvitation
@@ -85,6 +85,8 @@ EventDetails = RoomHead | WebhookLock | WebhookMute | WebhookRuling | WebhookMes
 
 
 class ObservedEvent(Struct, frozen=True):
+    """Change in a room, as reported to webhooks and the event stream."""
+
     event: ObservedEventName
     room: str
     epoch: int
@@ -94,16 +96,15 @@ class ObservedEvent(Struct, frozen=True):
     incarnation: RoomIncarnation | None = None
     by: WebhookActor | None = None
     note: str = ""
-    """Reason that the actor gave."""
+    """Free-text reason that the moderator or operator gave for the action."""
     changes: int = 1
-    """Number of changes that this event summarizes."""
+    """Number of throttled updates of a participant that this event summarizes."""
     details: EventDetails | None = None
     undelivered_events: UndeliveredEvents | None = None
-    """Store for the event until all receivers have it, replicated to the room's successor."""
+    """Replicated store of the room that keeps the event until all webhook receivers have acknowledged it."""
     is_independent: bool = False
-    """Whether the event is independent of the room's incarnation: the room may not be open. An empty room name means all
-    rooms."""
+    """Whether the event, such as a ban, concerns a room that need not be open. An empty room name means all rooms."""
 
 
 Observer = Callable[[ObservedEvent], None]
-"""Callback for events, in order. Must only store the event and never raise, because the room is changing."""
+"""Callback that receives the webhook events of all rooms, in order. Runs in the middle of a change, so it must not raise."""

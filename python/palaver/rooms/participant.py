@@ -27,7 +27,7 @@ if TYPE_CHECKING:
 
 
 MAX_EARLY_CANDIDATES = 64
-"""Maximum number of buffered candidates per sender (protocol § 5, iceCandidate)."""
+"""Maximum number of ICE candidates per sender that are buffered until their offer arrives."""
 EARLY_CANDIDATE_SECONDS = 45.0
 
 CandidateBatch = tuple[float, int, list[Candidate | str], bool]
@@ -39,8 +39,8 @@ class EarlyCandidates:
 
     __slots__ = ("_timer", "_timers", "batches")
 
-    def __init__(self, timers: TimerQueue, kept: Iterable[CandidateBatch] = ()) -> None:
-        self.batches = list(kept)
+    def __init__(self, timers: TimerQueue, batches: Iterable[CandidateBatch] = ()) -> None:
+        self.batches = list(batches)
         """Buffered candidates, oldest first. Read-only for other classes."""
         self._timers = timers
         self._timer: Timer | None = None
@@ -51,9 +51,9 @@ class EarlyCandidates:
         return bool(self.batches)
 
     def add(self, generation: int, candidates: list[Candidate | str], end: bool, now: float) -> bool:
-        """Buffer candidates. Return False if there would be more than 64."""
-        held = sum(max(1, len(kept[2])) for kept in self.batches)
-        if held + max(1, len(candidates)) > MAX_EARLY_CANDIDATES:
+        """Buffer ICE candidates. Return False if the buffer would exceed MAX_EARLY_CANDIDATES."""
+        buffered = sum(max(1, len(batch[2])) for batch in self.batches)
+        if buffered + max(1, len(candidates)) > MAX_EARLY_CANDIDATES:
             return False
         self.batches.append((now, generation, candidates, end))
         if self._timer is None:
@@ -62,8 +62,10 @@ class EarlyCandidates:
 
     def take(self, generation: int) -> list[tuple[list[Candidate | str], bool]]:
         """Remove and return the candidates of this generation. Candidates of older generations are dropped."""
-        taken = [(candidates, end) for _, of, candidates, end in self.batches if of == generation]
-        self._set_batches([kept for kept in self.batches if kept[1] > generation])
+        taken = [
+            (candidates, end) for _, batch_generation, candidates, end in self.batches if batch_generation == generation
+        ]
+        self._set_batches([batch for batch in self.batches if batch[1] > generation])
         return taken
 
     def clear(self) -> None:
@@ -74,13 +76,13 @@ class EarlyCandidates:
 
     def _expire(self, now: float) -> None:
         self._timer = None
-        self._set_batches([kept for kept in self.batches if kept[0] + EARLY_CANDIDATE_SECONDS > now])
+        self._set_batches([batch for batch in self.batches if batch[0] + EARLY_CANDIDATE_SECONDS > now])
         if self.batches:
             self._schedule_expiry(self.batches[0][0] + EARLY_CANDIDATE_SECONDS)
 
-    def _set_batches(self, kept: list[CandidateBatch]) -> None:
-        self.batches = kept
-        if not kept and self._timer is not None:
+    def _set_batches(self, batches: list[CandidateBatch]) -> None:
+        self.batches = batches
+        if not batches and self._timer is not None:
             self._timer.cancel()
             self._timer = None
 
@@ -94,7 +96,7 @@ MAX_LAYER: Final = 7
 
 
 class TransportHandle(Struct, frozen=True):
-    """Address of one WebRTC transport at a media node."""
+    """Identifier of one WebRTC transport at a media node."""
 
     node: str
     """Name of the media node that hosts the transport."""
@@ -104,7 +106,7 @@ class TransportHandle(Struct, frozen=True):
 
 
 class MediaCommands(Protocol):
-    """Commands of a room to its media node. The methods return at once and ignore unknown ids."""
+    """Control interface of the SFU, as a room uses it. The methods only queue a command, and ignore unknown ids."""
 
     def pause_producer(self, room: str, producer: str, paused: bool) -> None: ...
 
@@ -141,7 +143,7 @@ class Producer(Struct, eq=False):
     id: str
     peer: str
     identity: str
-    """Identity of the owner."""
+    """Identity of the publishing participant."""
     transport: str
     kind: Kind
     source: Source
@@ -151,23 +153,23 @@ class Producer(Struct, eq=False):
     allow: frozenset[str] | None = None
     """Identities that may consume the producer; None: everybody."""
     older_duplicates: tuple[Producer, ...] = ()
-    """Older producers with the same id that the owner cannot see (see Producers)."""
+    """Older producers with the same id, which an allow-list hides from this producer's publisher (see ProducerRegistry)."""
     media_id: str = ""
     """Id of the producer at the media node."""
     first_result: CreateProducerResult | None = None
-    """Reply to the request that created the producer, for repeated requests."""
+    """Cached reply to createProducer, returned again if the client repeats the request."""
     paused_by_self: bool = False
     paused_by_moderator: bool = False
     generation: int = -1
-    """Generation of the current track. Each replaceTrack carries a greater one."""
+    """Counter of track replacements, chosen by the client. Each replaceTrack must carry a greater value."""
     version: int = 1
-    """Version of the encodings."""
+    """Counter of changes to the simulcast encodings, for `ifVersion` in changeEncoding."""
     announced_layers: list[int] = []
-    """Spatial layers with viewers, as last announced to the owner."""
+    """Spatial layers with subscribers, as last announced to the publisher."""
     consumers: dict[tuple[str, str], Consumer] = {}
     """Consumers by peer id and consumer id."""
     creation_number: int = 0
-    """Creation number within the room; greater numbers are newer."""
+    """Position in the order in which the room's producers were created."""
     viewers: dict[int, int] = {}
     """Number of unpaused consumers by spatial layer. A counter, because a producer may have thousands of consumers."""
 
@@ -188,10 +190,10 @@ class Producer(Struct, eq=False):
             consumer.spatial = spatial
         self._count(consumer, 1)
 
-    def _count(self, consumer: Consumer, more: int) -> None:
+    def _count(self, consumer: Consumer, delta: int) -> None:
         if not consumer.paused:
             layer = min(consumer.spatial, MAX_LAYER)
-            self.viewers[layer] = self.viewers.get(layer, 0) + more
+            self.viewers[layer] = self.viewers.get(layer, 0) + delta
 
     @property
     def paused(self) -> bool:
@@ -226,11 +228,11 @@ class Producer(Struct, eq=False):
         active = [encoding for encoding in self.encodings if encoding.active is not False]
         for layer, encoding in enumerate(active):
             scale = encoding.scale_resolution_down_by
-            share = 1 / (scale if isinstance(scale, float | int) else 2 ** (len(active) - 1 - layer))
-            most = 1920 * share, 1080 * share
+            fraction = 1 / (scale if isinstance(scale, float | int) else 2 ** (len(active) - 1 - layer))
+            max_size = 1920 * fraction, 1080 * fraction
             if isinstance(size := encoding.scale_resolution_down_to, Resolution):
-                most = MAX_UPSCALING * size.max_width, MAX_UPSCALING * size.max_height
-            if (width or 0) <= most[0] and (height or 0) <= most[1]:
+                max_size = MAX_UPSCALING * size.max_width, MAX_UPSCALING * size.max_height
+            if (width or 0) <= max_size[0] and (height or 0) <= max_size[1]:
                 return layer
         return self.top_layer
 
@@ -266,7 +268,7 @@ class Consumer(Struct, eq=False):
     `paused`, because the producer counts them."""
     temporal: int = 7
     first_result: CreateConsumerResult | None = None
-    """Reply to the request that created the consumer, for repeated requests."""
+    """Cached reply to createConsumer, returned again if the client repeats the request."""
 
     @property
     def producer(self) -> str:
@@ -275,7 +277,10 @@ class Consumer(Struct, eq=False):
 
     @property
     def rank(self) -> int:
-        """Priority at the media node. A shared screen comes before cameras unless the subscriber has set a priority."""
+        """Priority in the SFU's bandwidth allocation.
+
+        Screen shares come before cameras unless the subscriber has set a priority.
+        """
         if self.priority is not None:
             return self.priority
         return 192 if self.source.source == "screen" else 128
@@ -303,7 +308,7 @@ class WebRtcTransport(Struct, eq=False):
     """Number of offers that the media node is processing."""
     fingerprints: frozenset[str] | None = None
     is_referenced: bool = False
-    """Whether a producer, a consumer or a fingerprint refers to the transport."""
+    """Whether a producer or consumer has named this transport, which must then survive a rejected offer."""
     restarts: list[float] = []
     """Times of recent iceRestart calls, for the rate limit."""
 
@@ -324,9 +329,9 @@ class WebRtcTransport(Struct, eq=False):
 
 
 MAX_DUPLICATE_IDS: Final = 8
-"""Maximum number of further producers with the same id whose owners cannot see each other. More cannot be a coincidence."""
+"""Maximum number of producers that may reuse an id that allow-lists hide from their publishers."""
 MAX_CLOSED_PRODUCERS: Final = 64
-"""Maximum number of ids of closed producers. A repeated request to close one of them succeeds again."""
+"""Number of closed producers whose ids a room remembers, so that a repeated closeProducer succeeds."""
 
 
 class ProducerRegistry:
@@ -338,7 +343,7 @@ class ProducerRegistry:
 
     def __init__(self, closed: Iterable[str] = ()) -> None:
         self._all: dict[Producer, None] = {}
-        """All producers, oldest first, also among those with the same id."""
+        """All open producers of the room, oldest first."""
         self._by_id: dict[str, list[Producer]] = {}
         self.closed = dict.fromkeys(closed)
         """Ids of recently closed producers."""
@@ -359,34 +364,34 @@ class ProducerRegistry:
         return next((producer for producer in self._by_id.get(id, ()) if producer.is_visible_to(identity)), None)
 
     def find_any(self, id: str) -> Producer | None:
-        """Return the oldest producer with this id, whoever can see it, or None."""
+        """Return the oldest producer with this id, regardless of allow-lists, or None."""
         return next(iter(self._by_id.get(id, ())), None)
 
     def is_taken(self, identity: str, id: str) -> bool:
-        """Return whether an identity may not create a producer with this id."""
+        """Return whether a producer id is unavailable to an identity: visibly in use, or reused too often."""
         return self.find(identity, id) is not None or len(self._by_id.get(id, ())) > MAX_DUPLICATE_IDS
 
     def add(self, producer: Producer) -> None:
-        """Add a producer whose id is not taken for its owner, and assign its id at the media node if it has none."""
-        namesakes = self._by_id.setdefault(producer.id, [])
-        producer.older_duplicates = tuple(namesakes)
+        """Register a producer and give it a unique id for the media node. The caller must have checked `is_taken`."""
+        duplicates = self._by_id.setdefault(producer.id, [])
+        producer.older_duplicates = tuple(duplicates)
         if not producer.media_id:  # ids cannot contain line breaks
-            producer.media_id = f"{producer.id}\n{producer.peer}" if namesakes else producer.id
+            producer.media_id = f"{producer.id}\n{producer.peer}" if duplicates else producer.id
         self._last_number = producer.creation_number = self._last_number + 1
-        namesakes.append(producer)
+        duplicates.append(producer)
         self._all[producer] = None
 
     def newer_duplicates(self, producer: Producer) -> list[Producer]:
-        """Return the newer producers with the same id, which this one hides from some identities."""
-        return [younger for younger in self._by_id[producer.id] if producer in younger.older_duplicates]
+        """Return the newer producers with the same id. Participants who may see both see only the older one."""
+        return [newer for newer in self._by_id[producer.id] if producer in newer.older_duplicates]
 
     def remove(self, producer: Producer) -> None:
-        for younger in self.newer_duplicates(producer):
-            younger.older_duplicates = tuple(older for older in younger.older_duplicates if older is not producer)
+        for newer in self.newer_duplicates(producer):
+            newer.older_duplicates = tuple(older for older in newer.older_duplicates if older is not producer)
         del self._all[producer]
-        namesakes = self._by_id[producer.id]
-        namesakes.remove(producer)
-        if not namesakes:
+        duplicates = self._by_id[producer.id]
+        duplicates.remove(producer)
+        if not duplicates:
             del self._by_id[producer.id]
         self.closed.pop(producer.id, None)
         self.closed[producer.id] = None
@@ -395,42 +400,42 @@ class ProducerRegistry:
 
 
 MAX_REPLIES: Final = 64
-"""Maximum number of cached replies per kind. The oldest are dropped first."""
+"""Maximum number of cached replies per participant and result type. The oldest are dropped first."""
 
 T = TypeVar("T", bound=Struct)
 
 
 def request_key(params: Params) -> str:
-    """Return a hash that identifies a request among those of one participant."""
+    """Return a hash of a request's params, by which a repeated request is found in the reply cache."""
     return blake2b(repr(params).encode(), digest_size=8).hexdigest()
 
 
 class ReplyCache:
-    """Cached replies to one participant, by result type and request. ParticipantRecord replicates them to other nodes."""
+    """Recent replies to one participant, so that a request that is repeated after a lost reply takes effect only once."""
 
     def __init__(self, *kinds: Mapping[str, Struct]) -> None:
         self._kinds: dict[type[Struct], dict[str, Any]] = {}
-        for answers in kinds:
-            self._update(answers)
+        for cached in kinds:
+            self._update(cached)
 
     def replies(self, kind: type[T]) -> dict[str, T]:
         """Return the cached replies of one result type, by request."""
         return cast("dict[str, T]", self._kinds.get(kind, {}))
 
-    def add(self, request: str, answer: Struct) -> None:
-        answers = self._kinds.setdefault(type(answer), {})
-        answers[request] = answer
-        if len(answers) > MAX_REPLIES:
-            del answers[next(iter(answers))]
+    def add(self, request: str, reply: Struct) -> None:
+        cached = self._kinds.setdefault(type(reply), {})
+        cached[request] = reply
+        if len(cached) > MAX_REPLIES:
+            del cached[next(iter(cached))]
 
-    def merge(self, theirs: ReplyCache) -> None:
-        """Add the replies that another node has given to the same participant."""
-        for answers in theirs._kinds.values():
-            self._update(answers)
+    def merge(self, other: ReplyCache) -> None:
+        """Add the replies that a node on the other side of a partition has sent to the same participant."""
+        for cached in other._kinds.values():
+            self._update(cached)
 
-    def _update(self, answers: Mapping[str, Struct]) -> None:
-        for request, answer in answers.items():
-            self.add(request, answer)
+    def _update(self, cached: Mapping[str, Struct]) -> None:
+        for request, reply in cached.items():
+            self.add(request, reply)
 
 
 Trend = Literal["up", "steady", "down"]
@@ -463,17 +468,17 @@ class ConnectionQuality(Struct, rename={"announced": "told", "announced_at": "to
     score: float | None = None
     trend: Trend = "steady"
     is_scheduled: bool = False
-    """Whether a timer will announce a change once MIN_QUALITY_INTERVAL_SECONDS have passed."""
+    """Whether a timer is pending that will announce a changed score once MIN_QUALITY_INTERVAL_SECONDS have passed."""
     announced: int | None = None
     announced_at: float = -math.inf
 
-    def update(self, fresh: float) -> None:
+    def update(self, sample: float) -> None:
         if self.score is None:
-            self.score = fresh
+            self.score = sample
             return
-        change = fresh - self.score
+        change = sample - self.score
         self.trend = "up" if change > 0.25 else "down" if change < -0.25 else "steady"
-        self.score = round(0.5 * self.score + 0.5 * fresh, 2)
+        self.score = round(0.5 * self.score + 0.5 * sample, 2)
 
     def should_announce(self, now: float) -> bool:
         """Return whether to announce the rounded score now: it has changed, and the minimum interval has passed."""
@@ -494,8 +499,8 @@ class ConnectionQuality(Struct, rename={"announced": "told", "announced_at": "to
 
 STATS_SECONDS: Final = 300.0
 STATS_BYTES: Final = 128 * 1024
-"""Maximum size of the encoded samples per producer or consumer, which is also the size of one reply. Sufficient for five
-minutes with one sample of 430 bytes per second."""
+"""Maximum size of the stored WebRTC statistics per producer or consumer, in bytes. Sufficient for five minutes with one sample of
+430 bytes per second."""
 SAMPLE_BYTES: Final = 120
 """Memory overhead of Python per sample, in bytes (CPython 3.11: the bytes object, timestamp and tuple)."""
 MAX_STATS_RINGS: Final = 64
@@ -505,7 +510,7 @@ StatsSubject = tuple[Literal["producer", "consumer"], str]
 
 
 class StatsRing:
-    """Samples of one producer or consumer from the last five minutes, stored in encoded form."""
+    """Ring buffer with the WebRTC statistics of one producer or consumer from the last five minutes, as encoded JSON."""
 
     __slots__ = ("_bytes", "_samples")
 
@@ -529,8 +534,8 @@ class StatsRing:
     def read(self) -> list[dict[str, Any]]:
         return [msgspec.json.decode(encoded) for _, encoded in self._samples]
 
-    def drop_before(self, then: float) -> None:
-        while self._samples and self._samples[0][0] < then:
+    def drop_before(self, cutoff: float) -> None:
+        while self._samples and self._samples[0][0] < cutoff:
             self.drop_oldest()
 
     def drop_oldest(self) -> None:
@@ -538,7 +543,10 @@ class StatsRing:
 
 
 class ParticipantStats:
-    """Statistics of one participant. Over the memory limit, the largest ring loses its oldest samples."""
+    """WebRTC statistics that one participant has reported.
+
+    Above the memory limit, the largest buffer loses its oldest samples.
+    """
 
     __slots__ = ("_rings",)
 
@@ -550,26 +558,26 @@ class ParticipantStats:
         """Memory usage in bytes."""
         return sum(ring.cost for ring in self._rings.values())
 
-    def add(self, what: StatsSubject, samples: list[dict[str, Any]], now: float, budget: int) -> None:
-        ring = self._rings.get(what)
+    def add(self, subject: StatsSubject, samples: list[dict[str, Any]], now: float, budget: int) -> None:
+        ring = self._rings.get(subject)
         if ring is None:
             if len(self._rings) >= MAX_STATS_RINGS:
                 del self._rings[next(iter(self._rings))]
-            ring = self._rings[what] = StatsRing()
+            ring = self._rings[subject] = StatsRing()
         ring.add(samples, now)
         ring.drop_before(now - STATS_SECONDS)
         if self.cost > budget:
             for other in self._rings.values():
                 other.drop_before(now - STATS_SECONDS)
-            over = self.cost - budget
-            while over > 0:
+            excess = self.cost - budget
+            while excess > 0:
                 longest = max(self._rings.values(), key=lambda other: other.cost)
                 before = longest.cost
                 longest.drop_oldest()
-                over -= before - longest.cost
+                excess -= before - longest.cost
 
-    def read(self, what: StatsSubject, now: float) -> list[dict[str, Any]]:
-        ring = self._rings.get(what)
+    def read(self, subject: StatsSubject, now: float) -> list[dict[str, Any]]:
+        ring = self._rings.get(subject)
         if ring is None:
             return []
         ring.drop_before(now - STATS_SECONDS)
@@ -582,7 +590,7 @@ class ParticipantStats:
 
 
 MAX_CLOSED_IDS = 64
-"""Maximum number of closed ids per participant. A repeated request to close one of them succeeds again."""
+"""Number of closed producers and consumers whose ids a participant remembers, so that a repeated close succeeds."""
 
 
 class Participant(Struct, eq=False):
@@ -607,20 +615,20 @@ class Participant(Struct, eq=False):
     quality: ConnectionQuality = field(default_factory=ConnectionQuality)
     stats: ParticipantStats = field(default_factory=ParticipantStats)
     trace_subscription: tuple[frozenset[str], float] | None = None
-    """Names of subscribed traces, and the end time of the subscription."""
+    """Names of the trace events that the participant has subscribed to, and the expiry time of the subscription."""
     media_error_times: list[float] = []
     """Times of recent media error reports, for the rate limit."""
     logged_error_times: list[float] = []
-    """Times of recent media errors that were logged for the operator, for the rate limit."""
+    """Times of recent media error reports that were logged at INFO, to limit the rate of log messages."""
     unreported_changes: int = 0
-    """Number of changes to name and attributes that observers have not received yet."""
+    """Number of changes to name and attributes whose webhook event the throttle still delays."""
     peer_connections: dict[tuple[str, str, str], None] = {}
     """Keys of the participant's peer-to-peer connections."""
     report: AgentReport | None = None
-    """Last report of an agent or of a worker for agents; None for others."""
+    """Last liveness and load report if the participant is an agent or agent worker; otherwise None."""
     peer_connections_opened: int = 0
-    """Number of connections that this participant opened. Only these count against the limit, so that others cannot exhaust
-    it."""
+    """Number of peer-to-peer connections that this participant initiated. Only these count against the participant's limit, so
+    that other peers cannot exhaust the limit."""
 
     @property
     def rank(self) -> int:
@@ -655,7 +663,7 @@ class Participant(Struct, eq=False):
         return PeerInfo(self.peer, self.identity, self.role, self.name, self.attributes, suspended)
 
     def can_drop(self, transport: WebRtcTransport) -> bool:
-        """Return whether a transport carries no media and has failed or never had an offer."""
+        """Return whether a transport may be closed to make room for a new one: unused, and failed or never negotiated."""
         if transport.offers_in_flight or not (transport.state == "failed" or transport.has_no_offer):
             return False
         used_transports = {producer.transport for producer in self.producers.values()}
@@ -663,7 +671,7 @@ class Participant(Struct, eq=False):
         return transport.id not in used_transports
 
     def owns_or_consumes(self, event: Event) -> bool:
-        """Return whether the participant owns or consumes an event's producer, and so receives it despite `subscribe: "none"`."""
+        """Return whether the participant publishes or consumes the producer that an event is about."""
         producer = getattr(event, "id", None)
         return (
             getattr(event, "peer", None) == self.peer
@@ -686,7 +694,7 @@ class Participant(Struct, eq=False):
         _remember(self.closed_ids, id)
 
     def remember_lost(self, producer: str) -> None:
-        """Remember that a consumed producer was closed, to decide later whether the participant receives the event."""
+        """Remember that a producer was closed while the participant consumed it, so that they still get `producerClosed`."""
         _remember(self.lost_producers, producer)
 
 

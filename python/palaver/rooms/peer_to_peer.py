@@ -5,12 +5,12 @@ from __future__ import annotations
 import re
 from collections.abc import Iterator, Mapping
 from contextlib import contextmanager
-from typing import TYPE_CHECKING, Final, Literal, NoReturn
+from typing import TYPE_CHECKING, Final, Literal
 
 from msgspec import Struct
 
 from palaver.native import OfferAnswer, media_of_sdp, narrow_sdp
-from palaver.protocol.errors import ProtocolError
+from palaver.protocol.errors import ProtocolError, stale_generation
 from palaver.protocol.events import MediaMuted, MediaUnmuted
 from palaver.protocol.types import Candidate, Source
 from palaver.rooms.participant import MAX_EARLY_CANDIDATES, EarlyCandidates, Participant
@@ -28,7 +28,7 @@ _SETUP: Final = re.compile(r"^a=setup:(?:active|passive)\b", re.MULTILINE)
 
 
 def filter_sdp(sdp: str, rights: MediaRights) -> str:
-    """Return the SDP without media that the rights forbid, or the same text if all of its media is allowed."""
+    """Return the SDP without the media directions that the participant's permissions forbid."""
     sdp = _LINE_ENDS.sub(" ", sdp)
     return narrow_sdp(sdp, rights.sends, rights.receives) or sdp
 
@@ -40,12 +40,12 @@ def requested_rights(sdp: str) -> MediaRights:
 
 
 def as_offer(answer: str) -> str:
-    """Return an SDP answer as an offer of the same participant: `a=setup` becomes `actpass` (RFC 8842 § 5.2)."""
+    """Convert an SDP answer to an offer of the same peer: `a=setup` becomes `actpass` (RFC 8842 § 5.2)."""
     return _SETUP.sub("a=setup:actpass", answer)
 
 
 Key = tuple[str, str, str]
-"""Transport id, smaller peer id and larger peer id, so that both peers have the same key."""
+"""Key of a peer-to-peer connection: transport id, smaller peer id, larger peer id."""
 
 
 MAX_STORED_SDP_BYTES: Final = 32 * 1024
@@ -59,11 +59,11 @@ class FilteredSdp(Struct, frozen=True):
     sdp: str
     """Original SDP. An answer is stored as the equivalent offer."""
     rights: MediaRights
-    """Rights that applied when the SDP was forwarded."""
+    """Media permissions with which the SDP was filtered."""
 
 
 class PeerConnection(OfferAnswer):
-    """Direct connection between two peers.
+    """Offer/answer state of a peer-to-peer connection between two participants.
 
     At most one offer is open. If two offers cross (glare), the peer with the smaller id yields. The generation never
     decreases, whichever peer offers.
@@ -74,26 +74,25 @@ class PeerConnection(OfferAnswer):
     def __init__(self, opener: str, timers: TimerQueue, key: Key = ("", "", "")) -> None:
         self.key = key
         self.opener = opener
-        """Id of the peer that first mentioned the connection."""
+        """Id of the peer that initiated the connection, and against whose limit the connection counts."""
         self.restarts: list[float] = []
         """Times of recent iceRestart calls, for the rate limit."""
         self.early_candidates: dict[str, EarlyCandidates] = {}
         """Buffered candidates by the peer id of their sender."""
         self.filtered: FilteredSdp | None = None
-        """First SDP since the last offer of either peer from which media was removed."""
+        """Original of the SDP from which the node has removed forbidden media, kept to renegotiate if permissions change."""
         self.reopening: Literal["", "asked", "returned"] = ""
-        """Renegotiation by the node: "asked" until the first peer has answered, "returned" until the second one has."""
+        """Phase of a renegotiation that the node has started: "asked" until the first peer has answered, "returned" until the
+        second peer has, otherwise empty."""
         self.last_made: int | None = None
-        """Generation of the last offer by one of the peers, if the node has made a newer offer."""
+        """Generation of the last offer from a peer while the current offer is one that the node has generated; otherwise None."""
         self._timers = timers
 
     def offer(self, sender: str, receiver: str, generation: int) -> Literal["new", "glare", "repeat"]:
-        """Accept an offer.
+        """Register an offer, and return whether it is "new", a "repeat", or wins a "glare" against an offer of the receiver.
 
-        Forward it if the result is "new" or "glare" (it replaces an open offer of the receiver), but not if it is a
-        "repeat".
-
-        Raises ProtocolError stale_generation, or conflict with the winner's peer id. The state is then unchanged.
+        A repeat must not be forwarded. Raises ProtocolError stale_generation, or conflict if the offer loses a glare. The state
+        is then unchanged.
         """
         outcome = self.take_offer(sender > receiver, generation)
         if outcome == "yields":
@@ -101,14 +100,14 @@ class PeerConnection(OfferAnswer):
                 "conflict", "the offer of the other peer came first: answer that offer", winner=receiver
             )
         if outcome == "stale" or (outcome == "repeat" and self.last_made is not None):
-            self._refuse_stale()
+            raise stale_generation(self.generation)
         if outcome != "repeat":
             self.last_made = None
         self.mark_changed()
         return outcome
 
     def offer_as_node(self, sender: str, receiver: str) -> None:
-        """Record an offer that the node makes in the name of `sender`. No other offer may be open."""
+        """Register an offer that the node generates on behalf of `sender`. No other offer may be pending."""
         last_made = self.generation if self.last_made is None else self.last_made
         self.offer(sender, receiver, self.generation + 1)
         self.last_made = last_made
@@ -125,7 +124,7 @@ class PeerConnection(OfferAnswer):
         if outcome == "ahead":
             raise ProtocolError("wrong_state", f"there is no offer of generation {generation}")
         if outcome == "stale":
-            self._refuse_stale()
+            raise stale_generation(self.generation)
         self.mark_changed()
         return outcome == "new"
 
@@ -141,7 +140,7 @@ class PeerConnection(OfferAnswer):
         ):
             return True
         if generation < self.generation:
-            self._refuse_stale()
+            raise stale_generation(self.generation)
         early = self.early_candidates.get(sender)
         if early is None:
             early = self.early_candidates[sender] = EarlyCandidates(self._timers)
@@ -168,14 +167,9 @@ class PeerConnection(OfferAnswer):
         for early in self.early_candidates.values():
             early.clear()
 
-    def _refuse_stale(self) -> NoReturn:
-        raise ProtocolError(
-            "stale_generation", f"the current generation is {self.generation}", generation=self.generation
-        )
-
 
 class PeerConnections(dict[Key, PeerConnection]):
-    """Connections of a room, which are also registered at both participants. Only the methods below may change them."""
+    """Peer-to-peer connections of a room, by key. Only its methods may change it, because participants have an index, too."""
 
     __slots__ = ("_changed", "_timers")
 
@@ -184,45 +178,45 @@ class PeerConnections(dict[Key, PeerConnection]):
         self._timers = timers
         self._changed: list[PeerConnection] | None = None
 
-    def track_changes(self, news: list[PeerConnection] | None) -> None:
-        """Append every connection that changes to `news`. None stops this."""
-        self._changed = news
-        for link in self.values():
-            link.news = news
+    def track_changes(self, changed: list[PeerConnection] | None) -> None:
+        """Append each connection that changes from now on to the list `changed`, for replication. None stops the tracking."""
+        self._changed = changed
+        for connection in self.values():
+            connection.news = changed
 
     def find(self, transport: str, one: str, other: str) -> PeerConnection | None:
         """Return the connection between two peers with this transport id, or None."""
         return self.get((transport, one, other) if one < other else (transport, other, one))
 
     def open(self, transport: str, one: Participant, other: Participant) -> PeerConnection:
-        """Open a connection that counts against the limit of `one`."""
+        """Create a peer-to-peer connection that `one` has initiated, and register it with both participants."""
         smaller, larger = sorted((one.peer, other.peer))
         key = (transport, smaller, larger)
-        link = self[key] = PeerConnection(one.peer, self._timers, key)
-        link.news = self._changed
-        link.mark_changed()
+        connection = self[key] = PeerConnection(one.peer, self._timers, key)
+        connection.news = self._changed
+        connection.mark_changed()
         one.peer_connections[key] = None
         other.peer_connections[key] = None
         one.peer_connections_opened += 1
-        return link
+        return connection
 
     def close_all_of(self, participant: Participant, participants: Mapping[str, Participant]) -> None:
         """Close all connections of a participant who leaves. `participants` must contain all possible peers."""
         peer = participant.peer
         for key in participant.peer_connections:
-            link = self.pop(key)
-            link.close()
+            connection = self.pop(key)
+            connection.close()
             other = participants[key[2] if key[1] == peer else key[1]]
             del other.peer_connections[key]
-            other.peer_connections_opened -= link.opener == other.peer
+            other.peer_connections_opened -= connection.opener == other.peer
 
 
 _UNANNOUNCED: Final[frozenset[Source]] = frozenset({"microphone", "camera"})
-"""Sources whose mutes are visible for a peer without producers."""
+"""Track sources whose mutes are announced to peer-to-peer partners even if no producer exists for them."""
 
 
 class PeerNegotiation:
-    """Peer-to-peer negotiation of one room."""
+    """Relay of offers and answers between the peers of one room, which enforces their media permissions on the SDP."""
 
     def __init__(self, room: Room, timers: TimerQueue) -> None:
         self._room = room
@@ -231,45 +225,49 @@ class PeerNegotiation:
 
     def find_connection(self, sender: str, transport: str, to: str) -> tuple[PeerConnection, SignalingSession] | None:
         """Return the connection of `sender` with the peer `to`, and the session of that peer; None if either is missing."""
-        other, link = self._room.participants.get(to), self.connections.find(transport, sender, to)
-        return None if other is None or link is None else (link, other.session)
+        other, connection = self._room.participants.get(to), self.connections.find(transport, sender, to)
+        return None if other is None or connection is None else (connection, other.session)
 
     def connect(self, transport: str, one: Participant, other: Participant) -> PeerConnection:
-        """Open a connection that counts against the limit of `one`."""
-        link = self.connections.open(transport, one, other)
-        self._update_slow_path(link, one, other)
-        return link
+        """Open a peer-to-peer connection that `one` has initiated."""
+        connection = self.connections.open(transport, one, other)
+        self._update_slow_path(connection, one, other)
+        return connection
 
     def send_offer(
-        self, link: PeerConnection, sender: Participant, receiver: Participant, sdp: str, glare: bool = False
+        self, connection: PeerConnection, sender: Participant, receiver: Participant, sdp: str, glare: bool = False
     ) -> None:
         """Forward an offer that `PeerConnection.offer` has accepted."""
-        link.reopening, link.filtered = "", None
-        sdp = self._filter_sdp(link, sender, receiver, sdp)
+        connection.reopening, connection.filtered = "", None
+        sdp = self._filter_sdp(connection, sender, receiver, sdp)
         muted = self._room.mutes.muted_sources(sender.identity)
-        receiver.session.send_offer(sender.peer, link.key[0], sdp, link.generation, glare, muted)
+        receiver.session.send_offer(sender.peer, connection.key[0], sdp, connection.generation, glare, muted)
 
-    def send_answer(self, link: PeerConnection, sender: Participant, receiver: Participant, sdp: str) -> None:
-        """Forward an answer. An answer to an offer of the node becomes an offer, whose answer is not forwarded."""
-        sdp = self._filter_sdp(link, sender, receiver, sdp)
-        if link.reopening == "asked":
-            link.reopening = "returned"
-            self._offer_as_node(link, sender, receiver, as_offer(sdp))
+    def send_answer(self, connection: PeerConnection, sender: Participant, receiver: Participant, sdp: str) -> None:
+        """Forward an answer to the other peer.
+
+        In a renegotiation by the node, the first peer's answer is sent to the second peer as an offer, and the second answer is
+        dropped.
+        """
+        sdp = self._filter_sdp(connection, sender, receiver, sdp)
+        if connection.reopening == "asked":
+            connection.reopening = "returned"
+            self._offer_as_node(connection, sender, receiver, as_offer(sdp))
             return
-        if link.reopening != "returned":
+        if connection.reopening != "returned":
             muted = self._room.mutes.muted_sources(sender.identity)
-            receiver.session.send_answer(sender.peer, link.key[0], sdp, link.generation, muted)
-        link.reopening = ""
-        self._apply_rights_to(link)
+            receiver.session.send_answer(sender.peer, connection.key[0], sdp, connection.generation, muted)
+        connection.reopening = ""
+        self._apply_rights_to(connection)
 
-    def _filter_sdp(self, link: PeerConnection, sender: Participant, receiver: Participant, sdp: str) -> str:
+    def _filter_sdp(self, connection: PeerConnection, sender: Participant, receiver: Participant, sdp: str) -> str:
         """Return the SDP without media that the rights forbid, and store the original if anything was removed."""
-        if not link.is_guarded:
+        if not connection.is_guarded:
             return sdp
         rights = sender.media_rights.limited_by(receiver.media_rights)
         allowed_sdp = filter_sdp(sdp, rights)
-        if allowed_sdp != sdp and link.filtered is None and len(sdp) <= MAX_STORED_SDP_BYTES:
-            link.filtered = FilteredSdp(sender.peer, as_offer(sdp), rights)
+        if allowed_sdp != sdp and connection.filtered is None and len(sdp) <= MAX_STORED_SDP_BYTES:
+            connection.filtered = FilteredSdp(sender.peer, as_offer(sdp), rights)
         return allowed_sdp
 
     def apply_rights(self, participant: Participant) -> None:
@@ -277,47 +275,47 @@ class PeerNegotiation:
         for key in participant.peer_connections:
             self._apply_rights_to(self.connections[key])
 
-    def _apply_rights_to(self, link: PeerConnection) -> None:
-        """Renegotiate a connection if the current rights allow another part of the stored SDP than before.
+    def _apply_rights_to(self, connection: PeerConnection) -> None:
+        """Renegotiate a connection if changed permissions allow more or less of the originally offered media.
 
         The node sends an offer to both peers in turn, in the name of the other one (RFC 3725 § 4.1): clients accept an
         offer at any time.
         """
-        one, other = (self._room.participants[peer] for peer in link.key[1:])
-        self._update_slow_path(link, one, other)
-        kept = link.filtered
-        if kept is None or link.is_open:
+        one, other = (self._room.participants[peer] for peer in connection.key[1:])
+        self._update_slow_path(connection, one, other)
+        original = connection.filtered
+        if original is None or connection.is_open:
             return
-        sender, receiver = (one, other) if kept.by == one.peer else (other, one)
+        sender, receiver = (one, other) if original.by == one.peer else (other, one)
         rights = sender.media_rights.limited_by(receiver.media_rights)
-        sdp = filter_sdp(kept.sdp, rights)
-        if sdp == filter_sdp(kept.sdp, kept.rights):
+        sdp = filter_sdp(original.sdp, rights)
+        if sdp == filter_sdp(original.sdp, original.rights):
             return
-        link.filtered = None if sdp == kept.sdp else FilteredSdp(kept.by, kept.sdp, rights)
-        link.reopening, link.is_guarded = "asked", True
-        self._offer_as_node(link, sender, receiver, sdp)
+        connection.filtered = None if sdp == original.sdp else FilteredSdp(original.by, original.sdp, rights)
+        connection.reopening, connection.is_guarded = "asked", True
+        self._offer_as_node(connection, sender, receiver, sdp)
 
-    def _offer_as_node(self, link: PeerConnection, sender: Participant, receiver: Participant, sdp: str) -> None:
-        link.offer_as_node(sender.peer, receiver.peer)
+    def _offer_as_node(self, connection: PeerConnection, sender: Participant, receiver: Participant, sdp: str) -> None:
+        connection.offer_as_node(sender.peer, receiver.peer)
         muted = self._room.mutes.muted_sources(sender.identity)
-        receiver.session.send_offer(sender.peer, link.key[0], sdp, link.generation, muted=muted)
+        receiver.session.send_offer(sender.peer, connection.key[0], sdp, connection.generation, muted=muted)
 
-    def _update_slow_path(self, link: PeerConnection, one: Participant, other: Participant) -> None:
-        """Set whether SDPs of a connection take the slow path.
+    def _update_slow_path(self, connection: PeerConnection, one: Participant, other: Participant) -> None:
+        """Decide whether the SDPs of a connection must bypass the native fast path and go through Python.
 
-        They must if media has to be removed or restored, or a mute has to be included. After an offer of the node, the
-        slow path is needed until one of the peers has made an offer.
+        That is necessary if media has to be removed or restored, if a mute has to be attached, and after an offer of the node
+        until one of the peers has made an offer.
         """
-        link.is_guarded = (
+        connection.is_guarded = (
             one.media_rights.limited_by(other.media_rights) != UNRESTRICTED
-            or link.filtered is not None
-            or link.last_made is not None
+            or connection.filtered is not None
+            or connection.last_made is not None
             or any(self._room.mutes.muted_sources(participant.identity) for participant in (one, other))
         )
 
     @contextmanager
     def muting(self, by: str) -> Iterator[None]:
-        """Notify directly connected peers of changes of mutes in this `with` block that no producer event announces."""
+        """Notify peer-to-peer partners of the mutes that change inside the `with` block, unless a producer event does so."""
         connected = [participant for participant in self._room.participants.values() if participant.peer_connections]
         before = [frozenset(self._room.mutes.muted_sources(participant.identity)) for participant in connected]
         yield
@@ -328,11 +326,13 @@ class PeerNegotiation:
             self.apply_rights(owner)
             for peer in sorted({peer for key in owner.peer_connections for peer in key[1:]} - {owner.peer, by}):
                 silent = _UNANNOUNCED - self._announced(owner, self._room.participants[peer])
-                for kind, changed in (MediaMuted, now - former), (MediaUnmuted, former - now):
-                    if news := sorted(changed & silent):
-                        self._room.notify(kind(owner.peer, [], self._room.dispatcher.visible_actor(by), news), to=peer)
+                for kind, sources in (MediaMuted, now - former), (MediaUnmuted, former - now):
+                    if unannounced := sorted(sources & silent):
+                        self._room.notify(
+                            kind(owner.peer, [], self._room.dispatcher.visible_actor(by), unannounced), to=peer
+                        )
 
     def _announced(self, owner: Participant, to: Participant) -> frozenset[Source]:
-        """Return the sources for which a participant receives pause events of the owner's producers."""
+        """Return the track sources of `owner` whose mutes `to` already learns from producer events."""
         announced = [producer for producer in owner.producers.values() if producer.is_visible_to(to.identity)]
         return frozenset(producer.source for producer in announced if to.subscribe != "none")

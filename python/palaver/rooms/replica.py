@@ -1,4 +1,4 @@
-"""Records in which a room and its participants are replicated, and the room that a successor makes of them."""
+"""Serializable records of a room's state for replication, and the restoration of a room from them on a standby node."""
 
 from __future__ import annotations
 
@@ -39,28 +39,28 @@ from palaver.rooms.speakers import SpeakerTracker
 
 
 class Record(Struct, frozen=True, array_like=True):
-    """Base class of records. New fields must be last and have a default, so that different releases remain compatible."""
+    """Base class of replicated records. New fields must be last and have a default, so that releases remain compatible."""
 
 
 R = TypeVar("R", bound=Record)
 
 
-def record_of(kind: type[R], of: object, /, **others: Any) -> R:
-    """Create a record from the attributes of an object with the same names. `others` gives the remaining fields."""
-    names, values_of = _common_fields(kind, *others)
-    return kind(**dict(zip(names, values_of(of), strict=True)), **others)
+def record_of(kind: type[R], source: object, /, **others: Any) -> R:
+    """Create a record by copying the attributes of the same names from `source`. `others` gives the remaining fields."""
+    names, get_values = _common_fields(kind, *others)
+    return kind(**dict(zip(names, get_values(source), strict=True)), **others)
 
 
 @cache
 def _common_fields(kind: type[Record], *others: str) -> tuple[list[str], attrgetter[tuple[Any, ...]]]:
-    """Return the names of all fields except `others`, and a function that reads them from an object. At least two must remain."""
+    """Return the names of a record's fields except `others`, at least two, and a getter for the attributes of these names."""
     names = [name for name in kind.__struct_fields__ if name not in others]
     return names, attrgetter(*names)
 
 
-def fields(record: Record, *but: str) -> dict[str, Any]:
-    """Return the fields of a record as a dictionary, except those in `but`."""
-    return {name: getattr(record, name) for name in record.__struct_fields__ if name not in but}
+def fields(record: Record, *excluded: str) -> dict[str, Any]:
+    """Return the fields of a record as a dictionary, except those in `excluded`."""
+    return {name: getattr(record, name) for name in record.__struct_fields__ if name not in excluded}
 
 
 EVENTS: Final = {kind.method: kind for kind in Event.__subclasses__()}
@@ -109,7 +109,7 @@ class ConsumerRecord(Record, frozen=True):
     temporal: int
     first_result: CreateConsumerResult | None
     of: tuple[str, str]
-    """Peer id of the producer's owner, and producer id."""
+    """Consumed producer: the peer id of its publisher, and its producer id."""
 
 
 class SessionRecord(Record, frozen=True):
@@ -155,7 +155,7 @@ class ParticipantRecord(Record, frozen=True):
 
 
 class PeerConnectionRecord(Record, frozen=True):
-    """Direct connection between two peers."""
+    """Replicated offer/answer state of a peer-to-peer connection."""
 
     key: Key
     opener: str
@@ -169,7 +169,7 @@ class PeerConnectionRecord(Record, frozen=True):
 
 class EventRecord(Record, frozen=True):
     kind: str
-    """Method of the event. Empty: `body` is a complete frame that the fast path has sent to the peer `to`."""
+    """Name of the event. Empty if `body` is a complete WebSocket frame that the native fast path has sent to the peer `to`."""
     to: str | frozenset[str] | None
     but: str | None
     codec: str
@@ -177,7 +177,7 @@ class EventRecord(Record, frozen=True):
 
 
 class RoomRecord(Record, frozen=True):
-    """State of the room as a whole."""
+    """Replicated properties of a room, without its participants and events."""
 
     id: str
     epoch: int
@@ -210,31 +210,34 @@ class Snapshot(Record, frozen=True):
     seq: int
     old: int
     events: list[EventRecord]
-    """Newest events. The last one has the number `seq`."""
+    """Newest entries of the room's event log. The last one has the sequence number `seq`."""
     departed: dict[str, str] = {}
-    """Reasons of recent departures by peer id, needed for a merge after a partition. Empty in replicas of an open room."""
+    """Leave reason of recently departed participants by peer id. Only used to merge rooms after a partition."""
     messages: dict[int, Message] = {}
     """Retained chat messages by number."""
     undelivered_events: dict[int, bytes] = {}
-    """Events that had not reached all observers when the owner was lost."""
+    """Encoded webhook events that the room's owner had not delivered yet, by their number."""
 
 
 def known_events(events: list[EventRecord]) -> list[EventRecord]:
-    """Return the events after the last one of an unknown type. Clients that have missed more get a snapshot."""
+    """Return the tail of the event log after the last event type that this release does not know.
+
+    Clients that have missed earlier events get a snapshot instead.
+    """
     unknown = [number for number, event in enumerate(events, 1) if event.kind and event.kind not in EVENTS]
     return events[unknown[-1] :] if unknown else events
 
 
-# --- a room's records ---
+# --- from a room to records ---
 
 
-def messages_after(seq: int, known: Snapshot) -> Iterator[tuple[int, Message, EventRecord]]:
-    """Return the chat messages after this sequence number with their own numbers, as far as the snapshot contains the events."""
-    first = known.seq - len(known.events) + 1
-    for number, record in enumerate(known.events, first):
+def messages_after(seq: int, snapshot: Snapshot) -> Iterator[tuple[int, Message, EventRecord]]:
+    """Yield sequence number, chat message and record for each message after `seq` in the snapshot's event log."""
+    first = snapshot.seq - len(snapshot.events) + 1
+    for number, record in enumerate(snapshot.events, first):
         if number > seq and record.kind == Message.method:
             message = CODECS[record.codec].decode_event(Message, record.body)
-            assert isinstance(message, Message), "its kind says so"
+            assert isinstance(message, Message), "the record has the method of Message"
             yield number, message, record
 
 
@@ -247,7 +250,7 @@ def take_snapshot(room: Room) -> Snapshot:
     return Snapshot(
         room_record(room),
         [participant_record(participant) for participant in room.participants.values()],
-        [connection_record(link) for link in room.negotiation.connections.values()],
+        [connection_record(connection) for connection in room.negotiation.connections.values()],
         log.seq,
         log.old,
         event_records(room, len(log)),
@@ -257,27 +260,27 @@ def take_snapshot(room: Room) -> Snapshot:
 
 
 def room_record(room: Room) -> RoomRecord:
-    due = {what: timer.when for what, timer in room.timers.items()}
+    deadlines = {kind: timer.when for kind, timer in room.timers.items()}
     return record_of(
         RoomRecord,
         room,
         epoch=room.log.epoch,
         closed=list(room.media.producers.closed),
-        timer_deadlines=due,
+        timer_deadlines=deadlines,
         recording=room.recording.requested_id,
         media_at=room.media.media_at,
     )
 
 
 def participant_record(participant: Participant) -> ParticipantRecord:
-    answers = participant.reply_cache
+    cache = participant.reply_cache
     return record_of(
         ParticipantRecord,
         participant,
-        sent_messages={id: answer.at for id, answer in answers.replies(SendMessageResult).items()},
-        kicks=answers.replies(KickUserResult),
-        changed=answers.replies(VersionResult),
-        encodings=answers.replies(ChangeEncodingResult),
+        sent_messages={id: reply.at for id, reply in cache.replies(SendMessageResult).items()},
+        kicks=cache.replies(KickUserResult),
+        changed=cache.replies(VersionResult),
+        encodings=cache.replies(ChangeEncodingResult),
         session=record_of(SessionRecord, participant.session),
         transports=[
             record_of(TransportRecord, transport, early_candidates=transport.early_candidates.batches)
@@ -291,9 +294,9 @@ def participant_record(participant: Participant) -> ParticipantRecord:
     )
 
 
-def connection_record(link: PeerConnection) -> PeerConnectionRecord:
-    early = {sender: candidates.batches for sender, candidates in link.early_candidates.items()}
-    return record_of(PeerConnectionRecord, link, early_candidates=early)
+def connection_record(connection: PeerConnection) -> PeerConnectionRecord:
+    early = {sender: candidates.batches for sender, candidates in connection.early_candidates.items()}
+    return record_of(PeerConnectionRecord, connection, early_candidates=early)
 
 
 def event_records(room: Room, count: int) -> list[EventRecord]:
@@ -302,7 +305,7 @@ def event_records(room: Room, count: int) -> list[EventRecord]:
 
 
 def relayed_event(to: str, frame: bytes) -> EventRecord:
-    """Return the record of a frame that the fast path has sent."""
+    """Return the log record for a WebSocket frame that the native fast path has relayed to a peer."""
     return EventRecord("", to, None, "", frame)
 
 
@@ -310,19 +313,22 @@ def _event_record(entry: LogEntry) -> EventRecord:
     return EventRecord(entry.kind.method, entry.to, entry.but, entry.codec.name, entry.body)
 
 
-# --- a room of records ---
+# --- from records to a room ---
 
 
-def restore_room(snapshot: Snapshot, manager: SessionManager, ahead: float, *, fell_silent: bool = False) -> Room:
-    """Open a room from a snapshot, with all sessions suspended. No room of this name may be open.
+def restore_room(
+    snapshot: Snapshot, manager: SessionManager, clock_offset: float, *, fell_silent: bool = False
+) -> Room:
+    """Recreate a room from a snapshot, with all sessions suspended. No room of this name may be open.
 
-    The grace period of connected clients begins now. With `fell_silent`, their old node has stopped responding but not closed
-    its sockets, so the period begins when the clients should have detected this.
+    `clock_offset` is the local clock minus the snapshot's, in seconds. The grace period of connected clients begins now. With
+    `fell_silent`, their old node has stopped responding but not closed its sockets, so the period begins when the clients should
+    have detected this.
     """
     record, events = snapshot.room, known_events(snapshot.events)
     room = manager.create_room(record.id, record.epoch, snapshot.seq - len(events))
-    restoring = RoomRestorer(room, manager, ahead, fell_silent=fell_silent)
-    apart = (
+    restorer = RoomRestorer(room, manager, clock_offset, fell_silent=fell_silent)
+    restored_below = (
         "id",
         "epoch",
         "knocks",
@@ -334,7 +340,7 @@ def restore_room(snapshot: Snapshot, manager: SessionManager, ahead: float, *, f
         "recording",
         "media_at",
     )
-    for name, value in fields(record, *apart).items():
+    for name, value in fields(record, *restored_below).items():
         setattr(room, name, value)
     if record.recording:
         manager.index.record(room, record.recording)
@@ -345,42 +351,44 @@ def restore_room(snapshot: Snapshot, manager: SessionManager, ahead: float, *, f
     room.term_history = add_takeover(record.term_history, manager.new_id("n"), snapshot.seq)
     room.undelivered_events.events.update(snapshot.undelivered_events)
     room.observe("moved_here")
-    room.knocks = KnockThrottle({identity: when + ahead for identity, when in record.knocks.announced_at.items()})
-    room.speakers = record.speakers.shift_clock(room.opened_at, ahead)
-    room.leases = record.leases.shift_clock(ahead)
+    room.knocks = KnockThrottle(
+        {identity: when + clock_offset for identity, when in record.knocks.announced_at.items()}
+    )
+    room.speakers = record.speakers.shift_clock(room.opened_at, clock_offset)
+    room.leases = record.leases.shift_clock(clock_offset)
     room.media.producers = ProducerRegistry(record.closed)
     room.messages.retained = RetainedMessages(snapshot.messages)
     room.log.old = max(snapshot.old, room.log.seq)
     for event in events:
         _append_event(event, room.log)
-    for seat in snapshot.participants:
-        participant = restoring.restore_participant(seat)
+    for member in snapshot.participants:
+        participant = restorer.restore_participant(member)
         room.dispatcher.add(participant)
-        restoring.await_client(participant, seat.session)
+        restorer.await_client(participant, member.session)
         manager.updates.schedule(room, participant)
     producers = {
-        (seat.peer, producer.id): Producer(peer=seat.peer, identity=seat.identity, **fields(producer))
-        for seat in snapshot.participants
-        for producer in seat.producers
+        (member.peer, producer.id): Producer(peer=member.peer, identity=member.identity, **fields(producer))
+        for member in snapshot.participants
+        for producer in member.producers
     }
     for producer in sorted(producers.values(), key=lambda producer: producer.creation_number):
         room.media.producers.add(producer)
     for (peer, id), producer in producers.items():
         room.participants[peer].producers[id] = producer
-    for seat in snapshot.participants:
-        for received in seat.consumers:
-            consumer = Consumer(peer=seat.peer, source=producers[received.of], **fields(received, "of"))
-            room.media.attach_consumer(room.participants[seat.peer], consumer)
-    for link in snapshot.connections:
-        restoring.restore_connection(link)
-    for what, when in record.timer_deadlines.items():
-        manager.set_timer(room, what, when + ahead)
+    for member in snapshot.participants:
+        for consumer_record in member.consumers:
+            consumer = Consumer(peer=member.peer, source=producers[consumer_record.of], **fields(consumer_record, "of"))
+            room.media.attach_consumer(room.participants[member.peer], consumer)
+    for connection in snapshot.connections:
+        restorer.restore_connection(connection)
+    for kind, when in record.timer_deadlines.items():
+        manager.set_timer(room, kind, when + clock_offset)
     return room
 
 
 def _append_event(record: EventRecord, log: RoomLog) -> None:
     if not record.kind:
-        assert isinstance(record.to, str), "a fast path sends to one"
+        assert isinstance(record.to, str), "a relayed frame has a single recipient"
         log.keep_frame(record.body, record.to)
         return
     codec, kind = CODECS[record.codec], EVENTS[record.kind]
@@ -390,32 +398,41 @@ def _append_event(record: EventRecord, log: RoomLog) -> None:
 
 
 class RoomRestorer:
-    """Builder for parts of a room from records. The clock of `manager` is `ahead` seconds ahead of that in the records."""
+    """Builder of participants and connections from replicated records. Adds `clock_offset` seconds to their timestamps."""
 
-    def __init__(self, room: Room, manager: SessionManager, ahead: float, *, fell_silent: bool = False) -> None:
-        self._gone_by = manager.failure_noticed_by if fell_silent else manager.now
+    def __init__(self, room: Room, manager: SessionManager, clock_offset: float, *, fell_silent: bool = False) -> None:
+        self._disconnect_time = manager.failure_noticed_by if fell_silent else manager.now
         self.room = room
         self.manager = manager
-        self.ahead = ahead
+        self.clock_offset = clock_offset
 
     def restore_participant(self, record: ParticipantRecord) -> Participant:
         """Create a participant with transports but without producers and consumers. The caller must add it to the room."""
-        known = record.session
-        session = SignalingSession(known.session_id, None)
-        for name, value in fields(known, "session_id", "state").items():
+        session_record = record.session
+        session = SignalingSession(session_record.session_id, None)
+        for name, value in fields(session_record, "session_id", "state").items():
             setattr(session, name, value)
-        session.connected_at += self.ahead
+        session.connected_at += self.clock_offset
         if session.renews_at is not None:
-            session.renews_at += self.ahead
+            session.renews_at += self.clock_offset
         replies = {id: SendMessageResult(id, at) for id, at in record.sent_messages.items()}
-        apart = ("session", "transports", "producers", "consumers", "sent_messages", "kicks", "changed", "encodings")
+        converted = (
+            "session",
+            "transports",
+            "producers",
+            "consumers",
+            "sent_messages",
+            "kicks",
+            "changed",
+            "encodings",
+        )
         participant = Participant(
             session=session,
             transports={transport.id: self._restore_transport(transport) for transport in record.transports},
             reply_cache=ReplyCache(replies, record.kicks, record.changed, record.encodings),
-            **fields(record, *apart),
+            **fields(record, *converted),
         )
-        participant.quality.announced_at += self.ahead
+        participant.quality.announced_at += self.clock_offset
         participant.quality.is_scheduled = False
         session.room, session.participant = self.room, participant
         return participant
@@ -427,8 +444,8 @@ class RoomRestorer:
         )
 
     def await_client(self, participant: Participant, record: SessionRecord) -> None:
-        """Reserve the seat until the grace period has ended, which began when the client lost its connection or begins now."""
-        lost_at = record.lost_at + self.ahead if record.state == "suspended" else self._gone_by()
+        """Suspend a restored session, so that its client can resume until the grace period ends."""
+        lost_at = record.lost_at + self.clock_offset if record.state == "suspended" else self._disconnect_time()
         self.manager.restore_suspended(participant.session, lost_at)
 
     def restore_connection(self, record: PeerConnectionRecord) -> None:
@@ -436,20 +453,24 @@ class RoomRestorer:
         transport, smaller, larger = record.key
         other = larger if record.opener == smaller else smaller
         participants = self.room.participants
-        link = self.room.negotiation.connections.get(record.key) or self.room.negotiation.connect(
+        connection = self.room.negotiation.connections.get(record.key) or self.room.negotiation.connect(
             transport, participants[record.opener], participants[other]
         )
-        link.progress = record.progress
-        link.restarts = self._shift_times(record.restarts)
+        connection.progress = record.progress
+        connection.restarts = self._shift_times(record.restarts)
         early = record.early_candidates
-        link.early_candidates = {sender: self._restore_candidates(early[sender]) for sender in early}
-        link.has_early = bool(link.early_candidates)
-        link.filtered, link.reopening, link.last_made = record.filtered, record.reopening, record.last_made
-        link.is_guarded |= link.filtered is not None or link.last_made is not None
+        connection.early_candidates = {sender: self._restore_candidates(early[sender]) for sender in early}
+        connection.has_early = bool(connection.early_candidates)
+        connection.filtered, connection.reopening, connection.last_made = (
+            record.filtered,
+            record.reopening,
+            record.last_made,
+        )
+        connection.is_guarded |= connection.filtered is not None or connection.last_made is not None
 
-    def _shift_times(self, whens: list[float]) -> list[float]:
-        return [when + self.ahead for when in whens]
+    def _shift_times(self, times: list[float]) -> list[float]:
+        return [when + self.clock_offset for when in times]
 
     def _restore_candidates(self, candidates: list[CandidateBatch]) -> EarlyCandidates:
-        moved = [(when + self.ahead, generation, some, end) for when, generation, some, end in candidates]
-        return EarlyCandidates(self.manager.timers, moved)
+        shifted = [(when + self.clock_offset, generation, batch, end) for when, generation, batch, end in candidates]
+        return EarlyCandidates(self.manager.timers, shifted)

@@ -1,4 +1,4 @@
-"""Permissions of participants: the claims and grants of a token, roles, mutes, and decisions of an application about a join."""
+"""Permissions of participants: claims and grants of a token, roles, mutes, and overrides by the application's server."""
 
 from __future__ import annotations
 
@@ -24,10 +24,12 @@ MAX_MUTES: Final = 1000
 
 
 class ModeratorMutes(Struct):
+    """Mutes that moderators have imposed in a room, by identity and track source. They also apply to tracks published later."""
+
     for_all: dict[Source, frozenset[str]] = {}
-    """Exempt identities, by source that is muted for everybody."""
+    """Track sources that are muted for the whole room, each with the identities that are exempt."""
     single: dict[str, frozenset[Source]] = {}
-    """Individually muted sources by identity."""
+    """Track sources that are muted for one participant, by identity."""
 
     def covers(self, identity: str, source: Source) -> bool:
         if source in self.single.get(identity, ()):
@@ -36,7 +38,7 @@ class ModeratorMutes(Struct):
         return excepted is not None and identity not in excepted
 
     def muted_sources(self, identity: str) -> list[Source]:
-        """Return the sources for which an identity is muted."""
+        """Return the track sources (camera, microphone, …) that a moderator has muted for an identity."""
         if not self.for_all and identity not in self.single:
             return []
         return [source for source in SOURCES if self.covers(identity, source)]
@@ -60,7 +62,7 @@ class ModeratorMutes(Struct):
             self.for_all[covered] = frozenset(excepted)
 
     def unmute_all(self, source: Source | None, excepted: Iterable[str]) -> None:
-        """Lift the general mute and all individual ones. Identities in `excepted` stay as they are."""
+        """Lift all mutes of a track source (None: of all sources), except for the identities in `excepted`."""
         for covered in sources_of(source):
             muted = [identity for identity in excepted if self.covers(identity, covered)]
             self.for_all.pop(covered, None)
@@ -81,19 +83,18 @@ class ModeratorMutes(Struct):
         return ModeratorMutes({**self.for_all}, {**self.single})
 
     def changes_since(self, before: ModeratorMutes) -> Iterator[tuple[EventName, WebhookMute]]:
-        """Return the observer events for all changes since `before`. Identities with the same change share one event."""
-        opened: list[TrackSource] = []
-        closed = defaultdict[frozenset[str], list[TrackSource]](list)
-        """Sources by exempt identities."""
+        """Yield the webhook events for all changes since the copy `before`. Identities with the same change share one event."""
+        room_unmuted: list[TrackSource] = []
+        room_muted = defaultdict[frozenset[str], list[TrackSource]](list)
         muted, unmuted = defaultdict[str, set[Source]](set), defaultdict[str, set[Source]](set)
         for source in SOURCES:
             former, now = before.for_all.get(source), self.for_all.get(source)
             if former == now:
                 continue
             if now is None:
-                opened.append(WORDS[source])
+                room_unmuted.append(WORDS[source])
             elif former is None or not former < now:
-                closed[now].append(WORDS[source])
+                room_muted[now].append(WORDS[source])
             else:  # more identities are exempt than before
                 for identity in now - former:
                     unmuted[identity].add(source)
@@ -102,33 +103,35 @@ class ModeratorMutes(Struct):
                 was, is_now = (mutes.single.get(identity, frozenset()) for mutes in (before, self))
                 muted[identity] |= is_now - was
                 unmuted[identity] |= was - is_now
-        if opened:
-            yield "room_unmuted", WebhookMute(opened)
-        for spared, sources in closed.items():
-            yield "room_muted", WebhookMute(sources, all_except=sorted(spared))
+        if room_unmuted:
+            yield "room_unmuted", WebhookMute(room_unmuted)
+        for exempt, sources in room_muted.items():
+            yield "room_muted", WebhookMute(sources, all_except=sorted(exempt))
         yield from _group_by_sources("participant_unmuted", unmuted)
         yield from _group_by_sources("participant_muted", muted)
 
     def _lift(self, identity: str, source: Source) -> None:
-        left = self.single.get(identity, frozenset()) - {source}
-        if left:
-            self.single[identity] = left
+        remaining = self.single.get(identity, frozenset()) - {source}
+        if remaining:
+            self.single[identity] = remaining
         else:
             self.single.pop(identity, None)
 
 
-def _group_by_sources(event: EventName, sources_of: dict[str, set[Source]]) -> Iterator[tuple[EventName, WebhookMute]]:
-    """Return one event for each set of sources, with all identities that it concerns."""
-    alike = defaultdict[tuple[Source, ...], list[str]](list)
-    for identity, sources in sources_of.items():
+def _group_by_sources(
+    event: EventName, sources_by_identity: dict[str, set[Source]]
+) -> Iterator[tuple[EventName, WebhookMute]]:
+    """Yield one webhook event for each distinct set of track sources, listing all identities with that set."""
+    groups = defaultdict[tuple[Source, ...], list[str]](list)
+    for identity, sources in sources_by_identity.items():
         if sources:
-            alike[tuple(source for source in SOURCES if source in sources)].append(identity)
-    for together, identities in alike.items():
-        yield event, WebhookMute([WORDS[source] for source in together], sorted(identities))
+            groups[tuple(source for source in SOURCES if source in sources)].append(identity)
+    for source_set, identities in groups.items():
+        yield event, WebhookMute([WORDS[source] for source in source_set], sorted(identities))
 
 
 def sources_of(source: Source | None) -> tuple[Source, ...]:
-    """Return the sources that a mute refers to. None: every source."""
+    """Expand the `source` of a mute request to a tuple of track sources. None stands for all sources."""
     return SOURCES if source is None else (source,)
 
 
@@ -176,16 +179,16 @@ class Grants(Struct, frozen=True, rename="camel"):
 
 
 class RoomAgent(Struct, frozen=True, rename="camel", omit_defaults=True):
-    """Agent that the claim `roomConfig` requests."""
+    """Agent that a token's `roomConfig` claim dispatches to the room."""
 
     agent_name: Annotated[str, Meta(max_length=128)] = ""
     metadata: Annotated[str, Meta(max_length=MAX_STATE)] = ""
     restart_policy: str = ""
-    """JRP_NEVER: no other agent continues if this one is lost."""
+    """LiveKit's restart policy. With "JRP_NEVER", a lost agent is not replaced."""
 
 
 class RoomConfig(Struct, frozen=True, rename="camel", omit_defaults=True):
-    """Settings of a room that opens when the holder of a token joins: some fields of LiveKit's claim `roomConfig`."""
+    """Initial settings of a room that a token's holder creates by joining: some fields of LiveKit's claim `roomConfig`."""
 
     max_participants: Annotated[int, Meta(ge=0)] = 0
     """Maximum number of participants; 0: the node's limit."""
@@ -193,7 +196,7 @@ class RoomConfig(Struct, frozen=True, rename="camel", omit_defaults=True):
     """Time that the room stays open after the last participant has left, in seconds; 0: the node's default."""
     metadata: Annotated[str, Meta(max_length=MAX_ATTRIBUTES)] = ""
     agents: tuple[RoomAgent, ...] = ()
-    """Agents that the room requests for its first caller."""
+    """Agents to dispatch to the room when the first participant who is no agent joins."""
 
 
 class Claims(Struct, frozen=True):
@@ -208,21 +211,21 @@ class Claims(Struct, frozen=True):
     issued_at: float | None = None
     token_id: str = ""
     decided_at: float | None = None
-    """Time when the application issued the original token, in seconds since the Unix epoch. Derived tokens keep it."""
+    """Issue time of the application's original token, in seconds since the Unix epoch. Renewals by a node keep this value."""
     decided_end: float | None = None
-    """Expiry time of the original token if a node derived this one from another; None for an original."""
+    """Expiry time of the application's original token if a node has renewed it; None for the original itself."""
     call: CallKind | None = None
-    """Kind of call that a room gets if this participant creates it."""
+    """Topology of the call (SFU or peer to peer) if this participant creates the room."""
     invitation: str = ""
     """Id of the invitation that admitted a guest without a token; empty for others."""
     room_config: RoomConfig | None = None
     """Settings that a room gets if this participant creates it."""
     job: int = 0
-    """Number of the job offer that the token accepts; 0 for participants who are no agents with a job."""
+    """Serial number of the job offer that an agent accepts by joining with this token; 0 for all other participants."""
 
     @property
     def original_expiry(self) -> float:
-        """Expiry time of the original token, which the application issued."""
+        """Expiry time of the token that the application issued, before any renewal by a node."""
         return self.expires_at if self.decided_end is None else self.decided_end
 
     def wire_grants(self) -> dict[str, Any]:
@@ -231,30 +234,32 @@ class Claims(Struct, frozen=True):
 
 
 _VIEWER: Final = re.compile(r"(.+)~[0-9a-f]{10}", re.DOTALL)
-_TOKEN_NAME: Final = 117
+_MAX_SHARED_IDENTITY: Final = 117
 """Maximum length of the part of a viewer's identity that comes from the shared token. An identity has up to 128 characters."""
 
 
-def viewer_claims(claims: Claims, own: str) -> Claims:
+def viewer_claims(claims: Claims, viewer_id: str) -> Claims:
     """Return the claims of one of several viewers who share a token. The viewer may only watch, under an identity of its own.
 
-    `own` is the text that distinguishes the viewer from the others.
+    `viewer_id` is the text that distinguishes the viewer from the others.
     """
-    given, suffix = claims.grants, blake2b(own.encode(), digest_size=5).hexdigest()
+    shared, suffix = claims.grants, blake2b(viewer_id.encode(), digest_size=5).hexdigest()
     grants = Grants(
-        room=given.room,
-        room_join=given.room_join,
+        room=shared.room,
+        room_join=shared.room_join,
         can_publish=False,
         can_publish_data=False,
-        can_subscribe=given.can_subscribe,
+        can_subscribe=shared.can_subscribe,
         can_update_own_metadata=False,
-        hidden=given.hidden,
+        hidden=shared.hidden,
     )
-    return replace(claims, identity=f"{claims.identity[:_TOKEN_NAME]}~{suffix}", grants=grants, role="observer")
+    return replace(
+        claims, identity=f"{claims.identity[:_MAX_SHARED_IDENTITY]}~{suffix}", grants=grants, role="observer"
+    )
 
 
 def token_identity(identity: str) -> str:
-    """Return the identity in the token of a participant, which is shorter for viewers who share a token."""
+    """Return the identity as the token states it, without the suffix that distinguishes viewers who share one token."""
     match = _VIEWER.fullmatch(identity)
     return identity if match is None else match[1]
 
@@ -276,17 +281,19 @@ _KINDS: Final[frozenset[Kind]] = frozenset(get_args(Kind))
 
 
 class MediaRights(Struct, frozen=True):
+    """Kinds of media that a participant may send and receive."""
+
     sends: frozenset[Kind] = _KINDS
     receives: frozenset[Kind] = _KINDS
 
     @classmethod
     def of(cls, grants: Grants, role: Role) -> MediaRights:
-        """Return the rights of a participant. A kind may be sent if the grants allow at least one of its sources."""
+        """Derive the media permissions from grants and role. A kind may be sent if the grants allow one of its sources."""
         sends = frozenset(
             kind for kind, sources in SOURCES_OF.items() if any(grants.may_publish(source) for source in sources)
         )
-        silent = role == "observer" or grants.hidden
-        return cls(frozenset() if silent else sends, _KINDS if grants.can_subscribe else frozenset())
+        is_receive_only = role == "observer" or grants.hidden
+        return cls(frozenset() if is_receive_only else sends, _KINDS if grants.can_subscribe else frozenset())
 
     def limited_by(self, other: MediaRights) -> MediaRights:
         """Return the rights that remain in a connection with a peer that has the rights `other`."""
@@ -298,10 +305,12 @@ NO_MEDIA: Final = MediaRights(frozenset(), frozenset())
 
 
 class JoinDecision(Struct, frozen=True):
+    """Overrides of a participant's role, grants, name and attributes by the application's server or the admin API."""
+
     made_at: float
-    """Time of the decision in seconds since the Unix epoch."""
+    """Time of the overrides, in seconds since the Unix epoch. Tokens that the application issues later replace them."""
     token: Claims
-    """Claims of the current token, without this decision."""
+    """Claims of the participant's current token, without the overrides."""
     role: Role | None = None
     grants: JoinGrants | None = None
     name: str | None = None
@@ -309,10 +318,10 @@ class JoinDecision(Struct, frozen=True):
 
     @property
     def claims(self) -> Claims:
-        """Claims of the token after applying the decision."""
+        """Claims of the token with the overrides applied."""
         token = self.token
-        given = {} if self.grants is None else msgspec.structs.asdict(self.grants)
-        grants = replace(token.grants, **{name: value for name, value in given.items() if value is not None})
+        overrides = {} if self.grants is None else msgspec.structs.asdict(self.grants)
+        grants = replace(token.grants, **{name: value for name, value in overrides.items() if value is not None})
         return replace(
             token,
             role=self.role or token.role,
@@ -322,17 +331,17 @@ class JoinDecision(Struct, frozen=True):
         )
 
     def with_token(self, token: Claims) -> JoinDecision | None:
-        """Return the decision for a new token of the participant, or None if the token was issued after the decision."""
+        """Carry the overrides over to a new token. Return None if the application issued that token after the overrides."""
         is_newer = token.decided_at is not None and token.decided_at > self.made_at
         return None if is_newer else replace(self, token=token)
 
 
 MAX_REVOCATIONS: Final = 1000
-"""Maximum number of demotions per room. The oldest are dropped first."""
+"""Maximum number of demoted identities that a room remembers. The oldest are dropped first."""
 
 
 class RoleRevocations(Struct):
-    """Demoted identities of one room.
+    """Demotions in one room, remembered so that a participant cannot regain a role by joining again.
 
     A token that the application issues after the demotion overrides it. A token that a node derived from an older one
     (refreshToken) does not.
@@ -350,10 +359,10 @@ class RoleRevocations(Struct):
 
     def merge(self, other: RoleRevocations) -> None:
         """Add the demotions from the other side of a partition. For an identity in both, the lower role and later time apply."""
-        for identity, theirs in other.roles.items():
-            ours = self.roles.pop(identity, theirs)
-            lower = min(ours[0], theirs[0], key=RANK.__getitem__)
-            self.roles[identity] = (lower, max(ours[1], theirs[1]))
+        for identity, remote in other.roles.items():
+            local = self.roles.pop(identity, remote)
+            lower = min(local[0], remote[0], key=RANK.__getitem__)
+            self.roles[identity] = (lower, max(local[1], remote[1]))
         self._drop_oldest()
 
     def _drop_oldest(self) -> None:

@@ -1,4 +1,4 @@
-"""A room with its lock, knocks and leases."""
+"""State of a room, with its lock, waiting room, leases, recording and history of takeovers."""
 
 from __future__ import annotations
 
@@ -45,16 +45,16 @@ if TYPE_CHECKING:
 
 
 class RecordingState:
-    """Recording of one room. Recorders are participants. The room's node starts one if `requested_id` is set."""
+    """Recording state of one room. The node starts a recorder, which joins as a participant, while `requested_id` is set."""
 
     def __init__(self, room: Room) -> None:
         self._room = room
         self.requested_id = ""
         """Id of the requested recording, which is also the identity of its recorder. Empty: none."""
         self._end_reason = ""
-        """Reason that the recorder gave before it left."""
+        """Cause of an unexpected end that the recorder has reported, kept until the recorder leaves."""
         self._replaced: Participant | None = None
-        """Previous recorder, while another participant takes its place."""
+        """Recorder whose session is just being replaced by a new join of the same identity."""
 
     def request(self, id: str) -> None:
         """Start a recording with this id, or stop it if the id is empty."""
@@ -62,11 +62,11 @@ class RecordingState:
         self._room.mark_changed("")
 
     def is_requested_recorder(self, claims: Claims) -> bool:
-        """Return whether the token belongs to the recorder that the node has started. The application need not admit it."""
+        """Return whether a token belongs to the recorder that this node has started, which bypasses admission."""
         return claims.grants.recorder and claims.identity == self.requested_id
 
     def note_end_reason(self, recorder: Participant, reason: str) -> None:
-        """Record why a recorder is about to leave without a replacement."""
+        """Store why a recorder is about to stop, and withdraw the request so that no new recorder is started."""
         self._end_reason = reason
         if self.requested_id == recorder.identity:
             self.request("")
@@ -76,26 +76,26 @@ class RecordingState:
         self.request("")
         self._room.notify(events.RecordingEnded(reason))
 
-    def on_join(self, newcomer: Participant) -> None:
+    def on_join(self, participant: Participant) -> None:
         """Announce a recording when its first recorder joins. A recorder that replaces the previous one is not announced."""
         room = self._room
         replaced, self._replaced = self._replaced, None
-        if newcomer.grants.recorder:
-            if room.recorders == {newcomer.peer} and replaced is None:
+        if participant.grants.recorder:
+            if room.recorders == {participant.peer} and replaced is None:
                 room.version += 1
                 room.notify(events.RecordingStarted())
-                room.observe("recording_started", newcomer)
+                room.observe("recording_started", participant)
         elif replaced is not None:
             self._end(replaced)
 
-    def on_leave(self, leaving: Participant, reason: LeaveReason) -> None:
+    def on_leave(self, participant: Participant, reason: LeaveReason) -> None:
         """Announce the end of a recording when its last recorder leaves."""
-        if self._room.recorders != {leaving.peer}:
+        if self._room.recorders != {participant.peer}:
             return
         if reason == "replaced":
-            self._replaced = leaving
+            self._replaced = participant
         else:
-            self._end(leaving, "the recorder is lost" if reason == "timeout" else "")
+            self._end(participant, "the recorder is lost" if reason == "timeout" else "")
 
     def _end(self, recorder: Participant, reason: str = "") -> None:
         reason, self._end_reason = self._end_reason or reason, ""
@@ -105,6 +105,8 @@ class RecordingState:
 
 
 class DirtyRecords:
+    """Parts of a room that have changed since the last replication."""
+
     def __init__(self) -> None:
         self.participants: dict[str, None] = {}
         """Peer ids of participants that changed or left, in the order of their first change."""
@@ -113,23 +115,25 @@ class DirtyRecords:
         self.messages: dict[int, None] = {}
         """Numbers of retained chat messages that were added or dropped."""
         self.replies: list[tuple[str, str, int]] = []
-        """Replies to `sendMessage` with a message id of the client: peer id, message id, time in ms since the Unix epoch."""
+        """New entries of the reply cache for `sendMessage`: peer id, message id, time in ms since the Unix epoch."""
 
     def take(self) -> tuple[list[str], list[PeerConnection], list[int], list[tuple[str, str, int]]]:
         """Return the changed peers, connections and message numbers, and the new replies, since the previous call."""
-        seats, self.participants = list(self.participants), {}
-        links = list(dict.fromkeys(self.connections))
+        peers, self.participants = list(self.participants), {}
+        connections = list(dict.fromkeys(self.connections))
         self.connections.clear()  # every PeerConnection holds a reference to this list
         messages, self.messages = list(self.messages), {}
-        answers, self.replies = self.replies, []
-        return seats, links, messages, answers
+        replies, self.replies = self.replies, []
+        return peers, connections, messages, replies
 
 
 MAX_DEPARTED_PEERS: Final = 1000
-"""Maximum number of peers. The oldest are dropped first."""
+"""Maximum number of departed participants that a room remembers. The oldest are dropped first."""
 
 
 class DepartedPeers(Struct):
+    """Tombstones of participants who have left, so that a merge after a partition does not bring them back."""
+
     reasons: dict[str, str] = {}
     """Reason of departure by peer id, except for timeouts: those peers may be connected to the other side of a partition."""
 
@@ -142,17 +146,19 @@ class DepartedPeers(Struct):
 
 
 KNOCK_SECONDS: Final = 10.0
-"""Interval in which moderators get at most one knock per identity. People and their clients retry often."""
+"""Minimum interval between two `peerKnocking` events for one identity, in seconds. Waiting clients retry often."""
 MAX_KNOCKS: Final = 100
-"""Maximum number of knocks from all identities within KNOCK_SECONDS."""
+"""Maximum number of `peerKnocking` events per room within KNOCK_SECONDS."""
 
 
 class KnockThrottle(Struct, rename={"announced_at": "told"}):
+    """Rate limit for the events that tell moderators about people in the waiting room."""
+
     announced_at: dict[str, float] = {}
-    """Time of the last announced knock, by identity."""
+    """Time of the last `peerKnocking` event, by identity."""
 
     def should_announce(self, identity: str, now: float) -> bool:
-        """Return whether to announce this knock to the moderators, and count it if so."""
+        """Return whether moderators may be notified now that this identity waits for admission, and record it if so."""
         self.announced_at = {knocker: when for knocker, when in self.announced_at.items() if when > now - KNOCK_SECONDS}
         if identity in self.announced_at or len(self.announced_at) >= MAX_KNOCKS:
             return False
@@ -161,18 +167,20 @@ class KnockThrottle(Struct, rename={"announced_at": "told"}):
 
 
 DISCONNECTED_LEASE_SECONDS: Final = 0.8
-"""Time that a disconnected participant keeps a lease, in seconds. All others learn within one second that the lease has ended."""
+"""Time that a disconnected participant keeps a lease, in seconds. Chosen so that the others learn of the loss within a second."""
 MAX_LEASES: Final = 100
-"""Maximum number of leases per room. Every newcomer receives the whole list."""
+"""Maximum number of leases per room. Every join result contains the whole list."""
 
 
 class LeaseTable(Struct):
+    """Leases of a room: named locks with a fencing token, which one participant holds at a time."""
+
     held: dict[str, Lease] = {}
     """Current leases by name."""
     ends: dict[str, float] = {}
-    """Expiry time by lease name, on the owner's clock. Leases without an expiry end with their holder's connection."""
+    """Expiry time by lease name, on this node's monotonic clock. Leases without an expiry end with their holder's connection."""
     last: int = 0
-    """Highest number that any holder has had."""
+    """Highest fencing token issued so far."""
 
     def held_by(self, peer: str) -> list[str]:
         """Return the names of the leases that a peer holds."""
@@ -190,51 +198,50 @@ class LeaseTable(Struct):
     def next_expiry(self) -> float | None:
         return min(self.ends.values(), default=None)
 
-    def shift_clock(self, ahead: float) -> LeaseTable:
-        """Return the leases with expiry times for a clock that is `ahead` seconds ahead."""
-        return LeaseTable(self.held, {name: ends + ahead for name, ends in self.ends.items()}, self.last)
+    def shift_clock(self, offset: float) -> LeaseTable:
+        """Return a copy with `offset` seconds added to the expiry times, for the clock of another node."""
+        return LeaseTable(self.held, {name: ends + offset for name, ends in self.ends.items()}, self.last)
 
 
 MAX_TAKEOVERS: Final = 8
-"""Maximum number of takeovers in the history. Sides that separated before that have no known events in common."""
+"""Maximum number of ownership changes in a room's term history. Copies that diverged earlier have no known common event."""
 
 TAKEOVER_SEQ_GAP: Final = 1 << 20
-"""Gap in the event numbers of a room that is taken over. Greater than the number of events that its owner
-can have sent without replication."""
+"""Number of sequence numbers that a new owner of a room skips, so that it never reuses those of unreplicated events."""
 
 TermHistory = dict[str, int]
-"""Last sequence number before each takeover, by the id of the takeover, oldest first."""
+"""Ownership history of a room: the last sequence number before each takeover, by a unique id of the takeover, oldest first."""
 
 
-def add_takeover(history: TermHistory, turn: str, seq: int) -> TermHistory:
-    """Return the history with one more takeover, by a process that continues after `seq`."""
-    return dict([*history.items(), (turn, seq)][-MAX_TAKEOVERS:])
+def add_takeover(history: TermHistory, takeover_id: str, seq: int) -> TermHistory:
+    """Return the term history extended by a takeover whose new owner continues the event log after `seq`."""
+    return dict([*history.items(), (takeover_id, seq)][-MAX_TAKEOVERS:])
 
 
 def last_common_seq(one: TermHistory, other: TermHistory) -> int:
-    """Return the last sequence number that refers to the same event on both sides, or 0 if unknown."""
+    """Return the sequence number at which two copies of a room diverged, from their term histories; 0 if unknown."""
     common = one.keys() & other.keys()
     if not common:
         return 0
-    after = [seq for history in (one, other) for turn, seq in _since(history, common)]
+    after = [seq for history in (one, other) for takeover_id, seq in _first_diverging(history, common)]
     return min(after, default=0)
 
 
 def is_unreplicated(history: TermHistory, seq: int) -> bool:
-    """Return whether a sequence number lies in a gap that a takeover has left for events that only the previous owner knows."""
+    """Return whether a sequence number was skipped at a takeover, so that only the room's previous owner knew its event."""
     return any(last < seq <= last + TAKEOVER_SEQ_GAP <= after for last, after in pairwise(history.values()))
 
 
 def last_repeated(history: TermHistory, seq: int) -> int:
-    """Return the last number of an event up to `seq`, including the messages that takeovers have stored again after a gap."""
+    """Advance `seq` past the chat messages that later owners of the room have logged again under new numbers at a takeover."""
     for last, after in pairwise(history.values()):
         if last <= seq and last + TAKEOVER_SEQ_GAP <= after:
             seq = max(seq, after)
     return seq
 
 
-def _since(history: TermHistory, common: set[str]) -> list[tuple[str, int]]:
-    """Return the first takeover that the other side does not know, as a list of at most one."""
+def _first_diverging(history: TermHistory, common: set[str]) -> list[tuple[str, int]]:
+    """Return the first takeover in a history whose id is not in `common`, as a list of at most one."""
     return [entry for entry in history.items() if entry[0] not in common][:1]
 
 
@@ -264,7 +271,7 @@ def merge_locks(one: RoomLock | None, other: RoomLock | None) -> RoomLock | None
 
 
 class RoomPlan(Struct, frozen=True, omit_defaults=True):
-    """Prepared configuration. Times are seconds since the Unix epoch. None: the default for rooms that nobody has prepared."""
+    """Settings of a room that were made before its first join. Times are seconds since the Unix epoch; None means the default."""
 
     attributes: dict[str, str] = {}
     max_peers: int | None = None
@@ -278,8 +285,8 @@ class RoomPlan(Struct, frozen=True, omit_defaults=True):
 
 LeaveReason = Literal["left", "timeout", "kicked", "replaced", "closed"]
 RoomTimer = Literal["empty", "end", "log", "speakers", "leases"]
-"""Timers of a room: "empty" closes it some time after the last participant has left, "end" at its maximum duration. "log" drops
-old events, "speakers" and "leases" end what has expired."""
+"""Timers of a room: "empty" closes the room after the last participant has left, "end" at its maximum duration. "log" drops old
+events, "speakers" expires active speakers, and "leases" expires leases."""
 
 
 class Room:
@@ -342,7 +349,7 @@ class Room:
         """Create an empty room. `timers` are shared by all sessions of the node."""
         self.id = id
         self.has_moved = False
-        """Whether another process now owns the room and continues its recording."""
+        """Whether the room was handed over to another node, so that this object is no longer in use."""
         self.log = log
         self.dispatcher = EventDispatcher(
             log, faults, on_change, lambda entry, listeners: self.media.send_lossy(entry, listeners)
@@ -358,17 +365,18 @@ class Room:
         self.messages = RoomMessages(self, message_listeners)
         self.recording = RecordingState(self)
         self.jobs: dict[str, Job] = {}
-        """Requested agents by job id."""
+        """Jobs of the agents that were dispatched to the room, by job id."""
 
         # Public attributes.
         self.version = 1
-        """Version of the data in roomInfo, incremented by every change. SessionManager sets the initial value."""
+        """Version of the room's public state, incremented by every change. Clients use it for conditional requests
+        (`ifVersion`)."""
         self.attributes: dict[str, str] = {}
         self.max_peers: int | None = None
         """Maximum number of participants, if lower than the node's limit."""
         self.call: CallKind = "node"
         self.plan: RoomPlan | None = None
-        """Prepared configuration of the room, if any."""
+        """Settings that were made for the room before its first join, if any."""
         self.speakers = SpeakerTracker()
 
         # Permissions.
@@ -385,10 +393,10 @@ class Room:
         self.timers: dict[RoomTimer, Timer] = {}
         self.departed = DepartedPeers()
         self.last_leave_reason: LeaveReason = "left"
-        """Reason of the last departure, which becomes the reason why an empty room was closed."""
+        """Reason why the last participant left, reported in `room_finished` when the empty room closes."""
         self.term_history: TermHistory = {}
         self.opened_at = 0.0
-        """Time when this process opened the room or took it over, on its own clock."""
+        """Time when this process opened the room or took it over, in monotonic seconds."""
         self.dirty_records: DirtyRecords | None = None
         """Changes since the last replication; None while the room is not replicated. See `track_changes`."""
         self.incarnation = RoomIncarnation("", id, log.epoch)
@@ -396,8 +404,8 @@ class Room:
         self.undelivered_events = UndeliveredEvents(lambda: None if self.dirty_records is None else log.stir())
         self._observer = observer
 
-    def cancel_timer(self, what: RoomTimer) -> None:
-        timer = self.timers.pop(what, None)
+    def cancel_timer(self, kind: RoomTimer) -> None:
+        timer = self.timers.pop(kind, None)
         if timer is not None:
             timer.cancel()
 
@@ -421,25 +429,25 @@ class Room:
             bool(self.recorders) or UNSET,
         )
 
-    def track_changes(self, names: list[str] | None) -> None:
-        """Start to record changes and append the room's id to `names` after each one. None stops this."""
-        self.dirty_records = None if names is None else DirtyRecords()
+    def track_changes(self, dirty_rooms: list[str] | None) -> None:
+        """Start tracking changes for replication: each change appends the room's id to `dirty_rooms`. None stops the tracking."""
+        self.dirty_records = None if dirty_rooms is None else DirtyRecords()
         self.negotiation.connections.track_changes(
             None if self.dirty_records is None else self.dirty_records.connections
         )
-        self.log.report(names, self.id)
+        self.log.report(dirty_rooms, self.id)
 
     def mark_changed(self, peer: str) -> None:
-        """Mark a participant's record as changed. An empty peer id stands for the room's own record."""
+        """Mark a participant's state for replication. An empty peer id marks only the room's own properties."""
         if self.dirty_records is not None:
             self.dirty_records.participants[peer] = None
             self.log.stir()
 
-    def cache_reply(self, participant: Participant, answer: SendMessageResult) -> None:
-        """Remember the reply to a message, in case the client repeats the request."""
-        participant.reply_cache.add(answer.id, answer)
+    def cache_reply(self, participant: Participant, reply: SendMessageResult) -> None:
+        """Cache and replicate the reply to a `sendMessage`, so that a repeated request does not send the message twice."""
+        participant.reply_cache.add(reply.id, reply)
         if self.dirty_records is not None:
-            self.dirty_records.replies.append((participant.peer, answer.id, answer.at))
+            self.dirty_records.replies.append((participant.peer, reply.id, reply.at))
             self.log.stir()
 
     # --- observers ---
@@ -456,16 +464,15 @@ class Room:
         changes: int = 1,
         details: EventDetails | None = None,
     ) -> None:
-        """Report an event to the observer, if there is one.
+        """Report an event of this room to webhooks and the event stream.
 
-        `by` is a peer id, or an actor outside the room. `incarnation` is another incarnation of the room if the event does not
-        belong to the current one. `details` contains additional data of the event.
+        `by` is a peer id, or an actor outside the room. `incarnation` is given if the event belongs to another lifetime of the
+        room than the current one.
         """
         if self._observer is None:
             return
-        self.mark_changed(
-            participant.peer if participant else ""
-        )  # the successor continues the numbering of events from this record
+        # The successor continues the numbering of events from this record.
+        self.mark_changed(participant.peer if participant else "")
         self._observer(
             ObservedEvent(
                 event,
@@ -484,15 +491,15 @@ class Room:
         )
 
     def _actor(self, peer: str) -> WebhookActor | None:
-        known = self.participants.get(peer)
-        if known is not None:
-            return WebhookActor(known.identity, peer)
+        participant = self.participants.get(peer)
+        if participant is not None:
+            return WebhookActor(participant.identity, peer)
         return None if peer in ("", EXTERNAL_ACTOR) else WebhookActor(peer, peer)
 
-    # --- how it shows itself ---
+    # --- public state ---
 
     def bump_version(self, participant: Participant) -> None:
-        """Increment the version of roomInfo after a change to a participant. Hidden participants are not part of roomInfo."""
+        """Increment the room's version after a change to a participant, unless the participant is hidden from others."""
         if not participant.hidden:
             self.version += 1
 
@@ -531,8 +538,8 @@ class Room:
         self.lock, self.knocks = lock, KnockThrottle()
         self.version += 1
         self.mark_changed(by)
-        shown = self.dispatcher.visible_actor(by)
-        event = events.RoomUnlocked(shown) if lock is None else events.RoomLocked(shown, lock.mode, lock.message)
+        actor = self.dispatcher.visible_actor(by)
+        event = events.RoomUnlocked(actor) if lock is None else events.RoomLocked(actor, lock.mode, lock.message)
         self.notify(event, but=by)
         self._observe_lock(by)
         return True
@@ -544,7 +551,7 @@ class Room:
             self.observe("room_locked", by=by, details=WebhookLock(lock.mode, lock.message, sorted(lock.admit)))
 
     def report_start(self) -> None:
-        """Report a new room to the observer, with the settings that the operator has prepared."""
+        """Report the webhook events of a new room: its start, and any attributes and lock that were prepared for it."""
         self.observe("room_started")
         if self.attributes or self.max_peers is not None:
             self.observe("room_updated", by=OPERATOR, details=self.head)
@@ -553,15 +560,15 @@ class Room:
 
     @contextmanager
     def muting(self, by: str) -> Iterator[None]:
-        """Notify directly connected peers and the observer of all changes of mutes in this `with` block."""
+        """Wrap changes to `mutes`. At the end of the `with` block, they are reported to webhooks and peer-to-peer partners."""
         before = None if self._observer is None else self.mutes.copy()
         with self.negotiation.muting(by):
             yield
         if before is None:
             return
         for event, mute in self.mutes.changes_since(before):
-            alone = self.peer_of.get(mute.identities[0], "") if len(mute.identities) == 1 else ""
-            self.observe(event, self.participants.get(alone), by=by, details=mute)
+            peer = self.peer_of.get(mute.identities[0], "") if len(mute.identities) == 1 else ""
+            self.observe(event, self.participants.get(peer), by=by, details=mute)
 
     def set_role(self, participant: Participant, role: Role, by: str) -> bool:
         """Change a role, and close producers that the new role forbids. Return whether the role has changed."""
@@ -609,7 +616,7 @@ class Room:
     # --- leases ---
 
     def next_number(self) -> int:
-        """Return a number that is greater than all previous ones, also those of earlier owners and incarnations of the room.
+        """Return a new fencing token, greater than all that this or an earlier owner of the room has issued.
 
         The number is at least `epoch + seq` of the event log. This sum always increases, because every incarnation of
         the room has a greater epoch, and a takeover leaves a gap in the numbers of events.
@@ -619,7 +626,7 @@ class Room:
         return leases.last
 
     def lease(self, name: str, peer: str, by: str | None = None) -> Lease:
-        """Give a free lease to a peer, with a new number."""
+        """Grant a free lease to a peer, with a new fencing token."""
         lease = self.leases.held[name] = Lease(peer, self.next_number())
         self.version += 1
         self.mark_changed(peer)
@@ -631,8 +638,8 @@ class Room:
         self.leases.end_at(name, None)
         self.version += 1
         self.mark_changed(lease.peer)
-        shown = by and self.dispatcher.visible_actor(by)
-        self.notify(events.LeaseEnded(name, lease.peer, lease.number, reason, shown), but=by)
+        actor = by and self.dispatcher.visible_actor(by)
+        self.notify(events.LeaseEnded(name, lease.peer, lease.number, reason, actor), but=by)
 
     def end_leases(self, peer: str, reason: events.LeaseEnd) -> None:
         """End all leases that a peer holds."""
@@ -675,7 +682,7 @@ class Room:
         self.end_leases(participant.peer, "left")
 
     def clear_seat(self, participant: Participant) -> None:
-        """Prepare the seat of a lost agent for the next one, whom other participants see as the same participant."""
+        """Reset the participant of a lost agent, so that a replacement agent can continue under the same peer id."""
         self._close_all_of(participant, "replaced")
         self.media.lose_data_channels(participant.peer)
         participant.closed_ids.clear()
@@ -687,15 +694,15 @@ class Room:
     def remove(
         self, participant: Participant, reason: LeaveReason, by: str | None = None, cause: RemovalCause | None = None
     ) -> None:
-        """Remove a participant with all media and connections. `by` is for the participants, `cause` for the observer."""
+        """Remove a participant and close their media. `by` is named in the `peerLeft` event, `cause` in the webhook event."""
         peer = participant.peer
         self.recording.on_leave(participant, reason)
         self._close_all_of(participant, reason)
         if reason not in ("timeout", "replaced"):
             self.jobs.pop(participant.identity, None)
         if not participant.hidden:
-            by_whom = by and self.dispatcher.visible_actor(by)
-            self.notify(events.PeerLeft(peer, reason, by_whom, participant.identity), but=peer)
+            visible_by = by and self.dispatcher.visible_actor(by)
+            self.notify(events.PeerLeft(peer, reason, visible_by, participant.identity), but=peer)
         if reason != "left":  # a participant who leaves voluntarily gets a reply and needs no events
             self.dispatcher.deliver_to(participant)
         self.dispatcher.remove(participant)

@@ -36,7 +36,7 @@ class RoomMedia:
         self.commands: MediaCommands | None = None
         self.media_node = ""
         self.media_at = ""
-        """Name of the room's media node, unique in the cluster."""
+        """Cluster-wide id of the media node (SFU) that serves the room; empty until one is assigned."""
         self._data_channels: dict[str, dict[str, TransportHandle]] = {}
         """Transports with an open data channel, by label and peer id."""
 
@@ -47,14 +47,14 @@ class RoomMedia:
         return self._data_channels.get(label, {})
 
     def set_data_channel(self, handle: TransportHandle, label: str, is_open: bool) -> None:
-        """Record that a participant has opened or closed a data channel. The newest one of a label replaces earlier ones."""
+        """Record that a participant has opened or closed a data channel. Only their newest channel with each label is used."""
         if is_open and handle.peer in self._room.participants:
             self._data_channels.setdefault(label, {})[handle.peer] = handle
         elif self.data_channels(label).get(handle.peer) == handle:
             del self._data_channels[label][handle.peer]
 
     def lose_data_channels(self, peer: str, transport: str | None = None) -> None:
-        """Record that the data channels of a transport are closed. None: those of all transports of the participant."""
+        """Forget the data channels of one transport of a participant, or of all their transports if `transport` is None."""
         for channels in self._data_channels.values():
             if peer in channels and transport in (None, channels[peer].transport):
                 del channels[peer]
@@ -87,30 +87,30 @@ class RoomMedia:
         channels = self.data_channels(LOSSY_CHANNEL)
         if not channels or self.commands is None:
             return listeners
-        by_socket, to = [], []
+        without_channel, to = [], []
         for session in listeners:
             peer = session.participant.peer if session.participant is not None else ""
             if peer not in channels:
-                by_socket.append(session)
+                without_channel.append(session)
             elif peer != entry.but:
                 to.append(channels[peer])
         if to:
             self.commands.send_data(self._room.id, to, LOSSY_CHANNEL, entry.unnumbered(), True)
-        return by_socket
+        return without_channel
 
     # --- transports ---
 
-    def add_transport(self, participant: Participant, id: str, cap: int) -> WebRtcTransport:
+    def add_transport(self, participant: Participant, id: str, limit: int) -> WebRtcTransport:
         """Create a transport to the media node.
 
         At the limit, an unused or failed transport of the participant is closed first. Raises ProtocolError limit if
         there is none.
         """
-        if len(participant.transports) >= cap:
-            leaving = next(filter(participant.can_drop, participant.transports.values()), None)
-            if leaving is None:
-                raise ProtocolError("limit", f"a participant can have at most {cap} transports to the media node")
-            self.close_transport(participant, leaving)
+        if len(participant.transports) >= limit:
+            unused = next(filter(participant.can_drop, participant.transports.values()), None)
+            if unused is None:
+                raise ProtocolError("limit", f"a participant can have at most {limit} transports to the media node")
+            self.close_transport(participant, unused)
         transport = participant.transports[id] = WebRtcTransport(id, EarlyCandidates(self._timers))
         return transport
 
@@ -136,27 +136,27 @@ class RoomMedia:
     # --- media ---
 
     def viewers_of(self, producer: Producer) -> frozenset[str] | None:
-        """Return the peer ids that can see a producer; None: all."""
+        """Return the ids of the peers that may see a producer, or None if all may."""
         return None if producer.is_public else self._viewers(producer)
 
     def _viewers(self, producer: Producer) -> frozenset[str]:
-        """Return the peer ids that can see a producer, always as a set."""
+        """Return the ids of the peers that may see a producer and from which no older producer with its id hides it."""
         hidden_from = frozenset[str]().union(*map(self._intended_viewers, producer.older_duplicates))
         return self._intended_viewers(producer) - hidden_from | {producer.peer}
 
     def _intended_viewers(self, producer: Producer) -> frozenset[str]:
-        """Return the peer ids that a producer is intended for, without regard to older producers of the same id."""
+        """Return the ids of the peers in a producer's allow-list, or of all peers if there is no list."""
         if producer.allow is None:
             return frozenset(self._room.participants)
         return frozenset(filter(None, map(self._room.peer_of.get, producer.allow))) | {producer.peer}
 
     def find_moderated(self, participant: Participant, id: str) -> Producer | None:
         """Return the producer with this id that a participant can see. Moderators also find producers with an allow-list."""
-        known = self.producers.find(participant.identity, id)
-        return self.producers.find_any(id) if known is None and participant.is_moderator else known
+        producer = self.producers.find(participant.identity, id)
+        return self.producers.find_any(id) if producer is None and participant.is_moderator else producer
 
     def producers_for(self, participant: Participant) -> list[Producer]:
-        """Return the producers of others that a participant's snapshot contains."""
+        """Return the producers of other participants to list in a participant's join result."""
         if participant.subscribe == "none":
             return []
         return [
@@ -176,7 +176,7 @@ class RoomMedia:
     def close_producer(self, producer: Producer, by: str, reason: str) -> None:
         """Close a producer and its consumers. `by` is the peer that requested this and gets a reply instead of an event."""
         owner = self._room.participants[producer.peer]
-        hidden_ones = [(younger, self._viewers(younger)) for younger in self.producers.newer_duplicates(producer)]
+        shadowed = [(newer, self._viewers(newer)) for newer in self.producers.newer_duplicates(producer)]
         self.producers.remove(producer)
         del owner.producers[producer.id]
         owner.remember_closed(producer.id)
@@ -187,21 +187,20 @@ class RoomMedia:
         self._room.observe("track_unpublished", owner, producer, reason)
         if self.commands is not None:
             self.commands.close_producer(self._room.id, producer.media_id)
-        for _, consumer in sorted(
-            producer.consumers.items()
-        ):  # sorted, so that a successor sends the events in the same order
-            consuming = self._room.participants[consumer.peer]
-            consuming.remember_lost(producer.id)
-            self.close_consumer(consuming, consumer)
+        # Sorted, so that a successor sends the events in the same order.
+        for _, consumer in sorted(producer.consumers.items()):
+            subscriber = self._room.participants[consumer.peer]
+            subscriber.remember_lost(producer.id)
+            self.close_consumer(subscriber, consumer)
             self._room.notify(events.ConsumerClosed(consumer.id, producer.id, reason), to=consumer.peer)
-        for younger, known in hidden_ones:  # the newer producer becomes visible to some participants
-            if news := self._viewers(younger) - known:
-                self._room.notify(_added(younger), to=news)
+        for newer, old_viewers in shadowed:  # the newer producer becomes visible to some participants
+            if new_viewers := self._viewers(newer) - old_viewers:
+                self._room.notify(_added(newer), to=new_viewers)
 
     def set_paused(
         self, producer: Producer, by: str, *, self_bit: bool | None = None, moderator_bit: bool | None = None
     ) -> bool:
-        """Set the pause bit of the owner or of the moderators.
+        """Set a producer's pause flag of the publisher (`self_bit`) or of the moderators. None leaves a flag unchanged.
 
         Return whether the producer's effective state (either bit) has changed. Events are sent only in that case.
         """
@@ -223,7 +222,7 @@ class RoomMedia:
     def replace_track(
         self, producer: Producer, generation: int, source: Source, label: str | None, mid: str | None
     ) -> None:
-        """Record the new track of a producer. Consumers remain."""
+        """Record that the publisher has replaced the track of a producer, and notify the room. The consumers remain."""
         self._room.mark_changed(producer.peer)
         producer.generation, producer.source = generation, source
         if self._room.mutes.covers(self._room.participants[producer.peer].identity, source):
@@ -256,13 +255,13 @@ class RoomMedia:
         self.announce_wanted_layers(consumer.source)
 
     def attach_consumer(self, participant: Participant, consumer: Consumer) -> None:
-        """Add a consumer without sending events."""
+        """Link a consumer to its participant and producer without sending events, as when a room is restored."""
         participant.add_consumer(consumer)
         consumer.source.add_consumer(consumer)
         self._room.dispatcher.subscribers.add(participant, consumer.producer)
 
     def announce_wanted_layers(self, producer: Producer) -> None:
-        """Notify the publisher if the set of layers with viewers has changed."""
+        """Notify the publisher if the set of simulcast layers with subscribers has changed."""
         if producer in self.producers and (watched := producer.requested_layers()) != producer.announced_layers:
             producer.announced_layers = watched
             self._room.mark_changed(producer.peer)

@@ -30,7 +30,7 @@ if TYPE_CHECKING:
 RELAYED_EVENTS: Final[dict[str, type[Event]]] = {
     kind.method: kind for kind in (TransportOffer, TransportAnswer, TransportIce)
 }
-"""Event types that the fast path may append as encoded frames, by method."""
+"""Types of the events that the native fast path appends to the log as encoded frames, by name."""
 
 
 class LogEntry(Struct, eq=False, gc=False):
@@ -40,18 +40,18 @@ class LogEntry(Struct, eq=False, gc=False):
     seq: int
     kind: type[Event]
     event: Event | None
-    """The event, or None if it has a single recipient: an SDP need not be stored beside its encoding."""
+    """Decoded event, or None if it has a single recipient. That avoids storing a large SDP twice."""
     to: frozenset[str] | str | None
     but: str | None
     codec: Codec
     body: bytes
     """Fields of the event, encoded with `codec`."""
     other_body: bytes | None = None
-    """Fields of the event in the other encoding, once needed."""
+    """Fields of the event in the other encoding (JSON or MessagePack), cached when a recipient first needs them."""
     shared: dict[tuple[Codec, int], bytes] | None = None
 
     def frame(self, codec: Codec, prev: int) -> bytes:
-        """Return the framed notification for a recipient whose previous event was `prev`. Recipients share frames."""
+        """Return the WebSocket frame for a recipient whose last event had the sequence number `prev`. Frames are cached."""
         if self.event is None:
             return codec.frame(self.message(codec, prev))
         shared = self.shared
@@ -65,15 +65,15 @@ class LogEntry(Struct, eq=False, gc=False):
         return frame
 
     def frame_in_sequence(self, binary: bool) -> bytes:
-        """Return the frame for a recipient that has received the previous event."""
+        """Return the WebSocket frame for a recipient that has received the directly preceding event."""
         return self.frame(MSGPACK if binary else JSON, self.seq - 1)
 
     def frame_after(self, binary: bool, prev: int) -> bytes:
-        """Return the frame for a recipient whose previous event was `prev`."""
+        """Return the WebSocket frame for a recipient whose last event had the sequence number `prev`."""
         return self.frame(MSGPACK if binary else JSON, prev)
 
     def message(self, codec: Codec, prev: int) -> bytes:
-        """Return the notification without framing, for a recipient whose previous event was `prev`."""
+        """Return the JSON-RPC notification for a recipient whose last event had the sequence number `prev`."""
         body = self.body
         if codec is not self.codec:
             if self.other_body is None:
@@ -84,23 +84,23 @@ class LogEntry(Struct, eq=False, gc=False):
 
     def unnumbered(self) -> bytes:
         """Return the notification as JSON without sequence numbers, for recipients that get it by data channel."""
-        assert self.codec is JSON, "an event for several is kept as JSON"
+        assert self.codec is JSON, "events with several recipients are logged as JSON"
         return b'{"jsonrpc":"2.0","method":"%b","params":%b}' % (self.kind.method.encode(), self.body)
 
     def drop_frames(self) -> None:
-        """Drop the shared frames after delivery. The log keeps only the bodies."""
+        """Free the cached WebSocket frames after delivery. The log keeps only the encoded fields of the event."""
         self.shared = None
 
 
 class RoomLog(LogTail):
-    """Log that numbers events from 1 in each epoch. The number of kept events and their total size are limited."""
+    """Event log of a room, from which resuming clients get missed events. Limited by number of events and total size."""
 
     __slots__ = ("old",)
 
     def __init__(self, epoch: int, max_events: int, max_bytes: int, seq: int = 0) -> None:
         """Create a log whose first event gets the number `seq + 1`."""
         self.old = seq
-        """Number of the newest event at the previous call of `drop_old_entries`."""
+        """Sequence number up to which the next call of `drop_old_entries` drops events."""
 
     def append(self, event: Event, to: frozenset[str] | str | None, but: str | None, codec: Codec = JSON) -> LogEntry:
         """Append an event. `codec` should be the encoding that most recipients use."""
@@ -130,7 +130,7 @@ class RoomLog(LogTail):
         self.shorten(max(self.seq - seq, 0))
 
     def drop_old_entries(self) -> None:
-        """Drop the entries that already existed at the previous call."""
+        """Drop the entries that already existed at the previous call. Periodic calls thereby limit the age of entries."""
         self.trim(self.old)
         self.old = self.seq
 
@@ -211,7 +211,7 @@ class SignalingSession(Listener):
         self.state: State = "new"
         self.claims: Claims | None = None
         self.decision: JoinDecision | None = None
-        """Decision of the application about this participant, if it was asked. `claims` is the result of token and decision."""
+        """Overrides of role and grants by the application's server, if any. `claims` already includes them."""
         self.room: Room | None = None
         self.participant: Participant | None = None
         self.ticket = ""
@@ -221,33 +221,33 @@ class SignalingSession(Listener):
         self.connected_at = 0.0
         """Time of the last join or resume."""
         self.has_foreign_seq = False
-        """Whether the client may know sequence numbers from the other side of a partition, where they had another meaning. A
-        client that has seen such numbers gets a snapshot, which resets this flag."""
+        """Whether the client may present a sequence number from the other side of a healed partition, where the numbers denote
+        other events. Cleared once the client has resumed."""
         self.common_seq = -1
         """Last sequence number that is the same on both sides of a partition. -1: the client needs a snapshot in any case."""
         self.former_seq = -1
-        """Last event that the client received from a previous owner of the room and that this one does not know, or -1. If both
-        owners merge their rooms after a partition, the client is not sent its messages again."""
+        """Last sequence number that the client received from a previous owner of the room and that was never replicated, or -1.
+        Prevents duplicate chat messages when both copies of the room are merged."""
         self.joined_seq = 0
         """Sequence number of the room at the time of the join."""
         self.seq_seen = 0
         """Last sequence number that the client has acknowledged."""
         self.seq_done = 0
-        """Number up to which the client needs no more events: all were acknowledged or had other recipients."""
+        """Sequence number up to which the client needs no replay: all events were acknowledged or had other recipients."""
         self.corked_at = 0
-        """Sequence number of the room when the session was corked."""
+        """Sequence number of the room's log after which events are held back while the session is corked."""
         self.awaits_join_reply = False
         """Whether the reply to the join or resume is still to be sent. The client cannot process events before."""
         self.failed_auths = 0
         self.is_joining = False
-        """Whether the media node is processing the SDP offer in the join request."""
+        """Whether a join of this session is waiting for the media node or for the application's authorization."""
         self.lost_at = 0.0
         """Time when the socket was lost, for a suspended session."""
         self.suspended_shown = False
         self.renews_at: float | None = None
-        """Time when half of the token's lifetime has passed and the token can be renewed; None afterwards."""
+        """Time for renewing the token, at half of its lifetime; None if no renewal is pending."""
         self.timers: list[Timer] = []
-        """Timers that run while the session has no socket."""
+        """Timers that run while the session is suspended, such as the end of its grace period."""
         self.token_timers: list[Timer] = []
 
     @property
@@ -257,7 +257,7 @@ class SignalingSession(Listener):
 
     @property
     def token_claims(self) -> Claims | None:
-        """Claims of the token, without the decision of the application."""
+        """Claims as the token states them, without overrides by the application's server."""
         return self.claims if self.decision is None else self.decision.token
 
     @property
@@ -274,23 +274,23 @@ class SignalingSession(Listener):
         return self.seq_seen == self.last_seq and self.sink is not None and not self.corked
 
     def first_missed(self, last_seq: int) -> int:
-        """Return the number after which the client may have missed events. `last_seq` is the last number that it received."""
+        """Return the sequence number after which to replay events to a client that reports `last_seq` as its last one."""
         last_seq = max(last_seq, self.joined_seq)  # events before the join are not for this participant
         return max(last_seq, self.seq_done) if last_seq >= self.seq_seen else last_seq
 
     def is_foreign_seq(self, last_seq: int) -> bool:
-        """Return whether the client received `last_seq` on the other side of a partition, where it meant another event."""
+        """Return whether the client's `last_seq` comes from the other side of a partition and cannot be replayed from here."""
         return self.has_foreign_seq and last_seq > self.common_seq
 
-    def transition(self, what: SessionEvent) -> None:
+    def transition(self, event: SessionEvent) -> None:
         """Change the state according to TRANSITIONS. A KeyError indicates a bug in the server, never a mistake of the client."""
-        state = self.state = TRANSITIONS[self.state, what]
+        state = self.state = TRANSITIONS[self.state, event]
         if state == "gone":
             self.cancel_timers()
             self.set_token_timers([])
 
     def confirm_ticket(self) -> None:
-        """Invalidate the previous ticket after a request on the new socket, which proves that the client has the current one."""
+        """Invalidate the previous resume ticket. Called for each request, which proves that the client has the current ticket."""
         if (self.previous_ticket or self.has_foreign_seq) and not self.corked:
             self.previous_ticket = ""
             self.has_foreign_seq = False
@@ -302,7 +302,7 @@ class SignalingSession(Listener):
             self.room.mark_changed(self.participant.peer)
 
     def cancel_timers(self) -> None:
-        """Cancel the timers for the loss of the socket."""
+        """Cancel the timers of a suspended session, such as the end of its grace period."""
         for timer in self.timers:
             timer.cancel()
         self.timers = []
@@ -314,7 +314,7 @@ class SignalingSession(Listener):
 
     def on_reconnected(self) -> None:
         """Resume the session after it has got a new socket."""
-        assert self.room is not None and self.participant is not None, "it has its seat"
+        assert self.room is not None and self.participant is not None, "only a joined session can resume"
         self.transition("resume")
         self.room.dispatcher.disconnected.discard(self.participant.peer)
         self.cancel_timers()
@@ -402,5 +402,5 @@ class SignalingSession(Listener):
         self._send_event(TransportRestart(from_peer, transport, generation, reason))
 
     def _send_event(self, event: Event) -> None:
-        assert self.room is not None and self.participant is not None, "only a joined session is offered anything"
+        assert self.room is not None and self.participant is not None, "only a joined session receives events"
         self.room.notify(event, to=self.participant.peer)

@@ -1,4 +1,4 @@
-"""All sessions and rooms of a node: joins, resumes, losses of sockets, and ends."""
+"""Lifecycle of the sessions and rooms of a node: join, suspension, resume, and closing."""
 
 from __future__ import annotations
 
@@ -26,30 +26,30 @@ from palaver.rooms.session import MessageSink, RoomLog, SignalingSession
 from palaver.rooms.timers import TimerQueue, UpdateThrottle
 from palaver.settings import LimitSettings, RoomSettings
 
-PAGE: Final = 4096
+RANDOM_BLOCK_BYTES: Final = 4096
 
 
 class RandomBytePool:
-    """Source of random bytes, called with the number of bytes. Must not be shared by two processes after a fork."""
+    """Buffered source of random bytes, which saves a system call per id. Must not be shared by two processes after a fork."""
 
-    def __init__(self, draw: Callable[[int], bytes] = os.urandom) -> None:
-        self._draw = draw
-        self._page = b""
-        self._given = 0
+    def __init__(self, source: Callable[[int], bytes] = os.urandom) -> None:
+        self._source = source
+        self._block = b""
+        self._used = 0
 
     def __call__(self, count: int) -> bytes:
-        start, end = self._given, self._given + count
-        if end > len(self._page):
-            self._page = self._draw(max(count, PAGE))
+        start, end = self._used, self._used + count
+        if end > len(self._block):
+            self._block = self._source(max(count, RANDOM_BLOCK_BYTES))
             start, end = 0, count
-        self._given = end
-        return self._page[start:end]
+        self._used = end
+        return self._block[start:end]
 
 
 K = TypeVar("K", bound=Any)
 
-RUN: Final = 1000
-"""Maximum number of keys per list. Longer lists make insertion slow, shorter ones make the search between lists slow."""
+MAX_RUN_KEYS: Final = 1000
+"""Maximum length of one sublist of SortedKeys. Longer ones slow down insertion, shorter ones the search for the sublist."""
 
 
 class SortedKeys(Generic[K]):
@@ -57,9 +57,9 @@ class SortedKeys(Generic[K]):
 
     def __init__(self) -> None:
         self._runs: list[list[K]] = []
-        """Sorted, non-empty lists. Each continues the previous one."""
-        self._lasts: list[K] = []
-        """Last key of each list."""
+        """All keys in ascending order, split into non-empty sublists."""
+        self._last_keys: list[K] = []
+        """Greatest key of each sublist, for the binary search."""
 
     def __iter__(self) -> Iterator[K]:
         return chain.from_iterable(self._runs)
@@ -72,34 +72,34 @@ class SortedKeys(Generic[K]):
 
     def add(self, key: K) -> None:
         if not self._runs:
-            self._runs, self._lasts = [[key]], [key]
+            self._runs, self._last_keys = [[key]], [key]
             return
-        place = min(bisect_left(self._lasts, key), len(self._runs) - 1)
-        run = self._runs[place]
+        index = min(bisect_left(self._last_keys, key), len(self._runs) - 1)
+        run = self._runs[index]
         insort(run, key)
-        if len(run) > RUN:
-            self._runs[place : place + 1] = run[: RUN // 2], run[RUN // 2 :]
-            self._lasts.insert(place, run[RUN // 2 - 1])
-            place += 1
-        self._lasts[place] = self._runs[place][-1]
+        if len(run) > MAX_RUN_KEYS:
+            self._runs[index : index + 1] = run[: MAX_RUN_KEYS // 2], run[MAX_RUN_KEYS // 2 :]
+            self._last_keys.insert(index, run[MAX_RUN_KEYS // 2 - 1])
+            index += 1
+        self._last_keys[index] = self._runs[index][-1]
 
     def remove(self, key: K) -> None:
         """Remove a key. The key must exist: otherwise another key may be removed, or IndexError is raised."""
-        place = bisect_left(self._lasts, key)
-        run = self._runs[place]
+        index = bisect_left(self._last_keys, key)
+        run = self._runs[index]
         del run[bisect_left(run, key)]
         if run:
-            self._lasts[place] = run[-1]
+            self._last_keys[index] = run[-1]
         else:
-            del self._runs[place], self._lasts[place]
+            del self._runs[index], self._last_keys[index]
 
     def after(self, key: K) -> Iterator[K]:
         """Return the keys greater than `key`, which need not exist. The collection must not change during iteration."""
-        place = bisect_right(self._lasts, key)
-        if place == len(self._runs):
+        index = bisect_right(self._last_keys, key)
+        if index == len(self._runs):
             return iter(())
-        first = self._runs[place]
-        rest = chain.from_iterable(islice(self._runs, place + 1, None))
+        first = self._runs[index]
+        rest = chain.from_iterable(islice(self._runs, index + 1, None))
         return chain(islice(first, bisect_right(first, key), None), rest)
 
 
@@ -114,23 +114,23 @@ RoomOrder = Literal["name", "people", "newest", "oldest"]
 
 
 class RoomIndex:
-    """Index that SessionManager updates whenever a room or session is added or removed."""
+    """Sorted indexes of a node's rooms and sessions, for paginated listings and lookups by identity."""
 
     def __init__(self) -> None:
         self._names: SortedKeys[str] = SortedKeys()
-        self._ages: SortedKeys[tuple[int, str]] = SortedKeys()
+        self._by_age: SortedKeys[tuple[int, str]] = SortedKeys()
         """Epoch and name of each room, oldest first."""
         self._sizes: dict[str, int] = {}
         """Number of participants by room name."""
-        self._largest: SortedKeys[tuple[int, str]] = SortedKeys()
-        """Negative number of participants and name of each room, so that the largest comes first."""
+        self._by_size: SortedKeys[tuple[int, str]] = SortedKeys()
+        """Rooms as (negated number of participants, name), so that the largest room comes first."""
         self.sessions: dict[str, SignalingSession] = {}
         """Joined and suspended sessions by id."""
         self.session_ids: SortedKeys[str] = SortedKeys()
         self.recorded: dict[str, Room] = {}
         """Rooms for which a recording was requested, by name. Includes rooms whose recording has ended."""
         self.staffed: dict[str, Room] = {}
-        """Rooms that have requested agents, by name. Includes rooms whose jobs have ended."""
+        """Rooms to which agents were dispatched, by name. Includes rooms whose agents have finished."""
         self._by_identity: dict[str, dict[str, SignalingSession]] = {}
         """Sessions by identity and session id."""
 
@@ -138,27 +138,27 @@ class RoomIndex:
 
     def open(self, room: Room) -> None:
         self._names.add(room.id)
-        self._ages.add((room.log.epoch, room.id))
+        self._by_age.add((room.log.epoch, room.id))
         self._sizes[room.id] = 0
-        self._largest.add((0, room.id))
+        self._by_size.add((0, room.id))
 
     def close(self, room: Room) -> None:
         self._names.remove(room.id)
-        self._ages.remove((room.log.epoch, room.id))
-        self._largest.remove((-self._sizes.pop(room.id), room.id))
+        self._by_age.remove((room.log.epoch, room.id))
+        self._by_size.remove((-self._sizes.pop(room.id), room.id))
         self.recorded.pop(room.id, None)
         self.staffed.pop(room.id, None)
 
     def record(self, room: Room, id: str) -> None:
-        """Request a recording with this id from the room's node."""
+        """Request a recording of the room under this id, and index the room so that the node starts a recorder."""
         self.recorded[room.id] = room
         room.recording.request(id)
 
     def _resize(self, room: Room) -> None:
         size = len(room.participants)
         if self._sizes.get(room.id, size) != size:
-            self._largest.remove((-self._sizes[room.id], room.id))
-            self._largest.add((-size, room.id))
+            self._by_size.remove((-self._sizes[room.id], room.id))
+            self._by_size.add((-size, room.id))
             self._sizes[room.id] = size
 
     def in_order(self, order: RoomOrder, after: str = "") -> Iterator[str]:
@@ -167,18 +167,18 @@ class RoomIndex:
             case "name":
                 return self._names.after(after)
             case "people":
-                return (name for _, name in self._largest)
+                return (name for _, name in self._by_size)
             case "newest":
-                return (name for _, name in reversed(self._ages))
+                return (name for _, name in reversed(self._by_age))
             case "oldest":
-                return (name for _, name in self._ages)
+                return (name for _, name in self._by_age)
 
     # --- sessions ---
 
     def add_session(self, session: SignalingSession) -> None:
         """Add a session that has joined a room, or replace the session with the same id."""
         room, participant = session.room, session.participant
-        assert room is not None and participant is not None, "it has a seat"
+        assert room is not None and participant is not None, "the session has joined a room"
         if session.session_id not in self.sessions:
             self.session_ids.add(session.session_id)
         self.sessions[session.session_id] = session
@@ -188,15 +188,15 @@ class RoomIndex:
     def remove_session(self, session: SignalingSession) -> None:
         """Remove a session that has just left its room but still refers to it."""
         id, room, participant = session.session_id, session.room, session.participant
-        assert room is not None and participant is not None, "it had a seat"
+        assert room is not None and participant is not None, "the session had joined a room"
         self._resize(room)
         if self.sessions.get(id) is not session:  # the client has resumed with a new session object of the same id
             return
         del self.sessions[id]
         self.session_ids.remove(id)
-        stays = self._by_identity[participant.identity]
-        del stays[id]
-        if not stays:
+        sessions = self._by_identity[participant.identity]
+        del sessions[id]
+        if not sessions:
             del self._by_identity[participant.identity]
 
     def sessions_of(self, identity: str) -> list[SignalingSession]:
@@ -218,9 +218,9 @@ class JoinRequest(Struct, frozen=True):
     subscribe: Literal["auto", "none"] = "auto"
     on_duplicate: Literal["replace", "reject"] = "replace"
     call: CallKind = "node"
-    """Kind of call, if this request creates the room."""
+    """Topology of the call (SFU or peer to peer) if this request creates the room."""
     decision: JoinDecision | None = None
-    """Decision of the application about this join, already applied to `claims`."""
+    """Overrides of role and grants by the application's server, already applied to `claims`."""
 
     @property
     def all_attributes(self) -> dict[str, str]:
@@ -247,14 +247,14 @@ class SessionManager:
         closed: Callable[[str], None] = lambda room: None,
         has_successor: Callable[[str], bool] = lambda room: False,
         apply_plan: Callable[[Room], None] = lambda room: None,
-        patience: float = 0.0,
+        failure_detection_seconds: float = 0.0,
     ) -> None:
         """Create the manager of a node without rooms.
 
-        `owner(room)` returns the epoch for a new room, and `closed(room)` is called when a room has closed.
-        `has_successor(room)` returns whether another process will continue a room when this node drains, so that it still
-        accepts participants. `apply_plan` applies the prepared configuration to a new room. `patience` is the time in
-        seconds that a client may need to detect that its node no longer responds.
+        `owner(room)` returns the owning node and the epoch for a new room, and `closed(room)` is called when a room has closed.
+        `has_successor(room)` returns whether another node can take a room over, so that joins are accepted during a drain.
+        `apply_plan` applies prepared settings to a new room. `failure_detection_seconds` is the time that a client may need to
+        detect that its node no longer responds.
         """
         self.limits = limits
         self.settings = rooms
@@ -267,28 +267,28 @@ class SessionManager:
         self._clock = clock
         self._entropy = entropy
         self._owner = owner
-        self._closed = closed
+        self._on_closed = closed
         self._epoch = 0
         """Epoch of the newest room. The counter is shared by all rooms, so that a closed room leaves no state behind."""
         self._version = 0
-        """Highest version of any closed room, so that a room that is opened again gets a greater one."""
+        """Highest version that any closed room had. New rooms start above it, so that a reopened room never repeats a version."""
         self.message_listeners: list[MessageListener] = []
         """Functions that are called for each message in a room of this node."""
         self.undelivered: list[EventDispatcher] = []
-        """Rooms with queued events."""
+        """Event dispatchers of the rooms that have queued events for `deliver_all`."""
         self.timers = TimerQueue()
         self.faults = FaultInjector(self.timers, clock, entropy)
         self.updates = UpdateThrottle(self.timers, clock, lambda room: self.rooms.get(room.id) is room)
         self._has_successor = has_successor
         self._apply_plan = apply_plan
-        self._patience = patience
+        self._failure_detection_seconds = failure_detection_seconds
 
-    def set_draining(self, is_on: bool) -> None:
-        """Accept no new participants while `is_on`. Existing ones remain and may resume."""
-        self._is_draining = is_on
+    def set_draining(self, is_draining: bool) -> None:
+        """Start or stop refusing new participants. Existing ones remain and may resume."""
+        self._is_draining = is_draining
 
-    def configure(self, limits: LimitSettings, rooms: RoomSettings, patience: float) -> None:
-        self.limits, self.settings, self._patience = limits, rooms, patience
+    def configure(self, limits: LimitSettings, rooms: RoomSettings, failure_detection_seconds: float) -> None:
+        self.limits, self.settings, self._failure_detection_seconds = limits, rooms, failure_detection_seconds
 
     def get_active_sessions(self) -> list[SignalingSession]:
         """Return the sessions that have joined a room, including suspended ones."""
@@ -301,16 +301,16 @@ class SessionManager:
         """Create a session for a new socket, with a new id or the client's previous one. Joining a room registers the session."""
         return SignalingSession(id or self.new_id("s"), sink)
 
-    # --- seats ---
+    # --- participants ---
 
     def role_at(self, room: str, claims: Claims) -> Role:
         """Return the role that the holder of a token would get in a room."""
-        known = self.rooms.get(room)
-        return claims.role if known is None else known.role_revocations.role_of(claims)
+        open_room = self.rooms.get(room)
+        return claims.role if open_room is None else open_room.role_revocations.role_of(claims)
 
     def check_join(self, request: JoinRequest) -> None:
-        """Raise ProtocolError (node_draining, room_full, limit or conflict) if `create_or_join` would. Changes nothing."""
-        self._check_room(request.room)
+        """Raise ProtocolError (node_draining, room_full, limit or conflict) if a join would be rejected. Changes nothing."""
+        self._check_not_draining(request.room)
         room = self.rooms.get(request.room)
         claims = request.claims
         duplicate = room is not None and claims.identity in room.peer_of
@@ -319,23 +319,23 @@ class SessionManager:
         if duplicate:
             return  # replaces a participant, so no limit applies
         if room is None:
-            self._check_space()
-        most = self.limits.room_participants
+            self._check_room_limit()
+        max_peers = self.limits.room_participants
         if room is not None and room.max_peers is not None:
-            most = min(most, room.max_peers)
-        is_full = room is not None and len(room.participants) - len(room.recorders) >= most
+            max_peers = min(max_peers, room.max_peers)
+        is_full = room is not None and len(room.participants) - len(room.recorders) >= max_peers
         if is_full and not claims.grants.recorder:
-            raise ProtocolError("room_full", f"the room holds at most {most} participants")
+            raise ProtocolError("room_full", f"the room holds at most {max_peers} participants")
         if len(self.sessions) >= self.limits.sessions:
             raise ProtocolError("limit", f"this node holds at most {self.limits.sessions} sessions")
 
-    def _check_room(self, id: str) -> None:
-        """Raise ProtocolError node_draining if nobody may join a room of this name here."""
+    def _check_not_draining(self, id: str) -> None:
+        """Raise ProtocolError node_draining if this node drains and no other node could take the room over."""
         is_leaving = self._is_draining and not self._has_successor(id)
         if is_leaving or (self.faults.active and self.faults.rejects_joins):
             raise ProtocolError("node_draining")
 
-    def _check_space(self) -> None:
+    def _check_room_limit(self) -> None:
         if len(self.rooms) >= self.limits.rooms:
             raise ProtocolError("limit", f"this node holds at most {self.limits.rooms} rooms")
 
@@ -344,8 +344,8 @@ class SessionManager:
 
         Raise ProtocolError node_draining or limit.
         """
-        self._check_room(id)
-        self._check_space()
+        self._check_not_draining(id)
+        self._check_room_limit()
         room = self._open(id, call, plan)
         self.set_timer(room, "empty", self._clock() + wait_seconds)
         return room
@@ -386,9 +386,15 @@ class SessionManager:
         return participant
 
     def resume(
-        self, fresh: SignalingSession, identity: str, room: str, ticket: str, last_seq: int, epoch: int | None = None
+        self,
+        new_session: SignalingSession,
+        identity: str,
+        room: str,
+        ticket: str,
+        last_seq: int,
+        epoch: int | None = None,
     ) -> tuple[SignalingSession, list[bytes] | None]:
-        """Resume the session that belongs to a ticket on the socket of the session `fresh`, which ends.
+        """Move the session with this resume ticket to the socket of `new_session`, and end `new_session`.
 
         The current ticket is replaced by a new one. The previous ticket is valid until the client has proved that it received
         the current one, because the reply with the current one may have been lost. The client then gets the current one again.
@@ -400,19 +406,19 @@ class SessionManager:
         session = self._session_of(room, identity)
         if session is None or ticket not in (session.ticket, session.previous_ticket):
             raise ProtocolError("not_found", "there is no such session to resume: join again")
-        assert session.room is not None and session.participant is not None, "it has a seat"
+        assert session.room is not None and session.participant is not None, "the session has joined a room"
         is_repeat = ticket != session.ticket
         if not is_repeat:
             session.previous_ticket, session.ticket = ticket, self._new_ticket()
-        old, session.sink, session.connected_at = session.sink, fresh.sink, self._clock()
-        if old is not None and old is not fresh.sink:
+        old_sink, session.sink, session.connected_at = session.sink, new_session.sink, self._clock()
+        if old_sink is not None and old_sink is not new_session.sink:
             # A repeat may be a delayed older attempt, so the client with the current ticket must still be able to resume.
-            old.close(CloseCode.STATE_GAP if is_repeat else CloseCode.REPLACED, "resumed on another socket")
-        fresh.sink = None
-        fresh.transition("end")
+            old_sink.close(CloseCode.STATE_GAP if is_repeat else CloseCode.REPLACED, "resumed on another socket")
+        new_session.sink = None
+        new_session.transition("end")
         session.on_reconnected()
-        is_known = epoch in (None, session.room.log.epoch) and not session.is_foreign_seq(last_seq)
-        missed = self._missed(session, session.room, session.participant, last_seq) if is_known else None
+        can_replay = epoch in (None, session.room.log.epoch) and not session.is_foreign_seq(last_seq)
+        missed = self._missed_events(session, session.room, session.participant, last_seq) if can_replay else None
         if missed is None and is_unreplicated(session.room.term_history, last_seq):
             session.former_seq = last_seq
         session.last_seq = session.room.log.seq
@@ -421,7 +427,7 @@ class SessionManager:
         self.resumes["snapshot" if missed is None else "replayed"] += 1
         return session, missed
 
-    def _missed(
+    def _missed_events(
         self, session: SignalingSession, room: Room, participant: Participant, last_seq: int
     ) -> list[bytes] | None:
         prev, entries = last_seq, room.log.after(session.first_missed(last_seq))
@@ -434,17 +440,17 @@ class SessionManager:
                 prev = entry.seq
         return missed
 
-    def suspend(self, session: SignalingSession, now: float, longest: float = math.inf) -> float:
+    def suspend(self, session: SignalingSession, now: float, max_seconds: float = math.inf) -> float:
         """Suspend a session that has lost its socket, and return the end of the grace period that begins `now`.
 
-        The grace period takes at most `longest` seconds.
+        The grace period takes at most `max_seconds` seconds.
         """
         session.sink = None
         session.transition("lose")
-        return self.start_grace_period(session, now, longest)
+        return self.start_grace_period(session, now, max_seconds)
 
     def restore_suspended(self, session: SignalingSession, lost_at: float) -> None:
-        """Register a session from another process as suspended since `lost_at`."""
+        """Register a session that was restored from a replica, as suspended since `lost_at`."""
         session.state = "suspended"
         self.index.add_session(session)
         self.start_grace_period(session, lost_at)
@@ -454,28 +460,31 @@ class SessionManager:
 
     def failure_noticed_by(self) -> float:
         """Return the time by which clients will have detected a failure of their node that happens now."""
-        return self._clock() + self._patience
+        return self._clock() + self._failure_detection_seconds
 
-    def start_grace_period(self, session: SignalingSession, lost_at: float, longest: float = math.inf) -> float:
+    def start_grace_period(self, session: SignalingSession, lost_at: float, max_seconds: float = math.inf) -> float:
         """Start the grace period of a suspended session at `lost_at`, which may be in the future, and return its end."""
         session.cancel_timers()
         session.lost_at = lost_at
         session.mark_changed()
-        ends, gone_at = lost_at + min(longest, self.settings.grace_ms / 1000), min(lost_at, self._clock())
-        session.timers = [self.timers.call_at(ends, partial(self.end, session, "timeout"))]
+        deadline, disconnected_at = (
+            lost_at + min(max_seconds, self.settings.grace_ms / 1000),
+            min(lost_at, self._clock()),
+        )
+        session.timers = [self.timers.call_at(deadline, partial(self.end, session, "timeout"))]
         room, participant = session.room, session.participant
         if room is not None and participant is not None:
             room.dispatcher.disconnected.add(participant.peer)
-            let_go = partial(room.end_leases, participant.peer, "disconnected")
-            session.timers.append(self.timers.call_at(gone_at + DISCONNECTED_LEASE_SECONDS, let_go))
+            end_leases = partial(room.end_leases, participant.peer, "disconnected")
+            session.timers.append(self.timers.call_at(disconnected_at + DISCONNECTED_LEASE_SECONDS, end_leases))
         if not session.suspended_shown:
-            shows = gone_at + self.settings.flap_ms / 1000
-            session.timers.append(self.timers.call_at(shows, partial(self._announce_loss, session)))
-        return ends
+            announce_at = disconnected_at + self.settings.flap_ms / 1000
+            session.timers.append(self.timers.call_at(announce_at, partial(self._announce_suspension, session)))
+        return deadline
 
-    def _announce_loss(self, session: SignalingSession) -> None:
+    def _announce_suspension(self, session: SignalingSession) -> None:
         room, participant = session.room, session.participant
-        assert room is not None and participant is not None, "its timer ends with its seat"
+        assert room is not None and participant is not None, "the timer is cancelled when the participant leaves"
         session.suspended_shown = True
         room.announce_suspension(participant)
 
@@ -496,10 +505,10 @@ class SessionManager:
     def _close_if_empty(self, room: Room) -> None:
         if room.participants or "empty" in room.timers:
             return
-        stays = None if room.plan is None else room.plan.empty_seconds
-        stays = self.settings.empty_seconds if stays is None else stays
-        if stays and not self._is_draining:
-            self.set_timer(room, "empty", self._clock() + stays)
+        seconds = None if room.plan is None else room.plan.empty_seconds
+        seconds = self.settings.empty_seconds if seconds is None else seconds
+        if seconds and not self._is_draining:
+            self.set_timer(room, "empty", self._clock() + seconds)
         else:
             self._discard_room(room)
 
@@ -514,16 +523,16 @@ class SessionManager:
         return job
 
     def _request_agents(self, room: Room, agents: Iterable[RoomAgent]) -> None:
-        """Request the agents of a token, except those that the room has already."""
-        known = {job.agent for job in room.jobs.values()}
+        """Dispatch the agents that a token's `roomConfig` names, except those that the room already has."""
+        requested = {job.agent for job in room.jobs.values()}
         for agent in agents:
-            if agent.agent_name and agent.agent_name not in known and len(room.jobs) < MAX_JOBS:
-                known.add(agent.agent_name)
+            if agent.agent_name and agent.agent_name not in requested and len(room.jobs) < MAX_JOBS:
+                requested.add(agent.agent_name)
                 restart = agent.restart_policy != "JRP_NEVER"
                 self.request_agent(room, agent.agent_name, agent.metadata, restart)
 
     def end_job(self, room: Room, job: str, reason: str) -> None:
-        """End a job and disconnect its agent. Close the room if nobody remains."""
+        """End the job of an agent and disconnect the agent. Close the room if nobody remains."""
         self._dismiss_agent(room, job, reason)
         self._close_if_empty(room)
 
@@ -572,7 +581,7 @@ class SessionManager:
                 sink.close(CloseCode.STATE_GAP, "the room continues on another node: resume")
 
     def _open(self, id: str, call: CallKind, plan: RoomPlan | None = None) -> Room:
-        """Open a room. `plan` applies unless the operator has prepared the room."""
+        """Open a new room. The settings in `plan` apply unless the operator has prepared others for this room."""
         _, epoch = self._owner(id)
         epoch = self._epoch = max(epoch, self._epoch + 1)
         room = self.create_room(id, epoch)
@@ -594,7 +603,7 @@ class SessionManager:
 
     @property
     def epoch(self) -> int:
-        """Lower limit for the epochs of new rooms: all of them are greater."""
+        """Highest room epoch that this node has used or seen. New rooms get a greater one."""
         return self._epoch
 
     def raise_epoch(self, epoch: int) -> None:
@@ -618,11 +627,11 @@ class SessionManager:
         self.index.open(room)
         return room
 
-    def set_timer(self, room: Room, what: RoomTimer, when: float) -> None:
-        room.timers[what] = self.timers.call_at(when, partial(self._on_timer, room, what))
+    def set_timer(self, room: Room, kind: RoomTimer, when: float) -> None:
+        room.timers[kind] = self.timers.call_at(when, partial(self._on_timer, room, kind))
 
-    def _on_timer(self, room: Room, what: RoomTimer) -> None:
-        match what:
+    def _on_timer(self, room: Room, kind: RoomTimer) -> None:
+        match kind:
             case "empty" if room.participants:
                 self.close_room(room, "nobody has joined the agents of the room")
             case "empty":
@@ -645,30 +654,30 @@ class SessionManager:
             self._update_speakers(room)
 
     def _update_speakers(self, room: Room) -> None:
-        """Announce speakers who have stopped, and schedule the next check."""
+        """Expire the active speakers who have stopped reporting, announce the change, and schedule the next check."""
         room.cancel_timer("speakers")
         if room.speakers.expire(self._clock()):
             room.announce_speakers()
-        ends = room.speakers.next_expiry
-        if ends is not None:
-            self.set_timer(room, "speakers", ends)
+        expiry = room.speakers.next_expiry
+        if expiry is not None:
+            self.set_timer(room, "speakers", expiry)
 
-    def observe(self, seen: ObservedEvent) -> None:
-        """Report an event that does not belong to an open room to the observer."""
+    def observe(self, event: ObservedEvent) -> None:
+        """Report a webhook event that belongs to no open room, such as a ban from all rooms."""
         if self._observer is not None:
-            self._observer(seen)
+            self._observer(event)
 
     def expire_leases(self, room: Room) -> None:
         """End expired leases, and schedule the next check."""
         room.cancel_timer("leases")
         for name in room.leases.expired(self._clock()):
             room.end_lease(name, "expired")
-        ends = room.leases.next_expiry
-        if ends is not None:
-            self.set_timer(room, "leases", ends)
+        expiry = room.leases.next_expiry
+        if expiry is not None:
+            self.set_timer(room, "leases", expiry)
 
     def _trim_log(self, room: Room) -> None:
-        """Drop events that no client can request any more, and schedule the next time."""
+        """Drop the room's events that are older than `limits.log_seconds`, and schedule the next such cleanup."""
         room.log.drop_old_entries()
         self.set_timer(room, "log", self._clock() + self.limits.log_seconds)
 
@@ -676,7 +685,7 @@ class SessionManager:
         room.cancel_timers()
         del self.rooms[room.id]
         self.index.close(room)
-        self._closed(room.id)
+        self._on_closed(room.id)
         self._version = max(self._version, room.version)
         self.raise_epoch(room.leases.last)
         actor, note = (None, "") if cause is None else (cause.by, cause.note)
@@ -704,20 +713,20 @@ class SessionManager:
 
     def _session_of(self, room: str, identity: str) -> SignalingSession | None:
         """Return the session of an identity in a room, or None."""
-        known = self.rooms.get(room)
-        peer = None if known is None else known.peer_of.get(identity)
-        return None if known is None or peer is None else known.participants[peer].session
+        open_room = self.rooms.get(room)
+        peer = None if open_room is None else open_room.peer_of.get(identity)
+        return None if open_room is None or peer is None else open_room.participants[peer].session
 
     def find_disconnected(self, id: str, identity: str, room: str) -> SignalingSession | None:
         """Return the session with this id if it belongs to the identity's participant in this room and has no socket."""
         session = self.sessions.get(id)
-        is_it = session is not None and session is self._session_of(room, identity) and session.sink is None
-        return session if is_it else None
+        matches = session is not None and session is self._session_of(room, identity) and session.sink is None
+        return session if matches else None
 
     def _new_ticket(self) -> str:
         return "t_" + self._entropy(20).hex()
 
-    # --- telling and time ---
+    # --- delivery and timers ---
 
     def deliver_all(self) -> None:
         """Send the queued events of all rooms, in order."""

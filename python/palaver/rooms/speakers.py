@@ -8,7 +8,7 @@ from typing import Final
 from msgspec import Struct
 
 HOLD_SECONDS: Final = 2.0
-"""Time after a report during which a participant counts as speaking, in seconds. Bridges short pauses."""
+"""Time that a participant counts as speaking after reporting an audio level, in seconds. Bridges short pauses."""
 MAX_SPEAKERS: Final = 16
 """Maximum number of announced speakers. The loudest come first."""
 
@@ -53,12 +53,12 @@ class SpeakerTracker(Struct, rename={"levels": "heard", "detected": "named", "he
         self.detected = [speaker for speaker in self.detected if speaker != peer]
         return spoke
 
-    def shift_clock(self, now: float, ahead: float) -> SpeakerTracker:
-        """Return the state for another process, whose clock is `ahead` seconds ahead.
+    def shift_clock(self, now: float, offset: float) -> SpeakerTracker:
+        """Return a copy for the node that takes the room over, with `offset` seconds added to the expiry times.
 
-        The result of the old media node is kept for HOLD_SECONDS, until the new one has detected the speakers.
+        Speakers that the old media node had detected are kept for HOLD_SECONDS, until the new media node reports its own.
         """
-        levels = {peer: (level, until + ahead) for peer, (level, until) in self.levels.items()}
+        levels = {peer: (level, until + offset) for peer, (level, until) in self.levels.items()}
         return SpeakerTracker(levels | dict.fromkeys(self.detected, (1.0, now + HOLD_SECONDS)))
 
     @property

@@ -38,7 +38,7 @@ class Timer:
 
 
 class TimerQueue:
-    """Heap of timers, compacted when most are cancelled, so that these do not accumulate until their time."""
+    """Heap of timers that the caller advances. Compacted when most timers are cancelled, so that they do not accumulate."""
 
     def __init__(self) -> None:
         self.cancelled = 0
@@ -73,23 +73,23 @@ class TimerQueue:
 
 UPDATES_PER_SECOND: Final = 10
 UPDATES_AT_ONCE: Final = 100
-"""Maximum burst of events after a quiet period."""
+"""Maximum burst of `participant_updated` webhook events per room."""
 
 
 class RoomThrottle:
-    """Token bucket of a room, and its participants with unreported changes."""
+    """Token bucket for the `participant_updated` webhook events of one room, with the participants whose events are delayed."""
 
     def __init__(self) -> None:
         self.pending: dict[str, None] = {}
         """Peer ids with unreported changes, in the order in which they will be reported."""
         self.is_scheduled = False
-        """Whether a timer for `next_time` is running."""
+        """Whether a timer is pending that will report the delayed changes."""
         self._full_at = 0.0
         """Time when the bucket will be full again."""
 
     @property
     def next_time(self) -> float:
-        """Earliest time for the next event."""
+        """Earliest time at which the token bucket admits the next event."""
         return self._full_at - (UPDATES_AT_ONCE - 1) / UPDATES_PER_SECOND - 1e-6  # tolerance for rounding errors
 
     def admit(self, now: float) -> bool:
@@ -101,7 +101,10 @@ class RoomThrottle:
 
 
 class UpdateThrottle:
-    """Rate-limited reports for all rooms of a node. `is_open(room)` returns whether the node still owns a room."""
+    """Rate limiter that coalesces the `participant_updated` webhook events of all rooms.
+
+    `is_open(room)` returns whether the node still owns a room.
+    """
 
     def __init__(self, timers: TimerQueue, clock: Callable[[], float], is_open: Callable[[Room], bool]) -> None:
         self._timers = timers
@@ -109,7 +112,7 @@ class UpdateThrottle:
         self._is_open = is_open
 
     def report(self, room: Room, participant: Participant, by: str) -> None:
-        """Report a changed name or attributes to the observer. Changes that participants make themselves may be delayed."""
+        """Report a changed name or attributes to webhooks. Changes that participants make themselves may be delayed."""
         participant.unreported_changes += 1
         if by != participant.peer or room.throttle.admit(self._clock()):
             self._observe(room, participant, by)
@@ -117,26 +120,26 @@ class UpdateThrottle:
             self.schedule(room, participant)
 
     def schedule(self, room: Room, participant: Participant) -> None:
-        """Schedule the report of a participant's changes, if there are any."""
+        """Queue a participant's unreported changes, if any, until the room's rate limit admits another webhook event."""
         if participant.unreported_changes:
             room.throttle.pending[participant.peer] = None
             self._schedule_next(room)
 
     def _schedule_next(self, room: Room) -> None:
-        turns = room.throttle
-        if turns.pending and not turns.is_scheduled:
-            turns.is_scheduled = True
-            self._timers.call_at(turns.next_time, partial(self._report_pending, room))
+        throttle = room.throttle
+        if throttle.pending and not throttle.is_scheduled:
+            throttle.is_scheduled = True
+            self._timers.call_at(throttle.next_time, partial(self._report_pending, room))
 
     def _report_pending(self, room: Room) -> None:
-        turns, now = room.throttle, self._clock()
-        turns.is_scheduled = False
+        throttle, now = room.throttle, self._clock()
+        throttle.is_scheduled = False
         if not self._is_open(room):
             return
-        for peer in [*turns.pending]:
+        for peer in [*throttle.pending]:
             if peer not in room.participants:
-                del turns.pending[peer]  # the event of their departure contained the latest state
-            elif turns.admit(now):
+                del throttle.pending[peer]  # the event of their departure contained the latest state
+            elif throttle.admit(now):
                 self._observe(room, room.participants[peer], peer)
             else:
                 break

@@ -55,17 +55,16 @@ class Principal(Struct, frozen=True):
 
     identity: str
     peer: str
-    """Peer id, from which the `by` of events is derived. The id of a hidden participant is not shown to others."""
+    """Peer id of the moderator, or "operator". Appears as `by` in events, unless the moderator is hidden."""
     rank: int
-    """Rank of the role. Principals act on participants of lower rank."""
+    """Rank of the principal's role. A principal may only act on participants of lower rank."""
     room: str = ""
     """Room that the principal's token is bound to; empty: any room."""
     rank_elsewhere: int | None = None
-    """Rank of the token's role, which applies outside the room. A role assigned in a room is valid
-    only there. None: same as `rank`."""
+    """Rank outside the current room, where the role in the token applies instead of an assigned one. None: same as `rank`."""
 
     def rank_in(self, room: str) -> int:
-        """Return the rank for rulings in the principal's own room, or (empty) in all rooms."""
+        """Return the principal's rank for a ban from its own room, or for a ban from all rooms if `room` is empty."""
         return self.rank if room or self.rank_elsewhere is None else self.rank_elsewhere
 
 
@@ -90,10 +89,10 @@ def caller_as_moderator(message: Message) -> tuple[Room, Principal]:
 
 
 class Administration:
-    """Changes to rooms and participants.
+    """Operations of moderators and operators: locks, roles, kicks, bans, invitations.
 
-    Rulings and invitations are written to disk before they take effect, so that an acknowledged change survives a
-    restart. `wall()` returns seconds since the Unix epoch.
+    Bans and invitations are written to disk before they take effect, so that an acknowledged change survives a restart. `wall()`
+    returns seconds since the Unix epoch.
     """
 
     def __init__(
@@ -112,7 +111,7 @@ class Administration:
 
     @property
     def prepared(self) -> PreparedRooms:
-        """Rooms that the operator has prepared."""
+        """Rooms that the operator has configured before their first join."""
         return self._prepared()
 
     def find_room(self, id: str) -> Room:
@@ -143,8 +142,8 @@ class Administration:
         lock = room.lock
         if lock is None or identity in lock.admit:
             return invitation is not None
-        wider = new_lock(LockRoom(lock.mode, lock.message, [identity], keep_admitted=True), lock)
-        return self.set_lock(room, wider, actor).changed
+        lock_with_exception = new_lock(LockRoom(lock.mode, lock.message, [identity], keep_admitted=True), lock)
+        return self.set_lock(room, lock_with_exception, actor).changed
 
     def update_room(self, room: Room, params: UpdateRoom, actor: Principal) -> VersionResult:
         """Change the attributes and maximum size of a room. Participants stay. Raise ProtocolError conflict or too_large."""
@@ -173,7 +172,7 @@ class Administration:
         """Change grants of a participant until the application issues a newer token. None keeps a grant unchanged."""
         session = target.session
         token = session.token_claims
-        assert token is not None, "who has a seat has shown a token"
+        assert token is not None, "every participant has a token"
         decision = session.decision or JoinDecision(self.wall(), token)
         changes = {name: value for name, value in asdict(grants).items() if value is not None}
         decision = replace(decision, made_at=self.wall(), grants=replace(decision.grants or JoinGrants(), **changes))
@@ -228,7 +227,7 @@ class Administration:
         A kick alone affects this room only. A ban or revocation also removes the identity from other rooms in its scope, and the
         actor must then have a higher rank than the target in all of them.
 
-        Raise ProtocolError invalid_params, not_found, forbidden, limit, or unavailable if the ruling cannot be written.
+        Raise ProtocolError invalid_params, not_found, forbidden, limit, or unavailable if the ban cannot be stored.
         """
         if (params.peer is None) == (params.identity is None):
             raise ProtocolError("invalid_params", "specify either a peer or an identity", path="$.peer")
@@ -240,33 +239,35 @@ class Administration:
             rule = "only an owner can ban or revoke somebody who is not in the room" if target is None else NOT_BELOW
             raise ProtocolError("forbidden", rule, need="role")
         self.catch_up()
-        reaches_all = not actor.room and _may_remove(target, actor, "")
-        if params.ban is not None and params.ban.scope == "all" and not reaches_all:
+        may_ban_everywhere = not actor.room and _may_remove(target, actor, "")
+        if params.ban is not None and params.ban.scope == "all" and not may_ban_everywhere:
             if actor.room:
                 raise ProtocolError("forbidden", "a token for one room can only ban from that room", need="room")
             rule = "outside of this room, the role in your token applies, which is too low"
             raise ProtocolError("forbidden", rule, need="role")
         identity = target.identity if target is not None else params.identity
-        assert identity is not None, "one of the two was named"
+        assert identity is not None, "the request has a peer or an identity"
         rulings = []
         if params.ban is not None:
             where = room.id if params.ban.scope == "room" else ""
             rulings.append(self._ban(identity, where, params.ban.ttl_s, "", actor))
         if params.revoke_before is not None:
-            where = "" if reaches_all else room.id
+            where = "" if may_ban_everywhere else room.id
             rulings.append(self._revocation(identity, where, params.revoke_before, actor))
-        for elsewhere, stay in self._participations(identity):
-            if any(_covers(ruling, elsewhere, stay) and stay.rank >= ruling.rank for ruling in rulings):
+        for other_room, participant in self._participations(identity):
+            if any(
+                _excludes(ruling, other_room, participant) and participant.rank >= ruling.rank for ruling in rulings
+            ):
                 raise ProtocolError("forbidden", NOT_BELOW, need="role")
-        held = self._apply_rulings(rulings, actor, room)
-        ban_id = next((ruling.id for ruling in held if ruling.kind == "ban"), None)
-        ended = 0
+        in_force = self._apply_rulings(rulings, actor, room)
+        ban_id = next((ruling.id for ruling in in_force if ruling.kind == "ban"), None)
+        removed = 0
         if target is not None:
             self._remove_participant(room, target, actor, params.reason, ban_id)
-            ended = 1
-        ended += self._remove_identity(identity, rulings, actor, params.reason, ban_id)
+            removed = 1
+        removed += self._remove_identity(identity, rulings, actor, params.reason, ban_id)
         has_converged = not rulings or not self._rulings.has_others()
-        return KickUserResult(ended > 0, has_converged, ban_id)
+        return KickUserResult(removed > 0, has_converged, ban_id)
 
     def ban(
         self, identity: str, room: str, ttl_seconds: int | None, reason: str, actor: Principal
@@ -282,25 +283,25 @@ class Administration:
         return ban, self._remove_identity(identity, rulings, actor, reason, ban.id)
 
     def catch_up(self) -> None:
-        """Apply rulings that other workers of this node have made, and remove the participants in their scope.
+        """Load the bans and revocations that other workers of this node have stored, and remove the affected participants.
 
-        Participants of the same or a higher rank than the ruling's author stay, but cannot join again.
+        Participants of the same or a higher rank than the ban's author stay, but cannot join again.
         """
         self._enforce(self._rulings.catch_up())
 
-    def apply_replicated(self, rulings: Iterable[BanRecord], then: float) -> None:
-        """Apply rulings from another cluster node and remove the participants in their scope.
+    def apply_replicated(self, rulings: Iterable[BanRecord], sent_at: float) -> None:
+        """Apply bans and revocations from another node of the cluster, and remove the affected participants.
 
-        `then` is the sender's clock at the time of sending. A ban keeps its remaining duration even if the clocks
+        `sent_at` is the sender's clock at the time of sending. A ban keeps its remaining duration even if the clocks
         differ.
         """
-        # Rulings of this node's workers must be read first, because they may be among those received.
+        # Bans of this node's workers must be read first, because they may be among those received.
         self.catch_up()
         now = self.wall()
-        self._enforce(self._rulings.apply_replicated([ruling.shift_clock(now - then) for ruling in rulings], now))
+        self._enforce(self._rulings.apply_replicated([ruling.shift_clock(now - sent_at) for ruling in rulings], now))
 
-    def _enforce(self, news: list[BanRecord]) -> None:
-        for ruling in news:
+    def _enforce(self, rulings: list[BanRecord]) -> None:
+        for ruling in rulings:
             if not ruling.has_expired(self.wall()):
                 is_operator = ruling.rank == OPERATOR_RANK
                 actor = OPERATOR if is_operator else Principal(ruling.by, EXTERNAL_ACTOR, ruling.rank)
@@ -310,23 +311,23 @@ class Administration:
     def _remove_identity(
         self, identity: str, rulings: list[BanRecord], actor: Principal, reason: str, ban_id: str | None
     ) -> int:
-        """Remove an identity from all rooms in the scope of the rulings where its rank is lower than the author's.
+        """Remove an identity from all rooms that these bans cover, wherever its rank is lower than that of the ban's author.
 
         Return how many participants were removed.
         """
         covered = [
-            (room, stay)
-            for room, stay in self._participations(identity)
-            if any(_covers(ruling, room, stay) and stay.rank < ruling.rank for ruling in rulings)
+            (room, participant)
+            for room, participant in self._participations(identity)
+            if any(_excludes(ruling, room, participant) and participant.rank < ruling.rank for ruling in rulings)
         ]
-        for room, stay in covered:
-            self._remove_participant(room, stay, actor, reason, ban_id)
+        for room, participant in covered:
+            self._remove_participant(room, participant, actor, reason, ban_id)
         return len(covered)
 
     def _participations(self, identity: str) -> list[tuple[Room, Participant]]:
-        """Return the rooms that an identity is in, with its participants."""
-        stays = ((session.room, session.participant) for session in self._sessions.index.sessions_of(identity))
-        return [(room, seat) for room, seat in stays if room is not None and seat is not None]
+        """Return each room that an identity is in, paired with the identity's participant in that room."""
+        pairs = ((session.room, session.participant) for session in self._sessions.index.sessions_of(identity))
+        return [(room, participant) for room, participant in pairs if room is not None and participant is not None]
 
     def bans(self) -> list[BanRecord]:
         """Return the bans in force, oldest first."""
@@ -345,13 +346,13 @@ class Administration:
         if ban is None or ban.kind != "ban" or ban.lifted or ban.has_expired(self.wall()):
             raise ProtocolError("not_found", "there is no such ban")
         self._rulings.lift(id)
-        self._observe("ban_lifted", ban, actor, self._sessions.rooms.get(ban.room))
+        self._observe_ruling("ban_lifted", ban, actor, self._sessions.rooms.get(ban.room))
 
     def invite(self, room: str, request: CreateInvitation, actor: Principal) -> Invitation:
         """Create an invitation, also for a room that is not open yet. Raise what `Invitations.create` raises."""
-        known = self.invitations.find_repeated(room, request, actor.identity, actor.rank)
-        if known is not None:
-            return known
+        repeated = self.invitations.find_repeated(room, request, actor.identity, actor.rank)
+        if repeated is not None:
+            return repeated
         invitation = self.invitations.create(room, request, actor.identity, actor.rank)
         self._observe_invitation("invitation_created", invitation, actor)
         return invitation
@@ -369,34 +370,36 @@ class Administration:
         return self._sessions.close_room(room, reason or "the room is closed", by=actor.peer, cause=cause)
 
     def _apply_rulings(self, rulings: list[BanRecord], actor: Principal, room: Room | None) -> list[BanRecord]:
-        """Apply all rulings or none. Report new and extended ones to observers, as events of the room if it is open."""
-        known = [self._rulings.find(ruling, ruling.made_at) for ruling in rulings]
-        held = self._rulings.add(rulings) if rulings else []
-        for before, ruling in zip(known, held, strict=True):
+        """Store bans and revocations atomically, and report the new and extended ones to webhooks."""
+        previous = [self._rulings.find(ruling, ruling.made_at) for ruling in rulings]
+        in_force = self._rulings.add(rulings) if rulings else []
+        for before, ruling in zip(previous, in_force, strict=True):
             if ruling != before:
                 event: EventName = "participant_banned" if ruling.kind == "ban" else "tokens_revoked"
-                self._observe(event, ruling, actor, room)
-        return held
+                self._observe_ruling(event, ruling, actor, room)
+        return in_force
 
-    def _observe(self, event: EventName, ruling: BanRecord, actor: Principal, room: Room | None) -> None:
-        what = WebhookRuling(ruling.id, ruling.identity, ruling.room, ruling.until, ruling.before, ruling.reason)
+    def _observe_ruling(self, event: EventName, ruling: BanRecord, actor: Principal, room: Room | None) -> None:
+        details = WebhookRuling(ruling.id, ruling.identity, ruling.room, ruling.until, ruling.before, ruling.reason)
         by = _actor_in(room, actor)
         if room is None:
-            self._sessions.observe(ObservedEvent(event, ruling.room, 0, by=by, details=what, is_independent=True))
+            self._sessions.observe(ObservedEvent(event, ruling.room, 0, by=by, details=details, is_independent=True))
         else:
             target = room.participants.get(room.peer_of.get(ruling.identity, ""))
-            room.observe(event, target, by=by, details=what)
+            room.observe(event, target, by=by, details=details)
 
     def _observe_invitation(self, event: EventName, invitation: Invitation, actor: Principal, guest: str = "") -> None:
-        what = WebhookInvitation(
+        details = WebhookInvitation(
             invitation.id, invitation.role, invitation.until, invitation.uses, invitation.knock, invitation.name, guest
         )
         room = self._sessions.rooms.get(invitation.room)
         by = _actor_in(room, actor)
         if room is None:
-            self._sessions.observe(ObservedEvent(event, invitation.room, 0, by=by, details=what, is_independent=True))
+            self._sessions.observe(
+                ObservedEvent(event, invitation.room, 0, by=by, details=details, is_independent=True)
+            )
         else:
-            room.observe(event, by=by, details=what)
+            room.observe(event, by=by, details=details)
 
     def _ban(self, identity: str, room: str, ttl: int | None, reason: str, actor: Principal) -> BanRecord:
         now = self.wall()
@@ -413,10 +416,10 @@ class Administration:
         self, room: Room, target: Participant, actor: Principal, reason: str, ban_id: str | None
     ) -> None:
         sink = target.session.sink
-        who = _actor_in(room, actor)
-        by = who.sid or EXTERNAL_ACTOR
+        webhook_actor = _actor_in(room, actor)
+        by = webhook_actor.sid or EXTERNAL_ACTOR
         room.notify(events.YouKicked(room.dispatcher.visible_actor(by), reason, ban_id), to=target.peer)
-        self._sessions.end(target.session, "kicked", by=by, cause=RemovalCause(who, reason))
+        self._sessions.end(target.session, "kicked", by=by, cause=RemovalCause(webhook_actor, reason))
         if sink is not None:
             sink.close(CloseCode.KICKED if ban_id is None else CloseCode.BANNED, reason or "kicked")
 
@@ -435,12 +438,12 @@ def _check_version(room: Room, expected: int | None) -> None:
 def _rank_by_token(participant: Participant) -> int:
     """Return the rank of the role in the participant's token, which applies outside the room."""
     claims = participant.session.claims
-    assert claims is not None, "who has a seat has shown a token"
+    assert claims is not None, "every participant has a token"
     return RANK[claims.role]
 
 
 def _may_remove(target: Participant | None, actor: Principal, room: str) -> bool:
-    """Return whether the actor may remove somebody from a room, or (empty) from all.
+    """Return whether the actor outranks the target in `room`, or outside of any room if `room` is empty.
 
     The role of an absent target (None) is unknown, so only owners may ban absent identities.
     """
@@ -450,27 +453,29 @@ def _may_remove(target: Participant | None, actor: Principal, room: str) -> bool
     return rank >= RANK["moderator"] and rank > (target.rank if room else _rank_by_token(target))
 
 
-def _covers(ruling: BanRecord, room: Room, stay: Participant) -> bool:
-    """Return whether a ruling removes a participant with its identity from a room."""
-    claims = stay.session.claims
+def _excludes(ruling: BanRecord, room: Room, participant: Participant) -> bool:
+    """Return whether a ban or revocation of the participant's identity applies to this room and token."""
+    claims = participant.session.claims
     return ruling.bans_from(room.id) or (claims is not None and ruling.revokes(claims, room.id))
 
 
 class RecordingController:
+    """Start and stop of server-side recordings, for moderators and the admin API."""
+
     def __init__(
         self,
         administration: Administration,
         settings: LiveSettings,
         wall: Callable[[], float],
         sessions: SessionManager,
-        why_not: Callable[[], str],
+        unavailable_reason: Callable[[], str],
     ) -> None:
-        """`why_not` returns why the node cannot record now, or an empty string."""
+        """Create the controller. `unavailable_reason` returns why the node cannot record now, or an empty string."""
         self._administration = administration
         self._settings = settings
         self._wall = wall
         self._sessions = sessions
-        self._unavailable_reason = why_not
+        self._unavailable_reason = unavailable_reason
 
     def start(self, room: Room) -> bool:
         """Start to record a room. Return False if it is recorded already. Raise ProtocolError conflict or unavailable."""
@@ -502,16 +507,16 @@ class RecordingController:
 
 
 OWNER_ENABLED_SOURCES: Final = frozenset({"microphone", "camera"})
-"""Sources that only their owner can enable. After a moderator's unmute they stay paused, and the owner is asked to unmute."""
+"""Track sources that only their publisher can turn on. After a moderator's unmute, the publisher is asked to do so."""
 
 
 class _MuteScope(Struct, frozen=True):
-    """Participant whom a mute or unmute request affects."""
+    """One participant whom a mute or unmute request affects, with the affected producers."""
 
     owner: Participant
     producers: list[Producer]
     sources: tuple[Source, ...] = ()
-    """Sources whose mute is remembered for this participant; empty if the room remembers a mute for everybody."""
+    """Track sources whose mute is stored for this participant; empty if the mute is stored for the whole room."""
 
 
 def mute(message: Message, params: Mute) -> MuteResult:
@@ -533,76 +538,81 @@ def _room_and_principal(message: Message, params: Mute) -> tuple[Room, Principal
 
 
 def mute_as(room: Room, actor: Principal, target: Literal["self"] | MuteTarget, is_lasting: bool = True) -> MuteResult:
-    """Mute for an actor who need not be in the room. Raise ProtocolError invalid_params, not_found or forbidden.
+    """Mute participants on behalf of a moderator or the operator. Raise ProtocolError invalid_params, not_found or forbidden.
 
-    Participants can unmute themselves unless the mute `is_lasting`.
+    Unless the mute `is_lasting`, it only sets the publishers' own pause flags, which they can clear themselves.
     """
     affected = 0
     pause = partial(room.media.set_paused, by=actor.peer)
     room.mark_changed(actor.peer)  # The mute must be replicated even if it affects no producer yet.
     with room.muting(by=actor.peer):
-        for scope in _targets(room, actor, target, muting=True, is_lasting=is_lasting):
+        for scope in _resolve_targets(room, actor, target, muting=True, is_lasting=is_lasting):
             owner = scope.owner
             if owner.peer == actor.peer:
-                hit = [producer for producer in scope.producers if pause(producer, self_bit=True)]
+                paused = [producer for producer in scope.producers if pause(producer, self_bit=True)]
             else:
-                news: list[Source] = []
+                new_mutes: list[Source] = []
                 if is_lasting:
-                    news = [source for source in scope.sources if room.mutes.mute(owner.identity, source)]
-                    open_ones = [producer for producer in scope.producers if not producer.paused_by_moderator]
-                    hit = [producer for producer in open_ones if pause(producer, moderator_bit=True)]
+                    new_mutes = [source for source in scope.sources if room.mutes.mute(owner.identity, source)]
+                    unmuted = [producer for producer in scope.producers if not producer.paused_by_moderator]
+                    paused = [producer for producer in unmuted if pause(producer, moderator_bit=True)]
                 else:
-                    open_ones = hit = [producer for producer in scope.producers if pause(producer, self_bit=True)]
-                if news or open_ones:
+                    unmuted = paused = [producer for producer in scope.producers if pause(producer, self_bit=True)]
+                if new_mutes or unmuted:
                     event = events.YouMuted(
-                        room.dispatcher.visible_actor(actor.peer), [producer.id for producer in open_ones]
+                        room.dispatcher.visible_actor(actor.peer), [producer.id for producer in unmuted]
                     )
                     room.notify(event, to=owner.peer)
-            affected += len(hit)
-            _notify(room, actor, owner, hit, events.MediaMuted)
+            affected += len(paused)
+            _announce_mutes(room, actor, owner, paused, events.MediaMuted)
     return MuteResult(affected, 0)
 
 
 def unmute_as(room: Room, actor: Principal, target: Literal["self"] | MuteTarget) -> MuteResult:
-    """Unmute for an actor who need not be in the room. Raise ProtocolError invalid_params, not_found or forbidden."""
-    affected = asked = 0
+    """Unmute participants on behalf of a moderator or the operator.
+
+    Raise ProtocolError invalid_params, not_found or forbidden.
+    """
+    affected = requests_sent = 0
     room.mark_changed(actor.peer)
     with room.muting(by=actor.peer):
-        for scope in _targets(room, actor, target, muting=False):
+        for scope in _resolve_targets(room, actor, target, muting=False):
             owner = scope.owner
-            own = owner.peer == actor.peer
+            is_own = owner.peer == actor.peer
             if _is_moderator(actor):
                 for source in scope.sources:
                     room.mutes.unmute(owner.identity, source)
-            opened = [producer for producer in scope.producers if _lift(room, actor, producer, own)]
-            affected += len(opened)
-            _notify(room, actor, owner, opened, events.MediaUnmuted)
-            waiting = [producer.id for producer in scope.producers if producer.paused_by_self]
-            if waiting and not own:
+            resumed = [producer for producer in scope.producers if _clear_pause_flags(room, actor, producer, is_own)]
+            affected += len(resumed)
+            _announce_mutes(room, actor, owner, resumed, events.MediaUnmuted)
+            self_paused = [producer.id for producer in scope.producers if producer.paused_by_self]
+            if self_paused and not is_own:
                 room.notify(
-                    events.YouUnmuteRequested(room.dispatcher.visible_actor(actor.peer), waiting), to=owner.peer
+                    events.YouUnmuteRequested(room.dispatcher.visible_actor(actor.peer), self_paused), to=owner.peer
                 )
-                asked += 1
-    return MuteResult(affected, asked)
+                requests_sent += 1
+    return MuteResult(affected, requests_sent)
 
 
-def _lift(room: Room, actor: Principal, producer: Producer, own: bool) -> bool:
+def _clear_pause_flags(room: Room, actor: Principal, producer: Producer, is_own: bool) -> bool:
     """Clear the pause flags of a producer that the actor may clear. Return whether this has resumed the producer."""
-    moderates = _is_moderator(actor)
-    if not (own and producer.paused_by_self) and not (moderates and producer.paused_by_moderator):
+    is_moderator = _is_moderator(actor)
+    if not (is_own and producer.paused_by_self) and not (is_moderator and producer.paused_by_moderator):
         return False
-    closed = not own and (producer.paused_by_self or producer.source in OWNER_ENABLED_SOURCES)
-    return room.media.set_paused(producer, by=actor.peer, self_bit=closed, moderator_bit=False if moderates else None)
+    stays_paused = not is_own and (producer.paused_by_self or producer.source in OWNER_ENABLED_SOURCES)
+    return room.media.set_paused(
+        producer, by=actor.peer, self_bit=stays_paused, moderator_bit=False if is_moderator else None
+    )
 
 
-def _notify(
+def _announce_mutes(
     room: Room,
     actor: Principal,
     owner: Participant,
     producers: list[Producer],
     kind: type[events.MediaMuted] | type[events.MediaUnmuted],
 ) -> None:
-    """Notify the other participants, but of each producer only those who may see it."""
+    """Send `mediaMuted` or `mediaUnmuted` to the room. Each participant learns only of the producers that they may see."""
     audiences: dict[frozenset[str] | None, list[str]] = {}
     for producer in producers:
         audiences.setdefault(room.media.viewers_of(producer), []).append(producer.id)
@@ -611,7 +621,7 @@ def _notify(
             room.notify(kind(owner.peer, ids, room.dispatcher.visible_actor(actor.peer)), to=audience, but=actor.peer)
 
 
-def _targets(
+def _resolve_targets(
     room: Room, actor: Principal, target: str | MuteTarget, muting: bool, is_lasting: bool = True
 ) -> list[_MuteScope]:
     """Return the participants and producers that a request affects.
@@ -627,18 +637,18 @@ def _targets(
             "invalid_params", "specify exactly one target: peer, producer or allExcept", path="$.target"
         )
     if target.producer is not None:
-        producer = _find(room, actor, target.producer)
+        producer = _find_producer(room, actor, target.producer)
         if producer is None:
             raise ProtocolError("not_found", "there is no such producer", path="$.target.producer")
-        _check(actor, producer.peer)
+        _require_control(actor, producer.peer)
         return [_MuteScope(room.participants[producer.peer], [producer], (producer.source,))]
     if target.peer is not None:
         owner = room.participants.get(target.peer)
         if owner is None:
             raise ProtocolError("not_found", "there is no such peer", path="$.target.peer")
-        _check(actor, owner.peer)
-        return [_MuteScope(owner, _of_source(owner, target.source), sources_of(target.source))]
-    _check(actor, None)
+        _require_control(actor, owner.peer)
+        return [_MuteScope(owner, _producers_of_source(owner, target.source), sources_of(target.source))]
+    _require_control(actor, None)
     peers = {*(target.all_except or ())}
     excepted = {participant.identity for participant in room.participants.values() if participant.peer in peers} | peers
     if actor.peer in room.participants:
@@ -646,23 +656,23 @@ def _targets(
     if is_lasting:
         (room.mutes.mute_all if muting else room.mutes.unmute_all)(target.source, excepted)
     return [
-        _MuteScope(owner, _of_source(owner, target.source))
+        _MuteScope(owner, _producers_of_source(owner, target.source))
         for owner in room.participants.values()
         if owner.identity not in excepted
     ]
 
 
-def _of_source(owner: Participant, source: Source | None) -> list[Producer]:
+def _producers_of_source(owner: Participant, source: Source | None) -> list[Producer]:
     return [producer for producer in owner.producers.values() if source in (None, producer.source)]
 
 
-def _find(room: Room, actor: Principal, id: str) -> Producer | None:
-    """Return the producer with this id as the actor sees it."""
+def _find_producer(room: Room, actor: Principal, id: str) -> Producer | None:
+    """Return the producer with this id that the actor may see, or None. The operator sees all producers."""
     participant = room.participants.get(actor.peer)
     return room.media.producers.find_any(id) if participant is None else room.media.find_moderated(participant, id)
 
 
-def _check(actor: Principal, owner: str | None) -> None:
+def _require_control(actor: Principal, owner: str | None) -> None:
     """Raise ProtocolError forbidden unless the actor is a moderator or the target's owner.
 
     `owner` is None for a request that affects everybody.

@@ -67,7 +67,7 @@ def check_data(data: object, is_msgpack: bool = False) -> int:
 
 
 def check_retention(params: SendMessage, is_for_all: bool) -> None:
-    """Raise ProtocolError invalid_params for a message that is to be retained although not all participants get it."""
+    """Raise ProtocolError invalid_params if a message with `keep` is lossy or has a list of recipients."""
     if params.keep and (params.lossy or not is_for_all):
         rule = "a stored message is for all later participants: it cannot have recipients or be lossy"
         raise ProtocolError("invalid_params", rule, path="$.keep")
@@ -105,19 +105,19 @@ ALLOWED_STATES: Final[dict[str, frozenset[State]]] = {
 
 REQUIRED_GRANTS: Final[dict[str, RequiredGrant]] = {"createConsumer": "canSubscribe"}
 _GRANT_FIELDS: Final = dict(zip(Grants.__struct_encode_fields__, Grants.__struct_fields__, strict=True))
-assert set(get_args(RequiredGrant)) <= set(_GRANT_FIELDS), "every need is a grant"
+assert set(get_args(RequiredGrant)) <= set(_GRANT_FIELDS), "every required grant is a field of Grants"
 
 
 RATE_CLASSES: Final = ("request", "candidate", "stats", "ping")
 WORK_PER_REQUEST: Final = 20
-"""Items that a request may examine or change for the price of one request. Showing a peer or creating a consumer takes a
+"""Number of items, such as listed peers or created consumers, that the rate limiter charges as one more request. One item takes a
 twentieth of the time of a small request."""
 PINGS_PER_SECOND: Final = 2  # protocol § 5, debugPing
 
 # Overload level from which each method is refused. Signaling methods are never refused.
 SHED_AT: Final = {"audioLevel": 1, "videoStats": 1, "audioStats": 1, "traceEvent": 1, "networkQuality": 2}
 SHED_AFTER_MS: Final = 2000
-"""Retry delay for refused statistics, in ms: twice the averaging period of the loop lag."""
+"""Retry delay for requests that load shedding has refused, in ms: twice the averaging period of the event loop's lag."""
 
 
 BROADCAST_METHODS: Final = frozenset(
@@ -135,13 +135,13 @@ BROADCAST_METHODS: Final = frozenset(
         "traceEvent",
     }
 )
-"""Methods whose params are sent to the whole room, in part or in full. The params of a join are charged separately, once its
-identity is known. Messages to a single peer are not counted; TransportHandler bounds them."""
+"""Methods whose params are sent on to the whole room, and therefore count against the sender's byte rate limit. Joins are charged
+separately, once their identity is known."""
 _BROADCAST_BYTES: Final = len(RATE_CLASSES)
 _RECEIVED_BYTES: Final = _BROADCAST_BYTES + 1
-"""Index of received bytes in the meter of an identity, after the classes of requests."""
+"""Index of the limit for received bytes in the rate-limit state of an identity."""
 LARGE_BYTES: Final = 4096
-"""Maximum size of messages that are limited by their number only, in bytes."""
+"""Size in bytes above which a message also counts against the byte rate limit, not only against the request rate limit."""
 
 
 class LoadShedding(ProtocolError):
@@ -152,10 +152,10 @@ class LoadShedding(ProtocolError):
 
 
 class _AdmissionRule(Struct, frozen=True):  # Reading a field takes half as long as with a NamedTuple.
-    """Admission rule of one method."""
+    """Preconditions of one method: rate limit, session states, grant, and overload level."""
 
     rate: int
-    """Index into CLASSES."""
+    """Rate-limit class of the method, as an index into RATE_CLASSES."""
     states: frozenset[State]
     need: RequiredGrant | None
     shed_at: int
@@ -191,13 +191,13 @@ class AdmissionController:
 
     One connection may use `limits.…_per_second` with its burst. All connections of an identity or an address share a multiple of
     that. Bytes sent to other participants are limited per identity, because reconnecting must not help to fill their queues. The
-    owner must report the event loop's lag to `update_overload`.
+    caller must report the event loop's lag to `update_overload`.
     """
 
     def __init__(self, settings: LiveSettings) -> None:
         self.refused: dict[tuple[str, str], int] = {}
-        """Requests refused with rate_limited by (class, account), for metrics. The account is "connection", "address",
-        "identity", "newcomer" or "shed"."""
+        """Number of rate-limited requests by (rate class, exceeded limit), for metrics. The limit is "connection", "address",
+        "identity", "newcomer" (before authentication) or "shed" (overload)."""
         self.shedding = 0
         """Overload level. 0: nothing is refused; 1: statistics and traces are; 2: quality reports are, too."""
         self._settings = settings
@@ -237,9 +237,9 @@ class AdmissionController:
         rule = _RULES[message.method]
         state = caller.session.state
         if state == "new":
-            self._admit_early(message)
+            self._limit_unauthenticated(message)
         if not self.admits(caller, rule.rate, message.now):
-            self._refuse_event(caller, rule.rate, message.now)
+            self._refuse_request(caller, rule.rate, message.now)
         if state not in rule.states:
             if state == "new":
                 raise ProtocolError("unauthenticated")
@@ -250,7 +250,7 @@ class AdmissionController:
         if rule.need is not None:
             require_grant(message.session.claims, rule.need)
         if rule.is_broadcast and caller.identity is not None:
-            self._charge(caller.identity.times, message.size, message.now)
+            self._charge_bytes(caller.identity.times, message.size, message.now)
 
     def admits_large(self, caller: Caller, size: int, now: float) -> bool:
         """Charge an identity for a message above LARGE_BYTES.
@@ -264,25 +264,25 @@ class AdmissionController:
         return False
 
     def rate_of(self, method: str) -> tuple[RateLimit, int]:
-        """Return the rate limit of a method and its index in a meter."""
+        """Return the rate limit of a method, and the index of the method's class in a RateLimitState."""
         rule = _RULES[method]
         return self._rate_limits[rule.rate], rule.rate
 
     @property
     def rate_of_bytes(self) -> tuple[RateLimit, int]:
-        """Rate limit for the bytes of messages above LARGE_BYTES, and its index in the meter of an identity."""
+        """Byte rate limit for messages above LARGE_BYTES, and its index in the RateLimitState of an identity."""
         return self._received, _RECEIVED_BYTES
 
     def meters_of(self, caller: Caller) -> list[RateLimitState]:
-        """Return the meters that a caller is charged to: connection, address and, once authenticated, identity."""
+        """Return the rate-limit states that a caller is charged to: connection, address and, once authenticated, identity."""
         self._identity_meter(caller)
         return list(caller.meters.values())
 
     def charge_join(self, identity: str, size: int, now: float) -> None:
-        """Charge an identity for the part of its join that others receive. Raise ProtocolError rate_limited."""
-        self._charge(self._identities.of(identity).times, size, now)
+        """Charge the bytes of a join that are broadcast to the room to the identity. Raise ProtocolError rate_limited."""
+        self._charge_bytes(self._identities.of(identity).times, size, now)
 
-    def _charge(self, times: list[float], size: int, now: float) -> None:
+    def _charge_bytes(self, times: list[float], size: int, now: float) -> None:
         theoretical = times[_BROADCAST_BYTES]
         if theoretical < now:
             theoretical = now
@@ -291,11 +291,11 @@ class AdmissionController:
             self._refuse_bytes(theoretical - now, size)
         times[_BROADCAST_BYTES] = now + ahead
 
-    def _refuse_bytes(self, behind: float, size: int) -> None:
-        """Raise ProtocolError rate_limited. A message larger than the whole burst passes if nothing else has been charged."""
-        if behind <= 0:
+    def _refuse_bytes(self, backlog: float, size: int) -> None:
+        """Raise ProtocolError rate_limited, unless the sender has no backlog: one oversized message may then pass."""
+        if backlog <= 0:
             return
-        wait = min(behind, behind + size * self._byte_seconds - self._burst_seconds)
+        wait = min(backlog, backlog + size * self._byte_seconds - self._burst_seconds)
         self._count("told bytes", "identity")
         raise ProtocolError(
             "rate_limited",
@@ -311,20 +311,20 @@ class AdmissionController:
             return limit.admit(now, 1, rate, own, address)
         return limit.admit(now, 1, rate, own, address, identity.times)
 
-    def _refuse_event(self, caller: Caller, rate: int, now: float) -> NoReturn:
-        """Raise ProtocolError rate_limited for the first account that has reached its limit."""
+    def _refuse_request(self, caller: Caller, rate: int, now: float) -> NoReturn:
+        """Raise ProtocolError rate_limited for the first of connection, address and identity that is at its limit."""
         tolerances = self._rate_limits[rate].tolerances
         waits = [
             (account, meter.times[rate] - tolerance - now)
             for (account, meter), tolerance in zip(caller.meters.items(), tolerances, strict=False)
         ]
-        self._refuse(rate, *next((one for one in waits if one[1] > 0), waits[-1]))
+        self._refuse(rate, *next((wait for wait in waits if wait[1] > 0), waits[-1]))
 
     def charge_work(self, message: Message) -> None:
         """Charge additional requests for an expensive one, after its handler has determined the cost."""
-        rate, more = _RULES[message.method].rate, message.work // WORK_PER_REQUEST
+        rate, extra_requests = _RULES[message.method].rate, message.work // WORK_PER_REQUEST
         for meter, interval in zip(self.meters_of(message.caller), self._rate_limits[rate].intervals, strict=False):
-            meter.times[rate] += more * interval
+            meter.times[rate] += extra_requests * interval
 
     def _identity_meter(self, caller: Caller) -> RateLimitState | None:
         identity = caller.session.client_id
@@ -332,7 +332,7 @@ class AdmissionController:
             caller.identity = self._identities.of(identity)
         return caller.identity
 
-    def _admit_early(self, message: Message) -> None:
+    def _limit_unauthenticated(self, message: Message) -> None:
         """Limit the total number of requests before authentication, and close the connection beyond it."""
         caller = message.caller
         caller.early += 1
@@ -344,8 +344,8 @@ class AdmissionController:
         self._count(RATE_CLASSES[rate], account)
         raise ProtocolError("rate_limited", after_ms=math.ceil(wait * 1000 - 1e-6))
 
-    def _count(self, what: str, account: str) -> None:
-        key = what, account
+    def _count(self, rate_class: str, account: str) -> None:
+        key = rate_class, account
         self.refused[key] = self.refused.get(key, 0) + 1
 
 
@@ -379,14 +379,16 @@ CLIENT_ERRORS: Final = frozenset(
         *("unauthenticated", "token_invalid", "forbidden"),
     }
 )
-"""Reasons that count towards `limits.errors_per_window`: the request is malformed or never permitted. All other reasons depend on
-the state of the room or node, so correct clients meet them, too; the rate limits suffice for these."""
+"""Error reasons that count towards `limits.errors_per_window`, because the request is malformed or never permitted. Correct
+clients can meet all other errors, too."""
 
 MAX_REFUSALS: Final = 100
 """Consecutive requests over a rate limit after which the connection is closed with 4013."""
 
 
 class ErrorLimiter:
+    """Counter of error replies that disconnects clients with too many invalid or rate-limited requests."""
+
     def __init__(self, settings: LiveSettings) -> None:
         self.by_reason: dict[str, int] = {}
         """Number of error replies by reason."""
@@ -397,7 +399,7 @@ class ErrorLimiter:
         if error.reason == "rate_limited":
             if not isinstance(error, LoadShedding):
                 caller.refusals += 1
-                # Until a request succeeds on the slow path, which notices that.
+                # The fast path would not reset `refusals`. A successful request in Python enables it again.
                 caller.connection.fast_path = None
         elif error.reason in CLIENT_ERRORS:
             begin = now - self._settings.limits.error_window_seconds
@@ -413,28 +415,28 @@ class ErrorLimiter:
 
 REFUSAL_SECONDS: Final = 3_600.0
 MAX_REFUSALS_LISTED: Final = 1_000
-"""Maximum number of distinct refusals, of up to 1 KiB each. The oldest are dropped first."""
+"""Maximum number of entries in the list of refused joins, of up to 1 KiB each. The oldest are dropped first."""
 MAX_REFUSALS_PER_ADDRESS: Final = 100
-"""Maximum number of distinct refusals for one address. Further ones are counted together by reason, so that a flood cannot
-displace the refusals of other addresses."""
+"""Maximum number of entries for one IP address in the list of refused joins. Further refusals are counted together by reason, so
+that a flood cannot displace the entries of other addresses."""
 JOIN_METHODS: Final = frozenset({"auth", "join", "refreshToken"})
 
 
 class RefusedJoin(Struct):
-    """Repeated refusals of one client for one reason."""
+    """Entry in the admin API's list of refused joins: all refusals of one client for one reason."""
 
     number: int
     address: str
     reason: str
     """Reason of the error, or `http_403` and the like for a refused handshake."""
     identity: str
-    """Identity of a token that a key of this node has signed; otherwise empty."""
+    """Identity in the client's token if the token's signature is valid; otherwise empty."""
     room: str
     message: str
     """Last error message that the client received; for a handshake, advice on how to fix it."""
     since: float
     last: float
-    """Time of the last refusal, in seconds since the Unix epoch, as `since`."""
+    """Time of the latest refusal, in seconds since the Unix epoch."""
     times: int = 0
 
 
@@ -442,8 +444,10 @@ Key = tuple[str, str, str, str]
 
 
 class RefusedJoins:
+    """Refused joins and handshakes of the last hour, which operators can list in the admin API."""
+
     def __init__(self, wall: Callable[[], float], claims_of: Callable[[str], Claims | None]) -> None:
-        """`claims_of(token)` returns the claims of a correctly signed token, even if expired, or else None."""
+        """Create an empty list. `claims_of(token)` returns the claims of a correctly signed token, even if expired, or None."""
         self._wall = wall
         self._claims_of = claims_of
         self._by_key: OrderedDict[Key, RefusedJoin] = OrderedDict()
@@ -474,7 +478,7 @@ class RefusedJoins:
         self._drop_old()
 
     def record_failure(self, message: Message, error: ProtocolError) -> None:
-        """Record a failed request if its method is in DOORS."""
+        """Record a failed request if its method is `auth`, `join` or `refreshToken`."""
         if message.method not in JOIN_METHODS:
             return
         params = message.params
@@ -526,8 +530,8 @@ async def authorize_join(
         )
     )
     if not reply.admit:
-        why = reply.reason or "the application has refused your join"
-        raise ProtocolError("forbidden", why, need="application")
+        reason = reply.reason or "the application has refused your join"
+        raise ProtocolError("forbidden", reason, need="application")
     decision = JoinDecision(now, claims, reply.role, reply.grants, reply.name, reply.attributes)
     return replace(
         request,

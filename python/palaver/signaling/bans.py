@@ -1,4 +1,4 @@
-"""Bans and token revocations ("rulings"), which are replicated to all nodes."""
+"""Bans and token revocations, which settings and webhooks call "rulings". They are stored on disk and replicated to all nodes."""
 
 from __future__ import annotations
 
@@ -22,7 +22,7 @@ from palaver.signaling.ports import Ledger
 OPERATOR_RANK: Final = max(RANK.values()) + 1
 """Rank of the node's operator, above all roles."""
 Subject = tuple[str, str, str, str]
-"""Kind, identity, room and token id of a ruling. At most one ruling is in force for each combination."""
+"""Target of a ban or revocation: kind, identity, room and token id. At most one record is in force for each target."""
 
 
 class BanRecord(Struct, frozen=True):
@@ -34,21 +34,21 @@ class BanRecord(Struct, frozen=True):
     made_at: float
     by: str
     room: str = ""
-    """Room in which the ruling applies; empty: all rooms."""
+    """Room in which the ban or revocation applies; empty: all rooms."""
     until: float | None = None
     """Expiry time; None: never."""
     before: float | None = None
-    """Tokens issued before this time, or without an issue time, are revoked."""
+    """Cutoff of a revocation: tokens issued before this time, or without an issue time, are invalid."""
     token_id: str = ""
-    """Id (`jti`) of the one revoked token; empty: `before` decides."""
+    """Id (`jti`) of a single revoked token; empty if the revocation is by issue time (`before`)."""
     reason: str = ""
     rank: int = OPERATOR_RANK
-    """Rank of the moderator or operator who made the ruling. Only participants of lower rank are removed."""
+    """Role rank of the moderator or operator who issued the ban. Only participants of lower rank are removed."""
     ahead: float = 0.0
     """Offset in seconds that was added to `until` to convert it from another node's clock to this node's."""
     lifted: bool = False
-    """Whether the ruling was lifted before its expiry. The record is kept until then, so that
-    replication cannot restore the ruling."""
+    """Whether the ban was lifted before its expiry. The record stays as a tombstone, so that replication cannot restore the
+    ban."""
 
     @property
     def subject(self) -> Subject:
@@ -56,10 +56,7 @@ class BanRecord(Struct, frozen=True):
 
     @property
     def version(self) -> tuple[float, float, bool, int, str, str]:
-        """Sort key of the record.
-
-        Of two records with the same id, the greater is kept: the longer ruling or, if equal, the lifted one.
-        """
+        """Sort key that resolves conflicts between replicas of a record: the longer ban wins or, if equal, the lifted one."""
         until = math.inf if self.until is None else self.until - self.ahead
         return until, self.before or 0.0, self.lifted, self.rank, self.by, self.reason
 
@@ -68,12 +65,12 @@ class BanRecord(Struct, frozen=True):
         """Identifier of this version of the record, equal on all nodes."""
         return self.id, self.version
 
-    def shift_clock(self, ahead: float) -> BanRecord:
-        """Return the ruling with its expiry converted to a clock that is `ahead` seconds ahead."""
+    def shift_clock(self, offset: float) -> BanRecord:
+        """Return a copy with `offset` seconds added to the expiry time, for the clock of another node."""
         if self.until is None:
             return self
-        ahead = round(ahead * 1024) / 1024  # Sums of such fractions are exact, so `version` stays the same.
-        return replace(self, until=self.until + ahead, ahead=self.ahead + ahead)
+        offset = round(offset * 1024) / 1024  # Sums of such fractions are exact, so `version` stays the same.
+        return replace(self, until=self.until + offset, ahead=self.ahead + offset)
 
     def has_expired(self, now: float) -> bool:
         return self.until is not None and self.until <= now
@@ -82,7 +79,7 @@ class BanRecord(Struct, frozen=True):
         return self.kind == "ban" and self.room in ("", room)
 
     def revokes(self, claims: Claims, room: str) -> bool:
-        """Return whether the ruling revokes a token of its identity for a room (empty: outside of rooms)."""
+        """Return whether this record revokes a token of its identity in `room`, or outside of any room if `room` is empty."""
         if self.kind != "revoke" or self.room not in ("", room, claims.grants.room):
             return False
         if self.token_id:
@@ -91,10 +88,7 @@ class BanRecord(Struct, frozen=True):
         return claims.decided_at is None or claims.decided_at < (self.before or 0)
 
     def extended_by(self, later: BanRecord) -> BanRecord:
-        """Return the ruling extended to the duration, scope and rank of a later one with the same subject.
-
-        Id and creation time stay.
-        """
+        """Return this record, extended to the duration, cutoff and rank of a later one for the same target if greater."""
         until = None if self.until is None or later.until is None else max(self.until, later.until)
         before = max(self.before or 0.0, later.before or 0.0) or None
         rank = max(self.rank, later.rank)
@@ -110,9 +104,9 @@ def creation_key(ruling: BanRecord) -> tuple[float, str]:
 
 
 def merge_rulings(rulings: Sequence[BanRecord], now: float) -> BanRecord | None:
-    """Merge the unexpired rulings of one subject into the oldest.
+    """Merge the unexpired bans or revocations of one target into the oldest, with the longest duration and highest rank.
 
-    The result has the longest duration and the highest rank of all. Return None if there are no unexpired rulings.
+    Return None if all have expired.
     """
     live = [ruling for ruling in rulings if not ruling.has_expired(now)]
     if len(live) > 1:
@@ -121,20 +115,19 @@ def merge_rulings(rulings: Sequence[BanRecord], now: float) -> BanRecord | None:
 
 
 SWEEP_SECONDS: Final = 60.0
-"""Minimum interval between removals of expired rulings, in seconds."""
+"""Minimum interval between two cleanups of expired bans, in seconds."""
 
 
 class BanStore:
-    """Rulings in force, by identity. A ruling takes effect only after it is in the ledger, so acknowledged rulings are durable.
+    """Bans and token revocations in force. A change takes effect only after it is on disk, so acknowledged bans are durable.
 
-    There is one ruling per subject. Another one can only extend it, and the id stays. Nodes or workers that were
-    disconnected may have created several, which are merged when read. Expired rulings are deleted here and in the
-    ledger, which bounds memory and disk.
+    There is one record per target. Another ban can only extend that record, and the id stays. Nodes or workers that were
+    disconnected may have created several records, which are merged when read. Expired records are deleted from memory and disk.
     """
 
     def __init__(self, ledger: Ledger, settings: LiveSettings) -> None:
         self._ledger = ledger
-        # Custom ledgers may not support lifted rulings.
+        # Custom ledgers may not support tombstones.
         self._lift: Callable[[list[BanRecord]], object] = getattr(ledger, "lift", self._erase)
         self._load_lifted: Callable[[], Iterable[BanRecord]] = getattr(ledger, "lifted", lambda: ())
         self._settings = settings
@@ -142,15 +135,15 @@ class BanStore:
         self._lifted: dict[str, BanRecord] = {}
         self._by_identity: dict[str, dict[Subject, list[BanRecord]]] = {}
         self._in_room: Counter[str] = Counter()
-        """Number of rulings by room, for rulings that apply to one room."""
+        """Number of bans and revocations by room, for the limit per room."""
         self._bans: SortedKeys[str] = SortedKeys()
         """Ids of bans that have not been lifted."""
-        self._ends: SortedKeys[tuple[float, str]] = SortedKeys()
-        """Expiry times and ids of rulings that expire, lifted ones included."""
+        self._by_expiry: SortedKeys[tuple[float, str]] = SortedKeys()
+        """Expiry time and id of each record that expires, including lifted bans."""
         self._oldest_lifted: SortedKeys[tuple[float, str]] = SortedKeys()
-        """Creation times and ids of lifted rulings, oldest first."""
+        """Creation time and id of each lifted ban, oldest first."""
         self._unwritten: set[str] = set()
-        """Ids of rulings from other nodes that could not be written to disk yet."""
+        """Ids of replicated records from other nodes that could not be written to disk yet."""
         self._next_sweep = 0.0
         self.connect_replication()
         for ruling in chain(ledger.load(), self._load_lifted()):
@@ -158,66 +151,65 @@ class BanStore:
 
     def connect_replication(
         self,
-        noted: Callable[[BanRecord], None] = lambda ruling: None,
-        ruled: Callable[[list[BanRecord]], None] = lambda rulings: None,
+        on_record_changed: Callable[[BanRecord], None] = lambda ruling: None,
+        on_local_change: Callable[[list[BanRecord]], None] = lambda rulings: None,
         has_others: Callable[[], bool] = lambda: False,
     ) -> None:
-        """Connect the rulings to replication.
+        """Register the callbacks of replication.
 
-        `noted` is called for each record that is added or removed, `ruled` with rulings made or lifted here, once durable.
-        `has_others` returns whether other nodes have yet to apply a ruling when `add` returns.
+        `on_record_changed` is called for each record that is added or removed, `on_local_change` with the bans made or lifted on
+        this node, once durable. `has_others` returns whether other nodes have yet to apply a ban when `add` returns.
         """
-        self._on_record_changed, self._on_local_change, self.has_others = noted, ruled, has_others
+        self._on_record_changed, self._on_local_change, self.has_others = on_record_changed, on_local_change, has_others
 
     def __len__(self) -> int:
         return len(self._all)
 
     def records(self) -> Iterable[BanRecord]:
-        """Return all records, lifted rulings included."""
+        """Return all bans and revocations, including the tombstones of lifted bans."""
         return chain(self._all.values(), self._lifted.values())
 
     def get(self, id: str) -> BanRecord | None:
         return self._all.get(id) or self._lifted.get(id)
 
     def add(self, rulings: Iterable[BanRecord]) -> list[BanRecord]:
-        """Apply rulings and return the resulting ones, which may be older rulings that were extended.
+        """Store bans and revocations, and return the records now in force, which may be older ones that were extended.
 
         Raise ProtocolError limit if there are too many, or unavailable if they cannot be written; then none takes
         effect.
         """
-        made = list(rulings)
-        self.sweep(max((ruling.made_at for ruling in made), default=0.0))
-        held: dict[Subject, BanRecord] = {}
-        fresh: dict[Subject, BanRecord] = {}
-        for ruling in made:
-            known = held.get(ruling.subject) or self.find(ruling, ruling.made_at)
-            joined = held[ruling.subject] = ruling if known is None else known.extended_by(ruling)
-            if joined is not known:
-                fresh[ruling.subject] = joined
-        news = list(fresh.values())
-        self._check_caps([ruling for ruling in news if ruling.id not in self._all])
-        if news:
+        requested = list(rulings)
+        self.sweep(max((ruling.made_at for ruling in requested), default=0.0))
+        in_force: dict[Subject, BanRecord] = {}
+        changed: dict[Subject, BanRecord] = {}
+        for ruling in requested:
+            existing = in_force.get(ruling.subject) or self.find(ruling, ruling.made_at)
+            merged = in_force[ruling.subject] = ruling if existing is None else existing.extended_by(ruling)
+            if merged is not existing:
+                changed[ruling.subject] = merged
+        to_write = list(changed.values())
+        self._check_limits([ruling for ruling in to_write if ruling.id not in self._all])
+        if to_write:
             try:
-                self._ledger.record(news)
+                self._ledger.record(to_write)
             except OSError as error:
                 raise ProtocolError(
                     "unavailable", f"the ban or revocation cannot be stored: {error.strerror or error}"
                 ) from error
-            for ruling in news:
+            for ruling in to_write:
                 self._put(ruling)
-            self._on_local_change(news)
-        return [held[ruling.subject] for ruling in made]
+            self._on_local_change(to_write)
+        return [in_force[ruling.subject] for ruling in requested]
 
     def lift(self, id: str) -> None:
-        """Lift a ruling and all others with the same subject.
+        """Lift a ban, and all other bans of the same identity from the same room. Unknown ids are ignored.
 
-        Unknown ids are ignored. Raise ProtocolError unavailable if that cannot be written; then the ruling stays in
-        force.
+        Raise ProtocolError unavailable if the change cannot be written; the ban then stays in force.
         """
-        known = self._all.get(id)
-        if known is None:
+        ban = self._all.get(id)
+        if ban is None:
             return
-        lifted = [replace(ruling, lifted=True) for ruling in self._by_identity[known.identity][known.subject]]
+        lifted = [replace(ruling, lifted=True) for ruling in self._by_identity[ban.identity][ban.subject]]
         try:
             self._lift(lifted)
         except OSError as error:
@@ -228,49 +220,52 @@ class BanStore:
             self._put(ruling)
         self._on_local_change(lifted)
 
-    # --- rulings of other workers and nodes ---
+    # --- changes by other workers and nodes ---
 
     def catch_up(self) -> list[BanRecord]:
-        """Apply changes that other workers have written to the shared ledger. Return new and extended rulings."""
-        news = self._ledger.read_changes()
-        if news is None:
+        """Load the changes that other workers have written to the shared database.
+
+        Return new and extended bans and revocations.
+        """
+        changes = self._ledger.read_changes()
+        if changes is None:
             stored = {ruling.id: ruling for ruling in chain(self._ledger.load(), self._load_lifted())}
             deleted = [ruling.id for ruling in self.records() if ruling.id not in stored]
-            news = {**dict.fromkeys(deleted), **stored}
+            changes = {**dict.fromkeys(deleted), **stored}
         changed = []
-        for id, ruling in news.items():
-            known = self.get(id)
-            if ruling is None and known is not None:
-                self._drop(known)
-            elif ruling is not None and ruling != known:
+        for id, ruling in changes.items():
+            existing = self.get(id)
+            if ruling is None and existing is not None:
+                self._drop(existing)
+            elif ruling is not None and ruling != existing:
                 self._put(ruling)
                 changed.append(ruling)
         return self._effective(changed)
 
     def apply_replicated(self, rulings: Iterable[BanRecord], now: float) -> list[BanRecord]:
-        """Apply rulings of other cluster nodes, in any order, even if they cannot be written; `sweep` retries that.
+        """Apply bans and revocations from other nodes, in any order, and return the new and extended ones.
 
-        Return new and extended rulings.
+        They take effect even if they cannot be written to disk; `sweep` retries the write.
         """
-        news = []
+        applied = []
         for ruling in rulings:
-            known = self.get(ruling.id)
-            if not ruling.has_expired(now) and (known is None or known.version < ruling.version):
+            existing = self.get(ruling.id)
+            if not ruling.has_expired(now) and (existing is None or existing.version < ruling.version):
                 self._put(ruling)
-                news.append(ruling)
-        self._unwritten.update(ruling.id for ruling in news)
-        self._write()
-        return self._effective(news)
+                applied.append(ruling)
+        self._unwritten.update(ruling.id for ruling in applied)
+        self._write_pending()
+        return self._effective(applied)
 
-    def _effective(self, news: list[BanRecord]) -> list[BanRecord]:
-        return [held for ruling in news if not ruling.lifted and (held := self.find(ruling)) is not None]
+    def _effective(self, rulings: list[BanRecord]) -> list[BanRecord]:
+        return [merged for ruling in rulings if not ruling.lifted and (merged := self.find(ruling)) is not None]
 
-    def _write(self) -> None:
-        known = [ruling for id in self._unwritten if (ruling := self.get(id)) is not None]
+    def _write_pending(self) -> None:
+        records = [ruling for id in self._unwritten if (ruling := self.get(id)) is not None]
         with contextlib.suppress(OSError):  # `sweep` tries again
-            if held := [ruling for ruling in known if not ruling.lifted]:
-                self._ledger.record(held)
-            if lifted := [ruling for ruling in known if ruling.lifted]:
+            if in_force := [ruling for ruling in records if not ruling.lifted]:
+                self._ledger.record(in_force)
+            if lifted := [ruling for ruling in records if ruling.lifted]:
                 self._lift(lifted)
             self._unwritten.clear()
 
@@ -286,9 +281,9 @@ class BanStore:
         The cost does not depend on the total number.
         """
         for ban_id in self._bans.after(id):
-            held = self.find(self._all[ban_id], now)
-            if held is not None and held.id == ban_id:  # skip rulings that were merged into another
-                yield held
+            merged = self.find(self._all[ban_id], now)
+            if merged is not None and merged.id == ban_id:  # skip rulings that were merged into another
+                yield merged
 
     def check_ban(self, identity: str, room: str, now: float) -> None:
         """Raise ProtocolError banned if the identity, or that of a viewer's shared token, is banned from the room.
@@ -310,28 +305,31 @@ class BanStore:
                 raise ProtocolError("token_revoked", ruling.reason or None)
 
     def _in_force(self, identity: str, now: float) -> list[BanRecord]:
-        """Return the rulings about an identity and, for a viewer with a shared token, about the identity in the token."""
+        """Return the bans and revocations of an identity.
+
+        For a viewer with a shared token, include those of the token's identity.
+        """
         if not self._by_identity:
             return []
         return [
-            held
+            merged
             for name in {identity, token_identity(identity)}
             for group in self._by_identity.get(name, {}).values()
-            if (held := merge_rulings(group, now))
+            if (merged := merge_rulings(group, now))
         ]
 
-    def find(self, like: BanRecord, now: float = 0.0) -> BanRecord | None:
-        """Return the ruling in force with the same subject."""
-        return merge_rulings(self._by_identity.get(like.identity, {}).get(like.subject, ()), now)
+    def find(self, ruling: BanRecord, now: float = 0.0) -> BanRecord | None:
+        """Return the ban or revocation in force that has the same target as `ruling`, or None."""
+        return merge_rulings(self._by_identity.get(ruling.identity, {}).get(ruling.subject, ()), now)
 
     # --- records ---
 
     def _put(self, ruling: BanRecord) -> None:
-        if (known := self.get(ruling.id)) is not None:
-            self._drop(known)
+        if (existing := self.get(ruling.id)) is not None:
+            self._drop(existing)
         self._on_record_changed(ruling)
         if ruling.until is not None:
-            self._ends.add((ruling.until, ruling.id))
+            self._by_expiry.add((ruling.until, ruling.id))
         if ruling.lifted:
             self._lifted[ruling.id] = ruling
             self._oldest_lifted.add(creation_key(ruling))
@@ -345,7 +343,7 @@ class BanStore:
     def _drop(self, ruling: BanRecord) -> None:
         self._on_record_changed(ruling)
         if ruling.until is not None:
-            self._ends.remove((ruling.until, ruling.id))
+            self._by_expiry.remove((ruling.until, ruling.id))
         if self._lifted.pop(ruling.id, None) is not None:
             self._oldest_lifted.remove(creation_key(ruling))
             return
@@ -362,38 +360,38 @@ class BanStore:
         if not self._in_room[ruling.room]:
             del self._in_room[ruling.room]
 
-    def _check_caps(self, fresh: list[BanRecord]) -> None:
+    def _check_limits(self, added: list[BanRecord]) -> None:
         limits = self._settings.limits
-        if fresh and len(self._all) + len(fresh) > limits.rulings:
+        if added and len(self._all) + len(added) > limits.rulings:
             raise ProtocolError("limit", f"this node stores at most {limits.rulings} bans and revocations")
-        for room, count in Counter(ruling.room for ruling in fresh).items():
+        for room, count in Counter(ruling.room for ruling in added).items():
             if room and self._in_room[room] + count > limits.rulings_per_room:
                 raise ProtocolError("limit", f"a room can have at most {limits.rulings_per_room} bans and revocations")
 
     def sweep(self, now: float) -> None:
-        """Delete expired rulings, once per SWEEP_SECONDS or when the maximum number is reached.
+        """Delete expired records, at most once per SWEEP_SECONDS unless the store is full.
 
-        Lifted rulings beyond that number are deleted, too, oldest first.
+        Tombstones of lifted bans beyond `limits.rulings` are deleted, too, oldest first.
         """
-        most = self._settings.limits.rulings
-        if now < self._next_sweep and len(self._all) < most:
+        limit = self._settings.limits.rulings
+        if now < self._next_sweep and len(self._all) < limit:
             return
         self._next_sweep = now + SWEEP_SECONDS
         if self._unwritten:
-            self._write()
-        over = self._rulings_at(takewhile(lambda end: end[0] <= now, self._ends))
-        for ruling in over:
+            self._write_pending()
+        expired = self._rulings_at(takewhile(lambda end: end[0] <= now, self._by_expiry))
+        for ruling in expired:
             self._drop(ruling)
-        excess = self._rulings_at(islice(self._oldest_lifted, max(0, len(self._lifted) - most)))
+        excess = self._rulings_at(islice(self._oldest_lifted, max(0, len(self._lifted) - limit)))
         for ruling in excess:
             self._drop(ruling)
         with contextlib.suppress(OSError):  # Expired rulings have no effect even if they stay on disk.
-            if over:
+            if expired:
                 self._ledger.purge(now)
             self._erase(excess)
 
-    def _rulings_at(self, places: Iterable[tuple[float, str]]) -> list[BanRecord]:
-        return [ruling for _, id in places if (ruling := self.get(id)) is not None]
+    def _rulings_at(self, keys: Iterable[tuple[float, str]]) -> list[BanRecord]:
+        return [ruling for _, id in keys if (ruling := self.get(id)) is not None]
 
     def _erase(self, rulings: Iterable[BanRecord]) -> None:
         for ruling in rulings:

@@ -26,18 +26,19 @@ from palaver.shared_secrets import secret_variants
 MAX_PUBLISHED: Final = 128
 """Maximum number of keys in a key set. An issuer that rotates weekly and keeps each key for a month publishes five."""
 
-_NO_SET: Final = "is not a JSON Web Key Set"
-_READERS: Final = {"RSA": RSAAlgorithm.from_jwk, "EC": ECAlgorithm.from_jwk, "OKP": OKPAlgorithm.from_jwk}
-"""Key parsers by `kty` (RFC 7518 § 6, RFC 8037 § 2). `oct` is missing because a published secret is no secret."""
-_NAMES: Final = {"EdDSA": ("EdDSA", "Ed25519")}
-"""Names of algorithms that have more than one: RFC 9864 § 2.2 names the curve."""
+_NOT_A_KEY_SET: Final = "is not a JSON Web Key Set"
+_JWK_PARSERS: Final = {"RSA": RSAAlgorithm.from_jwk, "EC": ECAlgorithm.from_jwk, "OKP": OKPAlgorithm.from_jwk}
+"""Parsers of JSON Web Keys by `kty` (RFC 7518 § 6, RFC 8037 § 2). Symmetric keys (`oct`) must not be published, so are
+missing."""
+_ALGORITHM_ALIASES: Final = {"EdDSA": ("EdDSA", "Ed25519")}
+"""Accepted `alg` values of algorithms with several names. RFC 9864 § 2.2 calls EdDSA "Ed25519"."""
 
 
 class VerificationKey(Struct, frozen=True):
     material: Any
     algorithm: str
     prepared: Any
-    """Key in the form that the algorithm needs. Preparing it takes longer than verifying a signature."""
+    """Key object as PyJWT's algorithm needs it, cached because preparing it takes longer than verifying a signature."""
     raw_secret: bytes | None = None
     """Secret as configured, including surrounding blanks, quotes or a line end. Token issuers may sign with either form."""
     is_alone: bool = False
@@ -46,7 +47,7 @@ class VerificationKey(Struct, frozen=True):
 
     def signs_with(self, algorithm: object) -> bool:
         """Return whether an `alg` value names this key's algorithm."""
-        return algorithm in _NAMES.get(self.algorithm, (self.algorithm,))
+        return algorithm in _ALGORITHM_ALIASES.get(self.algorithm, (self.algorithm,))
 
 
 Keys = Mapping[str, VerificationKey]
@@ -72,17 +73,15 @@ def load_keys(settings: AuthSettings) -> Keys:
 def _load_key(key_id: str, text: str, weak: bool) -> VerificationKey:
     pem = pem_of(text)
     if pem is None:
-        return _secret(key_id, text, 1 if weak else MIN_SECRET_BYTES)
+        return _secret_key(key_id, text, 1 if weak else MIN_SECRET_BYTES)
     try:
-        key = _bind(public_key(pem))
+        return _with_algorithm(public_key(pem))
     except ValueError as problem:
         raise SettingsError(f"auth.keys.{key_id} {problem}") from None
-    assert key is not None, "public_key takes those that we bind"
-    return key
 
 
-def _secret(key_id: str, text: str, least: int) -> VerificationKey:
-    if len(text.encode()) < least:
+def _secret_key(key_id: str, text: str, min_bytes: int) -> VerificationKey:
+    if len(text.encode()) < min_bytes:
         raise SettingsError(f"auth.keys.{key_id}: a secret needs at least {MIN_SECRET_BYTES} bytes")
     secret, *others = secret_variants(text)
     try:
@@ -98,11 +97,11 @@ class KeySet(NamedTuple):
     keys: Keys
     """Keys by `kid`. A key without `kid` has a generated name, and is included only if it is the only one for its algorithm."""
     unusable: tuple[str, ...]
-    """Reasons why the other keys cannot be used."""
+    """One message for each key of the set that was skipped, with the reason."""
 
 
 def published_keys(document: bytes) -> Keys:
-    """Return the usable keys of a JSON Web Key Set. Raise ValueError with a phrase if the document is no key set."""
+    """Return the usable keys of a JSON Web Key Set. Raise ValueError if the document is not a key set."""
     return read_key_set(document).keys
 
 
@@ -112,18 +111,18 @@ def read_key_set(document: bytes) -> KeySet:
     Keys of unknown kinds or for other uses are skipped, as RFC 7517 § 5 requires. So are private keys, because publishing one
     compromises it. A single key or a plain list of keys is accepted as a set.
 
-    Raise ValueError with a phrase if the document is no key set.
+    Raise ValueError if the document is not a key set.
     """
     try:
         content = json.loads(document)  # handles byte-order marks
     except (ValueError, RecursionError):
         is_pem = document.lstrip().startswith(b"-----BEGIN ")
-        raise ValueError(f"{_NO_SET}{'; a PEM text belongs in auth.keys' if is_pem else ''}") from None
-    listed = _listed(content)
+        raise ValueError(f"{_NOT_A_KEY_SET}{'; a PEM text belongs in auth.keys' if is_pem else ''}") from None
+    listed = _jwks_in(content)
     if len(listed) > MAX_PUBLISHED:
         raise ValueError(f"holds more than {MAX_PUBLISHED} keys")
-    found: dict[str, VerificationKey] = {}
-    passed_over = []
+    usable: dict[str, VerificationKey] = {}
+    skipped = []
     for number, jwk in enumerate(listed, 1):
         fields = jwk if isinstance(jwk, dict) else {}
         fields = {name: value for name, value in fields.items() if value not in (None, "")}
@@ -131,35 +130,35 @@ def read_key_set(document: bytes) -> KeySet:
         try:
             key = _published_key(fields)
         except ValueError as problem:
-            passed_over.append(f"key {repr(kid) if kid else number} {problem}")
+            skipped.append(f"key {repr(kid) if kid else number} {problem}")
         else:
-            found.setdefault(kid or _name_of(key), key)
-    of_a_kind = Counter(key.algorithm for key in found.values())
+            usable.setdefault(kid or _generated_kid(key), key)
+    per_algorithm = Counter(key.algorithm for key in usable.values())
     keys = {}
-    for kid, key in found.items():
-        is_alone = of_a_kind[key.algorithm] == 1
+    for kid, key in usable.items():
+        is_alone = per_algorithm[key.algorithm] == 1
         if is_alone or key.is_named:
             keys[kid] = replace(key, is_alone=is_alone)
         else:
-            passed_over.append(f"a key for {key.algorithm} has no kid, and is not the only one")
-    return KeySet(keys, tuple(passed_over))
+            skipped.append(f"a key for {key.algorithm} has no kid, and is not the only one")
+    return KeySet(keys, tuple(skipped))
 
 
-def _listed(document: object) -> list[object]:
-    """Return the keys of a document, usable or not. Raise ValueError if it contains none."""
+def _jwks_in(document: object) -> list[object]:
+    """Return the unparsed JSON Web Keys in a key set, a list, or a single key. Raise ValueError for any other document."""
     if isinstance(document, dict):
         if isinstance(keys := document.get("keys"), list):
             return keys
         if "jwks_uri" in document:
-            raise ValueError(f"{_NO_SET}, but tells where it is: {str(document['jwks_uri'])[:200]!r}")
-    alone = document if isinstance(document, list) else [document]
-    if alone and all(isinstance(jwk, dict) and "kty" in jwk for jwk in alone):
-        return alone
-    raise ValueError(_NO_SET)
+            raise ValueError(f"{_NOT_A_KEY_SET}, but tells where it is: {str(document['jwks_uri'])[:200]!r}")
+    entries = document if isinstance(document, list) else [document]
+    if entries and all(isinstance(jwk, dict) and "kty" in jwk for jwk in entries):
+        return entries
+    raise ValueError(_NOT_A_KEY_SET)
 
 
 def _published_key(fields: dict[str, Any]) -> VerificationKey:
-    """Return one usable key. Raise ValueError with a phrase that says why it cannot be used."""
+    """Parse one JSON Web Key. Raise ValueError with the reason if the key cannot be used to verify tokens."""
     try:
         head = msgspec.convert(fields, Jwk)
     except msgspec.ValidationError as error:
@@ -172,33 +171,31 @@ def _published_key(fields: dict[str, Any]) -> VerificationKey:
         )
     if head.use != "sig" or "verify" not in head.key_ops:
         raise ValueError("is not for signatures (use, key_ops)")
-    if head.kty not in _READERS:
-        raise ValueError(f"is of another kind (kty) than {', '.join(_READERS)}")
+    if head.kty not in _JWK_PARSERS:
+        raise ValueError(f"is of another kind (kty) than {', '.join(_JWK_PARSERS)}")
     try:
-        public = _READERS[head.kty](fields)
+        public = _JWK_PARSERS[head.kty](fields)
     except (jwt.PyJWTError, ValueError, TypeError, KeyError):
-        alone = "has its certificate alone (x5c), and" if "x5c" in fields else "is damaged, or"
-        raise ValueError(f"{alone} lacks the numbers of the key itself (n and e, or x and y)") from None
+        problem = "has its certificate alone (x5c), and" if "x5c" in fields else "is damaged, or"
+        raise ValueError(f"{problem} lacks the numbers of the key itself (n and e, or x and y)") from None
     check_kind(public)
-    key = _bind(public)
-    assert key is not None, "check_kind lets pass those that we bind"
+    key = _with_algorithm(public)
     if head.alg and not key.signs_with(head.alg):
         raise ValueError(f"is for {head.alg}, and keys of its kind are taken for {key.algorithm} only")
     return replace(key, is_named=bool(head.kid))
 
 
-def _name_of(key: VerificationKey) -> str:
+def _generated_kid(key: VerificationKey) -> str:
     """Return a stable name for a key without `kid`. No token can contain this name."""
     der = key.material.public_bytes(Encoding.DER, PublicFormat.SubjectPublicKeyInfo)
     return f"without kid: {sha256(der).hexdigest()}"
 
 
-def _bind(public: object) -> VerificationKey | None:
-    """Return the key with its only permitted algorithm, or None for unsupported curves and RSA keys below 2048 bits."""
+def _with_algorithm(public: object) -> VerificationKey:
+    """Bind a public key to its only permitted algorithm. The caller must have rejected other curves and short RSA keys."""
     if isinstance(public, Ed25519PublicKey):
         return VerificationKey(public, "EdDSA", public)
     if isinstance(public, EllipticCurvePublicKey) and isinstance(public.curve, SECP256R1):
         return VerificationKey(public, "ES256", public)
-    if isinstance(public, RSAPublicKey) and public.key_size >= 2048:
-        return VerificationKey(public, "RS256", public)
-    return None
+    assert isinstance(public, RSAPublicKey) and public.key_size >= 2048, "check_kind rejects all other keys"
+    return VerificationKey(public, "RS256", public)

@@ -30,7 +30,6 @@ from palaver.signaling.ports import (
     BadSdp,
     CodecUnsupported,
     DataChannelHandler,
-    Direction,
     LayerReason,
     MediaNode,
     MediaUnavailable,
@@ -39,9 +38,8 @@ from palaver.signaling.ports import (
 )
 
 MAX_TURN_NAME: Final = 64
-"""Maximum length of an identity in a TURN username. Longer identities, and those with unsafe
-characters, end with DIGITS of their hash."""
-DIGITS: Final = 8
+"""Maximum length of an identity in a TURN username, in characters. Longer identities are shortened and end with a hash."""
+HASH_DIGITS: Final = 8
 _UNSAFE: Final = re.compile(r"[^A-Za-z0-9._~@:+/=-]")
 """Characters that are replaced in TURN usernames. coturn does not answer at all for blanks, quotes and
 backslashes, and logs others inconsistently."""
@@ -53,7 +51,7 @@ def ice_servers(settings: MediaSettings, identity: str, now: float) -> list[IceS
     The username is expiry:name, and the password base64(HMAC-SHA1(secret, username)), see
     draft-uberti-behave-turn-rest-00. `now` is in seconds since the Unix epoch.
     """
-    servers = list(_open_servers(settings.ice_servers))
+    servers = list(_servers_without_credentials(settings.ice_servers))
     if settings.turn_servers and settings.turn_secret:
         username = f"{int(now + settings.turn_ttl_seconds)}:{turn_name(identity)}"
         digest = hmac.new(settings.turn_secret.encode(), username.encode(), hashlib.sha1).digest()
@@ -62,13 +60,13 @@ def ice_servers(settings: MediaSettings, identity: str, now: float) -> list[IceS
 
 
 @lru_cache(maxsize=4)
-def _open_servers(urls: tuple[str, ...]) -> tuple[IceServer, ...]:
+def _servers_without_credentials(urls: tuple[str, ...]) -> tuple[IceServer, ...]:
     """Return the servers without credentials, cached while the settings stay the same."""
     return tuple(map(open_server, urls))
 
 
 def open_server(url: str) -> IceServer:
-    """Return a server that needs no credentials. Browsers reject TURN URLs without any, so placeholders are added."""
+    """Return the ICE server entry for a URL without credentials. TURN URLs get placeholders, which browsers require."""
     return IceServer([url], "none", "none") if url.lower().startswith("turn") else IceServer([url])
 
 
@@ -81,7 +79,7 @@ def turn_name(identity: str) -> str:
     plain = _UNSAFE.sub("_", identity)
     if plain == identity and len(identity) <= MAX_TURN_NAME:
         return identity
-    return f"{plain[: MAX_TURN_NAME - DIGITS - 1]}-{hashlib.sha256(identity.encode()).hexdigest()[:DIGITS]}"
+    return f"{plain[: MAX_TURN_NAME - HASH_DIGITS - 1]}-{hashlib.sha256(identity.encode()).hexdigest()[:HASH_DIGITS]}"
 
 
 class StreamRouter:
@@ -95,19 +93,19 @@ class StreamRouter:
         wall: Callable[[], float],
         place: Callable[[object], str] | None = None,
         *,
-        expects_one: bool = False,
+        expects_media: bool = False,
     ) -> None:
         """Create a router that has not assigned any room yet.
 
         `place(client)` returns the media node for a room whose first offer comes from this client; by default, the one
-        with the fewest rooms. `expects_one`: a media node will connect soon, even if there is none yet.
+        with the fewest rooms. `expects_media`: a media node will connect soon, even if there is none yet.
         """
         self._sessions = sessions
         self._nodes = nodes
         self._settings = settings
         self._wall = wall
         self._place = place or self._least_busy
-        self._expects_one = expects_one
+        self._expects_media = expects_media
 
     def ice_servers(self, identity: str) -> list[IceServer]:
         """Return the STUN and TURN servers for a client, with fresh credentials."""
@@ -119,12 +117,12 @@ class StreamRouter:
         Raise ProtocolError media_unavailable if there is none.
         """
         if not self._nodes:
-            if self._expects_one:
+            if self._expects_media:
                 raise ProtocolError("media_unavailable", "the media node is starting", after_ms=500, retry="same")
             raise ProtocolError("media_unavailable", "this node has no media node; use a peer-to-peer call")
-        known = self._sessions.rooms.get(room)
-        if known is not None and known.media.media_at in self._nodes:
-            return self._nodes[known.media.media_at]
+        open_room = self._sessions.rooms.get(room)
+        if open_room is not None and open_room.media.media_at in self._nodes:
+            return self._nodes[open_room.media.media_at]
         return self._nodes[self._place(client)]
 
     def _least_busy(self, client: object) -> str:
@@ -135,7 +133,7 @@ class StreamRouter:
 
     def kind_of_call(self, requested: CallKind | None) -> CallKind:
         """Return the kind of call for a new room. Without a media node, only "p2p" is possible."""
-        return (requested or self._settings.rooms.call) if self._nodes or self._expects_one else "p2p"
+        return (requested or self._settings.rooms.call) if self._nodes or self._expects_media else "p2p"
 
     def assign_node(self, room: Room, client: object = None) -> MediaNode:
         """Return the media node of the room, assigning one if needed. Raise what `choose_node` raises."""
@@ -150,13 +148,13 @@ class StreamRouter:
 
     def may_serve(self, room: str, node: MediaNode) -> bool:
         """Return whether a connected media node already serves the room, or may do so because no other does."""
-        known = self._sessions.rooms.get(room)
-        there = None if known is None else self._nodes.get(known.media.media_at)
-        return self.is_connected(node) and there in (None, node)
+        open_room = self._sessions.rooms.get(room)
+        assigned = None if open_room is None else self._nodes.get(open_room.media.media_at)
+        return self.is_connected(node) and assigned in (None, node)
 
     def assign(self, room: Room, node: MediaNode) -> None:
         room.media.commands, room.media.media_node = node, node.node
-        room.media.media_at = next(at for at, media in self._nodes.items() if media is node)
+        room.media.media_at = next(name for name, media in self._nodes.items() if media is node)
         room.mark_changed("")
 
     def find_node(self, room: Room, client: object = None) -> MediaNode | None:
@@ -166,7 +164,7 @@ class StreamRouter:
     # --- rooms taken over from another process ---
 
     def take_control(self, room: Room) -> bool:
-        """Take control of the room at its media node and send it the complete state.
+        """Attach a room that this node has taken over to the room's media node, and resynchronize that node's state.
 
         Return False if the media node cannot be reached.
         """
@@ -174,16 +172,16 @@ class StreamRouter:
         if media is None:
             return False
         room.media.commands, room.media.media_node = media, media.node
-        people = room.participants.values()
+        participants = room.participants.values()
         negotiated = [
             room.media.handle(participant, transport.id)
-            for participant in people
+            for participant in participants
             for transport in participant.transports.values()
             if transport.generation is not None
         ]
-        consumers = [consumer.media_id for participant in people for consumer in participant.consumers.values()]
+        consumers = [consumer.media_id for participant in participants for consumer in participant.consumers.values()]
         media.keep_only(room.id, negotiated, [producer.media_id for producer in room.media.producers], consumers)
-        for participant in people:
+        for participant in participants:
             for transport in participant.transports:
                 declare_media(room, participant, transport, media)
             for producer in participant.producers.values():
@@ -202,7 +200,7 @@ class StreamRouter:
         """Return the transports between a session and its room's media node. Raise KeyError for an unknown session."""
         session = self._sessions.sessions[session_id]
         room, participant = session.room, session.participant
-        assert room is not None and participant is not None, "a registered session has a seat"
+        assert room is not None and participant is not None, "a registered session has joined a room"
         return [room.media.handle(participant, transport.id) for transport in participant.transports.values()]
 
 
@@ -251,38 +249,33 @@ T = TypeVar("T")
 
 
 class TimeLimit(Protocol):
-    """Function that awaits a media node's reply. Cancels the request and raises TimeoutError after the time limit."""
+    """Function that awaits a media node's reply, and cancels the request and raises TimeoutError after a time limit."""
 
     def __call__(self, request: Awaitable[T], /) -> Awaitable[T]: ...
 
 
 class MediaNegotiator:
-    def __init__(self, streams: StreamRouter, settings: LiveSettings, within: TimeLimit) -> None:
-        self._within = within
+    """Validation of SDP, and offer/answer requests to media nodes, with a timeout and errors in the protocol's form."""
+
+    def __init__(self, streams: StreamRouter, settings: LiveSettings, with_timeout: TimeLimit) -> None:
+        self._with_timeout = with_timeout
         self._streams = streams
         self._settings = settings
 
     def check(self, sdp: str, *, for_peer: bool = True) -> None:
         """Raise ProtocolError too_large or bad_sdp.
 
-        Media nodes accept blanks at line ends and blank lines at the end (rtc.sdp_text). Browsers reject such SDP
+        Media nodes accept blanks at line ends and blank lines at the end (sdp/text.py). Browsers reject such SDP
         without the sender's knowledge, so offers to peers are checked strictly.
         """
         if not for_peer:
             sdp = "\n".join(map(str.rstrip, sdp.rstrip().split("\n"))) + "\n"
         check_sdp(sdp, self._settings.limits.sdp_bytes)
 
-    async def offer(self, media: MediaNode, handle: TransportHandle, direction: Direction, sdp: str) -> Answer:
-        """Return the media node's answer to an offer.
-
-        Raise ProtocolError bad_sdp (with the line, if known), codec_unsupported, media_unavailable or timeout.
-        """
-        return await self.ask(media.accept_offer(handle, direction, sdp))
-
     async def ask(self, request: Awaitable[T]) -> T:
-        """Return the media node's reply to a request. Raise what `offer` raises."""
+        """Await a request to a media node. Raise ProtocolError bad_sdp, codec_unsupported, media_unavailable or timeout."""
         try:
-            return await self._within(request)
+            return await self._with_timeout(request)
         except TimeoutError:
             raise ProtocolError("timeout", "the media node does not answer") from None
         except (BadSdp, MediaUnavailable) as error:
@@ -307,6 +300,8 @@ MAX_ALLOWED_IDENTITIES: Final = 2000
 
 
 class ProducerManager:
+    """Validation and creation of a participant's producers and of the transports that carry them."""
+
     def __init__(self, sessions: SessionManager, streams: StreamRouter, settings: LiveSettings) -> None:
         self._sessions = sessions
         self._streams = streams
@@ -316,18 +311,18 @@ class ProducerManager:
         """Raise ProtocolError if a producer of a join request could not be created after the join."""
         if not producers and offer is None:
             return
-        self._check_caps(len(producers), sum(len(producer.allow or ()) for producer in producers))
+        self._check_limits(len(producers), sum(len(producer.allow or ()) for producer in producers))
         transports = {item.transport for item in (*producers, *([offer] if offer is not None else ()))}
-        cap = self._settings.limits.media_transports_per_peer
-        if len(transports) > cap:
-            raise ProtocolError("limit", f"a participant can have at most {cap} transports to the media node")
+        limit = self._settings.limits.media_transports_per_peer
+        if len(transports) > limit:
+            raise ProtocolError("limit", f"a participant can have at most {limit} transports to the media node")
         named = [producer.id for producer in producers if producer.id is not None]
         if len(set(named)) < len(named):
             raise ProtocolError("invalid_params", "two producers have the same id", path="$.producers")
         role = self._sessions.role_at(request.room, request.claims)
         room = self._sessions.rooms.get(request.room)
-        seat = room.peer_of.get(request.claims.identity) if room is not None else None
-        own = room.participants[seat].producers if room is not None and seat is not None else {}
+        peer = room.peer_of.get(request.claims.identity) if room is not None else None
+        own = room.participants[peer].producers if room is not None and peer is not None else {}
         for index, producer in enumerate(producers):
             with ProtocolError.prefix_path(f"producers[{index}]"):
                 check_source(request.claims.grants, role, producer.kind, producer.source)
@@ -336,12 +331,12 @@ class ProducerManager:
                 if room.media.producers.is_taken(request.claims.identity, producer.id):
                     raise ProtocolError("conflict", "this id is already in use", path="$.id")
 
-    def _check_caps(self, producers: int, names: int) -> None:
+    def _check_limits(self, producers: int, allowed_identities: int) -> None:
         """Raise ProtocolError limit for too many producers of one participant, or too many identities in their allow-lists."""
-        cap = self._settings.limits.producers_per_peer
-        if producers > cap:
-            raise ProtocolError("limit", f"a participant can have at most {cap} producers")
-        if names > MAX_ALLOWED_IDENTITIES:
+        limit = self._settings.limits.producers_per_peer
+        if producers > limit:
+            raise ProtocolError("limit", f"a participant can have at most {limit} producers")
+        if allowed_identities > MAX_ALLOWED_IDENTITIES:
             rule = f"the allow-lists of a participant can contain at most {MAX_ALLOWED_IDENTITIES} identities"
             raise ProtocolError("limit", rule)
 
@@ -349,8 +344,8 @@ class ProducerManager:
         """Return the participant's transport with this id, creating it if needed. Raise ProtocolError limit."""
         transport = participant.transports.get(id)
         if transport is None:
-            cap = self._settings.limits.media_transports_per_peer
-            transport = room.media.add_transport(participant, id, cap)
+            limit = self._settings.limits.media_transports_per_peer
+            transport = room.media.add_transport(participant, id, limit)
         return transport
 
     def create(self, room: Room, owner: Participant, params: CreateProducer) -> CreateProducerResult:
@@ -366,7 +361,7 @@ class ProducerManager:
             if room.media.producers.is_taken(owner.identity, params.id):
                 raise ProtocolError("conflict", "this id is already in use", path="$.id")
         names = sum(len(published.allow or ()) for published in owner.producers.values())
-        self._check_caps(len(owner.producers) + 1, names + len(params.allow or ()))
+        self._check_limits(len(owner.producers) + 1, names + len(params.allow or ()))
         self.transport(room, owner, params.transport).is_referenced = True
         producer = Producer(
             id=params.id or self._sessions.new_id("pr"),
@@ -388,7 +383,7 @@ class ProducerManager:
             name, is_voice = producer.media_id, producer.is_voice
             media.produce(handle, name, producer.kind, producer.mid, producer.paused, is_voice)
         producer.first_result = CreateProducerResult(
-            producer.id, producer.paused, producer.encodings, self._shown_limits()
+            producer.id, producer.paused, producer.encodings, self._client_limits()
         )
         return producer.first_result
 
@@ -399,7 +394,7 @@ class ProducerManager:
                 producer.id,
                 producer.paused,
                 producer.encodings,
-                self._shown_limits(),
+                self._client_limits(),
                 transport=producer.transport,
                 kind=producer.kind,
                 source=producer.source,
@@ -410,7 +405,7 @@ class ProducerManager:
             for producer in owner.producers.values()
         ]
 
-    def _shown_limits(self) -> dict[str, int]:
+    def _client_limits(self) -> dict[str, int]:
         return {"producers": self._settings.limits.producers_per_peer}
 
 
@@ -428,12 +423,12 @@ def check_source(grants: Grants, role: Role, kind: Kind, source: Source) -> None
 class MediaEventHandler:
     """Receiver of events from all media nodes (MediaEvents).
 
-    `hear_lossy` handles messages from data channels with the label `lossy`.
+    `on_lossy_message` handles messages from data channels with the label `lossy`.
     """
 
-    def __init__(self, sessions: SessionManager, hear_lossy: Callable[[SignalingSession, bytes], None]) -> None:
+    def __init__(self, sessions: SessionManager, on_lossy_message: Callable[[SignalingSession, bytes], None]) -> None:
         self._sessions = sessions
-        self._hear_lossy = hear_lossy
+        self._on_lossy_message = on_lossy_message
         self.data_handlers: dict[str, DataChannelHandler] = {}
         """Handlers of data channels with other labels than `lossy`, by label. Data channels without a handler are ignored."""
 
@@ -469,20 +464,22 @@ class MediaEventHandler:
 
     def speakers(self, room: str, peers: Sequence[str]) -> None:
         """Update the active speakers of a room and notify the participants."""
-        known = self._sessions.rooms.get(room)
-        if known is not None and known.speakers.set_detected([peer for peer in peers if peer in known.participants]):
-            known.mark_changed("")
-            known.announce_speakers()
+        open_room = self._sessions.rooms.get(room)
+        if open_room is not None and open_room.speakers.set_detected(
+            [peer for peer in peers if peer in open_room.participants]
+        ):
+            open_room.mark_changed("")
+            open_room.announce_speakers()
             self._sessions.deliver_all()
 
     def consumer_layers(self, room: str, consumer: str, spatial: int, temporal: int, reason: LayerReason) -> None:
-        """Notify a consumer's owner of the simulcast layers that are now received."""
-        known = self._sessions.rooms.get(room)
+        """Notify a subscriber of the simulcast layers that the media node now forwards to one of their consumers."""
+        open_room = self._sessions.rooms.get(room)
         peer, _, id = consumer.partition("/")
-        participant = known.participants.get(peer) if known is not None else None
-        found = participant.consumers.get(id) if participant is not None else None
-        if known is not None and found is not None:
-            known.media.announce_layers(found, spatial, temporal, reason)
+        participant = open_room.participants.get(peer) if open_room is not None else None
+        subscription = participant.consumers.get(id) if participant is not None else None
+        if open_room is not None and subscription is not None:
+            open_room.media.announce_layers(subscription, spatial, temporal, reason)
             self._sessions.deliver_all()
 
     def data_channel(self, handle: TransportHandle, label: str, is_open: bool) -> None:
@@ -505,17 +502,17 @@ class MediaEventHandler:
             return
         if label == LOSSY_CHANNEL:
             if is_text:
-                self._hear_lossy(participant.session, data)
+                self._on_lossy_message(participant.session, data)
         elif (handler := self.data_handlers.get(label)) and "data" in participant.media_rights.sends:
             handler.received(room, participant, label, data, is_text)
             self._sessions.deliver_all()
 
 
-def mark_transports_failed(people: Iterable[Participant]) -> list[tuple[Participant, WebRtcTransport]]:
+def mark_transports_failed(participants: Iterable[Participant]) -> list[tuple[Participant, WebRtcTransport]]:
     """Mark all transports with a media node as failed. Return those that were not failed before."""
     lost = [
         (participant, transport)
-        for participant in people
+        for participant in participants
         for transport in participant.transports.values()
         if transport.generation is not None and transport.state != "failed"
     ]

@@ -53,22 +53,22 @@ class RateLimitState:
 
 
 class RateLimitStates:
-    """Meters by address or identity. All connections of one address or identity share a meter.
+    """Rate-limit states by IP address or identity, which all connections of that address or identity share.
 
-    The `idle` most recently used meters are remembered, so that a client cannot reset its limits by reconnecting. Older meters
-    live only as long as a caller refers to them, which bounds the memory.
+    The `idle` most recently used states are remembered, so that a client cannot reset its limits by reconnecting. Older states
+    live only as long as a connection refers to them, which bounds the memory.
     """
 
     def __init__(self, classes: int, idle: int) -> None:
         self.idle = idle
         self._classes = classes
         self._recent: OrderedDict[str, RateLimitState] = OrderedDict()
-        self._kept: WeakValueDictionary[str, RateLimitState] = WeakValueDictionary()
-        """Meters that are no longer recent but still referenced by a caller."""
-        self._had_to_forget = False
+        self._evicted: WeakValueDictionary[str, RateLimitState] = WeakValueDictionary()
+        """States that were evicted from the LRU list but that an open connection still uses."""
+        self._has_evicted = False
 
     def __len__(self) -> int:
-        return len(self._recent) + len(self._kept)
+        return len(self._recent) + len(self._evicted)
 
     def of(self, name: str) -> RateLimitState:
         recent = self._recent
@@ -76,21 +76,21 @@ class RateLimitStates:
         if meter is not None:
             recent.move_to_end(name)
             return meter
-        if self._had_to_forget and (meter := self._kept.get(name)) is not None:
-            del self._kept[name]
+        if self._has_evicted and (meter := self._evicted.get(name)) is not None:
+            del self._evicted[name]
         else:
             meter = RateLimitState(self._classes)
         recent[name] = meter
         while len(recent) > self.idle:
-            oldest, its_meter = recent.popitem(last=False)
-            self._kept[oldest] = its_meter
-            self._had_to_forget = True
+            oldest, evicted = recent.popitem(last=False)
+            self._evicted[oldest] = evicted
+            self._has_evicted = True
         return meter
 
 
 _NONE: Final = Raw(b"")
 NO_NODES: Final[frozenset[str]] = frozenset()
-"""Shared empty set. A separate set for each caller would take 216 bytes."""
+"""Empty set of node URLs that all callers share. A separate set for each caller would take 216 bytes."""
 
 
 class Caller:
@@ -133,7 +133,7 @@ class Caller:
         self.refusals = 0
         """Number of consecutive requests over a rate limit."""
         self.nodes = NO_NODES
-        """WebSocket URLs of other nodes that the client was last told about."""
+        """URLs of the other nodes that were last sent to the client for failover."""
         self.connected_at = 0.0
         """Time of the connection, in monotonic seconds."""
         self.token = connection.bearer
@@ -144,7 +144,7 @@ class Caller:
         """Requests that wait for a media node or another node, with their batches."""
 
     def has_outdated_nodes(self, nodes: Sequence[str]) -> bool:
-        """Return whether the client's list of alternative nodes is outdated: a node has gone, or the list could be longer."""
+        """Return whether the client's list of nodes for failover is outdated: a node has gone, or more are available."""
         return len(self.nodes) != min(len(nodes), MAX_NODES) or not self.nodes.issubset(nodes)
 
     @property
@@ -174,9 +174,9 @@ class Message(Struct, eq=False, gc=False):
     close_after_reply: tuple[int, str] | None = None
     """Code and reason with which the connection is closed after the reply."""
     work: int = 0
-    """Number of items that the handler examined or changed. Admission charges one request for every 20."""
+    """Number of items that the handler examined or changed. The rate limiter charges one request for every 20."""
     result: Any = None
-    """Result of a completed request whose reply waits until the room's successor has replicated the change."""
+    """Result of a completed request whose reply waits until the change is replicated to the room's standby node."""
 
     @property
     def session(self) -> SignalingSession:
@@ -185,8 +185,8 @@ class Message(Struct, eq=False, gc=False):
     def begin_span(self, tracer: Tracer, traceparent: str | UnsetType | None) -> None:
         """Start a trace span. Unknown methods share the name "unknown", so that clients cannot create span names."""
         method = self.method if self.method in METHODS else "unknown"
-        known = None if traceparent is UNSET else traceparent
-        self.span = tracer.begin(method, known, self.session.room_id)
+        parent = None if traceparent is UNSET else traceparent
+        self.span = tracer.begin(method, parent, self.session.room_id)
 
     @property
     def room_and_participant(self) -> tuple[Room, Participant]:
@@ -207,7 +207,7 @@ class Batch:
         self.replies: list[bytes] = []
         self.messages: list[Message] = []
         self.joins = 0
-        """Number of joins among the batch's requests that have been routed."""
+        """Number of join requests in the batch that have been handled so far."""
         self._waiting = waiting
 
     def add(self, reply: bytes | None, message: Message | None) -> bool:
@@ -223,16 +223,16 @@ class Batch:
 def apply_idempotently(
     message: Message, params: LockRoom | UnlockRoom | UpdateRoom, change: Callable[[], VersionResult]
 ) -> VersionResult:
-    """Apply a change to the room, or return the earlier result if the same participant repeats a request with `ifVersion`.
+    """Apply a conditional change (`ifVersion`) to the room, or return the cached result if the request is a retry.
 
-    Raise what `change` raises.
+    Without the cache, a retry would fail with a version conflict. Raise what `change` raises.
     """
     if params.if_version is None:
         return change()
     room, actor = message.room_and_participant
-    key, answered = request_key(params), actor.reply_cache.replies(VersionResult)
-    if key in answered:
-        return answered[key]
+    key, cached = request_key(params), actor.reply_cache.replies(VersionResult)
+    if key in cached:
+        return cached[key]
     result = change()
     actor.reply_cache.add(key, result)
     room.mark_changed(actor.peer)

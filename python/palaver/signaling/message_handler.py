@@ -48,7 +48,7 @@ from palaver.signaling.router import FastPathFactory, Outcome, SignalingRouter, 
 log = logging.getLogger(__name__)
 
 FAST_PATH_METHODS: Final = RELAYED | {"heartbeat"}
-"""Methods with a fast path in the native core. A connection gets it when one of these requests has succeeded here."""
+"""Methods that the native fast path can handle. It is enabled for a connection once one of them has succeeded in Python."""
 
 
 class SignalingMessageHandler:
@@ -74,9 +74,9 @@ class SignalingMessageHandler:
         directory: RoomDirectory,
         refused_joins: RefusedJoins,
     ) -> None:
-        self._refusals = ErrorLimiter(settings)
+        self._error_limiter = ErrorLimiter(settings)
         self._refused_joins = refused_joins
-        self.errors = self._refusals.by_reason
+        self.errors = self._error_limiter.by_reason
         """Number of error replies by reason, for metrics."""
         self.seconds = {method: Histogram(REQUEST_SECONDS) for method in METHODS}
         """Durations of requests by method, from decoding to reply, media nodes included."""
@@ -106,10 +106,10 @@ class SignalingMessageHandler:
     # --- interface for the gateway ---
 
     def connected(self, connection: Connection, session: str | None = None, last_seq: int | None = None) -> None:
-        """Register a connection.
+        """Register a new client connection.
 
-        `session` is the id of a session that began at another node. `last_seq` is the last event that its client
-        received, if its participant came to this node with a room.
+        `session` is the id of a session that began at another node. `last_seq` is given if this node has taken over the client's
+        room, and is the last event that the client has received.
         """
         caller = self._admission.new_caller(connection, self._sessions.new_session(connection, session))
         caller.connected_at = self._clock()
@@ -132,7 +132,7 @@ class SignalingMessageHandler:
         """Handle messages that were received together, in order, until the connection closes."""
         caller = self._callers.get(connection.id)
         if caller is None:
-            assert self._forwarding is not None, "who is connected is here, or has departed"
+            assert self._forwarding is not None, "a connection without a caller was forwarded to another node"
             self._forwarding.received_together(connection, messages)
             return
         faults = self._sessions.faults
@@ -146,8 +146,8 @@ class SignalingMessageHandler:
                     return
                 try:
                     self._decode(caller, MSGPACK if connection.binary else JSON, message)
-                except RoomElsewhere as away:
-                    self._forward(caller, away, messages[index:])
+                except RoomElsewhere as elsewhere:
+                    self._forward(caller, elsewhere, messages[index:])
                     return
             if not connection.is_open:
                 return
@@ -187,21 +187,21 @@ class SignalingMessageHandler:
         """Handle a closed socket. The participant stays in the room for the grace period."""
         caller = self._callers.pop(connection.id, None)
         if caller is None:
-            assert self._forwarding is not None, "who is connected is here, or has departed"
+            assert self._forwarding is not None, "a connection without a caller was forwarded to another node"
             self._forwarding.disconnected(connection, code)
             return
         session = caller.session
         if session.sink is not connection:
             return  # another socket has resumed the session, or the session has ended
         if session.state == "joined":
-            noticed = self._sessions.failure_noticed_by() if code == SOCKET_NODE_LOST else self._clock()
-            longest = GOING_AWAY_SECONDS if code == GOING_AWAY else math.inf
-            self._sessions.suspend(session, noticed, longest)
+            lost_at = self._sessions.failure_noticed_by() if code == SOCKET_NODE_LOST else self._clock()
+            max_seconds = GOING_AWAY_SECONDS if code == GOING_AWAY else math.inf
+            self._sessions.suspend(session, lost_at, max_seconds)
         else:
             self._sessions.end(session, "left")
 
     def _attach_to_moved_session(self, caller: Caller, last_seq: int) -> None:
-        """Attach a connection to the session that came with a room from another node.
+        """Attach a connection to its session in a room that this node has taken over from another node.
 
         Close it with STATE_GAP if the client has to resume: its session is unknown, already resumed elsewhere, or has
         other sequence numbers.
@@ -217,16 +217,18 @@ class SignalingMessageHandler:
             room.media.announce_failed_transports(participant)
         self._sessions.deliver_all()
 
-    def _forward(self, caller: Caller, away: RoomElsewhere, messages: list[bytes]) -> None:
+    def _forward(self, caller: Caller, elsewhere: RoomElsewhere, messages: list[bytes]) -> None:
         """Forward a connection to the node that owns the room, together with the message that asks to join."""
-        assert self._forwarding is not None, "a node on its own decides every room"
+        assert self._forwarding is not None, "a single node owns every room"
         connection, session = caller.connection, caller.session
         del self._callers[connection.id]
         session.sink = None
         session.transition("end")
         connection.authenticated = True  # The token of the join, or an earlier one, was valid.
         self._forwarding.forward(
-            ForwardedClient(connection, away.room, session.session_id, caller.token, messages, away.span, away.token)
+            ForwardedClient(
+                connection, elsewhere.room, session.session_id, caller.token, messages, elsewhere.span, elsewhere.token
+            )
         )
 
     # --- typed entry points without encoding ---
@@ -257,7 +259,7 @@ class SignalingMessageHandler:
         batch = self._begin_batch(caller, codec, len(requests)) if is_batch else None
         for entry in requests:
             if isinstance(entry, RefusedRequest):
-                self._refusals.count(caller, entry.error, self._clock())
+                self._error_limiter.count(caller, entry.error, self._clock())
                 reply = None if entry.id is UNSET else codec.failure(entry.id, entry.error)
                 self._respond(caller, reply, None, batch)
             else:
@@ -285,19 +287,19 @@ class SignalingMessageHandler:
             batch.joins += message.method == "join"
         try:
             outcome = self._router.route(message)
-        except KeyRefreshPending as asked:
-            outcome = self._route_later(message, asked)
-        except RoomElsewhere as away:
+        except KeyRefreshPending as pending:
+            outcome = self._route_after_key_refresh(message, pending)
+        except RoomElsewhere as elsewhere:
             if batch is not None and batch.joins > 1:
                 # Forwarding the first join would lead back to this node.
                 rule = "the rooms of this batch are on several nodes: send this request alone"
                 self._fail(message, ProtocolError("unavailable", rule, after_ms=0), batch)
                 return
-            away.span, away.token = message.span, message.params.token
+            elsewhere.span, elsewhere.token = message.span, message.params.token
             raise  # `received_together` forwards the connection with the whole message.
-        except RemoteRoomQuery as far:
+        except RemoteRoomQuery as query:
             message.caller.pending[message] = batch
-            self._ask_owner(far.room, message, batch)
+            self._ask_owner(query.room, message, batch)
             return
         except Exception as error:
             self._fail(message, error, batch)
@@ -305,29 +307,29 @@ class SignalingMessageHandler:
         if type(outcome) is CoroutineType:
             message.caller.pending[message] = batch
             self._spawn(self._await_outcome(message, outcome, batch))
-        elif self._forwarding is not None and _is_confirmed(message):
+        elif self._forwarding is not None and _needs_replication_first(message):
             message.caller.pending[message] = batch
             self._reply_after_replication(message, outcome, batch, self._forwarding)
         else:
             self._succeed(message, outcome, batch)
 
-    async def _route_later(self, message: Message, keys: KeyRefreshPending) -> Any:
-        await keys.fetched
+    async def _route_after_key_refresh(self, message: Message, pending: KeyRefreshPending) -> Any:
+        await pending.fetched
         outcome = self._router.route(message)
         return await outcome if isinstance(outcome, Coroutine) else outcome
 
     async def _await_outcome(self, message: Message, outcome: Coroutine[Any, Any, Any], batch: Batch | None) -> None:
         try:
             result = await outcome
-        except RemoteRoomQuery as far:
-            self._ask_owner(far.room, message, batch)
+        except RemoteRoomQuery as query:
+            self._ask_owner(query.room, message, batch)
         except (RoomElsewhere, KeyRefreshPending):
             # The original message is no longer available to forward, or the issuer has not answered.
             self._complete(message, ProtocolError("unavailable", "ask again", after_ms=100), batch)
         except Exception as error:
             self._complete(message, error, batch)
         else:
-            if self._forwarding is not None and _is_confirmed(message):
+            if self._forwarding is not None and _needs_replication_first(message):
                 self._reply_after_replication(message, result, batch, self._forwarding)
             else:
                 self._complete(message, result, batch)
@@ -339,7 +341,7 @@ class SignalingMessageHandler:
     def _reply_after_replication(
         self, message: Message, result: Any, batch: Batch | None, forwarding: ClientForwarder
     ) -> None:
-        """Reply once the room's successor has replicated the change, if the room has one."""
+        """Delay the reply until the change is replicated to the room's standby node, if the room has one."""
         room, participant = message.session.room, message.session.participant
         if room is None or participant is None:
             self._complete(message, result, batch)
@@ -392,7 +394,7 @@ class SignalingMessageHandler:
             error = ProtocolError("internal", ref=reference)
         if message.span is not None:
             message.span.end(message.session.session_id, message.session.room_id, error.code, error.reason)
-        self._refusals.count(message.caller, error, message.now)
+        self._error_limiter.count(message.caller, error, message.now)
         self._refused_joins.record_failure(message, error)
         reply = None if message.id is UNSET else message.codec.failure(message.id, error)
         self._respond(message.caller, reply, message, batch)
@@ -417,7 +419,7 @@ class SignalingMessageHandler:
         else:
             return
         if caller.errors or caller.refusals:
-            self._refusals.close_if_excessive(caller)
+            self._error_limiter.close_if_excessive(caller)
 
     def _begin_batch(self, caller: Caller, codec: Codec, count: int) -> Batch:
         """Create a batch. The session's events wait until the whole batch is answered."""
@@ -429,8 +431,8 @@ class SignalingMessageHandler:
 
     def _uncork(self, caller: Caller) -> None:
         """Resume event delivery to the session, unless a batch or join is still unanswered."""
-        is_held = caller.batches or any(message.reply_precedes_events for message in caller.pending)
-        if not is_held and caller.session.sink is caller.connection:
+        is_waiting = caller.batches or any(message.reply_precedes_events for message in caller.pending)
+        if not is_waiting and caller.session.sink is caller.connection:
             caller.session.uncork()
 
     def _after_reply(self, message: Message) -> None:
@@ -444,7 +446,7 @@ class SignalingMessageHandler:
             message.caller.connection.close(*message.close_after_reply)
 
 
-def _is_confirmed(message: Message) -> bool:
+def _needs_replication_first(message: Message) -> bool:
     """Return whether the reply must wait for replication.
 
     A `join` that repeats an earlier one changes nothing and need not wait.

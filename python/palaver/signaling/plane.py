@@ -59,7 +59,7 @@ async def _without_timeout(work: Awaitable[T]) -> T:
 
 
 def failure_detection_seconds(settings: GatewaySettings) -> float:
-    """Return how many seconds a client may take to notice that its node is silent. A node waits for a silent client as long."""
+    """Return the time after which a client considers its silent node dead, and the node a silent client, in seconds."""
     return SILENT_PINGS * settings.ping_ms / 1000
 
 
@@ -95,10 +95,10 @@ class SignalingPlane:
         refetch_keys: RefetchKeys = lambda: None,
         why_no_recording: Callable[[], str] = lambda: "",
     ) -> None:
-        """Create the parts that handle client messages, and connect them.
+        """Create the components that handle client messages, and connect them.
 
-        `expects_media`: a media node will connect soon, even if there is none yet. `why_no_recording` returns why the
-        node cannot record now, or an empty string.
+        `expects_media`: a media node will connect soon, even if there is none yet. `why_no_recording` returns why the node cannot
+        record now, or an empty string.
         """
         self.wall = wall
         self.spawn = spawn
@@ -114,10 +114,10 @@ class SignalingPlane:
             closed=directory.closed,
             has_successor=(lambda room: False) if forwarding is None else forwarding.has_successor,
             apply_plan=lambda room: self.prepared.apply_to_new_room(room),
-            patience=failure_detection_seconds(settings.gateway),
+            failure_detection_seconds=failure_detection_seconds(settings.gateway),
         )
         place = None if forwarding is None else forwarding.place_media
-        self.streams = StreamRouter(self.sessions, media, live, wall, place, expects_one=expects_media)
+        self.streams = StreamRouter(self.sessions, media, live, wall, place, expects_media=expects_media)
         self.verifier = TokenVerifier(settings.auth, wall)
         publishing = ProducerManager(self.sessions, self.streams, live)
         negotiation = MediaNegotiator(self.streams, live, within)
@@ -130,10 +130,7 @@ class SignalingPlane:
         self.prepared = PreparedRooms(self.register, self.sessions, self.streams, self.administration, wall)
         self.recordings = RecordingController(self.administration, live, wall, self.sessions, why_no_recording)
 
-        def is_here(room: str) -> bool:
-            """Return whether this node answers questions about a room: as its owner, or because another node forwarded one."""
-            return room == self.room_queries.room or directory.is_here(room)
-
+        self.room_queries = RoomQueryHandler(lambda: self.router, self.sessions, self.admission, directory)
         self.refused_joins = RefusedJoins(wall, lambda token: self.auth.known_claims(token))
         self.auth = auth = AuthHandler(
             verifier=self.verifier,
@@ -144,7 +141,7 @@ class SignalingPlane:
             server=server,
             clock=clock,
             wall=wall,
-            is_here=is_here,
+            is_here=self.room_queries.is_here,
             invitations=self.invitations,
             refetch_keys=refetch_keys,
             refused_joins=self.refused_joins,
@@ -162,7 +159,7 @@ class SignalingPlane:
                 rulings=self.rulings,
                 charge=self.admission.charge_join,
                 directory=directory,
-                is_here=is_here,
+                is_here=self.room_queries.is_here,
                 join_policy=join_policy,
                 node=node,
                 plan_of=self.prepared.admit,
@@ -189,7 +186,6 @@ class SignalingPlane:
             ),
         )
         self.router = SignalingRouter(handlers, self.admission)
-        self.room_queries = RoomQueryHandler(self.router, self.sessions, self.admission)
         self.messages = SignalingMessageHandler(
             router=self.router,
             admission=self.admission,
@@ -230,34 +226,34 @@ class SignalingPlane:
         self.administration.catch_up()
         self.register.catch_up()
 
-    def continue_room(self, known: Snapshot, ahead: float, *, fell_silent: bool = False) -> None:
-        """Continue a room of another process from its replicated records. `ahead` and `fell_silent` are passed to `restore_room`.
+    def continue_room(self, snapshot: Snapshot, clock_offset: float, *, fell_silent: bool = False) -> None:
+        """Take over a room from its replicated snapshot. For `clock_offset` and `fell_silent`, see `restore_room`.
 
         If the room's media node is gone, too, its transports count as failed. Clients learn this when they
         resume, and negotiate new ones.
         """
-        room = restore_room(known, self.sessions, ahead, fell_silent=fell_silent)
-        people = room.participants.values()
-        for participant in people:
+        room = restore_room(snapshot, self.sessions, clock_offset, fell_silent=fell_silent)
+        participants = room.participants.values()
+        for participant in participants:
             self.auth.token_expiry.schedule(participant.session)
         if not self.streams.take_control(room):
-            mark_transports_failed(people)
+            mark_transports_failed(participants)
         self.prepared.apply_to_open_room(room)
 
-    def merge_rooms(self, theirs: Snapshot, ahead: float) -> None:
+    def merge_rooms(self, remote: Snapshot, clock_offset: float) -> None:
         """Merge state from the other side of a network partition into a room of this node."""
-        room = self.sessions.rooms[theirs.room.id]
-        people = merge_rooms(room, theirs, self.sessions, ahead, partial(self._may_stay, room.id))
-        for participant in people:
+        room = self.sessions.rooms[remote.room.id]
+        participants = merge_rooms(room, remote, self.sessions, clock_offset, partial(self._may_stay, room.id))
+        for participant in participants:
             self.auth.token_expiry.schedule(participant.session)
-        mark_transports_failed(people)
+        mark_transports_failed(participants)
         self.sessions.deliver_all()
 
-    def _may_stay(self, room: str, seat: ParticipantRecord) -> bool:
+    def _may_stay(self, room: str, record: ParticipantRecord) -> bool:
         """Return whether the bans and revocations known here allow a participant from the other side of a partition."""
-        assert seat.session.claims is not None, "who has a seat has shown a token"
+        assert record.session.claims is not None, "every participant has a token"
         try:
-            self.auth.check_rulings(seat.session.claims, room)
+            self.auth.check_rulings(record.session.claims, room)
         except ProtocolError:
             return False
         return True

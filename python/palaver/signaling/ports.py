@@ -59,7 +59,7 @@ GOING_AWAY_SECONDS: Final = 3.0
 """Maximum grace period after GOING_AWAY, in seconds. A restarting proxy may send this code, too; its
 clients reconnect within a second."""
 SOCKET_NODE_LOST: Final = 0
-"""Pseudo close code: the node that holds the socket has stopped answering. Its clients may not have noticed yet."""
+"""Pseudo close code for clients whose WebSocket is at another node that has stopped responding."""
 
 
 class Connection(Protocol):
@@ -107,7 +107,7 @@ class Span(Protocol):
 
     @property
     def traceparent(self) -> str:
-        """`traceparent` for requests that this request causes (W3C Trace Context)."""
+        """W3C Trace Context header that makes further requests children of this span."""
 
     def end(self, session: str, room: str | None, code: int = 0, reason: str = "") -> None:
         """End the span; called once. `session` and `room` are the current ones, `code` and `reason` those of an error reply."""
@@ -122,13 +122,15 @@ class Tracer(Protocol):
 
 
 class Answer(Struct, frozen=True):
+    """SDP of a media node, answer or offer, with the assignment of consumers to its media sections."""
+
     sdp: str
     consumers: dict[str, str]
     """Mid of the media section by consumer id, for all consumers that have a section."""
     sections: dict[str, Kind] = {}
     """Kind of media by mid, for all sections on which the client receives, in the order in which consumers get them."""
     streams: dict[str, str] = {}
-    """Stream id by mid of these sections, see `palaver.sdp.streams`."""
+    """MediaStream id (a=msid) of each section on which the client receives, by mid."""
 
 
 class MediaEvents(Protocol):
@@ -182,9 +184,9 @@ class MediaNode(MediaCommands, Protocol):
     """
 
     node: str
-    """Id of the media node, which every handle contains."""
+    """Id of the media node, as in `TransportHandle.node`."""
     data_channels: bool
-    """Whether offers may contain a section for data channels. Otherwise that section alone is rejected."""
+    """Whether the media node supports data channels. If not, it rejects the data section of an offer."""
 
     async def accept_offer(self, handle: TransportHandle, direction: Direction, sdp: str) -> Answer:
         """Apply a client's offer, creating the transport if needed. Return the complete answer with all candidates."""
@@ -228,7 +230,7 @@ class MediaNode(MediaCommands, Protocol):
     def keep_only(
         self, room: str, transports: Sequence[TransportHandle], producers: Sequence[str], consumers: Sequence[str]
     ) -> None:
-        """Take over a room that another process has controlled.
+        """Resynchronize a room at the media node after another signaling node has taken the room over.
 
         Close everything except the given objects, and report the state of each given transport and its open data channels. A
         transport that does not exist is reported as failed.
@@ -240,46 +242,49 @@ class MediaNode(MediaCommands, Protocol):
 
 
 class JoinPolicy(Protocol):
-    """Application that authorizes joins."""
+    """Client of the webhook by which the application's server authorizes joins."""
 
     @property
     def is_configured(self) -> bool:
-        """Whether an application is configured."""
+        """Whether the settings name an application that must authorize joins."""
 
     async def ask(self, question: JoinQuestion) -> JoinReply:
-        """Return the application's answer or the operator's default. Raise ProtocolError unavailable within a bounded time."""
+        """Return the application's decision on a join, or the configured fallback.
+
+        Raise ProtocolError unavailable after a timeout.
+        """
         ...
 
 
 class Ledger(Protocol):
-    """Durable storage of bans and token revocations (rulings)."""
+    """Durable storage of bans and token revocations."""
 
     def load(self) -> Iterable[BanRecord]:
-        """Return the rulings that have not expired."""
+        """Return the stored bans and revocations that have not expired."""
         ...
 
     def record(self, rulings: Sequence[BanRecord]) -> None:
-        """Write all rulings or none, replacing those with the same id. Return when they are durable. Raise OSError on failure."""
+        """Write records atomically and durably, replacing those with the same id. Raise OSError on failure."""
 
     def lift(self, rulings: Sequence[BanRecord]) -> None:
-        """Mark rulings as lifted, durably.
+        """Store tombstones for lifted bans, durably.
 
-        A ledger may omit this method and `lifted`. Lifted rulings are then erased, and a cluster node that was offline
-        may bring them back.
+        A ledger may omit this method and `lifted`. Lifted bans are then erased, and a cluster node that was offline may bring
+        them back.
         """
 
     def lifted(self) -> Iterable[BanRecord]:
-        """Return the lifted rulings that would not have expired yet."""
+        """Return the tombstones of lifted bans that would not have expired yet."""
         ...
 
     def erase(self, id: str) -> None:
-        """Delete a ruling durably. Raise OSError on failure."""
+        """Delete a ban or revocation durably. Raise OSError on failure."""
 
     def purge(self, now: float) -> None:
-        """Delete the rulings that have expired at `now` (seconds since the Unix epoch). Raise OSError on failure."""
+        """Delete the bans and revocations that have expired at `now` (seconds since the Unix epoch). Raise OSError on failure."""
 
     def read_changes(self) -> Mapping[str, BanRecord | None] | None:
-        """Return what has changed since `load` or the previous call, by id; None marks a deleted ruling.
+        """Return the bans and revocations that have changed since `load` or the previous call, by id. None marks a deletion.
 
         The result may include the caller's own changes. Return None if the caller must `load` everything. Never raise: unreadable
         changes are returned by a later call.
@@ -287,7 +292,7 @@ class Ledger(Protocol):
 
 
 class EntryStore(Protocol):
-    """Durable storage of invitations and prepared rooms: the `entries` of a Ledger. Neither can be created without it."""
+    """Durable storage of invitations and prepared rooms, which a Ledger offers as its attribute `entries`."""
 
     def load(self) -> Iterable[Entry]: ...
 
@@ -321,7 +326,7 @@ class RoomDirectory(Protocol):
         ...
 
     def closed(self, room: str) -> None:
-        """Handle the end of a room."""
+        """Record that a room of this node has closed, so that its ownership is released."""
 
     def nodes(self, host: str) -> Sequence[str]:
         """Return the WebSocket URLs of other nodes for clients that connected to `host`, best first.
@@ -338,7 +343,7 @@ class ForwardedClient(Struct, frozen=True):
     connection: Connection
     room: str
     session: str
-    """Id of the session, which stays the same."""
+    """Id of the client's session, which the room's owner continues to use."""
     token: str | None
     """Token that the client sent before the join."""
     messages: list[bytes]
@@ -346,11 +351,14 @@ class ForwardedClient(Struct, frozen=True):
     span: Span | None = None
     """Trace span of the join, ended once its outcome is known."""
     shown: str | None = None
-    """Token from the join's params. It keeps the connection of a client in the waiting room open."""
+    """Token in the join request, with which the owner authenticates the client while it is in the waiting room."""
 
 
 class ClientForwarder(Protocol):
-    """Forwarding of connections to the nodes that own their rooms. A returned connection is passed to `connected` again."""
+    """Cluster services for signaling: forwarding of clients and queries to the owners of their rooms, and replication.
+
+    If forwarding ends, the implementation passes the connection to `SignalingMessageHandler.connected` again.
+    """
 
     def forward(self, client: ForwardedClient) -> None: ...
 
@@ -359,10 +367,10 @@ class ClientForwarder(Protocol):
     def disconnected(self, connection: Connection, code: int) -> None: ...
 
     def ask(self, room: str, question: bytes, on_reply: Callable[[bytes | None], None]) -> None:
-        """Send a question to the owner of a room (see `RoomQueries`). `on_reply` receives the answer, or None after a timeout."""
+        """Send an encoded read-only request to the node that owns a room. `on_reply` gets the reply, or None after a timeout."""
 
     def confirm(self, room: str, confirmed: Callable[[], None]) -> None:
-        """Call `confirmed` when the room's successor has replicated all changes, or at once if there is no successor."""
+        """Call `confirmed` once all changes of a room are replicated to its standby node, or at once if there is none."""
 
     def has_successor(self, room: str) -> bool:
         """Return whether another node could take over a room of this node, including one that is about to be opened."""
@@ -379,7 +387,7 @@ class RoomElsewhere(PalaverError):
     """Raised for a join to a room that another node owns. The connection must be forwarded; nothing has been changed."""
 
     def __init__(self, room: str) -> None:
-        super().__init__(f"the room {room} is not decided here")
+        super().__init__(f"the room {room} is owned by another node")
         self.room = room
         self.span: Span | None = None
         """Trace span of the join."""
@@ -391,7 +399,7 @@ class RemoteRoomQuery(PalaverError):
     """Raised for a request about a room that another node owns, from a client outside the room. The owner must answer it."""
 
     def __init__(self, room: str) -> None:
-        super().__init__(f"the room {room} is not decided here")
+        super().__init__(f"the room {room} is owned by another node")
         self.room = room
 
 
@@ -402,6 +410,6 @@ class KeyRefreshPending(PalaverError):
     should then be repeated.
     """
 
-    def __init__(self, answered: Awaitable[None]) -> None:
-        super().__init__("the issuers are being asked for their keys")
-        self.fetched = answered
+    def __init__(self, fetched: Awaitable[None]) -> None:
+        super().__init__("the key sets of the issuers are being fetched")
+        self.fetched = fetched

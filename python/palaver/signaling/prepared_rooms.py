@@ -1,4 +1,4 @@
-"""Rooms that an operator has prepared, with their opening hours.
+"""Rooms that an operator has configured before their first join, with their opening hours.
 
 A room gets the planned settings when the first participant joins. Changes by moderators last until the room closes.
 Changes to the plan also apply to the open room.
@@ -36,7 +36,7 @@ _decoder: Final = msgspec.msgpack.Decoder(RoomPlan)
 
 
 class PreparedRoom(NamedTuple):
-    """Plan of a prepared room, whether or not the room is open."""
+    """Stored settings of a room that the operator has configured in advance, whether or not the room is open."""
 
     id: str
     version: int
@@ -44,7 +44,7 @@ class PreparedRoom(NamedTuple):
 
 
 class PreparedRooms:
-    """Prepared rooms. `wall()` returns seconds since the Unix epoch."""
+    """Registry of the rooms that the operator has configured in advance. `wall()` returns seconds since the Unix epoch."""
 
     def __init__(
         self,
@@ -59,9 +59,9 @@ class PreparedRooms:
         self._streams = streams
         self._administration = administration
         self._wall = wall
-        self._ends: dict[str, Timer] = {}
-        """Timers for the end of open rooms."""
-        register.subscribe(ENTRY_KIND, lambda entry: self._changed(entry.id))
+        self._closing_timers: dict[str, Timer] = {}
+        """Timers that close open rooms at their scheduled closing time, by room name."""
+        register.subscribe(ENTRY_KIND, lambda entry: self._on_entry_changed(entry.id))
 
     # --- interface for the operator ---
 
@@ -71,12 +71,15 @@ class PreparedRooms:
         return _prepared(entry) if entry is not None and entry.is_active(self._wall()) else None
 
     def names_after(self, id: str) -> Iterator[str]:
-        """Return the names greater than `id`, sorted."""
+        """Return the names of the prepared rooms that sort after `id`, in order, for pagination."""
         self._register.catch_up()
         return (entry.id for entry in self._register.after(ENTRY_KIND, id))
 
     def prepare(self, request: PrepareRoom) -> PreparedRoom:
-        """Prepare a room. Raise ProtocolError conflict if it is prepared already, invalid_params, limit, or unavailable."""
+        """Store the settings of a future room.
+
+        Raise ProtocolError conflict if they exist, invalid_params, limit, or unavailable.
+        """
         if self.get(request.id) is not None:
             raise ProtocolError("conflict", "this room is prepared already: change it, or close it first")
         check_attributes(request.attributes)
@@ -98,34 +101,34 @@ class PreparedRooms:
         Raise ProtocolError not_found, conflict for an outdated version, wrong_state for fields that only prepared rooms
         have, invalid_params, too_large or unavailable.
         """
-        room, known = self._sessions.rooms.get(id), self.get(id)
-        described = UpdateRoom(request.attributes, request.max_peers, request.if_version)
-        if known is None:
+        room, prepared = self._sessions.rooms.get(id), self.get(id)
+        update = UpdateRoom(request.attributes, request.max_peers, request.if_version)
+        if prepared is None:
             room = self._administration.find_room(id)
             if any(
                 value is not UNSET
                 for value in (request.lock, request.call, request.opens_at, request.ends_at, request.empty_s)
             ):
                 raise ProtocolError("wrong_state", "this room is not prepared: use POST /v1/rooms to prepare it")
-            return self._administration.update_room(room, described, OPERATOR)
-        version = known.version if room is None else room.version
+            return self._administration.update_room(room, update, OPERATOR)
+        version = prepared.version if room is None else room.version
         if request.if_version not in (None, version):
             raise ProtocolError("conflict", "the room has changed meanwhile", version=version)
-        plan = _changed(known.plan, request)
-        has_changed = plan != known.plan
+        plan = _apply_changes(prepared.plan, request)
+        has_changed = plan != prepared.plan
         if has_changed:
-            known = self._put(id, plan)
+            prepared = self._put(id, plan)
         if room is None:
-            return VersionResult(known.version, has_changed)
-        described.if_version = None
+            return VersionResult(prepared.version, has_changed)
+        update.if_version = None
         # Moderators may have changed the open room.
-        self._administration.update_room(room, described, OPERATOR)
+        self._administration.update_room(room, update, OPERATOR)
         if request.lock is not UNSET:
             self._administration.set_lock(room, plan.lock, OPERATOR)
         return VersionResult(room.version, has_changed or room.version != version)
 
     def close(self, id: str, reason: str) -> int:
-        """Close a room and delete its plan, even if the planned time is over.
+        """Close a room and delete its prepared settings, even if its closing time has passed.
 
         Return how many participants were in the room. Raise ProtocolError not_found, or unavailable if the deletion
         cannot be written.
@@ -151,8 +154,8 @@ class PreparedRooms:
         if room is None:
             room = self._sessions.open_room(id, self._streams.kind_of_call(plan.call), plan, wait_seconds)
         if is_prepared or not is_new:
-            described = UpdateRoom({**plan.attributes}, plan.max_peers)
-            self._administration.update_room(room, described, OPERATOR)
+            update = UpdateRoom({**plan.attributes}, plan.max_peers)
+            self._administration.update_room(room, update, OPERATOR)
         return room
 
     def _put(self, id: str, plan: RoomPlan) -> PreparedRoom:
@@ -165,7 +168,7 @@ class PreparedRooms:
     # --- interface for joins ---
 
     def admit(self, id: str) -> RoomPlan | None:
-        """Return the plan of a room that somebody wants to join, or None if the room is not prepared.
+        """Check the opening hours of a room for a join. Return the room's prepared settings, or None if it has none.
 
         Raise ProtocolError room_not_open or room_over.
         """
@@ -173,7 +176,7 @@ class PreparedRooms:
         entry = self._register.get(ENTRY_KIND, id)
         if entry is None or entry.gone:
             return None
-        now, plan = self._wall(), _plan_in(entry)
+        now, plan = self._wall(), _decode_plan(entry)
         if not entry.is_active(now):
             raise ProtocolError("room_over", endedAt=entry.until)
         if plan.opens_at is not None and now < plan.opens_at:
@@ -184,10 +187,10 @@ class PreparedRooms:
         return plan
 
     def apply_to_new_room(self, room: Room) -> None:
-        """Apply the plan to a new room."""
-        known = self.get(room.id)
-        if known is not None:
-            room.plan = plan = known.plan
+        """Apply the settings that were prepared for a room, if any, when the room opens."""
+        prepared = self.get(room.id)
+        if prepared is not None:
+            room.plan = plan = prepared.plan
             room.attributes, room.max_peers, room.lock = plan.attributes, plan.max_peers, plan.lock
             room.call = self._streams.kind_of_call(plan.call or room.call)
             self._schedule_end(room)
@@ -195,39 +198,39 @@ class PreparedRooms:
     # --- open rooms ---
 
     def apply_to_open_room(self, room: Room) -> None:
-        """Apply changes of the plan to an open room."""
-        known = self.get(room.id)
-        before, plan = room.plan or RoomPlan(), None if known is None else known.plan
+        """Apply changes of a room's prepared settings while the room is open. Unrelated changes by moderators remain."""
+        prepared = self.get(room.id)
+        before, plan = room.plan or RoomPlan(), None if prepared is None else prepared.plan
         if plan is not None and plan != room.plan:
             room.plan = plan
             room.mark_changed(OPERATOR.peer)
             names = {*before.attributes, *plan.attributes}
-            others = {
+            changes = {
                 name: plan.attributes.get(name)
                 for name in names
                 if before.attributes.get(name) != plan.attributes.get(name)
             }
-            most = None if plan.max_peers == before.max_peers else plan.max_peers or 0
+            max_peers = None if plan.max_peers == before.max_peers else plan.max_peers or 0
             with suppress(ProtocolError):  # Attributes set by moderators may leave no space for the new ones.
-                self._administration.update_room(room, UpdateRoom(others, most), OPERATOR)
+                self._administration.update_room(room, UpdateRoom(changes, max_peers), OPERATOR)
             if plan.lock != before.lock:
                 self._administration.set_lock(room, plan.lock, OPERATOR)
         self._schedule_end(room)
 
-    def _changed(self, id: str) -> None:
+    def _on_entry_changed(self, id: str) -> None:
         if id in self._sessions.rooms:
             self.apply_to_open_room(self._sessions.rooms[id])
 
     def _schedule_end(self, room: Room) -> None:
-        if (timer := self._ends.pop(room.id, None)) is not None:
+        if (timer := self._closing_timers.pop(room.id, None)) is not None:
             timer.cancel()
         ends = None if room.plan is None else room.plan.ends_at
         if ends is not None:
             when = self._sessions.now() + ends - self._wall()
-            self._ends[room.id] = self._sessions.timers.call_at(when, lambda: self._end(room.id))
+            self._closing_timers[room.id] = self._sessions.timers.call_at(when, lambda: self._end(room.id))
 
     def _end(self, id: str) -> None:
-        self._ends.pop(id, None)
+        self._closing_timers.pop(id, None)
         room = self._sessions.rooms.get(id)
         if room is not None and room.plan is not None and room.plan.ends_at is not None:
             if self._wall() >= room.plan.ends_at:
@@ -236,8 +239,8 @@ class PreparedRooms:
                 self._schedule_end(room)
 
 
-def _plan_in(entry: Entry) -> RoomPlan:
-    """Return the plan of an entry, or a plan with default settings if a later release wrote it in an unknown form."""
+def _decode_plan(entry: Entry) -> RoomPlan:
+    """Decode the prepared settings in a stored entry. Return default settings if a newer release wrote an unknown format."""
     try:
         return _decoder.decode(entry.body)
     except msgspec.DecodeError:
@@ -245,12 +248,12 @@ def _plan_in(entry: Entry) -> RoomPlan:
 
 
 def _prepared(entry: Entry) -> PreparedRoom:
-    return PreparedRoom(entry.id, entry.version, _plan_in(entry))
+    return PreparedRoom(entry.id, entry.version, _decode_plan(entry))
 
 
-def _changed(plan: RoomPlan, request: ChangeRoom) -> RoomPlan:
+def _apply_changes(plan: RoomPlan, request: ChangeRoom) -> RoomPlan:
     lock = request.lock
-    given = {
+    requested = {
         "max_peers": UNSET if request.max_peers is None else request.max_peers or None,
         "lock": lock if lock is UNSET or lock is None else new_lock(lock, plan.lock),
         "call": request.call,
@@ -258,5 +261,5 @@ def _changed(plan: RoomPlan, request: ChangeRoom) -> RoomPlan:
         "ends_at": request.ends_at,
         "empty_seconds": request.empty_s,
     }
-    changes = {name: value for name, value in given.items() if value is not UNSET}
+    changes = {name: value for name, value in requested.items() if value is not UNSET}
     return replace(plan, attributes=changed_attributes(plan.attributes, request.attributes), **changes)

@@ -1,4 +1,4 @@
-"""Routing of requests to handlers, and of questions about rooms of other nodes to their owners."""
+"""Routing of requests to their handlers, setup of the native fast path, and queries about rooms that other nodes own."""
 
 from __future__ import annotations
 
@@ -19,7 +19,7 @@ from palaver.rooms.session_manager import SessionManager
 from palaver.settings import LiveSettings
 from palaver.signaling.admission import LARGE_BYTES, WORK_PER_REQUEST, AdmissionController
 from palaver.signaling.message import Caller, Message
-from palaver.signaling.ports import ClientForwarder, Connection, FastPathHandler, KeyRefreshPending
+from palaver.signaling.ports import ClientForwarder, Connection, FastPathHandler, KeyRefreshPending, RoomDirectory
 
 Outcome = Struct | Coroutine[Any, Any, Struct]
 """Result of a handler, or a coroutine that returns one after waiting for a media node."""
@@ -39,10 +39,10 @@ class SignalingRouter:
         self._admission = admission
         self._handlers: dict[str, HandlerMethod] = {}
         for handler in handlers:
-            for method, verb in handler.routes.items():
+            for method, function in handler.routes.items():
                 if method in self._handlers or method not in METHODS:
                     raise ValueError(f"{method} is routed twice, or is not in METHODS")
-                self._handlers[method] = verb
+                self._handlers[method] = function
         if missing := METHODS.keys() - self._handlers.keys():
             raise ValueError(f"no handler for {', '.join(sorted(missing))}")
         self.calls = dict.fromkeys(METHODS, 0)
@@ -71,7 +71,7 @@ class SignalingRouter:
 
 
 class FastPathFactory:
-    """Fast path for SDP, ICE candidates and heartbeats, which the native core handles without Python.
+    """Factory of the native fast path of each connection, which handles SDP, ICE candidates and heartbeats without Python.
 
     `calls` and `seconds` are the request counters and histograms of the slow path, by method. A heartbeat takes the slow path if
     `has_news` says that its reply must list other nodes.
@@ -126,10 +126,12 @@ class FastPathFactory:
 
 
 ANSWER_BYTES: Final = 3 << 20
-"""Maximum size of an answer between nodes, in bytes. Links between nodes must carry an answer in one message."""
+"""Maximum size of the reply to a query from another node, in bytes. The reply must fit into one message between nodes."""
 
 
 class RoomQuery(Struct, frozen=True, array_like=True):
+    """Read-only request, such as roomInfo, that a node forwards to a room's owner for a client outside the room."""
+
     method: str
     room: str
     claims: Claims | None
@@ -150,66 +152,79 @@ def query_owner(
     forwarding: ClientForwarder | None, room: str, message: Message, on_reply: Callable[[Any], None]
 ) -> None:
     """Forward a request to the owner of a room. `on_reply` is called with the result or with a ProtocolError."""
-    assert forwarding is not None, "a node on its own decides every room"
+    assert forwarding is not None, "a single node owns every room"
     params = Raw(_encode(message.params))
-    question = _encode(RoomQuery(message.method, room, message.session.claims, params))
-    forwarding.ask(room, question, lambda answer: on_reply(_read(answer)))
+    query = _encode(RoomQuery(message.method, room, message.session.claims, params))
+    forwarding.ask(room, query, lambda answer: on_reply(_decode_reply(answer)))
 
 
-def _read(answer: bytes | None) -> Any:
+def _decode_reply(answer: bytes | None) -> Any:
     try:
-        known = RoomReply() if answer is None else msgspec.msgpack.decode(answer, type=RoomReply)
+        reply = RoomReply() if answer is None else msgspec.msgpack.decode(answer, type=RoomReply)
     except msgspec.MsgspecError:  # from a node with another release
-        known = RoomReply()
-    if known.result is not None:
-        return known.result
-    if known.error is None:
+        reply = RoomReply()
+    if reply.result is not None:
+        return reply.result
+    if reply.error is None:
         return ProtocolError("unavailable", "the node that owns the room cannot answer right now", after_ms=500)
-    reason, text, after_ms, extra = known.error
+    reason, text, after_ms, extra = reply.error
     return ProtocolError(reason, text, after_ms=after_ms, **extra)
 
 
 class RoomQueryHandler:
-    def __init__(self, router: SignalingRouter, sessions: SessionManager, admission: AdmissionController) -> None:
-        self.room: str | None = None
-        """Room of the question being answered. Handlers treat this room as local, so a question is forwarded only once."""
+    """Handler of the queries about local rooms that other nodes forward for their clients."""
+
+    def __init__(
+        self,
+        router: Callable[[], SignalingRouter],
+        sessions: SessionManager,
+        admission: AdmissionController,
+        directory: RoomDirectory,
+    ) -> None:
+        self._directory = directory
+        self._room: str | None = None
+        """Room of the query that is being answered, or None."""
         self._router = router
         self._sessions = sessions
         self._admission = admission
 
-    def answer(self, question: bytes, now: float) -> bytes:
-        """Return the encoded answer to another node's question. Never raise."""
+    def is_here(self, room: str) -> bool:
+        """Return whether this node answers for a room: as its owner, or for a forwarded query, which must not travel on."""
+        return room == self._room or self._directory.is_here(room)
+
+    def answer(self, query: bytes, now: float) -> bytes:
+        """Execute an encoded query from another node, and return the encoded result or error. Never raise."""
         try:
-            answer = _encode(RoomReply(self._ask(question, now)))
+            answer = _encode(RoomReply(self._execute(query, now)))
         except ProtocolError as error:
-            return _refusal(error)
+            return _encode_error(error)
         except (msgspec.MsgspecError, KeyError, KeyRefreshPending):
-            # The question is from another release, or its client must repeat it.
+            # The query is from another release, or its client must repeat it.
             return _encode(RoomReply())
         if len(answer) > ANSWER_BYTES:
-            return _refusal(ProtocolError("too_large", "the reply is too large: request fewer fields"))
+            return _encode_error(ProtocolError("too_large", "the reply is too large: request fewer fields"))
         return answer
 
-    def _ask(self, question: bytes, now: float) -> Any:
-        asks = msgspec.msgpack.decode(question, type=RoomQuery)
-        params = MSGPACK.decode_params(asks.params, METHODS[asks.method].params)
+    def _execute(self, query: bytes, now: float) -> Any:
+        decoded = msgspec.msgpack.decode(query, type=RoomQuery)
+        params = MSGPACK.decode_params(decoded.params, METHODS[decoded.method].params)
         connection = _RemoteConnection()
         session = self._sessions.new_session(connection)
-        session.state, session.claims = "authed", asks.claims
+        session.state, session.claims = "authed", decoded.claims
         caller = self._admission.new_caller(connection, session)
-        self.room = asks.room
+        self._room = decoded.room
         try:
-            return self._router.call_handler(Message(caller, MSGPACK, asks.method, UNSET, now, 0, params))
+            return self._router().call_handler(Message(caller, MSGPACK, decoded.method, UNSET, now, 0, params))
         finally:
-            self.room = None
+            self._room = None
 
 
-def _refusal(error: ProtocolError) -> bytes:
+def _encode_error(error: ProtocolError) -> bytes:
     return _encode(RoomReply(error=(error.reason, str(error), error.after_ms, error.extra)))
 
 
 class _RemoteConnection:
-    """Connection stand-in for a client at another node, who receives the answer only."""
+    """Dummy connection for the client of a forwarded query. Handlers need a connection, but nothing is sent on it."""
 
     id = 0
     address = host = ""

@@ -49,14 +49,14 @@ _JWS: Final = jwt.PyJWS()
 REFUSED_HEADERS: Final = ("crit", "jku", "jwk", "x5u", "x5c")
 """Rejected header parameters: they would let a token choose its own key (RFC 8725 § 3.10) or require unknown extensions."""
 _SLOW_PATH_HEADERS: Final = (*REFUSED_HEADERS, "kid", "b64")
-"""Header parameters that need the slow path: the rejected ones, and those with special rules in PyJWT."""
+"""JWT header parameters for which PyJWT must parse the token instead of the native parser."""
 
 
 class TokenParts(NamedTuple):
     """Unverified parts of a token."""
 
     header: dict[str, Any]
-    """Header, shared between tokens. Must not be changed."""
+    """Decoded JWT header. Cached and shared between tokens, so it must not be changed."""
     payload: bytes
     signature: bytes
 
@@ -77,7 +77,7 @@ def parts_of(token: bytes) -> TokenParts:
 
 @lru_cache(maxsize=64)
 def plain_header(text: bytes) -> dict[str, Any] | None:
-    """Return the header if it needs no special handling, or else None. Cached, because an issuer reuses its header."""
+    """Decode a JWT header, or return None if PyJWT must handle the token. Cached, because an issuer reuses its header."""
     try:
         header = json.loads(text)
     except (ValueError, RecursionError):
@@ -96,12 +96,12 @@ def strip_token(text: str) -> str:
     return token[len(_SCHEME) :].lstrip() if token[: len(_SCHEME)].lower() == _SCHEME else token
 
 
-_PASS: Final = re.compile(r"([^~]+)~([\w-]{8,64})", re.ASCII)
+_SHARED_TOKEN: Final = re.compile(r"([^~]+)~([\w-]{8,64})", re.ASCII)
 
 
 def split_pass(text: str) -> tuple[str, str]:
-    """Return the token and the viewer's own part of `<token>~<8 to 64 characters>`, which is empty for a plain token."""
-    match = _PASS.fullmatch(text) if "~" in text else None
+    """Split `<token>~<viewer id>`, the form in which many viewers share one token. The viewer id is empty for a plain token."""
+    match = _SHARED_TOKEN.fullmatch(text) if "~" in text else None
     return (text, "") if match is None else (match[1], match[2])
 
 
@@ -121,7 +121,7 @@ def explain_malformed_token(token: str) -> str:
 
 
 def describe_time(seconds: float, now: float) -> str:
-    """Describe a time relative to this node's clock, and name the clock's time, because the clock may be wrong."""
+    """Format an offset from now for an error message, such as "2.0 h ago", with this node's time in case its clock is wrong."""
     size = abs(seconds)
     length = f"{size / 3600:.1f} h" if size >= 3600 else f"{size:.0f} s"
     clock = f"{datetime.fromtimestamp(now, UTC):%Y-%m-%d %H:%M} UTC"
@@ -129,16 +129,16 @@ def describe_time(seconds: float, now: float) -> str:
 
 
 def explain_bad_signature(signed: bytes, signature: bytes, secret: str) -> str:
-    """Return a hint on which variant of the secret was used for the signature, or an empty string if none matches."""
-    for other, what in _secret_variants(secret):
-        if hmac.compare_digest(hs256(signed, other), signature):
-            return f": it is signed with {what}"
+    """Return a hint if the token was signed with a mangled secret, such as one with a line break; otherwise an empty string."""
+    for variant, description in _secret_variants(secret):
+        if hmac.compare_digest(hs256(signed, variant), signature):
+            return f": it is signed with {description}"
     return ""
 
 
 def _secret_variants(secret: str) -> Iterator[tuple[bytes, str]]:
-    for end in ("\n", "\r\n"):
-        yield (secret + end).encode(), "the secret plus a line break"
+    for line_end in ("\n", "\r\n"):
+        yield (secret + line_end).encode(), "the secret plus a line break"
     alphabet = b"-_" if "-" in secret or "_" in secret else b"+/"
     with suppress(ValueError):
         yield (
@@ -154,17 +154,17 @@ SOURCE_NAMES: Final[dict[str, Source]] = {
     "screen_share": "screen",
     "screen_share_audio": "screenAudio",
 }
-"""Sources by their names in tokens. LiveKit's token servers write screen_share."""
+"""Track sources by their names in tokens, including LiveKit's spellings such as screen_share."""
 SourceName = Literal[Source, "screen_share", "screen_share_audio"]
 assert SOURCE_NAMES.keys() == set(get_args(SourceName))
 
 Seconds = Annotated[float, Meta(ge=0, le=1e12)]
-"""Seconds since the Unix epoch. The maximum rejects milliseconds."""
+"""Time in seconds since the Unix epoch. The upper limit rejects values that are mistakenly in milliseconds."""
 
 NotSet = Literal[""] | None
-"""Values that issuers write for a missing claim."""
+"""Values that token issuers write for an unset claim: null or an empty string."""
 EmptyList = Annotated[list[object], Meta(max_length=0)]
-"""Empty list, which PHP writes for an empty object."""
+"""Empty JSON array, accepted in place of an empty object because PHP's json_encode writes one."""
 
 
 class VideoGrants(Struct, rename="camel"):
@@ -186,7 +186,7 @@ class VideoGrants(Struct, rename="camel"):
 
 
 _NUMBER: Final = "it must be a number: seconds since 1970"
-_WANTED: Final = {
+_CLAIM_ERRORS: Final = {
     "$.exp": _NUMBER,
     "$.nbf": _NUMBER,
     "$.video": "it must be an object, not a string with JSON",
@@ -207,7 +207,7 @@ _TRUE: Final = Raw(b"true")
 
 
 class ServerPayload(Struct, kw_only=True):
-    """Claims of a token, which lacks an identity if an application's server has signed the token for itself.
+    """JWT claims as decoded from JSON. `sub` is optional, because tokens of an application's server have no identity.
 
     Optional claims stay raw JSON, so that unusable values do not invalidate the token.
     """
@@ -267,21 +267,21 @@ def read_payload(text: bytes, kind: type[ServerPayload] = Payload) -> ServerPayl
         if path in ("$.exp", "$.nbf") and "<=" in rule:
             rule = "it must be seconds since 1970, not milliseconds"
         else:
-            rule = _WANTED.get(path.partition("[")[0], rule)
-        raise _unfit(rule, path) from None
+            rule = _CLAIM_ERRORS.get(path.partition("[")[0], rule)
+        raise _invalid_claims(rule, path) from None
     room = payload.video.room if isinstance(payload.video, VideoGrants) else None
     for path, name in (("$.sub", payload.sub or ""), ("$.video.room", room or "")):
         if (fault := broken_rule(name)) is not None:
-            raise _unfit(fault, path)
+            raise _invalid_claims(fault, path)
     return payload
 
 
-def _unfit(rule: str, path: str) -> ProtocolError:
+def _invalid_claims(rule: str, path: str) -> ProtocolError:
     return ProtocolError("token_invalid", f"the token has invalid claims: {rule} - at `{path}`")
 
 
-def claims_of(payload: ServerPayload, key_id: str, longest: float) -> Claims:
-    """Convert a decoded payload to Claims. `longest` is the maximum lifetime of a token, in seconds."""
+def claims_of(payload: ServerPayload, key_id: str, max_lifetime: float) -> Claims:
+    """Convert a decoded payload to Claims. `max_lifetime` is the maximum lifetime of a token, in seconds."""
     video = payload.video if isinstance(payload.video, VideoGrants) else VideoGrants()
     can_publish = video.can_publish is not False
     grants = Grants(
@@ -301,7 +301,7 @@ def claims_of(payload: ServerPayload, key_id: str, longest: float) -> Claims:
         recorder=bool(video.recorder),
         agent=bool(video.agent),
     )
-    issued_at = _issued_at(payload, longest)
+    issued_at = _issued_at(payload, max_lifetime)
     decided_at = _decode_optional(payload.orig_iat, _seconds)
     return Claims(
         identity=payload.sub or "",
@@ -332,13 +332,13 @@ def _decode_optional(claim: Raw, read: Callable[[Raw], T]) -> T | None:
         return None
 
 
-def _issued_at(payload: ServerPayload, longest: float) -> float | None:
-    """Return `iat`, or `nbf` if `iat` is missing.
+def _issued_at(payload: ServerPayload, max_lifetime: float) -> float | None:
+    """Return the issue time of a token: `iat`, or else `nbf`, or None.
 
-    An `nbf` so old that the token would exceed its maximum lifetime only means "always valid" and is ignored.
+    Some issuers set `nbf` to a date long ago. Such a value is ignored if the token would exceed `max_lifetime` with it.
     """
-    stand_in = payload.nbf if payload.nbf and payload.exp - payload.nbf <= longest else None
-    return _decode_optional(payload.iat, _seconds) or stand_in
+    fallback = payload.nbf if payload.nbf and payload.exp - payload.nbf <= max_lifetime else None
+    return _decode_optional(payload.iat, _seconds) or fallback
 
 
 def _role(claim: Raw, room_admin: bool) -> Role:
@@ -352,31 +352,31 @@ def _name(claim: Raw) -> str:
     name = in_nfc(_decode_optional(claim, _text) or "")
     if broken_rule(name) is not None:
         name = " ".join(name.split())
-    return name if broken_rule(name) is None and _fits(name, Text) else ""
+    return name if broken_rule(name) is None and _is_valid(name, Text) else ""
 
 
 def _attributes(claim: Raw) -> dict[str, str]:
-    """Return the attributes that would be valid in a join."""
-    fitting: dict[str, str] = {}
+    """Return the valid entries of the `attributes` claim. Invalid ones are skipped."""
+    valid: dict[str, str] = {}
     for key, value in (_decode_optional(claim, _entries) or {}).items():
         text = _decode_optional(value, _text)
         if text is not None:
             entry = {in_nfc(key): in_nfc(text)}
-            if broken_rule(*entry) is None and _fits(entry, Attributes):
-                fitting |= entry
-    return fitting
+            if broken_rule(*entry) is None and _is_valid(entry, Attributes):
+                valid |= entry
+    return valid
 
 
 def _livekit_attributes(payload: ServerPayload, video: VideoGrants) -> dict[str, str]:
-    """Return the attributes that stand for LiveKit's claims `metadata` and `kind`."""
+    """Convert LiveKit's claims `metadata` and `kind` to participant attributes."""
     kind = "agent" if video.agent else _decode_optional(payload.kind, _text) or "standard"
-    found = {LIVEKIT_METADATA: in_nfc(_decode_optional(payload.metadata, _text) or "")}
+    attributes = {LIVEKIT_METADATA: in_nfc(_decode_optional(payload.metadata, _text) or "")}
     if kind != "standard" and broken_rule(kind) is None:
-        found[LIVEKIT_KIND] = kind
-    return {name: value for name, value in found.items() if value}
+        attributes[LIVEKIT_KIND] = kind
+    return {name: value for name, value in attributes.items() if value}
 
 
-def _fits(value: object, kind: Any) -> bool:
+def _is_valid(value: object, kind: Any) -> bool:
     try:
         msgspec.convert(value, kind)
     except msgspec.ValidationError:
@@ -427,27 +427,30 @@ class TokenVerifier:
         self._verified: OrderedDict[bytes, tuple[Claims, float]] = OrderedDict()
 
     def set_published_keys(self, published: Keys) -> None:
-        """Replace all published keys."""
+        """Replace the keys that were fetched from the issuers' JSON Web Key Sets."""
         if published != self._published:
             self._published = published
             self._verified.clear()
 
     def verify(self, token: str) -> Claims:
         """Return the claims of a valid token. Raise ProtocolError token_invalid or token_expired, naming the violated rule."""
-        bare, own = split_pass(_checked(token))
+        bare, viewer_id = split_pass(_strip_bounded(token))
         text = bare.encode()
         digest = _digest(text)
-        known = self._verified.get(digest)
-        if known is None:
-            known = self._verified[digest] = self._read(text, Payload)
+        cached = self._verified.get(digest)
+        if cached is None:
+            cached = self._verified[digest] = self._verify_uncached(text, Payload)
             if len(self._verified) > CACHED_TOKENS:
                 self._verified.popitem(last=False)
-        claims = self._check_time(*known)
-        return viewer_claims(claims, own) if own else claims
+        claims = self._check_time(*cached)
+        return viewer_claims(claims, viewer_id) if viewer_id else claims
 
     def verify_server(self, token: str) -> Claims:
-        """Return the claims of a valid token for administration, which may lack an identity. Raise what `verify` raises."""
-        return self._check_time(*self._read(_checked(token).encode(), ServerPayload))
+        """Return the claims of a valid token of an application's server, which may lack an identity.
+
+        Raise what `verify` raises.
+        """
+        return self._check_time(*self._verify_uncached(_strip_bounded(token).encode(), ServerPayload))
 
     def _check_time(self, claims: Claims, not_before: float) -> Claims:
         now, leeway = self._wall(), self._settings.leeway_seconds
@@ -463,18 +466,18 @@ class TokenVerifier:
 
     def claims_of(self, token: str) -> Claims | None:
         """Return the claims of a recently verified token, even if it has expired or been revoked since; otherwise None."""
-        token, own = split_pass(strip_token(token))
-        known = self._verified.get(_digest(token.encode()))
-        if known is None:
+        token, viewer_id = split_pass(strip_token(token))
+        cached = self._verified.get(_digest(token.encode()))
+        if cached is None:
             return None
-        return viewer_claims(known[0], own) if own else known[0]
+        return viewer_claims(cached[0], viewer_id) if viewer_id else cached[0]
 
     def can_renew(self, claims: Claims) -> bool:
         """Return whether `reissue` would extend the token's lifetime, which `auth.renewal_seconds` limits."""
         next_end = max(claims.expires_at + 1, self._wall())  # tokens expire on whole seconds
-        return next_end <= self._last_end(claims) and self._life_of(claims) > 0
+        return next_end <= self._renewal_limit(claims) and self._lifetime(claims) > 0
 
-    def reissue(self, claims: Claims, has_seat: bool = True) -> str | None:
+    def reissue(self, claims: Claims, is_in_room: bool = True) -> str | None:
         """Return a new token with the same claims, or None if this node has no secret to sign with.
 
         For a participant in a room, the new token lasts as long as the old one did, within the renewal limit. For other clients,
@@ -483,20 +486,20 @@ class TokenVerifier:
         key = self._keys.get(claims.key_id)
         if key is None or key.algorithm != "HS256":
             return None
-        since, ends = claims.issued_at, claims.expires_at
-        if has_seat:
-            since = self._wall()
-            life = min(self._life_of(claims), self._settings.max_ttl_seconds)
-            ends = max(ends, min(since + life, self._last_end(claims)))
+        issued_at, expires_at = claims.issued_at, claims.expires_at
+        if is_in_room:
+            issued_at = self._wall()
+            lifetime = min(self._lifetime(claims), self._settings.max_ttl_seconds)
+            expires_at = max(expires_at, min(issued_at + lifetime, self._renewal_limit(claims)))
         video: dict[str, Any] = msgspec.to_builtins(claims.grants)
-        top = {name: video.pop(name) for name in ("chaos", "diag")}
+        top_level = {name: video.pop(name) for name in ("chaos", "diag")}
         if not video["room"]:
             del video["room"]
         payload = {
             "iss": claims.key_id,
             "sub": claims.identity,
-            **({} if since is None else {"iat": int(since)}),
-            "exp": int(ends),
+            **({} if issued_at is None else {"iat": int(issued_at)}),
+            "exp": int(expires_at),
             "role": claims.role,
             "name": claims.name,
             "attributes": claims.attributes,
@@ -508,16 +511,16 @@ class TokenVerifier:
             **({"roomConfig": msgspec.to_builtins(claims.room_config)} if claims.room_config else {}),
             **({"job": claims.job} if claims.job else {}),
             **({"aud": self._settings.audience} if self._settings.audience else {}),
-            **top,
+            **top_level,
         }
         return jwt.encode(payload, key.material, algorithm="HS256")
 
-    def _read(self, token: bytes, kind: type[ServerPayload]) -> tuple[Claims, float]:
+    def _verify_uncached(self, token: bytes, kind: type[ServerPayload]) -> tuple[Claims, float]:
         """Verify a token that is not cached. Return its claims and `nbf`. Raise ProtocolError token_invalid."""
         text, key_id = self._verify_signature(token)
         payload = read_payload(text, kind)
-        claims = claims_of(payload, key_id, self._longest_life)
-        self._check(claims, payload.audiences)
+        claims = claims_of(payload, key_id, self._max_lifetime)
+        self._check_lifetime_and_audience(claims, payload.audiences)
         return claims, payload.nbf or 0.0
 
     def _verify_signature(self, token: bytes) -> tuple[bytes, str]:
@@ -542,13 +545,13 @@ class TokenVerifier:
         if not key.signs_with(algorithm):
             raise ProtocolError("token_invalid", f"this key can only sign with {key.algorithm}")
         signed = token.rpartition(b".")[0]
-        if not self._signed(signed, signature, key):
+        if not self._is_signed_by(signed, signature, key):
             why = explain_bad_signature(signed, signature, key.material) if key.algorithm == "HS256" else ""
             raise ProtocolError("token_invalid", f"the signature of the token is invalid{why}")
         return payload, key_id
 
     @staticmethod
-    def _signed(signed: bytes, signature: bytes, key: VerificationKey) -> bool:
+    def _is_signed_by(signed: bytes, signature: bytes, key: VerificationKey) -> bool:
         """Return whether the signature is valid for the key's own algorithm; the header's `alg` is ignored (RFC 8725 § 3.1)."""
         if key.algorithm == "HS256":
             secrets = (key.prepared,) if key.raw_secret is None else (key.prepared, key.raw_secret)
@@ -572,35 +575,35 @@ class TokenVerifier:
         `kid` is optional (RFC 7517 § 4.5), except with several keys (OpenID Connect Core § 10.1). Raise UnknownKey.
         """
         signed = token.rpartition(b".")[0]
-        fitting = [key for key in self._published.values() if key.signs_with(algorithm)]
-        candidates = [key for key in fitting if key.is_alone and (kid is None or not key.is_named)]
-        if any(self._signed(signed, signature, key) for key in candidates):
+        same_algorithm = [key for key in self._published.values() if key.signs_with(algorithm)]
+        candidates = [key for key in same_algorithm if key.is_alone and (kid is None or not key.is_named)]
+        if any(self._is_signed_by(signed, signature, key) for key in candidates):
             return
         why = "neither iss nor kid of the token matches a key of this node"
         if candidates:
             why += ", and the only possible key without a matching id did not sign the token"
-        elif kid is None and fitting:
+        elif kid is None and same_algorithm:
             why += f": a key set contains several keys for {algorithm}, so the issuer must add the kid to the header"
         elif isinstance(kid, str) and kid in self._keys:
             why += " (iss is for keys in auth.keys, kid for keys in auth.jwks)"
         raise UnknownKey(why, may_be_published=kid is not None or algorithm != "HS256")
 
     @property
-    def _longest_life(self) -> float:
+    def _max_lifetime(self) -> float:
         return self._settings.max_ttl_seconds + self._settings.leeway_seconds
 
-    def _life_of(self, claims: Claims) -> float:
+    def _lifetime(self, claims: Claims) -> float:
         """Return the total lifetime of a token in seconds, or its remaining lifetime if the token has no issue time."""
         now = self._wall()
         return claims.expires_at - (now if claims.issued_at is None else min(claims.issued_at, now))
 
-    def _last_end(self, claims: Claims) -> float:
+    def _renewal_limit(self, claims: Claims) -> float:
         """Return the latest expiry time for renewals of a token."""
         return claims.original_expiry + (self._settings.renewal_seconds or math.inf)
 
-    def _check(self, claims: Claims, audiences: list[str]) -> None:
+    def _check_lifetime_and_audience(self, claims: Claims, audiences: list[str]) -> None:
         settings = self._settings
-        if self._life_of(claims) > self._longest_life:
+        if self._lifetime(claims) > self._max_lifetime:
             now, issued = self._wall(), claims.issued_at or 0.0
             if issued > now + settings.leeway_seconds:
                 when = describe_time(issued - now, now)
@@ -612,8 +615,8 @@ class TokenVerifier:
             raise ProtocolError("token_invalid", "the token is for another audience (aud)")
 
 
-def _checked(token: str) -> str:
-    """Return a token without surrounding text. Raise ProtocolError token_invalid if the text is too long."""
+def _strip_bounded(token: str) -> str:
+    """Remove quotes, blanks and `Bearer` around a token. Raise ProtocolError token_invalid if the text is too long."""
     if len(token) > MAX_TOKEN_BYTES:
         raise ProtocolError("token_invalid", f"a token can have at most {MAX_TOKEN_BYTES} bytes")
     return strip_token(token)
@@ -641,23 +644,23 @@ def mint(
     `grants` extends or overrides the `video` claim; `chaos`, `diag`, `job` and `seat` go to the top level. `now` is in seconds
     since the Unix epoch.
     """
-    top = {key: grants[key] for key in ("chaos", "diag", "job", "seat") if key in grants}
+    top_level = {key: grants[key] for key in ("chaos", "diag", "job", "seat") if key in grants}
     admin = {"roomAdmin": True} if role in ("owner", "moderator") else {}
     claims: dict[str, Any] = {
         "iat": int(now),
         "nbf": int(now),
         "exp": int(now + ttl_seconds),
         "role": role,
-        "video": admin | {key: value for key, value in grants.items() if key not in top},
+        "video": admin | {key: value for key, value in grants.items() if key not in top_level},
         **({"name": name} if name else {}),
         **({"aud": audience} if audience else {}),
-        **top,
+        **top_level,
     }
     return make_token(key_id, secret, identity, room or "", **claims)
 
 
 def mint_for_room(auth: AuthSettings, identity: str, room: str, now: float, **grants: object) -> str:
-    """Return a token for a participant whom this node has requested itself, signed with the first secret in `auth.keys`.
+    """Return a token for a recorder or agent that this node starts itself, signed with the first secret in `auth.keys`.
 
     The token has the maximum lifetime. The node renews the tokens of its clients. Raise LookupError if there is no secret.
     """
@@ -683,7 +686,7 @@ class TokenExpiry:
     """Token expiry for all sessions.
 
     Renews a token at half of its lifetime if its holder may stay, and closes the connection when it expires.
-    `check_standing(claims, room)` raises ProtocolError if a participant may not stay.
+    `check_bans(claims, room)` raises ProtocolError if a participant may not stay.
     """
 
     def __init__(
@@ -694,17 +697,17 @@ class TokenExpiry:
         settings: LiveSettings,
         clock: Callable[[], float],
         wall: Callable[[], float],
-        check_standing: Callable[[Claims, str | None], None],
+        check_bans: Callable[[Claims, str | None], None],
     ) -> None:
         self._verifier = verifier
         self._sessions = sessions
         self._settings = settings
         self._clock = clock
         self._wall = wall
-        self._check_standing = check_standing
+        self._check_bans = check_bans
 
     def apply_claims(self, session: SignalingSession, claims: Claims) -> None:
-        """Apply new claims to a session. Decisions of the authorizing application take precedence."""
+        """Apply the claims of a new token to a session, keep the application's overrides, and schedule the renewal."""
         if session.decision is not None:
             session.decision = session.decision.with_token(claims)
         if session.decision is not None:
@@ -720,8 +723,8 @@ class TokenExpiry:
         if session.renews_at is None:
             self._schedule_expiry(session)
         else:
-            look_again = self._sessions.timers.call_at(session.renews_at, partial(self._renew_or_end, session))
-            session.set_token_timers([look_again])
+            timer = self._sessions.timers.call_at(session.renews_at, partial(self._renew_or_end, session))
+            session.set_token_timers([timer])
 
     def _schedule_expiry(self, session: SignalingSession) -> None:
         if session.claims is not None:
@@ -733,7 +736,7 @@ class TokenExpiry:
         return max(0.0, claims.expires_at + leeway - self._wall())
 
     def _renew_or_end(self, session: SignalingSession) -> None:
-        """Check whether the participant may stay. Send `youToken` with a renewed token (protocol § 4), or end the session."""
+        """Send `youToken` with a renewed token (protocol § 4), or end the session after a ban or revocation."""
         claims, room, participant = session.token_claims, session.room, session.participant
         session.renews_at = None
         if room is not None and participant is not None:
@@ -742,7 +745,7 @@ class TokenExpiry:
         if claims is None or room is None or participant is None:
             return
         try:
-            self._check_standing(claims, room.id)
+            self._check_bans(claims, room.id)
         except ProtocolError as error:
             code = CloseCode.BANNED if error.reason == "banned" else CloseCode.BAD_TOKEN
             sink = session.sink
@@ -750,11 +753,11 @@ class TokenExpiry:
             if sink is not None:
                 sink.close(code, str(error))
             return
-        fresh = self._verifier.reissue(claims) if self._verifier.can_renew(claims) else None
-        if fresh is not None:
-            claims = self._verifier.verify(fresh)
+        renewed = self._verifier.reissue(claims) if self._verifier.can_renew(claims) else None
+        if renewed is not None:
+            claims = self._verifier.verify(renewed)
             self.apply_claims(session, claims)
-        room.notify(events.YouToken(int(claims.expires_at), fresh), to=participant.peer)
+        room.notify(events.YouToken(int(claims.expires_at), renewed), to=participant.peer)
 
     def _expire(self, session: SignalingSession) -> None:
         if session.sink is not None:
@@ -763,16 +766,18 @@ class TokenExpiry:
 
 MINUTE: Final = 60.0
 STATISTICS_MINUTES: Final = 10
-"""Period that `why_refused` considers, in minutes."""
+"""Period over which accepted and rejected tokens are compared for the node's health report, in minutes."""
 NORMAL_REFUSALS: Final = 10
-"""Number of refusals that are normal, for example because of old links."""
+"""Number of rejected tokens within STATISTICS_MINUTES that is not reported as a problem, since old links cause some."""
 ACCEPTED: Final = "accepted"
 
 
 class TokenStatistics:
+    """Counts of accepted and rejected tokens, for metrics and for detecting a misconfigured issuer."""
+
     def __init__(self, clock: Callable[[], float]) -> None:
         self.totals: dict[str, int] = {}
-        """Number of tokens since the start, by ACCEPTED or the reason of the refusal."""
+        """Number of presented tokens since the start, by outcome: "accepted" or the reason of the error."""
         self._clock = clock
         self._recent: deque[tuple[float, Counter[str]]] = deque(maxlen=STATISTICS_MINUTES)
         """Counters for each of the last minutes in which tokens were presented, oldest first."""

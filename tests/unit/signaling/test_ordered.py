@@ -7,10 +7,10 @@ from bisect import bisect_right, insort
 
 import pytest
 
-from palaver.rooms.session_manager import RUN, SortedKeys
+from palaver.rooms.session_manager import MAX_RUN_KEYS, SortedKeys
 
 
-@pytest.mark.parametrize("most", [3, RUN - 1, 2 * RUN])
+@pytest.mark.parametrize("most", [3, MAX_RUN_KEYS - 1, 2 * MAX_RUN_KEYS])
 def test_keys_are_in_order_and_found_by_the_one_before(most: int) -> None:
     chance = random.Random(most)
     ordered, expected = SortedKeys[int](), list[int]()

@@ -84,8 +84,8 @@ def test_every_field_of_a_room_is_kept_or_left_behind_for_a_reason(stage: Stage)
         "recorders",
         "subscribers",
         "_sessions",
-        "_unfiltered",
-        "_slowest",
+        "_auto_subscribed",
+        "_ack_heap",
     }
     of_the_process = {
         "dirty_records",

@@ -40,9 +40,9 @@ NODES_DIFFER: Final = (
     "another node has accepted this token, unlike this one: auth.keys and clocks must agree on all nodes"
 )
 
-_MEDIA: Final[tuple[Source, ...]] = tuple(source for source in get_args(Source) if source != "data")
-_NEEDS: Final[dict[str, RequiredGrant]] = {"subscribe": "canSubscribe", "diag": "diag", "chaos": "chaos"}
-"""Grants that decide alone whether a participant may perform an action."""
+_MEDIA_SOURCES: Final[tuple[Source, ...]] = tuple(source for source in get_args(Source) if source != "data")
+_ACTION_GRANTS: Final[dict[str, RequiredGrant]] = {"subscribe": "canSubscribe", "diag": "diag", "chaos": "chaos"}
+"""Required grant for each action of validateToken that depends on nothing but that grant."""
 
 RefetchKeys = Callable[[], Awaitable[None] | None]
 """Function that fetches the issuers' key sets again, for a token with an unknown key. Returns None
@@ -69,7 +69,7 @@ class AuthHandler:
         self.invitations = invitations
         self.tokens = TokenStatistics(clock)
         self._refetch_keys = refetch_keys
-        self._tells_again: dict[str, float] = {}
+        self._next_time_warning: dict[str, float] = {}
         self._refused_joins = refused_joins
         self._verifier = verifier
         self._rulings = rulings
@@ -86,7 +86,7 @@ class AuthHandler:
             settings=settings,
             clock=clock,
             wall=wall,
-            check_standing=self.check_rulings,
+            check_bans=self.check_rulings,
         )
 
     @property
@@ -108,16 +108,20 @@ class AuthHandler:
         """Authenticate a client by the token from the handshake. Close the connection if the token is invalid."""
         try:
             self.assign_claims(caller, self._verify(bearer, caller))
-        except KeyRefreshPending as asked:
-            spawn(self._authenticate_later(caller, bearer, spawn, asked))
+        except KeyRefreshPending as pending:
+            spawn(self._authenticate_later(caller, bearer, spawn, pending))
         except ProtocolError as error:
             self._refused_joins.record_with_token(caller, bearer, error)
             caller.connection.close(CloseCode.BAD_TOKEN, str(error))
 
     async def _authenticate_later(
-        self, caller: Caller, bearer: str, spawn: Callable[[Coroutine[Any, Any, None]], None], keys: KeyRefreshPending
+        self,
+        caller: Caller,
+        bearer: str,
+        spawn: Callable[[Coroutine[Any, Any, None]], None],
+        pending: KeyRefreshPending,
     ) -> None:
-        await keys.fetched
+        await pending.fetched
         if caller.connection.is_open and caller.session.state == "new":
             self.authenticate_handshake(caller, bearer, spawn)
 
@@ -147,7 +151,7 @@ class AuthHandler:
         return claims
 
     def assign_claims(self, caller: Caller, claims: Claims, decision: JoinDecision | None = None) -> None:
-        """Assign verified claims to the caller's session. `decision` contains the changes of the authorizing application."""
+        """Assign verified claims to the caller's session. `decision` contains overrides by the application's server."""
         session = caller.session
         caller.is_forwarded = False
         if session.state == "new":
@@ -159,13 +163,13 @@ class AuthHandler:
             self.token_expiry.apply_claims(session, claims)
 
     def check_rulings(self, claims: Claims, room: str | None) -> None:
-        """Raise ProtocolError token_revoked or banned if the claims do not admit to the room (default: the token's room)."""
+        """Raise ProtocolError token_revoked or banned if the token is not valid for a room (default: the token's room)."""
         where, now = room or claims.grants.room, self._wall()
         self._rulings.check_token(claims, now, where)
         self._rulings.check_ban(claims.identity, where, now)
 
     def verify_server(self, token: str) -> Claims:
-        """Return the claims of a token for administration, which may lack an identity.
+        """Return the claims of a token that an application's server uses for administration. Such a token may lack an identity.
 
         Raise ProtocolError for an invalid or revoked token, or if its holder is banned.
         """
@@ -189,13 +193,13 @@ class AuthHandler:
             server=self._server,
             ping_ms=self._settings.gateway.ping_ms,
             grace_ms=self._settings.rooms.grace_ms,
-            limits=self._shown_limits(),
+            limits=self._client_limits(),
         )
 
     def validate(self, message: Message, params: ValidateToken) -> ValidateTokenResult:
         """Check a token and return its claims and whether it permits an action. Only moderators may check tokens of others."""
         own = message.session.claims
-        assert own is not None, "admission lets only authenticated sessions here"
+        assert own is not None, "the method requires an authenticated session"
         try:
             if params.token is None:
                 claims = own
@@ -203,19 +207,19 @@ class AuthHandler:
             else:
                 claims = self._verify(params.token)
         except ProtocolError as error:
-            shown = _shown(own) if params.token is None else None
+            shown = _claims_json(own) if params.token is None else None
             return ValidateTokenResult(False, shown, False, error.reason)
         if claims.identity != own.identity:
             require_moderator(self._role(message.session, own, message.session.room_id or own.grants.room))
         try:
-            self._require(message.session, claims, params)
+            self._check_action(message.session, claims, params)
         except ProtocolError as error:
             need = error.extra.get("need", error.reason)
-            return ValidateTokenResult(True, _shown(claims), False, need)
-        return ValidateTokenResult(True, _shown(claims), True, None)
+            return ValidateTokenResult(True, _claims_json(claims), False, need)
+        return ValidateTokenResult(True, _claims_json(claims), True, None)
 
-    def _require(self, session: SignalingSession, claims: Claims, params: ValidateToken) -> None:
-        """Raise the ProtocolError that the action's handler would raise because of tokens, roles or rulings."""
+    def _check_action(self, session: SignalingSession, claims: Claims, params: ValidateToken) -> None:
+        """Raise the ProtocolError that the action would meet because of the token's grants, the role, or a ban."""
         action = params.action
         if action == "list":
             require_grant(claims, "roomList")
@@ -228,8 +232,8 @@ class AuthHandler:
             self.invitations.check(claims)
         role = self._role(session, claims, room)
         if action == "publish":
-            allowed = [source for source in _MEDIA if claims.grants.may_publish(source)]
-            require_publishing(claims.grants, role, allowed[0] if allowed else _MEDIA[0])
+            allowed = [source for source in _MEDIA_SOURCES if claims.grants.may_publish(source)]
+            require_publishing(claims.grants, role, allowed[0] if allowed else _MEDIA_SOURCES[0])
         elif action == "publishData":
             require_publishing(claims.grants, role, "data")
         elif action == "admin":
@@ -237,13 +241,13 @@ class AuthHandler:
         elif action == "chaos" and not self._settings.diagnostics.chaos:
             raise ProtocolError("forbidden", need="chaos")
         elif action != "join":
-            require_grant(claims, _NEEDS[action])
+            require_grant(claims, _ACTION_GRANTS[action])
 
     def _role(self, session: SignalingSession, claims: Claims, room: str) -> Role:
         """Return the current role of a participant in its own room, or the role that a join would give."""
-        seat = session.participant
-        if seat is not None and session.room_id == room and seat.identity == claims.identity:
-            return seat.role
+        participant = session.participant
+        if participant is not None and session.room_id == room and participant.identity == claims.identity:
+            return participant.role
         if room and not self._is_here(room):
             raise RemoteRoomQuery(room)
         return self._sessions.role_at(room, claims)
@@ -251,7 +255,7 @@ class AuthHandler:
     def refresh(self, message: Message, params: RefreshToken) -> RefreshTokenResult:
         """Accept a newer token from the client, or issue one if this node has the signing secret."""
         session = message.session
-        fresh = None
+        renewed = None
         if params.token is not None:
             newer = self.claims_of(message, params.token)
             if session.room_id is not None and not newer.grants.admits(session.room_id):
@@ -261,32 +265,32 @@ class AuthHandler:
             self.check_rulings(newer, session.room_id)
             self.assign_claims(message.caller, newer)
         else:
-            known = session.token_claims
-            assert known is not None, "admission lets only authenticated sessions here"
-            self.check_rulings(known, session.room_id)
-            if not known.invitation:  # invitations need no renewal
-                fresh = self._verifier.reissue(known, has_seat=session.room is not None)
-                if fresh is None:
+            current = session.token_claims
+            assert current is not None, "the method requires an authenticated session"
+            self.check_rulings(current, session.room_id)
+            if not current.invitation:  # invitations need no renewal
+                renewed = self._verifier.reissue(current, is_in_room=session.room is not None)
+                if renewed is None:
                     raise ProtocolError("forbidden", "this node cannot sign tokens for your key: send a new token")
-                self.token_expiry.apply_claims(session, self._verifier.verify(fresh))
+                self.token_expiry.apply_claims(session, self._verifier.verify(renewed))
         claims = session.claims
-        assert claims is not None, "it was just taken"
+        assert claims is not None, "the claims were just assigned"
         servers = self._streams.ice_servers(claims.identity)
-        return RefreshTokenResult(int(claims.expires_at), servers, fresh)
+        return RefreshTokenResult(int(claims.expires_at), servers, renewed)
 
     # --- verification ---
 
     def _verify(self, token: str, caller: Caller | None = None) -> Claims:
         """Return the claims of a valid token or invitation code.
 
-        Raise ProtocolError, or KeysRequested if the key may exist by now.
+        Raise ProtocolError, or KeyRefreshPending if the token's key is unknown and the issuers' key sets are being fetched again.
         """
         try:
             claims = self.invitations.claims_of(token) or self._verifier.verify(token)
             self._rulings.check_token(claims, self._wall())
         except ProtocolError as error:
-            if isinstance(error, UnknownKey) and error.may_be_published and (answered := self._refetch_keys()):
-                raise KeyRefreshPending(answered) from None
+            if isinstance(error, UnknownKey) and error.may_be_published and (fetched := self._refetch_keys()):
+                raise KeyRefreshPending(fetched) from None
             self.tokens.count(error.reason, str(error))
             if isinstance(error, TokenTimeError):
                 self._log_time_error(error)
@@ -307,12 +311,12 @@ class AuthHandler:
         often have one.
         """
         now = self._clock()
-        if now >= self._tells_again.get(error.reason, now):
-            self._tells_again[error.reason] = now + TIME_LOG_SECONDS
+        if now >= self._next_time_warning.get(error.reason, now):
+            self._next_time_warning[error.reason] = now + TIME_LOG_SECONDS
             level = logging.INFO if error.reason == "token_expired" else logging.WARNING
             log.log(level, "a token was refused because of its time limits: %s", error)
 
-    def _shown_limits(self) -> dict[str, int]:
+    def _client_limits(self) -> dict[str, int]:
         limits = self._settings.limits
         return {
             "messageBytes": self._settings.gateway.max_message_bytes,
@@ -326,7 +330,7 @@ class AuthHandler:
         }
 
 
-def _shown(claims: Claims) -> dict[str, Any]:
+def _claims_json(claims: Claims) -> dict[str, Any]:
     return {
         "identity": claims.identity,
         "name": claims.name,

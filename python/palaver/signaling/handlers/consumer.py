@@ -55,14 +55,14 @@ class ConsumerHandler:
         if params.items is not None:
             message.work = len(params.items)
             return CreateConsumersResult(
-                [self._item(room, participant, params, item, index) for index, item in enumerate(params.items)]
+                [self._create_item(room, participant, params, item, index) for index, item in enumerate(params.items)]
             )
         return self._create(room, participant, params)
 
-    def _item(
+    def _create_item(
         self, room: Room, participant: Participant, params: CreateConsumer, item: ConsumerItem, index: int
     ) -> CreateConsumerResult | dict[str, Any]:
-        """Create one consumer of a list. Return its result or its error. Missing fields are taken from the enclosing request."""
+        """Create one consumer of a bulk request, and return its result or its error object."""
         item.transport = item.transport or params.transport
         try:
             with ProtocolError.prefix_path(f"items[{index}]"):
@@ -149,11 +149,11 @@ class ConsumerHandler:
     def _set_paused(self, message: Message, params: ByIds, paused: bool) -> Changed:
         room, participant = message.room_and_participant
         message.work = len(params.ids or ())
-        consumers = self._named_consumers(participant, params, closed_too=False)
+        consumers = self._named_consumers(participant, params, ignore_closed=False)
         changed = [room.media.pause_consumer(consumer, paused) for consumer in consumers]
         return Changed(any(changed))
 
-    def _named_consumers(self, participant: Participant, params: ByIds, closed_too: bool = True) -> list[Consumer]:
+    def _named_consumers(self, participant: Participant, params: ByIds, ignore_closed: bool = True) -> list[Consumer]:
         """Return the consumers named in a request. Raise ProtocolError not_found for the first unknown id."""
         if params.ids is not None:
             named = {f"$.ids[{index}]": id for index, id in enumerate(params.ids)}
@@ -165,6 +165,6 @@ class ConsumerHandler:
         for path, id in named.items():
             if id in participant.consumers:
                 consumers[id] = participant.consumers[id]
-            elif not (closed_too and id in participant.closed_ids):
+            elif not (ignore_closed and id in participant.closed_ids):
                 raise ProtocolError("not_found", f"you have no consumer {id!r}", path=path)
         return list(consumers.values())

@@ -54,20 +54,20 @@ class ConversationHandler:
     def send(self, message: Message, params: SendMessage) -> SendMessageResult:
         room, sender = message.room_and_participant
         require_publishing(sender.grants, sender.role, "data")
-        if params.id is not None and (answered := sender.reply_cache.replies(SendMessageResult).get(params.id)):
-            return answered
+        if params.id is not None and (cached := sender.reply_cache.replies(SendMessageResult).get(params.id)):
+            return cached
         check_retention(params, is_for_all=params.to is None)
         size = check_data(params.data, message.codec is MSGPACK)
-        to = None if params.to is None else _addressed(room, sender, params.to)
+        to = None if params.to is None else _recipients(room, sender, params.to)
         message.work = len(room.participants if params.to == "moderators" else params.to or ())
         kind = events.LossyMessage if params.lossy else events.Message
         id = params.id or self._sessions.new_id("m")
         name = (sender.name or "") if params.keep else ""
         event = kind(sender.peer, sender.identity, params.topic, params.data, id, int(self._wall() * 1000), name)
         # A notification gets no reply, so a client never has to repeat it to get one.
-        is_said_once = params.lossy and message.id is UNSET
+        is_fire_and_forget = params.lossy and message.id is UNSET
         result = SendMessageResult(id, event.at)
-        if params.id is not None and not is_said_once:
+        if params.id is not None and not is_fire_and_forget:
             room.cache_reply(sender, result)
         room.messages.send(event, to)
         if params.keep:
@@ -82,8 +82,8 @@ class ConversationHandler:
         settings = self._settings.events
         if event.topic in settings.messages or "*" in settings.messages:
             data = event.data if size <= settings.message_bytes else None
-            what = WebhookMessage(event.id, event.topic, data, size, sorted(to or ()))
-            room.observe("message_sent", sender, by=sender.peer, details=what)
+            details = WebhookMessage(event.id, event.topic, data, size, sorted(to or ()))
+            room.observe("message_sent", sender, by=sender.peer, details=details)
 
     def update_peer(self, message: Message, params: UpdatePeer) -> UpdatePeerResult:
         room, actor = message.room_and_participant
@@ -104,15 +104,15 @@ class ConversationHandler:
         return apply_idempotently(message, params, lambda: self._administration.update_room(room, params, actor))
 
 
-def _addressed(room: Room, sender: Participant, to: list[str] | str) -> frozenset[str]:
+def _recipients(room: Room, sender: Participant, to: list[str] | str) -> frozenset[str]:
     """Return the peer ids of a message's recipients. Raise ProtocolError not_found if none of them is in the room."""
     if isinstance(to, str):
         return frozenset(participant.peer for participant in room.participants.values() if participant.is_moderator)
-    there = frozenset(peer for peer in to if (known := room.participants.get(peer)) is not None and not known.hidden)
-    if not there:
+    present = frozenset(peer for peer in to if peer in room.participants and not room.participants[peer].hidden)
+    if not present:
         raise ProtocolError(
             "not_found",
             "none of the recipients is in the room: `to` must contain peer ids, not identities",
             path="$.to",
         )
-    return there
+    return present

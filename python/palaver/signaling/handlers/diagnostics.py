@@ -1,4 +1,4 @@
-"""Tools for debugging and testing."""
+"""Requests for debugging and tests: pings, trace events and fault injection."""
 
 from __future__ import annotations
 
@@ -22,7 +22,7 @@ from palaver.signaling.router import HandlerMethod
 
 log = logging.getLogger(__name__)
 
-_CLOSES: Final = {
+_CLOSE_CODES: Final = {
     "killSession": CloseCode.STATE_GAP,
     "slowConsumer": CloseCode.SLOW_CONSUMER,
     "drain": CloseCode.SHUTDOWN,
@@ -56,7 +56,7 @@ class DiagnosticsHandler:
         return {"debugPing": self.ping, "traceEvent": self.trace, "chaosInject": self.inject}
 
     def ping(self, message: Message, params: DebugPing) -> DebugPingResult:
-        """Return the node's load and the room's owner; with the grant `diag` also the path of the ping, in µs per node."""
+        """Return the node's load and the room's owner. With the grant `diag`, include the time spent at each node, in µs."""
         session, room = message.session, message.session.room
         owner, epoch = (None, None) if room is None else (self._directory.owner(room.id)[0], room.log.epoch)
         path = []
@@ -79,17 +79,17 @@ class DiagnosticsHandler:
             raise ProtocolError(
                 "invalid_params", "specify the name of the event, or subscribe to events", path="$.name"
             )
-        listening = frozenset(
+        subscribers = frozenset(
             subscriber.peer
             for subscriber in room.trace_subscribers.values()
             if subscriber.trace_subscription is not None
             and subscriber.trace_subscription[1] > message.now
             and not subscriber.trace_subscription[0].isdisjoint({params.name, "*"})
         )
-        if listening:
+        if subscribers:
             peer = room.dispatcher.visible_actor(participant.peer)
             event = events.Trace(peer, params.name, params.t, params.attributes or {}, params.traceparent)
-            room.notify(event, to=listening)
+            room.notify(event, to=subscribers)
         return Empty()
 
     def inject(self, message: Message, params: ChaosInject) -> ChaosInjectResult:
@@ -123,7 +123,7 @@ class DiagnosticsHandler:
 
     def _apply_immediate_effects(self, fault: Fault, ttl: float, message: Message) -> None:
         """Apply the immediate effects of a fault. The caller's own connection is closed after the reply."""
-        code = _CLOSES.get(fault.kind)
+        code = _CLOSE_CODES.get(fault.kind)
         message.work = len(self._sessions.sessions)
         if fault.kind == "drain" and fault.scope == "node":
             self._drain(ttl)

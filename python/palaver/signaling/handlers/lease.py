@@ -15,12 +15,12 @@ from palaver.signaling.message import Message
 from palaver.signaling.router import HandlerMethod
 
 RETRY_MS: Final = 2_000
-"""Retry delay for a lease on the smaller side of a network partition, in ms."""
+"""Retry delay for a lease that is refused because this node is in the minority of a network partition, in ms."""
 
 
 class LeaseHandler:
     def __init__(self, sessions: SessionManager, is_minority: Callable[[], bool]) -> None:
-        """`is_minority` returns whether this node reaches fewer than half of the cluster's nodes."""
+        """Create the handler. `is_minority` returns whether this node reaches fewer than half of the cluster's nodes."""
         self._sessions = sessions
         self._is_minority = is_minority
 
@@ -29,7 +29,7 @@ class LeaseHandler:
         return {"claim": self.claim, "release": self.release}
 
     def claim(self, message: Message, params: Claim) -> ClaimResult:
-        """Give a free lease to the caller, or renew the caller's own, which keeps its number.
+        """Grant a free lease to the caller, or extend the caller's own lease, which keeps its fencing token.
 
         Raise ProtocolError held, limit, or unavailable on the smaller side of a network partition, because the lease
         may have a holder on the other side.

@@ -44,7 +44,7 @@ DEVICE_ERRORS: Final = frozenset(
 )
 """Errors of getUserMedia (mediacapture-streams § 10.2), which no change to the connection can fix."""
 ERROR_WINDOW: Final = 30.0
-"""Period in which repeated errors of a participant lead to stronger advice, in seconds."""
+"""Period in which repeated media errors of a participant escalate the advice, from ICE restart to rejoin, in seconds."""
 MAX_LOGGED_ERRORS: Final = 10
 """Errors of one participant within ERROR_WINDOW that are logged at INFO. Further ones are logged at DEBUG."""
 
@@ -109,11 +109,11 @@ class MediaControlHandler:
         return Empty()
 
     def stats(self, kind: str, message: Message, params: Stats) -> Empty | StatsResult:
-        """Store samples of a producer or consumer. Without samples, return those of the last five minutes."""
+        """Store WebRTC statistics of a producer or consumer. A request without samples gets those of the last five minutes."""
         room, participant = message.room_and_participant
         if (params.producer is None) == (params.consumer is None):
             raise ProtocolError("invalid_params", "specify a producer or a consumer", path="$.producer")
-        owner, media = self._measured(room, participant, params)
+        owner, media = self._stats_subject(room, participant, params)
         key: StatsSubject = ("producer" if params.producer is not None else "consumer", media.id)
         if media.kind != kind:
             raise ProtocolError("invalid_params", f"the track is {media.kind}: use {media.kind}Stats", path="$")
@@ -125,8 +125,10 @@ class MediaControlHandler:
         owner.stats.add(key, params.samples, message.now, self._settings.limits.stats_bytes_per_peer)
         return Empty()
 
-    def _measured(self, room: Room, participant: Participant, params: Stats) -> tuple[Participant, Producer | Consumer]:
-        """Return the producer or consumer with its owner. Moderators may read the statistics of any producer."""
+    def _stats_subject(
+        self, room: Room, participant: Participant, params: Stats
+    ) -> tuple[Participant, Producer | Consumer]:
+        """Return the producer or consumer that a statistics request names, with its owner. Moderators may name any producer."""
         if params.consumer is not None:
             consumer = participant.consumers.get(params.consumer)
             if consumer is None:
@@ -170,10 +172,12 @@ class MediaControlHandler:
         failures[:] = [when for when in failures if when > now - ERROR_WINDOW]
         failures.append(now)
         del failures[:-MAX_LOGGED_ERRORS]  # more errors do not change the advice
-        turn = any(
+        has_turn = any(
             url.startswith(("turn:", "turns:"))
             for server in self._streams.ice_servers(participant.identity)
             for url in server.urls
         )
-        ladder: tuple[Advice, ...] = ("ice_restart", "turn_tls", "rejoin") if turn else ("ice_restart", "rejoin")
-        return ladder[min(len(failures), len(ladder)) - 1]
+        escalation: tuple[Advice, ...] = (
+            ("ice_restart", "turn_tls", "rejoin") if has_turn else ("ice_restart", "rejoin")
+        )
+        return escalation[min(len(failures), len(escalation)) - 1]

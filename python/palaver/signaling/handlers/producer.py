@@ -54,15 +54,15 @@ class ProducerHandler:
         return Changed(True)
 
     def pause(self, message: Message, params: ById) -> PauseProducerResult:
-        return self._set(message, params.id, True)
+        return self._set_paused(message, params.id, True)
 
     def resume(self, message: Message, params: ById) -> PauseProducerResult:
-        return self._set(message, params.id, False)
+        return self._set_paused(message, params.id, False)
 
     def replace_track(self, message: Message, params: ReplaceTrack) -> Changed:
         """Replace the track of a producer. Its consumers stay."""
         room, participant = message.room_and_participant
-        producer = self._own(room, participant, params.id)
+        producer = self._find_own(room, participant, params.id)
         if params.generation <= producer.generation:
             if params.generation == producer.generation:
                 return Changed(False)
@@ -75,11 +75,11 @@ class ProducerHandler:
 
     def change_encoding(self, message: Message, params: ChangeEncoding) -> ChangeEncodingResult:
         room, participant = message.room_and_participant
-        producer = self._own(room, participant, params.id)
-        key, answered = request_key(params), participant.reply_cache.replies(ChangeEncodingResult)
+        producer = self._find_own(room, participant, params.id)
+        key, cached = request_key(params), participant.reply_cache.replies(ChangeEncodingResult)
         if params.if_version not in (None, producer.version):
-            if key in answered:
-                return answered[key]
+            if key in cached:
+                return cached[key]
             rule = "the encodings have changed in the meantime"
             raise ProtocolError("conflict", rule, version=producer.version)
         has_changed = room.media.change_encodings(producer, params.encodings)
@@ -89,21 +89,18 @@ class ProducerHandler:
         return result
 
     def _was_closed(self, room: Room, participant: Participant, id: str) -> bool:
-        """Return whether the caller was entitled to close a producer that is already closed.
-
-        A repeated request then succeeds.
-        """
+        """Return whether a producer that the caller may close was closed recently, so that a repeated request succeeds."""
         if id in participant.closed_ids:
             return True
         return participant.is_moderator and id in room.media.producers.closed
 
-    def _own(self, room: Room, participant: Participant, id: str) -> Producer:
+    def _find_own(self, room: Room, participant: Participant, id: str) -> Producer:
         producer = self._find(room, participant, id)
         if producer.peer != participant.peer:
             raise ProtocolError("forbidden", "only its owner can change a producer")
         return producer
 
-    def _set(self, message: Message, id: str, paused: bool) -> PauseProducerResult:
+    def _set_paused(self, message: Message, id: str, paused: bool) -> PauseProducerResult:
         """Pause or resume a producer. Its owner and the moderators have separate flags, and neither can clear the other's."""
         room, participant = message.room_and_participant
         producer = self._find(room, participant, id)

@@ -37,13 +37,13 @@ class RoomAdminHandler:
 
     def kick(self, message: Message, params: KickUser) -> KickUserResult:
         room, actor = caller_as_moderator(message)
-        answers = room.participants[actor.peer].reply_cache
-        key, answered = request_key(params), answers.replies(KickUserResult)
+        cache = room.participants[actor.peer].reply_cache
+        key, cached = request_key(params), cache.replies(KickUserResult)
         target = params.peer or room.peer_of.get(params.identity or "")
-        if key in answered and target not in room.participants:
-            return answered[key]
+        if key in cached and target not in room.participants:
+            return cached[key]
         result = self._administration.kick(room, params, actor)
-        answers.add(key, result)
+        cache.add(key, result)
         return result
 
     def set_role(self, message: Message, params: SetRole) -> SetRoleResult:

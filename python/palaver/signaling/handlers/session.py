@@ -58,18 +58,18 @@ from palaver.signaling.ports import (
 from palaver.signaling.router import HandlerMethod
 
 JOINS_IN_FLIGHT: Final = 4
-"""Maximum number of concurrent joins of one identity that wait for a media node or an application. Each uses a transport or a
-request before the participant counts towards any limit."""
+"""Maximum number of joins of one identity that wait for the media node or the application's authorization. Such joins use
+resources before the participant counts towards any limit."""
 RETRY_ELSEWHERE_MS: Final = 500
 """Retry delay for a client whose session is unknown here but may exist on a node that this one has lost contact with, in ms."""
 KNOCK_LOCK: Final = RoomLock("knock")
-"""Lock that applies to a guest who needs approval in an otherwise open room."""
+"""Substitute lock that sends a guest whose invitation requires approval to the waiting room of an unlocked room."""
 PAGE: Final = 200
 """Maximum number of participants in one page of `roomInfo`."""
 
 
 class JoinAuthenticator(Protocol):
-    """Part of AuthHandler that joins need."""
+    """Methods of AuthHandler that SessionHandler needs. An interface, because handlers must not import each other."""
 
     def claims_of(self, message: Message, token: str | None) -> Claims: ...
 
@@ -146,14 +146,14 @@ class SessionHandler:
             raise ProtocolError("forbidden", "the token is for another room", need="room")
         if session.state != "joined" and not self._is_here(params.room):
             raise RoomElsewhere(params.room)
-        known = self._sessions.rooms.get(params.room)
-        message.work = len(params.producers) + (0 if known is None else _size(known))
+        open_room = self._sessions.rooms.get(params.room)
+        message.work = len(params.producers) + (0 if open_room is None else _snapshot_size(open_room))
         if session.state == "joined":
             if session.room_id != params.room:
                 raise ProtocolError("wrong_state", "leave your current room first")
             self._auth.check_rulings(claims, params.room)
             self._auth.assign_claims(message.caller, claims)
-            return self._snapshot(message)
+            return self._join_result(message)
         if params.resume is not None:
             if params.offer is not None or params.producers:
                 field = "offer" if params.offer is not None else "producers"
@@ -161,45 +161,53 @@ class SessionHandler:
                 raise ProtocolError("invalid_params", rule, path=f"$.{field}")
             self._auth.check_rulings(claims, params.room)
             return self._resume(message, claims, params.room, params.resume)
-        done = self._sessions.find_disconnected(session.session_id, claims.identity, params.room)
-        if done is not None and params.offer is None:
+        earlier_session = self._sessions.find_disconnected(session.session_id, claims.identity, params.room)
+        if earlier_session is not None and params.offer is None:
             # The join had succeeded, but its reply was lost with the room's previous owner.
             self._auth.check_rulings(claims, params.room)
-            self._resume_session(message, claims, params.room, Resume(done.ticket, done.joined_seq))
-            return self._snapshot(message)
+            self._resume_session(
+                message, claims, params.room, Resume(earlier_session.ticket, earlier_session.joined_seq)
+            )
+            return self._join_result(message)
         if claims.job:
             return self._join_as_agent(message, params, claims)
-        if known is not None and claims.identity in known.jobs:
+        if open_room is not None and claims.identity in open_room.jobs:
             raise ProtocolError("conflict", "this identity belongs to an agent of the room", path="$.token")
-        shows_itself = may_update_itself(claims.grants, self._sessions.role_at(params.room, claims))
-        decision = None if done is None or done.decision is None else done.decision.with_token(claims)
+        may_set_name = may_update_itself(claims.grants, self._sessions.role_at(params.room, claims))
+        decision = (
+            None
+            if earlier_session is None or earlier_session.decision is None
+            else earlier_session.decision.with_token(claims)
+        )
         request = JoinRequest(
             session,
             claims if decision is None else decision.claims,
             params.room,
             self._sessions.new_id("p"),
-            (params.name or None) if shows_itself else None,
-            params.attributes if shows_itself else None,
+            (params.name or None) if may_set_name else None,
+            params.attributes if may_set_name else None,
             params.subscribe,
-            params.on_duplicate if done is None else "replace",
+            params.on_duplicate if earlier_session is None else "replace",
             self._streams.kind_of_call(claims.call or params.call),
             decision,
         )
         join_policy = self._join_policy
-        is_expected = done is not None or (known is not None and known.recording.is_requested_recorder(claims))
-        if is_expected or (join_policy is not None and not join_policy.is_configured):
+        is_preapproved = earlier_session is not None or (
+            open_room is not None and open_room.recording.is_requested_recorder(claims)
+        )
+        if is_preapproved or (join_policy is not None and not join_policy.is_configured):
             join_policy = None
         has_to_wait = params.offer is not None or join_policy is not None
-        self._check(message, request, params, is_final=join_policy is None)
+        self._check_join(message, request, params, is_final=join_policy is None)
         joining = self._joining.get(claims.identity, 0)
         if session.is_joining or (has_to_wait and joining >= JOINS_IN_FLIGHT):
             raise ProtocolError("unavailable", "a join of this client is already in progress", after_ms=100)
-        told = message.size - len(params.token or "") + attributes_size(claims.attributes)
-        self._charge(claims.identity, told, message.now)
+        broadcast_bytes = message.size - len(params.token or "") + attributes_size(claims.attributes)
+        self._charge(claims.identity, broadcast_bytes, message.now)
         if has_to_wait:
             session.is_joining = True
             self._joining[claims.identity] += 1
-            return self._join_later(message, request, params, join_policy)
+            return self._join_async(message, request, params, join_policy)
         return self._add_participant(message, request, params)
 
     def _join_as_agent(self, message: Message, params: Join, claims: Claims) -> JoinResult:
@@ -237,25 +245,25 @@ class SessionHandler:
             ticket = previous.session.ticket
             self._resume_session(message, claims, room.id, Resume(ticket, room.log.seq))
             previous.session.previous_ticket = ""  # the previous agent must not resume
-            result = self._snapshot(message)
+            result = self._join_result(message)
         job.number, job.attempts = claims.job, job.attempts + 1
         room.mark_changed("")
         return result
 
-    def _check(self, message: Message, request: JoinRequest, params: Join, *, is_final: bool = True) -> None:
+    def _check_join(self, message: Message, request: JoinRequest, params: Join, *, is_final: bool = True) -> None:
         """Raise any error that `_add_participant` could meet, so that joining cannot fail afterwards.
 
-        Rulings may be newer than the token's verification. Unless `is_final`, the application may still change the
-        grants, so producers are not checked yet.
+        Bans are checked again, because they may be newer than the token's verification. Unless `is_final`, the application may
+        still change the grants, so producers are not checked yet.
         """
         self._auth.check_rulings(request.claims, request.room)
         check_attributes(request.all_attributes)
         if is_final:
             self._publishing.check_all(request, params.producers, params.offer)
-        self._check_entry(message, request)
+        self._check_room_access(message, request)
         self._sessions.check_join(request)
 
-    def _check_entry(self, message: Message, request: JoinRequest) -> None:
+    def _check_room_access(self, message: Message, request: JoinRequest) -> None:
         """Raise ProtocolError room_not_open, room_over, invitation_over or room_locked if the client may not enter.
 
         Participants in the room pass. A lock admits moderators and the identities on its list; others may have to wait for
@@ -266,8 +274,8 @@ class SessionHandler:
             return
         plan = self._plan_of(request.room)
         has_to_knock = self._auth.invitations.check(claims)
-        begun = plan if room is None else room
-        lock = None if begun is None else begun.lock
+        room_or_plan = plan if room is None else room
+        lock = None if room_or_plan is None else room_or_plan.lock
         if lock is not None:
             if claims.identity in lock.admit:
                 return
@@ -278,13 +286,13 @@ class SessionHandler:
         if lock is None:
             return
         if lock.mode == "knock":
-            self._keep_waiting(message, claims)
+            self._authenticate_while_waiting(message, claims)
             if room is not None and room.knocks.should_announce(claims.identity, message.now):
                 name = claims.name if request.name is None else request.name
                 room.dispatcher.notify_moderators(events.PeerKnocking(claims.identity, name))
         raise ProtocolError("room_locked", lock.message or None, mode=lock.mode)
 
-    def _keep_waiting(self, message: Message, claims: Claims) -> None:
+    def _authenticate_while_waiting(self, message: Message, claims: Claims) -> None:
         """Authenticate a client that waits for approval, so that its connection stays open."""
         if message.session.state == "new":
             self._auth.assign_claims(message.caller, claims)
@@ -303,28 +311,28 @@ class SessionHandler:
         participant = self._sessions.create_or_join(request)
         message.reply_precedes_events = True
         room = participant.session.room
-        assert room is not None, "create_or_join gave it"
+        assert room is not None, "the session has just joined"
         if media is not None:
             self._streams.assign(room, media)
         for producer in params.producers:
             self._publishing.create(room, participant, producer)
-        return self._snapshot(message)
+        return self._join_result(message)
 
-    async def _join_later(
+    async def _join_async(
         self, message: Message, request: JoinRequest, params: Join, join_policy: JoinPolicy | None
     ) -> JoinResult:
-        """Join after asking the application and the media node. If either refuses, nothing has been changed."""
+        """Join after the application's authorization and the media node's answer. If either refuses, nothing has been changed."""
         session = message.session
         try:
             if params.offer is not None:
                 with ProtocolError.prefix_path("offer"):
                     self._negotiation.check(params.offer.sdp, for_peer=False)
             if join_policy is not None:
-                self._keep_waiting(message, request.claims)
+                self._authenticate_while_waiting(message, request.claims)
                 role = self._sessions.role_at(request.room, request.claims)
                 address, id = message.caller.connection.address, self._sessions.new_id("q")
                 request = await authorize_join(join_policy, request, role, address, self._node, id, self._wall())
-                self._check_again(message, request, params)
+                self._recheck_join(message, request, params)
             if params.offer is None:
                 return self._add_participant(message, request, params)
             return await self._negotiate_and_join(message, request, params, params.offer)
@@ -334,26 +342,29 @@ class SessionHandler:
             if not self._joining[request.claims.identity]:
                 del self._joining[request.claims.identity]
 
-    def _check_again(self, message: Message, request: JoinRequest, params: Join) -> None:
-        """Repeat the checks after an asynchronous step. Raise RoomElsewhere, or what `_check` raises."""
+    def _recheck_join(self, message: Message, request: JoinRequest, params: Join) -> None:
+        """Repeat the checks of a join after an `await`. Raise RoomElsewhere if the room has moved, or ProtocolError."""
         if message.session.state not in ("new", "authed"):
             raise ProtocolError("wrong_state", "the session has been resumed or has ended in the meantime")
         if not self._is_here(request.room):
             raise RoomElsewhere(request.room)
-        self._check(message, request, params)
+        self._check_join(message, request, params)
 
     async def _negotiate_and_join(
         self, message: Message, request: JoinRequest, params: Join, offer: JoinOffer
     ) -> JoinResult:
-        """Negotiate, then join. Repeat with another media node if the first is lost or the room has started on another."""
+        """Get the answer to the join's SDP offer, then join.
+
+        Retry if the media node is lost or the room has chosen another one.
+        """
         is_settled = False
         while not is_settled:
             media = self._streams.choose_node(request.room, message.caller.connection)
             handle = TransportHandle(media.node, request.room, request.peer, offer.transport)
             try:
                 with ProtocolError.prefix_path("offer"):
-                    answer = await self._negotiation.offer(media, handle, offer.direction, offer.sdp)
-                self._check_again(message, request, params)
+                    answer = await self._negotiation.ask(media.accept_offer(handle, offer.direction, offer.sdp))
+                self._recheck_join(message, request, params)
                 is_settled = self._streams.may_serve(request.room, media)
                 if is_settled:
                     result = self._add_participant(message, request, params, media)
@@ -371,15 +382,18 @@ class SessionHandler:
         return result
 
     def _resume_session(self, message: Message, claims: Claims, room: str, resume: Resume) -> list[bytes] | None:
-        """Resume the session of a ticket. Return the missed events as SessionManager.resume does."""
+        """Resume the session of a ticket.
+
+        Return the encoded events that the client has missed, or None if it needs a snapshot.
+        """
         try:
             session, missed = self._sessions.resume(
                 message.session, claims.identity, room, resume.ticket, resume.last_seq, resume.epoch
             )
         except ProtocolError:
             if self._directory.may_be_elsewhere():
-                why = "the session may exist on a node that is unreachable right now"
-                raise ProtocolError("unavailable", why, after_ms=RETRY_ELSEWHERE_MS, retry="elsewhere") from None
+                reason = "the session may exist on a node that is unreachable right now"
+                raise ProtocolError("unavailable", reason, after_ms=RETRY_ELSEWHERE_MS, retry="elsewhere") from None
             raise
         message.caller.session = session
         message.caller.connection.authenticated = True
@@ -389,20 +403,20 @@ class SessionHandler:
 
     def _resume(self, message: Message, claims: Claims, room: str, resume: Resume) -> JoinResult:
         missed = self._resume_session(message, claims, room, resume)
-        result = self._snapshot(message)
+        result = self._join_result(message)
         result.resumed = True
-        there, participant = message.room_and_participant
+        joined_room, participant = message.room_and_participant
         if missed is None:
             result.missed = "snapshot"
-            result.messages = there.messages.visible_to(participant)
-            message.work += len(there.log)
+            result.messages = joined_room.messages.visible_to(participant)
+            message.work += len(joined_room.log)
         else:
             result.missed, result.messages = [Raw(event) for event in missed], []
             message.work += len(missed)
-        there.media.announce_failed_transports(participant)  # a snapshot does not contain failed transports
+        joined_room.media.announce_failed_transports(participant)  # a snapshot does not contain failed transports
         return result
 
-    def _snapshot(self, message: Message) -> JoinResult:
+    def _join_result(self, message: Message) -> JoinResult:
         session = message.session
         room, participant = message.room_and_participant
         message.caller.nodes = NO_NODES  # a join result contains the full list
@@ -435,7 +449,7 @@ class SessionHandler:
         )
 
     def _other_nodes(self, message: Message) -> list[str] | None:
-        """Return the alternative nodes for the caller, or None if the list has not changed since the last reply."""
+        """Return the URLs of other nodes for the client's failover, or None if the client's list is still current."""
         caller = message.caller
         nodes = self._directory.nodes(caller.connection.host)
         if not caller.has_outdated_nodes(nodes):
@@ -485,7 +499,7 @@ class SessionHandler:
             room = found
         if params.if_version == room.version:
             return Unchanged(True)
-        message.work = _size(room)
+        message.work = _snapshot_size(room)
         fields = params.fields or ["counts", "peers", "producers"]
         result = RoomInfoResult(room.head, room.version)
         present = room.dispatcher.visible_participants()
@@ -524,6 +538,6 @@ class SessionHandler:
         return int(cursor)
 
 
-def _size(room: Room) -> int:
+def _snapshot_size(room: Room) -> int:
     """Return the number of items in a snapshot of the room, for the rate limit."""
     return len(room.participants) + len(room.media.producers)

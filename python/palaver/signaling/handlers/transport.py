@@ -5,7 +5,7 @@ from __future__ import annotations
 from collections.abc import Awaitable, Callable, Coroutine, Mapping
 from typing import Any, Final
 
-from palaver.protocol.errors import ProtocolError
+from palaver.protocol.errors import ProtocolError, stale_generation
 from palaver.protocol.methods.session import EMPTY, Empty
 from palaver.protocol.methods.transport import (
     DELIVERED,
@@ -42,7 +42,7 @@ RESTART_PAUSE: Final = 5.0
 
 
 MediaRequest = Callable[[MediaNode, TransportHandle], Awaitable[Answer]]
-"""Request to a media node for an answer or an offer."""
+"""Function that asks a media node for an SDP answer or offer on a transport."""
 
 
 class TransportHandler:
@@ -84,7 +84,7 @@ class TransportHandler:
             )
         newest = transport.generation if transport.pending_generation is None else transport.pending_generation
         if newest is not None and params.generation < newest:
-            raise ProtocolError("stale_generation", f"the current generation is {newest}", generation=newest)
+            raise stale_generation(newest)
         if params.generation == transport.generation and transport.answer is not None:
             return transport.answer
         if params.generation == transport.pending_generation:
@@ -99,13 +99,13 @@ class TransportHandler:
         return self._negotiate(room, participant, transport, direction, params.generation, media, request)
 
     def _offer_to_peer(self, room: Room, participant: Participant, params: SdpOffer) -> Delivered:
-        other = self._peer(room, participant, params.to)
+        other = self._target_peer(room, participant, params.to)
         require_media(params.sdp, participant.media_rights)
-        link = self._peer_connection(room, participant, other, params.transport)
-        outcome = link.offer(participant.peer, other.peer, params.generation)
+        connection = self._peer_connection(room, participant, other, params.transport)
+        outcome = connection.offer(participant.peer, other.peer, params.generation)
         if outcome != "repeat":
-            room.negotiation.send_offer(link, participant, other, params.sdp, outcome == "glare")
-            for candidates, end in link.take_early_candidates(participant.peer):
+            room.negotiation.send_offer(connection, participant, other, params.sdp, outcome == "glare")
+            for candidates, end in connection.take_early_candidates(participant.peer):
                 other.session.add_ice_candidate(participant.peer, params.transport, params.generation, candidates, end)
         return DELIVERED
 
@@ -126,12 +126,12 @@ class TransportHandler:
             return media.make_offer(handle, params.restart)
 
         work = self._negotiate(room, participant, transport, "recv", generation, media, request)
-        return self._offered(transport, work)
+        return self._await_offer(transport, work)
 
-    async def _offered(
+    async def _await_offer(
         self, transport: WebRtcTransport, work: Coroutine[Any, Any, SdpOfferResult]
     ) -> RequestOfferResult:
-        """Return the media node's offer, and expect its answer."""
+        """Wait for the media node's offer, and mark the transport as waiting for the client's answer."""
         offer = await work
         transport.answer, transport.awaits_answer = None, True
         return RequestOfferResult(offer.sdp, offer.generation, offer.ice_servers, offer.consumers)
@@ -147,25 +147,25 @@ class TransportHandler:
         request: MediaRequest,
     ) -> Coroutine[Any, Any, SdpOfferResult]:
         """Let the media node answer or create an offer of this generation."""
-        before, transport.direction = transport.direction, direction
+        old_direction, transport.direction = transport.direction, direction
         transport.pending_generation = generation
         transport.offers_in_flight += 1
 
         async def work() -> SdpOfferResult:
             try:
-                found, answer = await self._ask_media(room, participant, transport.id, media, request)
+                responder, answer = await self._ask_media(room, participant, transport.id, media, request)
             except BaseException:
                 _finish_offer(transport, generation)
-                transport.direction = before
+                transport.direction = old_direction
                 if transport.is_unused and participant.transports.get(transport.id) is transport:
                     room.media.close_transport(participant, transport)
                 raise
             _finish_offer(transport, generation)
-            return self._settle(room, participant, transport, generation, found, answer)
+            return self._store_result(room, participant, transport, generation, responder, answer)
 
         return work()
 
-    def _settle(
+    def _store_result(
         self,
         room: Room,
         participant: Participant,
@@ -191,7 +191,7 @@ class TransportHandler:
         transport.generation, transport.answer, transport.fingerprints = generation, result, None
         transport.awaits_answer = False
         for candidates, end in transport.early_candidates.take(generation):
-            media.add_candidates(handle, _as_init(candidates, end))
+            media.add_candidates(handle, _as_candidate_objects(candidates, end))
         return result
 
     async def _ask_media(
@@ -217,25 +217,22 @@ class TransportHandler:
         room, participant = message.room_and_participant
         self._negotiation.check(params.sdp, for_peer=params.to is not None)
         if params.to is None:
-            transport = participant.transports.get(params.transport)
-            if transport is None:
-                raise ProtocolError("not_found", "you have no such transport", path="$.transport")
+            transport = _existing_transport(participant, params.transport)
             if not transport.awaits_answer:
                 raise ProtocolError("wrong_state", "there is no open offer from the media node to answer")
             if params.generation != transport.generation:
-                current = transport.generation
-                raise ProtocolError("stale_generation", f"the current generation is {current}", generation=current)
+                raise stale_generation(transport.generation)
             media = self._streams.assign_node(room, message.caller.connection)
             return self._answer_media(media, room.media.handle(participant, transport.id), transport, params)
-        other = self._peer(room, participant, params.to)
-        link = room.negotiation.connections.find(params.transport, participant.peer, other.peer)
-        if link is None:
+        other = self._target_peer(room, participant, params.to)
+        connection = room.negotiation.connections.find(params.transport, participant.peer, other.peer)
+        if connection is None:
             raise ProtocolError("wrong_state", "there is no open offer from that peer to answer")
-        if link.filtered is not None and link.filtered.rights == NO_MEDIA:
+        if connection.filtered is not None and connection.filtered.rights == NO_MEDIA:
             # The other side was offered no media.
             require_media(params.sdp, participant.media_rights)
-        if link.answer(participant.peer, other.peer, params.generation):
-            room.negotiation.send_answer(link, participant, other, params.sdp)
+        if connection.answer(participant.peer, other.peer, params.generation):
+            room.negotiation.send_answer(connection, participant, other, params.sdp)
         return EMPTY
 
     async def _answer_media(
@@ -255,10 +252,11 @@ class TransportHandler:
         transport = self._publishing.transport(room, participant, params.transport)
         if params.generation == transport.generation:
             media = self._streams.assign_node(room, message.caller.connection)
-            media.add_candidates(room.media.handle(participant, transport.id), _as_init(params.candidates, params.end))
+            media.add_candidates(
+                room.media.handle(participant, transport.id), _as_candidate_objects(params.candidates, params.end)
+            )
         elif transport.generation is not None and params.generation < transport.generation:
-            current = transport.generation
-            raise ProtocolError("stale_generation", f"the current generation is {current}", generation=current)
+            raise stale_generation(transport.generation)
         elif not transport.early_candidates.add(params.generation, params.candidates, params.end, message.now):
             raise ProtocolError("limit", f"at most {MAX_EARLY_CANDIDATES} candidates can be sent before their offer")
         return EMPTY
@@ -266,11 +264,11 @@ class TransportHandler:
     def _candidates_to_peer(
         self, message: Message, room: Room, participant: Participant, params: IceCandidate
     ) -> Empty:
-        other = self._peer(room, participant, params.to)
-        link = self._peer_connection(room, participant, other, params.transport)
-        if link.admit_candidates(participant.peer, params.generation, params.candidates, params.end, message.now):
+        other = self._target_peer(room, participant, params.to)
+        connection = self._peer_connection(room, participant, other, params.transport)
+        if connection.admit_candidates(participant.peer, params.generation, params.candidates, params.end, message.now):
             other.session.add_ice_candidate(
-                participant.peer, params.transport, link.generation, params.candidates, params.end
+                participant.peer, params.transport, connection.generation, params.candidates, params.end
             )
         return EMPTY
 
@@ -278,18 +276,16 @@ class TransportHandler:
         """Return new TURN credentials and the generation for the offer that restarts ICE (RFC 8445 § 2.4)."""
         room, participant = message.room_and_participant
         if params.to is not None:
-            other = self._peer(room, participant, params.to)
-            link = room.negotiation.connections.find(params.transport, participant.peer, other.peer)
-            if link is None:
+            other = self._target_peer(room, participant, params.to)
+            connection = room.negotiation.connections.find(params.transport, participant.peer, other.peer)
+            if connection is None:
                 raise ProtocolError("not_found", "there is no such connection to that peer", path="$.transport")
-            self._limit_restarts(link.restarts, message.now)
-            link.mark_changed()
-            generation = link.generation + 1
+            self._limit_restarts(connection.restarts, message.now)
+            connection.mark_changed()
+            generation = connection.generation + 1
             other.session.send_restart(participant.peer, params.transport, generation, params.reason)
         else:
-            transport = participant.transports.get(params.transport)
-            if transport is None:
-                raise ProtocolError("not_found", "you have no such transport", path="$.transport")
+            transport = _existing_transport(participant, params.transport)
             self._limit_restarts(transport.restarts, message.now)
             generation = 1 if transport.generation is None else transport.generation + 1
         return IceRestartResult(generation, self._streams.ice_servers(participant.identity))
@@ -309,33 +305,33 @@ class TransportHandler:
     def connect(self, message: Message, params: ConnectTransport) -> ConnectTransportResult:
         room, participant = message.room_and_participant
         transport = self._publishing.transport(room, participant, params.transport)
-        shown = frozenset(
+        fingerprints = frozenset(
             f"{fingerprint.algorithm} {fingerprint.value}".upper()
             if isinstance(fingerprint, DtlsFingerprint)
             else fingerprint.upper()
             for fingerprint in params.dtls.fingerprints
         )
-        if transport.fingerprints is not None and transport.fingerprints != shown:
+        if transport.fingerprints is not None and transport.fingerprints != fingerprints:
             raise ProtocolError("conflict", "a different fingerprint requires a new generation", path="$.dtls")
-        transport.fingerprints = shown
+        transport.fingerprints = fingerprints
         return ConnectTransportResult(transport.state)
 
     def _peer_connection(
         self, room: Room, participant: Participant, other: Participant, transport: str
     ) -> PeerConnection:
         """Return the peer-to-peer connection with another participant, creating it if needed. Raise ProtocolError limit."""
-        link = room.negotiation.connections.find(transport, participant.peer, other.peer)
-        if link is None:
+        connection = room.negotiation.connections.find(transport, participant.peer, other.peer)
+        if connection is None:
             if participant.peer_connections_opened >= self._settings.limits.transports_per_peer:
                 raise ProtocolError(
                     "limit",
                     f"a participant can have at most {self._settings.limits.transports_per_peer} peer-to-peer "
                     "connections",
                 )
-            link = room.negotiation.connect(transport, participant, other)
-        return link
+            connection = room.negotiation.connect(transport, participant, other)
+        return connection
 
-    def _peer(self, room: Room, participant: Participant, to: str | None) -> Participant:
+    def _target_peer(self, room: Room, participant: Participant, to: str | None) -> Participant:
         if to is None:
             raise ProtocolError("invalid_params", "a peer-to-peer message must contain the peer", path="$.to")
         if participant.hidden:
@@ -352,6 +348,12 @@ class TransportHandler:
         return other
 
 
+def _existing_transport(participant: Participant, id: str) -> WebRtcTransport:
+    if id not in participant.transports:
+        raise ProtocolError("not_found", "you have no such transport", path="$.transport")
+    return participant.transports[id]
+
+
 def _finish_offer(transport: WebRtcTransport, generation: int) -> None:
     """Record that an offer has been answered or has failed."""
     transport.offers_in_flight -= 1
@@ -359,7 +361,7 @@ def _finish_offer(transport: WebRtcTransport, generation: int) -> None:
         transport.pending_generation = None
 
 
-def _as_init(candidates: list[Candidate | str], end: bool) -> list[Candidate]:
+def _as_candidate_objects(candidates: list[Candidate | str], end: bool) -> list[Candidate]:
     """Return all candidates as objects. An empty candidate marks the end (RFC 8838 § 14)."""
-    whole = [candidate if isinstance(candidate, Candidate) else Candidate(candidate) for candidate in candidates]
-    return [*whole, Candidate("")] if end else whole
+    objects = [candidate if isinstance(candidate, Candidate) else Candidate(candidate) for candidate in candidates]
+    return [*objects, Candidate("")] if end else objects
