@@ -126,11 +126,11 @@ file_owner: reason_of=explain_file_error
 gateway.client_gateway: gateway.adoption gateway.farewell gateway.pull_handler ANSWER_SECONDS=LAST_CLOSE_SECONDS
     Adoption=AdoptedSocketProtocol Leaver=Item NOWHERE=SHUTDOWN_REASON PullHandler=QueueingHandler
     STEP_SECONDS=MIN_STEP_SECONDS farewell=redirect_reason leave_in_turn=run_staggered
-gateway.close_codes: BadClose=InvalidCloseFrame Close=CloseFrame may_be_sent=is_sendable
-gateway.connection: gateway.frame_reader Receiver=FrameHandler
+gateway.connection: gateway.frame_reader Receiver=WebSocketConnection
 gateway.connection_table: gateway.table gateway.timer_wheel Due=TimerEntry MANY=BUSY_CONNECTIONS
     MAX_PAUSE=MAX_TICK_SECONDS MAX_PAUSE_AMONG_MANY=MAX_TICK_SECONDS_WHEN_BUSY
 gateway.discard_protocol: gateway.drain Drain=DiscardProtocol Ending=ClosingConnection
+gateway.frames: gateway.close_codes BadClose=InvalidCloseFrame Close=CloseFrame may_be_sent=is_sendable
 gateway.handshake: Wish=UpgradeOptions answer_to=answer_request closer_look=answer_request_slow_path
     head_is_hopeless=cannot_be_http too_large=head_too_large
 gateway.handshake_advice: gateway.advice about_bytes=advice_for_first_bytes about_tls=advice_for_tls_error
@@ -179,7 +179,7 @@ links.port: routing.ports
 links.tcp: cluster.link_dialler cluster.links Links=ClusterLinks
 listening: takes_both=is_dual_stack why_not=explain_bind_error
 media: AiortcMediaNode=palaver.media.node.AiortcMediaNode
-media.aiortc_connection: media.link CONNECT_SECONDS=palaver.media.connection.CONNECT_SECONDS Link=AiortcConnection
+media.node: media.link CONNECT_SECONDS=palaver.media.connection.CONNECT_SECONDS Link=AiortcConnection
 nats_client: NatsTrouble=NatsConnectionError
 node: HURRY_SECONDS=QUICK_CLOSE_SECONDS
 node.admin: node_admin admin_of=create_admin
@@ -239,7 +239,7 @@ rooms.timers: Timers=TimerQueue
 rtc: Agreement=NegotiatedSections NothingUsable=NoUsableMedia Outlet=SenderTrack rejection=reject_all
     whole_answer=complete_answer with_loopback=addresses_with_loopback
 rtc.addresses: gathering_on=gather_on replaceable=original_function with_loopback=addresses_with_loopback
-rtc.connection: rtc.task_watch Made=TaskSource tasks_watched=watch_tasks
+rtc.connection: rtc.candidates rtc.task_watch Made=TaskSource tasks_watched=watch_tasks
 rtc.fanout: rtc.pictures Outlet=SenderTrack Pictures=FrameCopier
 rtc.timeline: Stamper=TimelineConverter
 sdp: Agreement=NegotiatedSections NothingUsable=NoUsableMedia rejection=reject_all whole_answer=complete_answer

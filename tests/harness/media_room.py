@@ -52,4 +52,4 @@ def break_connection(link: NativeConnection) -> None:
 
 
 def server_connection(node: RunningNode, transport: str) -> NativeConnection:
-    return next(t.link for t in node.node.media._transports.values() if t.handle.transport == transport)
+    return next(t.connection for t in node.node.media._transports.values() if t.handle.transport == transport)

@@ -31,7 +31,7 @@ async def test_a_new_connection_is_taken_while_the_one_before_is_still_closing()
         again = Peer(node, "alice")
         again.sending.addTransceiver(TestPicture(), "sendonly")
         await again.sending.setLocalDescription(await again.sending.createOffer())
-        ending = node._transports[alice.send].link
+        ending = node._transports[alice.send].connection
         closing = asyncio.ensure_future(ending._pc.close())
         await asyncio.sleep(0)
         answer = await node.accept_offer(alice.send, "send", again.sending.localDescription.sdp)

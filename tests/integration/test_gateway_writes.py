@@ -14,6 +14,7 @@ from typing import Any
 import pytest
 
 from palaver.gateway import ClientGateway
+from palaver.gateway.connection import ConnectionState
 from palaver.gateway.connection_table import WRITE_BYTES
 from unit.gateway.raw_websocket import (
     PATIENCE,
@@ -173,7 +174,7 @@ def test_a_peer_that_answers_our_close_and_resets_is_no_failure(
             await handler.until(lambda: handler.ended == [1000])
             await asyncio.get_running_loop().sock_sendall(leaving.socket, close_frame(1000))
             leaving.reset()  # its CLOSE can still be read, and the socket cannot be shut down any more
-            await until(lambda: leaving.connection._is_peer_done)
+            await until(lambda: leaving.connection._state is not ConnectionState.CLOSING)
             handler.connections[1].send(message)
             assert await other.message() == message
             await until(lambda: gateway.counters.connections_open == 1)

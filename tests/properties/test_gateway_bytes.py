@@ -12,7 +12,7 @@ from hypothesis import HealthCheck, example, given, settings
 from hypothesis import strategies as st
 
 from palaver.gateway import ClientGateway
-from palaver.gateway.close_codes import CloseFrame, close_payload, is_sendable, parse_close
+from palaver.gateway.frames import CloseFrame, close_payload, is_sendable, parse_close
 from palaver.gateway.handshake import HealthProbe, Refusal, Upgrade, answer_request, answer_request_slow_path
 from palaver.gateway.policy import HandshakePolicy
 from palaver.protocol.codec import BINARY, TEXT

@@ -11,10 +11,10 @@ from typing import Any, Final, TypeVar, cast
 
 from palaver.acceptor import Acceptor, Address
 from palaver.errors import StartError
-from palaver.gateway.close_codes import MAX_REASON_BYTES
 from palaver.gateway.connection import WebSocketConnection
 from palaver.gateway.connection_table import ConnectionTable, RefusalReporter, Socket, log
 from palaver.gateway.counters import GatewayCounters
+from palaver.gateway.frames import MAX_REASON_BYTES
 from palaver.gateway.inbox import MAX_PENDING_CONNECTIONS, ClosableQueue, Inbox
 from palaver.gateway.message_handler import Message, MessageHandler, batch_receiver
 from palaver.gateway.policy import HandshakePolicy, normal_address
@@ -28,7 +28,7 @@ from palaver.signaling.ports import Connection
 
 
 class AdoptedSocketProtocol(asyncio.BufferedProtocol):
-    """Protocol that turns a socket descriptor into an authenticated connection. `adopted` is called before any data is read."""
+    """asyncio protocol for a WebSocket that another process has handed over. Calls `adopted` before any data is read."""
 
     def __init__(
         self,
@@ -66,7 +66,7 @@ class AdoptedSocketProtocol(asyncio.BufferedProtocol):
 
 
 MIN_STEP_SECONDS: Final = 0.05
-"""Minimum interval between two groups of disconnected clients, in seconds."""
+"""Minimum interval between two batches of disconnects during a drain, in seconds."""
 LAST_CLOSE_SECONDS: Final = 1.0
 """Time that a drain waits for the last closing handshakes, in seconds. Covers a round trip on a bad network."""
 SHUTDOWN_REASON: Final = "the node shuts down"
@@ -74,14 +74,14 @@ SHUTDOWN_REASON: Final = "the node shuts down"
 Item = TypeVar("Item")
 
 
-def redirect_reason(alternatives: Sequence[str], turn: int) -> str:
-    """Return a close reason, "go to URL URL …", with as many URLs as fit. `turn` rotates the list to distribute the clients.
+def redirect_reason(alternatives: Sequence[str], rotation: int) -> str:
+    """Return a close reason, "go to URL URL …", with as many URLs as fit. `rotation` rotates the list to distribute the clients.
 
     Clients look for words that begin with ws:// or wss:// and try the URLs in this order.
     """
     if not alternatives:
         return SHUTDOWN_REASON
-    start = turn % len(alternatives)
+    start = rotation % len(alternatives)
     reason = "go to"
     for url in (*alternatives[start:], *alternatives[:start]):
         if len(reason) + 1 + len(url) <= MAX_REASON_BYTES:
@@ -103,7 +103,7 @@ _TRY_AGAIN_LATER = 1013
 
 
 class QueueingHandler:
-    """Handler that fills `accepted` and the inbox of each connection. Both queues are bounded."""
+    """Default message handler, which queues connections for `accept` and messages for `receive`. Both queues are bounded."""
 
     def __init__(self) -> None:
         self.accepted: ClosableQueue[WebSocketConnection] = ClosableQueue()
@@ -128,7 +128,7 @@ class QueueingHandler:
 
 
 def _socket(connection: Connection) -> WebSocketConnection:
-    assert isinstance(connection, WebSocketConnection), "the gateway makes no other connections"
+    assert isinstance(connection, WebSocketConnection), "the gateway only creates WebSocketConnections"
     return connection
 
 
@@ -230,20 +230,20 @@ class ClientGateway:
         host = self.settings.host if host is None else host
         port = self.settings.port if port is None else port
         self.table.start()
-        at = port
+        failing_port = port
         try:
             if own_port is not None:
-                at = own_port
+                failing_port = own_port
                 # The supervisor keeps this port reserved, so it must be bound as a shared port.
                 await self._acceptor.listen(host, own_port, shared=True)
-                at = port
+                failing_port = port
             if listeners:
                 self._address = self._acceptor.accept_from(listeners)
             else:
                 self._address = await self._acceptor.listen(host, port, shared=own_port is not None)
         except OSError as error:
             self.table.stop()
-            raise StartError(explain_bind_error("gateway", host, at, error)) from error
+            raise StartError(explain_bind_error("gateway", host, failing_port, error)) from error
 
     def prepare(self, settings: GatewaySettings, *, token_in_query: bool = False) -> Callable[[], None]:
         """Validate new settings and return a function that applies them, which cannot fail. Raises SettingsError.
@@ -319,9 +319,9 @@ class ClientGateway:
         await run_staggered(list(table.sockets), lambda socket: socket.close(code, reason), spread_seconds)
         for half_open in list(table.half_open):
             half_open.handle_deadline(table.clock())
-        patience = table.close_seconds + table.linger_seconds if patience_seconds is None else patience_seconds
+        timeout = table.close_seconds + table.linger_seconds if patience_seconds is None else patience_seconds
         try:
-            async with asyncio.timeout(patience):
+            async with asyncio.timeout(timeout):
                 await table.wait_until_empty()
         except TimeoutError:
             table.abort_all()
@@ -364,11 +364,11 @@ class ClientGateway:
         return self._policy.client_address(normal_address(peer) or "", hops)
 
     def capacity_refusal(self, address: str) -> Refusal | None:
-        """Return why no further client from an address is accepted at the moment, or None if it is."""
+        """Return the HTTP refusal for a new client from this address if the gateway is full or draining; otherwise None."""
         return capacity_refusal(self.table, address)
 
     def handle_upgrade(self, transport: asyncio.Transport, head: bytes) -> None:
-        """Process a request that arrived at another port of this process. `head` has no final blank line."""
+        """Handle a WebSocket upgrade request that arrived at another port of this process. `head` has no final blank line."""
         peer = transport.get_extra_info("peername")[0]
         PendingUpgrade(self.table, self._policy, self._connected, peer).handle_request(transport, head)
 

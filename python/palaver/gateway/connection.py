@@ -5,13 +5,23 @@ from __future__ import annotations
 import asyncio
 from collections.abc import Callable
 from enum import Enum, auto
-from typing import Final, Protocol, Self
+from typing import Final, Self
 
 from palaver.core import FrameError, MessageSizeError
-from palaver.gateway.close_codes import ABNORMAL, CloseFrame, InvalidCloseFrame, is_sendable, parse_close
 from palaver.gateway.connection_table import ConnectionTable
 from palaver.gateway.discard_protocol import DiscardProtocol
-from palaver.gateway.frames import CLOSE, PING, PONG, close_frame, control_frame
+from palaver.gateway.frames import (
+    ABNORMAL,
+    CLOSE,
+    PING,
+    PONG,
+    CloseFrame,
+    InvalidCloseFrame,
+    close_frame,
+    control_frame,
+    is_sendable,
+    parse_close,
+)
 from palaver.gateway.handshake_advice import LONG_TOKEN
 from palaver.gateway.inbox import Inbox
 from palaver.gateway.keepalive import KeepaliveAction, keepalive_action
@@ -20,49 +30,18 @@ from palaver.native import FrameParser, Outbox
 from palaver.protocol.close_codes import CloseCode
 from palaver.protocol.codec import BINARY, TEXT, data_frame
 from palaver.signaling.message import RateLimiter
-from palaver.signaling.ports import Connection, FastPathHandler
-
-
-class FrameHandler(Connection, Protocol):
-    """Connection that receives the parsed frames."""
-
-    is_open: bool
-
-    def pong(self, payload: bytes) -> None:
-        """Answer a ping."""
-
-    def peer_closed(self, close: CloseFrame) -> None:
-        """Handle a valid CLOSE frame from the peer of an open connection."""
-
-    def close_acknowledged(self) -> None:
-        """Handle the peer's answer to our CLOSE frame."""
-
-    def fail(self, code: CloseCode, reason: str) -> None:
-        """Fail the connection after a protocol error (RFC 6455 § 7.1.7)."""
-
-    def reject_oversized(self) -> None:
-        """Close the connection because of a message over the current size limit."""
-
-    def lost(self) -> None: ...
-
-    def pause_for_inbox(self) -> None: ...
-
-    def resume_after_inbox(self) -> None: ...
-
-    def pause_writing(self) -> None: ...
-
-    def resume_writing(self) -> None: ...
+from palaver.signaling.ports import FastPathHandler
 
 
 class FrameReader(asyncio.BufferedProtocol):
-    """Protocol of a WebSocket after the upgrade. Parses frames and passes whole messages to the table's `deliver`.
+    """asyncio protocol of an upgraded WebSocket. Parses frames and passes whole messages to the message handler.
 
     All sockets share one read buffer. A connection allocates memory only while it has an incomplete frame or message.
     """
 
     __slots__ = (
+        "_connection",
         "_control_frames",
-        "_handler",
         "_has_activity",
         "_is_binary_known",
         "_parser",
@@ -70,11 +49,11 @@ class FrameReader(asyncio.BufferedProtocol):
         "awaits_pong",
     )
 
-    def __init__(self, receiver: FrameHandler, table: ConnectionTable) -> None:
+    def __init__(self, connection: WebSocketConnection, table: ConnectionTable) -> None:
         self._table = table
-        self._handler = receiver
+        self._connection = connection
         self._parser = FrameParser()
-        self._is_binary_known = False  # `receiver.binary` is set with the first message
+        self._is_binary_known = False  # `connection.binary` is set with the first message
         self._control_frames: RateLimiter | None = None
         self._has_activity = True
         self.awaits_pong = False
@@ -90,9 +69,9 @@ class FrameReader(asyncio.BufferedProtocol):
         if not self._may_read():
             self._defer(buffer[:nbytes])
             return
-        fast = self._handler.fast_path
-        if fast is not None and self._parser.is_between_messages:
-            taken = self._read_fast_path(fast, buffer, nbytes)
+        fast_path = self._connection.fast_path
+        if fast_path is not None and self._parser.is_between_messages:
+            taken = self._read_fast_path(fast_path, buffer, nbytes)
         if taken < nbytes:
             self._read(buffer, taken, nbytes)
 
@@ -100,20 +79,20 @@ class FrameReader(asyncio.BufferedProtocol):
         return False
 
     def connection_lost(self, exc: Exception | None) -> None:
-        self._handler.lost()
+        self._connection.lost()
 
     def pause_writing(self) -> None:
-        self._handler.pause_writing()
+        self._connection.pause_writing()
 
     def resume_writing(self) -> None:
-        self._handler.resume_writing()
+        self._connection.resume_writing()
 
     # --- what the connection calls ---
 
     def release(self) -> None:
-        """Release the connection after the socket was closed."""
+        """Drop deferred data and the reference to the connection, after the socket was closed."""
         self._table.deferred_data.pop(self, None)
-        del self._handler
+        del self._connection
 
     def feed(self, data: bytes) -> None:
         """Process data that arrived together with the upgrade request."""
@@ -123,9 +102,9 @@ class FrameReader(asyncio.BufferedProtocol):
             self._defer(data)
 
     def feed_deferred(self, data: bytes) -> None:
-        """Process data from `ConnectionTable.deferred_data`, and resume reading from the socket."""
+        """Process data that was set aside while the gateway was not allowed to read, and resume reading from the socket."""
         self._read(data, 0, len(data))
-        self._handler.resume_after_inbox()
+        self._connection.resume_after_inbox()
 
     @property
     def is_between_messages(self) -> bool:
@@ -135,10 +114,10 @@ class FrameReader(asyncio.BufferedProtocol):
     def restore(self, binary: bool) -> None:
         """Continue a connection from another process. `binary`: the client sends binary frames, not text."""
         self._parser = FrameParser(binary)
-        self._handler.binary = binary
+        self._connection.binary = binary
 
     def record_activity(self) -> None:
-        """Record other evidence that the client is alive."""
+        """Count the client as alive for the next keepalive check, although no data has arrived."""
         self._has_activity = True
 
     def take_activity(self) -> bool:
@@ -148,7 +127,7 @@ class FrameReader(asyncio.BufferedProtocol):
 
     def max_message_bytes(self) -> int:
         settings = self._table.settings
-        if self._handler.authenticated:
+        if self._connection.authenticated:
             return settings.max_message_bytes
         return settings.max_message_bytes_before_auth
 
@@ -156,20 +135,20 @@ class FrameReader(asyncio.BufferedProtocol):
 
     def _may_read(self) -> bool:
         may_read = self._table.may_read
-        return may_read is None or may_read() or not self._handler.is_open
+        return may_read is None or may_read() or not self._connection.is_open
 
     def _defer(self, data: bytes | memoryview) -> None:
         deferred = self._table.deferred_data
         deferred[self] = deferred.get(self, b"") + data
-        self._handler.pause_for_inbox()
+        self._connection.pause_for_inbox()
 
-    def _read_fast_path(self, fast: FastPathHandler, buffer: memoryview, size: int) -> int:
+    def _read_fast_path(self, fast_path: FastPathHandler, buffer: memoryview, size: int) -> int:
         """Pass data to the fast path and return the number of bytes that were processed there."""
         table = self._table
         try:
-            taken, messages, payload = fast.take(buffer, size, table.settings.max_message_bytes)
+            taken, messages, payload = fast_path.take(buffer, size, table.settings.max_message_bytes)
         except Exception:
-            table.handler_failed(self._handler)
+            table.handler_failed(self._connection)
             return 0
         counters = table.counters
         counters.messages_in += messages
@@ -177,42 +156,42 @@ class FrameReader(asyncio.BufferedProtocol):
         return taken
 
     def _read(self, buffer: bytes | memoryview, start: int, end: int) -> None:
-        receiver, table, parser = self._handler, self._table, self._parser
+        connection, table, parser = self._connection, self._table, self._parser
         while start < end:
             try:
                 start, messages, payload, control = parser.parse(
                     buffer, start, end, self.max_message_bytes(), table.settings.max_fragments
                 )
             except MessageSizeError:
-                return receiver.reject_oversized()
+                return connection.reject_oversized()
             except FrameError as error:
-                return receiver.fail(CloseCode(error.close_code), str(error))
-            if messages and receiver.is_open:
+                return connection.fail(CloseCode(error.close_code), str(error))
+            if messages and connection.is_open:
                 if not self._is_binary_known:
                     self._is_binary_known = True
-                    receiver.binary = bool(parser.binary)
+                    connection.binary = bool(parser.binary)
                 counters = table.counters
                 counters.messages_in += len(messages)
                 counters.bytes_in += payload
-                table.deliver(receiver, messages)
+                table.deliver(connection, messages)
             if control is not None:
                 opcode, data = control
                 if opcode == CLOSE:
                     return self._handle_close(data)  # data after a CLOSE frame is ignored (§ 5.5.1)
-                if receiver.is_open:
+                if connection.is_open:
                     self._handle_ping_or_pong(opcode, data)
 
     def _handle_close(self, payload: bytes) -> None:
         """Handle a CLOSE frame, either the peer's first or its answer to ours."""
-        receiver = self._handler
-        if not receiver.is_open:
-            receiver.close_acknowledged()
+        connection = self._connection
+        if not connection.is_open:
+            connection.close_acknowledged()
             return
         close = parse_close(payload)
         if isinstance(close, InvalidCloseFrame):
-            receiver.fail(close.code, close.reason)
+            connection.fail(close.code, close.reason)
         else:
-            receiver.peer_closed(close)
+            connection.peer_closed(close)
 
     def _handle_ping_or_pong(self, opcode: int, payload: bytes) -> None:
         table = self._table
@@ -220,10 +199,10 @@ class FrameReader(asyncio.BufferedProtocol):
             rate = table.settings.control_frames_per_second
             self._control_frames = RateLimiter(rate, rate)
         if self._control_frames.admit(table.clock()) > 0:
-            self._handler.fail(CloseCode.RATE_LIMITED, "too many pings or pongs")
+            self._connection.fail(CloseCode.RATE_LIMITED, "too many pings or pongs")
         elif opcode == PING:
             table.counters.pings_in += 1
-            self._handler.pong(payload)
+            self._connection.pong(payload)
         else:
             table.counters.pongs_in += 1
             table.counters.pongs_unsolicited += not self.awaits_pong
@@ -231,16 +210,16 @@ class FrameReader(asyncio.BufferedProtocol):
 
 
 class ConnectionState(Enum):
-    """Progress of a connection towards its end. `TRANSITIONS` contains all changes."""
+    """State of a WebSocket connection, from open through the closing handshake to closed."""
 
     OPEN = auto()
     """Messages are sent and received. The only state in which reading may be paused."""
     CLOSING = auto()
     """Our CLOSE frame is queued or sent, and the peer's is awaited. Messages from the peer are discarded."""
     FLUSHING = auto()
-    """Nothing more is expected from the peer, and incoming data is discarded unparsed. The queue is still being sent."""
+    """State in which incoming data is discarded and the rest of the send queue is still being written."""
     LINGERING = auto()
-    """Everything was sent. The peer must close its half of the connection within `linger_seconds`."""
+    """State after everything was sent, in which the peer must close its half of the TCP connection within `linger_seconds`."""
     CLOSED = auto()
     """The socket is lost, or belongs to another process."""
 
@@ -346,7 +325,7 @@ class WebSocketConnection(Outbox):
         self._reader = FrameReader(self, table)
         self._state = ConnectionState.OPEN
         self.is_open = True
-        """Whether the state is OPEN. An attribute of its own, because every message reads it."""
+        """Whether the state is OPEN. Stored separately for speed, because every message reads it."""
         self._close_code = ABNORMAL
         self._is_end_reported = False  # `disconnected` was called
         self._is_transport_blocked = False  # the transport still buffers part of the last write
@@ -408,7 +387,7 @@ class WebSocketConnection(Outbox):
         return self._reader
 
     def adopt(self, descriptor: int, binary: bool) -> None:
-        """Take over a socket from another process, which has verified the client's token."""
+        """Take over a socket from another process that has verified the client's token."""
         self.authenticated = True
         self.attach(descriptor)
         self._reader.restore(binary)
@@ -436,7 +415,10 @@ class WebSocketConnection(Outbox):
         return True
 
     def admit_frame(self, size: int, droppable: bool) -> bool:
-        """Return whether a message may join a long queue or a blocked transport. Applies the limits for slow readers."""
+        """Return whether a frame may be queued although the client lags.
+
+        Drops the frame or closes the connection at the limits.
+        """
         if not self.is_open:
             return False
         table = self._table
@@ -460,11 +442,12 @@ class WebSocketConnection(Outbox):
         return False
 
     def reject_oversized(self) -> None:
-        most = self._reader.max_message_bytes()
-        reason = f"message of more than {most} bytes"
+        """Fail the connection with code 1009 because a message exceeds the size limit."""
+        limit = self._reader.max_message_bytes()
+        reason = f"message of more than {limit} bytes"
         if not self.authenticated:
             reason += " before authentication (gateway.max_message_bytes_before_auth)"
-            self._table.refusal_log.warn("first message", LONG_TOKEN % most, self.address, FIRST_MESSAGE)
+            self._table.refusal_log.warn("first message", LONG_TOKEN % limit, self.address, FIRST_MESSAGE)
             self._table.report_refusal(self.address, "too_large", reason)
         self.fail(CloseCode.TOO_BIG, reason)
 
@@ -477,7 +460,7 @@ class WebSocketConnection(Outbox):
             self._close_our_half()
 
     def write(self, piece: bytes) -> None:
-        """Write the rest of the data that the socket did not accept in a direct write through the transport."""
+        """Pass data that a direct write to the socket left over to the asyncio transport, which buffers it."""
         try:
             self._transport.write(piece)
         except RuntimeError:  # the transport was closed by asyncio, and `lost` will follow
@@ -572,12 +555,7 @@ class WebSocketConnection(Outbox):
             self._send_close(code, reason)
             self._report_end_soon()
 
-    # --- endings ---
-
-    @property
-    def _is_peer_done(self) -> bool:
-        """Whether nothing more is expected from the peer. Only tests read this."""
-        return self._state not in (ConnectionState.OPEN, ConnectionState.CLOSING)
+    # --- closing ---
 
     def _transition(self, event: ConnectionEvent) -> bool:
         """Enter the next state. Return False if the event has no effect in the current one."""
@@ -619,7 +597,7 @@ class WebSocketConnection(Outbox):
             self.abort()
 
     def _report_end_soon(self) -> None:
-        """Report the end in the next turn of the loop, because the caller may be the handler itself."""
+        """Call the handler's `disconnected` in the next turn of the event loop, because the caller may be the handler itself."""
         self._table.loop.call_soon(self._report_end)
 
     def _report_end(self) -> None:

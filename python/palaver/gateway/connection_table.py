@@ -20,7 +20,7 @@ from palaver.signaling.ports import Connection
 
 
 class TimerEntry(Protocol):
-    """Object with a deadline."""
+    """Object with a deadline in a TimerWheel."""
 
     wheel_slot: int
     """Slot of the wheel that contains the object, or -1. Only the wheel may change it."""
@@ -75,9 +75,9 @@ class TimerWheel:
                 if deadline > now or slot.get(entry) != deadline:
                     continue  # a later deadline, or changed by `handle_deadline` of a previous entry
                 self.discard(entry)
-                following = entry.handle_deadline(now)
-                if following is not None:
-                    self.set(entry, following)
+                next_deadline = entry.handle_deadline(now)
+                if next_deadline is not None:
+                    self.set(entry, next_deadline)
 
     def _tick_of(self, moment: float) -> int:
         return int(moment / self.tick)
@@ -88,20 +88,20 @@ log = logging.getLogger("palaver.gateway")
 READ_BYTES = 16 * 1024
 """Maximum number of bytes read from a client at once, so that others get their turn. Large enough for a browser's SDP."""
 WRITE_BYTES = 128 * 1024
-"""Approximate maximum number of bytes in one write. Data in the transport's buffer cannot be discarded if the client is slow."""
+"""Approximate maximum size of one write, in bytes. Bounds the data in the transport's buffer, which cannot be shed."""
 MAX_TICK_SECONDS = 0.25
 """Maximum interval between two checks of the deadlines, in seconds."""
 MAX_TICK_SECONDS_WHEN_BUSY = 0.02
-"""Maximum interval between two checks of the deadlines with at least MANY connections, in seconds. Shorter intervals bundle less
-work, so that other clients wait less: with 15,000 idle clients, 0.2 ms instead of 1 to 3 ms. On a node with few connections
-they would only cost CPU time, 7 ms per second."""
+"""Maximum interval between two checks of the deadlines with at least BUSY_CONNECTIONS, in seconds. Shorter intervals batch less
+work, so that clients wait less: with 15,000 idle clients, 0.2 ms instead of 1 to 3 ms. On a node with few connections they would
+only cost CPU time, 7 ms per second."""
 BUSY_CONNECTIONS = 500
 
 DRAIN_NOTICE_SECONDS = 60.0
 """Time that load balancers need to notice a drain, in seconds. Those of AWS check twice, 30 s apart."""
 
 RefusalReporter = Callable[[str, str, str], None]
-"""Callback (address, reason, message) for each refused client, if somebody can fix the cause."""
+"""Callback (address, reason, message) for each refused client whose problem an operator or developer can fix."""
 
 
 class Socket(TimerEntry, Connection, Protocol):
@@ -122,10 +122,10 @@ class DeferredReader(Protocol):
 
 
 class HttpRequestHandler(Protocol):
-    """HTTP server that answers some of the requests at the gateway's port."""
+    """Handler for other protocols at the gateway's port, such as WHIP or LiveKit's."""
 
     def serves(self, head: bytes) -> bool:
-        """Return whether the server answers a request with this head."""
+        """Return whether this handler is responsible for an HTTP request, given its request line and headers."""
 
     def handle_request(self, transport: asyncio.Transport, data: bytes, released: Callable[[], None]) -> None:
         """Answer the request that begins with `data`. Call `released` when the connection has ended or needs no deadline."""
@@ -148,7 +148,7 @@ class ConnectionTable:
         may_read: Callable[[], bool] | None = None,
         may_write: Callable[[], bool] | None = None,
     ) -> None:
-        """`is_ready`, `report_refusal`, `may_read` and `may_write` are those of ClientGateway."""
+        """Create an empty table. For `is_ready`, `may_read` and `may_write`, see `ClientGateway.__init__`."""
         self.settings = settings
         self.handler = handler
         self.deliver = deliver
@@ -180,7 +180,7 @@ class ConnectionTable:
         self.scratch = memoryview(bytearray(64 * 1024))
         """Shared buffer for incoming data that is processed or discarded immediately."""
         self.read_buffer = self.scratch[:READ_BYTES]
-        """Part of `scratch` that limits the size of a read from a client."""
+        """First READ_BYTES of the shared buffer, into which all client sockets read."""
         self._per_address: dict[str, int] = {}
         self._draining_since = 0.0
         self._connected_before_drain: frozenset[str] = frozenset()
@@ -213,8 +213,8 @@ class ConnectionTable:
         self.tick()
 
     def _schedule_tick(self) -> None:
-        pause = self.wheel.tick if len(self.sockets) >= BUSY_CONNECTIONS else self._tick_seconds
-        self._timer = self.loop.call_later(pause, self._on_timer)
+        delay = self.wheel.tick if len(self.sockets) >= BUSY_CONNECTIONS else self._tick_seconds
+        self._timer = self.loop.call_later(delay, self._on_timer)
 
     def _flush_soon(self) -> None:
         """Schedule `flush` at the end of this loop turn, after all received data was processed."""
@@ -245,15 +245,15 @@ class ConnectionTable:
                 log.exception("writing failed; connection %d is torn down", socket.id)
             socket.abort()
 
-    def admit_half_open(self, entry: TimerEntry, address: str, shared: bool) -> bool:
-        """Register a socket before its handshake. Return False if there are too many. `shared`: the address is a proxy's."""
-        settings, from_there = self.settings, self._half_open_per_address.get(address, 0)
+    def admit_half_open(self, entry: TimerEntry, address: str, is_proxy: bool) -> bool:
+        """Register a socket before its handshake. Return False if there are too many. Proxies have no limit per address."""
+        settings, from_address = self.settings, self._half_open_per_address.get(address, 0)
         if len(self.half_open) >= settings.max_half_open or (
-            not shared and from_there >= settings.max_half_open_per_address
+            not is_proxy and from_address >= settings.max_half_open_per_address
         ):
             return False
         self.half_open.add(entry)
-        self._half_open_per_address[address] = from_there + 1
+        self._half_open_per_address[address] = from_address + 1
         self.counters.half_open = len(self.half_open)
         self.wheel.set(entry, self.clock() + settings.handshake_seconds)
         return True
@@ -284,9 +284,9 @@ class ConnectionTable:
         self.draining = is_draining
 
     def is_drain_ignored(self, address: str) -> bool:
-        """Return whether a client that comes from `address` shows that a load balancer ignores the drain.
+        """Return whether a new client from `address` indicates that the load balancer still sends traffic to this draining node.
 
-        A client that was connected when the drain began does not: it only tries to reconnect.
+        Addresses that were connected when the drain began are excluded, because their clients only try to reconnect.
         """
         is_overdue = self.clock() - self._draining_since >= DRAIN_NOTICE_SECONDS
         return is_overdue and address not in self._connected_before_drain

@@ -5,12 +5,12 @@ from __future__ import annotations
 from collections import Counter
 from typing import Any
 
-from palaver.gateway.close_codes import ABNORMAL, NO_STATUS
+from palaver.gateway.frames import ABNORMAL, NO_STATUS
 from palaver.native import Outboxes
 from palaver.protocol.close_codes import CloseCode
 
 OTHER_CODE = 0
-"""Label for all unregistered close codes, so that clients cannot create new metrics."""
+"""Metric label for all unregistered close codes, so that clients cannot create unlimited label values."""
 
 _NAMED_CODES = frozenset(CloseCode) | {1001, NO_STATUS, ABNORMAL, 1008, 1010, 1012, 1013, 1014}
 

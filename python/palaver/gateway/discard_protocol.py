@@ -7,7 +7,7 @@ from typing import Protocol
 
 
 class ClosingConnection(Protocol):
-    """Connection that waits until its socket is closed."""
+    """Callbacks of a connection that DiscardProtocol needs while the socket closes."""
 
     def lost(self) -> None: ...
 
@@ -21,9 +21,9 @@ class DiscardProtocol(asyncio.BufferedProtocol):
 
     __slots__ = ("_connection", "_scratch")
 
-    def __init__(self, ending: ClosingConnection, void: memoryview) -> None:
-        self._connection = ending
-        self._scratch = void
+    def __init__(self, connection: ClosingConnection, scratch: memoryview) -> None:
+        self._connection = connection
+        self._scratch = scratch
 
     def get_buffer(self, sizehint: int) -> memoryview:
         return self._scratch

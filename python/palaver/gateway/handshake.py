@@ -37,7 +37,7 @@ _HOST = re.compile(r"(\[[0-9A-Fa-f:.]+\]|[A-Za-z0-9._~!$&'()*+,;=%-]+)(:[0-9]*)?
 
 
 CONNECTION_ALLOWED: Final = Refusal(HTTPStatus.UPGRADE_REQUIRED, "this is a WebSocket", _UPGRADE_HEADERS)
-"""Response to a page that asks whether it may connect, if the answer is yes."""
+"""Response (426) to a plain GET from an allowed origin, with which a web page finds out why its WebSocket failed."""
 
 
 class Request(NamedTuple):
@@ -66,7 +66,7 @@ class UpgradeOptions(NamedTuple):
 
 
 class HealthProbe(NamedTuple):
-    """Health check of a load balancer, in the default form of most products."""
+    """Health check of a load balancer: `GET /` or `HEAD /` without WebSocket headers."""
 
     wants_body: bool
 
@@ -170,7 +170,7 @@ def answer_request(head: bytes, peer: str, policy: HandshakePolicy) -> Upgrade |
             if protocols == SUBPROTOCOL and forwarded_for is None and not policy.token_in_query:
                 return Upgrade(key, SUBPROTOCOL, None, peer, name)  # no other option needs a check
             origins = [] if origin is None else [origin]
-            return _grant(
+            return _accept_upgrade(
                 UpgradeOptions(key, name, query, origins, _split_list(protocols), _split_list(forwarded_for)),
                 peer,
                 policy,
@@ -185,10 +185,10 @@ def client_address(head: bytes, peer: str, policy: HandshakePolicy) -> str:
 
 
 def answer_request_slow_path(head: bytes, peer: str, policy: HandshakePolicy) -> Upgrade | HealthProbe | Refusal:
-    """Answer any request head, with the same result as `answer_request`.
+    """Parse any request head in Python, and return the accepted upgrade, a health check, or a refusal.
 
-    A request without `Upgrade` is a page's question whether it may connect: the answer is 403 or MAY_COME. Since browsers send no
-    Origin header with same-origin requests, the page then passes its origin in the query: ?origin=….
+    A web page sends a request without `Upgrade` to ask whether it may connect, and gets 403 or CONNECTION_ALLOWED. Since browsers
+    send no Origin header with same-origin requests, the page passes its origin in the query: ?origin=….
     """
     if policy.path != "/" and (probe := _HEALTH_PROBE.match(head)) and not _WEBSOCKET.search(head):
         return HealthProbe(probe[1] == b"GET")  # some health checks have no Host header, or use HTTP/1.0
@@ -224,12 +224,12 @@ def answer_request_slow_path(head: bytes, peer: str, policy: HandshakePolicy) ->
     if len(keys) != 1 or not _is_valid_key(keys[0]):
         return _bad_request("the request must have one Sec-WebSocket-Key of 16 bytes")
     host = _host_name(request.all("host")[0])
-    assert host is not None, "parse_request has looked"
+    assert host is not None, "parse_request has validated the Host header"
     offered, forwarded_for = request.tokens("sec-websocket-protocol"), request.tokens("x-forwarded-for")
-    return _grant(UpgradeOptions(keys[0], host, query, origins, offered, forwarded_for), peer, policy)
+    return _accept_upgrade(UpgradeOptions(keys[0], host, query, origins, offered, forwarded_for), peer, policy)
 
 
-def _grant(options: UpgradeOptions, peer: str, policy: HandshakePolicy) -> Upgrade | Refusal:
+def _accept_upgrade(options: UpgradeOptions, peer: str, policy: HandshakePolicy) -> Upgrade | Refusal:
     protocols, bearers = options.protocols, []
     if protocols:
         if not all(map(_TOKEN.fullmatch, protocols)):

@@ -15,7 +15,7 @@ T = TypeVar("T")
 
 
 class ClosableQueue(Generic[T]):
-    """Queue with an end. After `end`, `take` returns the remaining items and then None."""
+    """Asynchronous queue that can be closed. After `close`, `get` returns the remaining items and then None."""
 
     def __init__(self) -> None:
         self._items: asyncio.Queue[T | None] = asyncio.Queue()
@@ -32,7 +32,7 @@ class ClosableQueue(Generic[T]):
     async def get(self) -> T | None:
         item = await self._items.get()
         if item is None:
-            self.close()  # for other tasks that wait in `take`
+            self.close()  # for other tasks that wait in `get`
         return item
 
 

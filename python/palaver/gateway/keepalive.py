@@ -19,7 +19,7 @@ class KeepaliveAction(Enum):
 
 
 def keepalive_action(silent_checks: int) -> KeepaliveAction:
-    """Return what to do about a connection that has been silent during this number of consecutive checks."""
+    """Return whether to ping or close a connection that has been silent for this number of consecutive keepalive checks."""
     if silent_checks >= _CLOSE_AFTER:
         return KeepaliveAction.CLOSE
     return KeepaliveAction.PING if silent_checks in _PING_AFTER else KeepaliveAction.NONE

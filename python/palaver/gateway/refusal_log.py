@@ -9,7 +9,7 @@ from typing import Final
 _log = logging.getLogger("palaver.gateway")
 
 WINDOW_SECONDS: Final = 600.0
-"""Time in which a warning is not repeated, in seconds. A restart or reload of the settings resets it."""
+"""Period in which the same warning is logged only once, in seconds. A reload of the settings resets the period."""
 MAX_WARNINGS: Final = 8
 """Maximum number of different warnings of one kind within WINDOW_SECONDS."""
 
@@ -19,14 +19,17 @@ FIRST_MESSAGE: Final = "clients are disconnected because of their first message:
 
 
 class RefusalLog:
-    """Log with one warning for each cause of refused or misrouted clients. Metrics count them all; the debug log lists them."""
+    """Rate-limited log with one warning for each cause of refused or misrouted clients."""
 
     def __init__(self, clock: Callable[[], float]) -> None:
         self._clock = clock
         self._warnings: dict[str, tuple[float, set[str]]] = {}
 
     def warn(self, kind: str, advice: str, client: str, event: str = REFUSED) -> None:
-        """Log a warning with the advice, unless it is empty or was logged recently. `kind` must be one of few fixed texts."""
+        """Log advice for the operator, unless it is empty or was logged recently.
+
+        `kind` keys the rate limit and must be a constant.
+        """
         if not advice:
             return
         now = self._clock()

@@ -30,7 +30,8 @@ from palaver.gateway.refusal_log import ONE_PROXY_ADDRESS
 
 _NO_RESPONSE: Final = 0
 DOOR_SECONDS: Final = 20.0
-"""Maximum duration of an HTTP request to a door, in seconds. Longer than a media node may take to answer an offer."""
+"""Maximum duration of a WHIP, WHEP or other HTTP request at the gateway's port, in seconds. Longer than a media node may take to
+answer an offer."""
 
 
 class PendingUpgrade(asyncio.BufferedProtocol):
@@ -209,7 +210,7 @@ class PendingUpgrade(asyncio.BufferedProtocol):
             transport.close()
 
     def _open_transport(self) -> asyncio.Transport:
-        assert self._transport is not None, "bytes come after connection_made only"
+        assert self._transport is not None, "data only arrives after connection_made"
         return self._transport
 
     def _abort_refused(self, kind: str, hint: str) -> None:
@@ -228,7 +229,7 @@ class PendingUpgrade(asyncio.BufferedProtocol):
 
 
 def capacity_refusal(table: ConnectionTable, address: str) -> Refusal | None:
-    """Return why the gateway accepts no further client from an address at the moment, or None if it does."""
+    """Return the HTTP refusal for a new client from this address if the gateway is full or draining; otherwise None."""
     if table.closing:
         return _unavailable("this node is shutting down")
     if table.draining:

@@ -14,10 +14,10 @@ def media_addresses(chosen: Sequence[str] = ()) -> list[str]:
     0.0.0.0 stands for all IPv4 addresses, :: for all addresses. On a machine without a network, the result is loopback.
     """
     found: list[str] = []
-    for each in chosen or ("::",):
-        address = ipaddress.ip_address(each)
+    for text in chosen or ("::",):
+        address = ipaddress.ip_address(text)
         if address.is_unspecified:
             found += (own for own in host_addresses() if address.version == 6 or ":" not in own if can_bind(own))
         else:
-            found.append(each)
+            found.append(text)
     return list(dict.fromkeys(found)) or [LOOPBACK]

@@ -11,7 +11,7 @@ from palaver.sdp import Description, EngineSection, NegotiatedSections, Offer, S
 from palaver.signaling.ports import BadSdp, Candidate, Direction, TransportState
 
 CONNECT_SECONDS: Final = 30.0
-"""Time after which a link that has not connected fails, in seconds. Browsers give up after 15 to 30 s (RFC 8445 § 14.3)."""
+"""Time after which a connection that has not connected fails, in seconds. Browsers give up after 15 to 30 s (RFC 8445 § 14.3)."""
 
 
 class LayerLimits(NamedTuple):
@@ -35,23 +35,23 @@ class IncomingSection(Protocol):
     @property
     def kind(self) -> str: ...
 
-    def forward_to(self, outlets: frozenset[Any]) -> None:
-        """Forward the received media to exactly these outlets, which belong to the same engine."""
+    def forward_to(self, downtracks: frozenset[Any]) -> None:
+        """Forward the received media to exactly these outgoing sections, which must belong to the same engine."""
 
     def reset(self) -> None:
-        """Reset the state, because the following packets belong to another producer."""
+        """Forget the state of the current producer, because the section will carry another one."""
 
 
 class MediaConnection(ABC):
     """Peer connection of a transport. Each engine has its own subclass.
 
-    `on_state` is called on the event loop with each new state. After "closed", the link cannot be used again. The caller must
-    not run two negotiations at once, and must `close` every link.
+    `on_state` is called on the event loop with each new state. After "closed", the connection cannot be used again. The caller
+    must not run two negotiations at once, and must `close` every connection.
     """
 
     sources: Mapping[str, IncomingSection]
     """Incoming media sections by mid."""
-    outlets: Mapping[str, OutgoingSection]
+    downtracks: Mapping[str, OutgoingSection]
     """Outgoing media sections by mid, whether or not they are in use."""
 
     def __init__(self, on_state: Callable[[Any, TransportState], None]) -> None:
@@ -63,7 +63,7 @@ class MediaConnection(ABC):
         self.data_channels: dict[str, None] = {}
         """Labels of the client's open data channels, oldest first."""
         self._on_state = on_state
-        self._agreed = NegotiatedSections()
+        self._negotiated = NegotiatedSections()
         self._receiving: set[str] = set()
         """Mids of the sections on which the client wants to receive."""
         self._last_offer = ""
@@ -72,13 +72,13 @@ class MediaConnection(ABC):
 
     @property
     def forwarded(self) -> int:
-        """Number of frames forwarded by this link, or 0 if the engine counts them for all links together."""
+        """Number of frames forwarded by this connection, or 0 if the engine counts them for all connections together."""
         return 0
 
     def can_answer(self, offer: Offer) -> bool:
-        """Return whether this connection can apply an offer.
+        """Return whether this peer connection can apply an offer, or whether the offer needs a new peer connection (False).
 
-        If not, the client needs a new one. Raises BadSdp, MediaUnavailable.
+        Raises BadSdp and MediaUnavailable.
         """
         if self._awaits_answer():
             raise BadSdp("the client has not yet answered the node's offer on this transport")
@@ -86,7 +86,7 @@ class MediaConnection(ABC):
             return False  # the client has created a new peer connection
         self._check_open()
         try:
-            return self._agreed.extend(offer) is not None
+            return self._negotiated.extend(offer) is not None
         except SdpError as error:
             raise BadSdp(str(error), error.line) from error
 
@@ -110,22 +110,22 @@ class MediaConnection(ABC):
         """Apply the answer to the last offer. Raises BadSdp and MediaUnavailable."""
         if not self._awaits_answer():
             raise BadSdp("this transport has no offer to answer")
-        if [(s.mid, s.kind) for s in answer.sections] != [(s.mid, s.kind) for s in self._agreed.engine]:
+        if [(s.mid, s.kind) for s in answer.sections] != [(s.mid, s.kind) for s in self._negotiated.engine]:
             raise BadSdp("the media sections of the answer do not match those of the offer")
-        await self._apply(answer)
+        await self._apply_answer(answer)
         sections = (EngineSection(s.mid, s.kind, not s.is_stopped) for s in answer.sections)
-        self._store_agreement(NegotiatedSections.of(sections), answer)
+        self._store_negotiation(NegotiatedSections.of(sections), answer)
 
     @abstractmethod
     async def trickle(self, candidates: Sequence[Candidate]) -> None: ...
 
     @abstractmethod
-    def set_layers(self, mid: str, wish: LayerLimits) -> None:
+    def set_layers(self, mid: str, limits: LayerLimits) -> None:
         """Set the layers and priority that the client can use on an outgoing section."""
 
     def can_receive(self, mid: str) -> bool:
-        """Return whether the client can and wants to receive on a section."""
-        return mid in self.outlets and mid in self._receiving
+        """Return whether the media section with this mid is outgoing and the client has negotiated to receive on it."""
+        return mid in self.downtracks and mid in self._receiving
 
     def report_state(self, state: TransportState) -> None:
         """Process a new state of the connection."""
@@ -143,11 +143,11 @@ class MediaConnection(ABC):
             self.data_channels.pop(label, None)
 
     async def close(self) -> None:
-        """Release all resources of the link."""
+        """Release all resources of the connection."""
         self._closed = True
         self._deadline.cancel()
 
-    # --- what engines do in their own ways ---
+    # --- implemented by each engine ---
 
     @abstractmethod
     def _awaits_answer(self) -> bool:
@@ -155,19 +155,19 @@ class MediaConnection(ABC):
 
     @abstractmethod
     async def _make_offer(self, kinds: Sequence[str], restarts_ice: bool) -> str:
-        """Create an offer as `offer` describes. The last one has been answered."""
+        """Create an SDP offer with one more outgoing section for each of `kinds`. No other offer is pending."""
 
     @abstractmethod
     def _check_open(self) -> None:
-        """Raise MediaUnavailable if the link has ended."""
+        """Raise MediaUnavailable if the connection has ended."""
 
     @abstractmethod
-    async def _apply(self, answer: Description) -> None:
+    async def _apply_answer(self, answer: Description) -> None:
         """Apply an answer that has the same sections as the offer. Raises BadSdp and MediaUnavailable."""
 
     @abstractmethod
-    def _end(self, mid: str) -> None:
-        """Release a section that no longer carries media, unless already done."""
+    def _release_section(self, mid: str) -> None:
+        """Free the resources of a media section that was stopped. Repeated calls have no effect."""
 
     def _is_current_peer(self, identity: tuple[str, ...]) -> bool:
         """Return whether ICE credentials and certificate belong to the current connection of the client."""
@@ -175,14 +175,14 @@ class MediaConnection(ABC):
 
     # --- details ---
 
-    def _store_agreement(self, agreed: NegotiatedSections, remote: Description) -> None:
+    def _store_negotiation(self, negotiated: NegotiatedSections, remote: Description) -> None:
         """Store the result of a successful negotiation."""
-        self._agreed = agreed
+        self._negotiated = negotiated
         self._receiving = {s.mid for s in remote.sections if s.direction in ("recvonly", "sendrecv")}
         self.identity = remote.identity
-        for section in agreed.engine:
+        for section in negotiated.engine:
             if not section.is_live:
-                self._end(section.mid)
+                self._release_section(section.mid)
 
     def _time_out(self) -> None:
         if self.state in ("new", "connecting"):

@@ -40,7 +40,7 @@ class MediaIssue(NamedTuple):
 
 OnState = Callable[[MediaConnection, TransportState], None]
 OnLayersChanged = Callable[[MediaConnection, str, int, int, LayerReason], None]
-"""Callback (link, mid, spatial, temporal, reason) for a change of the layers that a client receives on a section."""
+"""Callback (connection, mid, spatial, temporal, reason) for a change of the layers that a client receives on a section."""
 
 
 class EmbeddedMediaNode(ABC):
@@ -63,20 +63,24 @@ class EmbeddedMediaNode(ABC):
         """Consumers by room and producer."""
         self._to_reassign: dict[Transport, None] = {}
         self._to_forward: dict[tuple[str, str], None] = {}
-        """Transports and producers that have changed in this turn of the event loop. Changes are applied together, because a
-        request may affect a thousand consumers."""
+        """Producers, as (room, id), whose forwarding is updated at the end of this event-loop turn. Changes are batched, because
+        one request may affect a thousand consumers."""
         self._tasks: set[asyncio.Task[None]] = set()
         self._forwarded = 0
         self._closed = False
         self.limitations: list[MediaIssue] = []
-        """Deviations from the settings that were necessary at startup."""
+        """Fallbacks that were necessary at startup, such as another port or engine, for the health report."""
 
     @abstractmethod
-    def _new_connection(self, handle: TransportHandle, on_state: OnState, on_share: OnLayersChanged) -> MediaConnection:
-        """Create a link of this engine."""
+    def _new_connection(
+        self, handle: TransportHandle, on_state: OnState, on_layers: OnLayersChanged
+    ) -> MediaConnection:
+        """Create an engine-specific WebRTC peer connection for a client's transport.
 
-    @abstractmethod
-    def send_data(
+        The connection calls `on_state` when its state changes, and `on_layers` when other simulcast layers are forwarded to it.
+        """
+
+    def send_data(  # noqa: B027
         self,
         room: str,
         to: Sequence[TransportHandle],
@@ -84,11 +88,11 @@ class EmbeddedMediaNode(ABC):
         data: bytes,
         is_text: bool,
         sender: TransportHandle | None = None,
-    ) -> None: ...
+    ) -> None:
+        """Send a data channel message. Does nothing for an engine without data channels."""
 
-    @abstractmethod
-    def _update_speaker_detection(self, producer: Producer) -> None:
-        """Update the engine's speaker detection after a microphone was connected, paused or resumed."""
+    def _update_speaker_detection(self, producer: Producer) -> None:  # noqa: B027
+        """Update the engine's active speaker detection, if it has one, after a microphone was connected, paused or resumed."""
 
     # negotiation
 
@@ -103,11 +107,11 @@ class EmbeddedMediaNode(ABC):
                 return Answer(sdp=reject_all(offer), consumers={})
             with _convert_sdp_errors():
                 offer.require(self.codecs)
-            link = transport.link
-            if link is None or not link.can_answer(offer):
-                link = self._connect(transport)
-            with self._use_connection(transport, link):
-                answer = await link.answer(offer, direction)
+            connection = transport.connection
+            if connection is None or not connection.can_answer(offer):
+                connection = self._connect(transport)
+            with self._use_connection(transport, connection):
+                answer = await connection.answer(offer, direction)
             transport.was_answered = True
             described = transport.describe(answer)
             await self._flush_candidates(transport)
@@ -117,13 +121,13 @@ class EmbeddedMediaNode(ABC):
         transport = self._transport(handle)
         async with transport.lock:
             self._check_open(transport)
-            link = transport.link
-            if link is None or link.state in ("failed", "closed") or restart == "connection":
-                link = self._connect(transport)
-            with self._use_connection(transport, link):
-                is_new = link is not transport.link
+            connection = transport.connection
+            if connection is None or connection.state in ("failed", "closed") or restart == "connection":
+                connection = self._connect(transport)
+            with self._use_connection(transport, connection):
+                is_new = connection is not transport.connection
                 consumers = transport.consumers.values() if is_new else transport.waiting()
-                offer = await link.offer([each.kind for each in consumers], restarts_ice=restart == "ice")
+                offer = await connection.offer([consumer.kind for consumer in consumers], restarts_ice=restart == "ice")
             return transport.describe(offer)
 
     async def accept_answer(self, handle: TransportHandle, sdp: str) -> None:
@@ -133,10 +137,10 @@ class EmbeddedMediaNode(ABC):
         if transport is None:
             return
         async with transport.lock:
-            if transport.link is None:
+            if transport.connection is None:
                 raise BadSdp("this transport has no offer to answer")
             try:
-                await transport.link.accept(answer)
+                await transport.connection.accept(answer)
             finally:
                 self._reassign_sections(transport)
             await self._flush_candidates(transport)
@@ -155,8 +159,8 @@ class EmbeddedMediaNode(ABC):
         if self._closed or kind not in self.kinds or (handle.room, producer) in self._producers:
             return
         transport = self._transport(handle)
-        made = Producer(producer, kind, mid, paused, transport, is_voice)
-        self._producers[handle.room, producer] = transport.producers[producer] = made
+        entry = Producer(producer, kind, mid, paused, transport, is_voice)
+        self._producers[handle.room, producer] = transport.producers[producer] = entry
         self._reassign_sections(transport)
 
     def consume(
@@ -164,62 +168,62 @@ class EmbeddedMediaNode(ABC):
     ) -> str | None:
         if self._closed or kind not in self.kinds:
             return None
-        known = self._consumers.get((handle.room, consumer))
-        if known is not None:
-            return known.mid
+        existing = self._consumers.get((handle.room, consumer))
+        if existing is not None:
+            return existing.mid
         transport = self._transport(handle)
-        made = Consumer(consumer, producer, kind, paused, transport, sync_group)
-        self._consumers[handle.room, consumer] = transport.consumers[consumer] = made
-        self._audiences.setdefault((handle.room, producer), {})[consumer] = made
+        entry = Consumer(consumer, producer, kind, paused, transport, sync_group)
+        self._consumers[handle.room, consumer] = transport.consumers[consumer] = entry
+        self._audiences.setdefault((handle.room, producer), {})[consumer] = entry
         if transport.has_free_section(kind, sync_group):
             self._reassign_sections(transport)
-        return made.mid
+        return entry.mid
 
     def pause_producer(self, room: str, producer: str, paused: bool) -> None:
-        found = self._producers.get((room, producer))
-        if found is not None:
-            found.paused = paused
+        entry = self._producers.get((room, producer))
+        if entry is not None:
+            entry.paused = paused
             self._schedule_forwarding(room, [producer])
 
     def move_producer(self, room: str, producer: str, mid: str) -> None:
-        found = self._producers.get((room, producer))
-        if found is not None:
-            found.wanted_mid, found.mid = mid, None
-            self._reassign_sections(found.transport)
+        entry = self._producers.get((room, producer))
+        if entry is not None:
+            entry.wanted_mid, entry.mid = mid, None
+            self._reassign_sections(entry.transport)
 
     def pause_consumer(self, room: str, consumer: str, paused: bool) -> None:
-        found = self._consumers.get((room, consumer))
-        if found is not None:
-            found.paused = paused
-            self._schedule_forwarding(room, [found.producer])
+        entry = self._consumers.get((room, consumer))
+        if entry is not None:
+            entry.paused = paused
+            self._schedule_forwarding(room, [entry.producer])
 
     def set_layers(self, room: str, consumer: str, spatial: int, temporal: int, priority: int) -> None:
-        found = self._consumers.get((room, consumer))
-        if found is not None:
-            found.layers = LayerLimits(spatial, temporal, priority)
-            if found.mid is not None and found.transport.link is not None:
-                found.transport.link.set_layers(found.mid, found.layers)
+        entry = self._consumers.get((room, consumer))
+        if entry is not None:
+            entry.layers = LayerLimits(spatial, temporal, priority)
+            if entry.mid is not None and entry.transport.connection is not None:
+                entry.transport.connection.set_layers(entry.mid, entry.layers)
 
     def close_producer(self, room: str, producer: str) -> None:
         for consumer in list(self._active_consumers(room, producer)):
             self.close_consumer(room, consumer.id)
-        found = self._producers.pop((room, producer), None)
-        if found is not None:
-            found.transport.producers.pop(producer, None)
-            if found.source is not None:
-                found.source.reset()  # the section may carry another producer next
-            self._reassign_sections(found.transport)
+        entry = self._producers.pop((room, producer), None)
+        if entry is not None:
+            entry.transport.producers.pop(producer, None)
+            if entry.source is not None:
+                entry.source.reset()  # the section may carry another producer next
+            self._reassign_sections(entry.transport)
 
     def close_consumer(self, room: str, consumer: str) -> None:
-        found = self._consumers.pop((room, consumer), None)
-        if found is not None:
-            found.transport.close_consumer(found)
-            audience = self._audiences[room, found.producer]
+        entry = self._consumers.pop((room, consumer), None)
+        if entry is not None:
+            entry.transport.close_consumer(entry)
+            audience = self._audiences[room, entry.producer]
             del audience[consumer]
             if not audience:
-                del self._audiences[room, found.producer]
-            self._schedule_forwarding(room, [found.producer])
-            self._to_reassign[found.transport] = None
+                del self._audiences[room, entry.producer]
+            self._schedule_forwarding(room, [entry.producer])
+            self._to_reassign[entry.transport] = None
 
     def close_transport(self, handle: TransportHandle) -> None:
         """Close a transport with its producers, their consumers, and its own consumers."""
@@ -234,9 +238,9 @@ class EmbeddedMediaNode(ABC):
             self.close_consumer(handle.room, consumer)
         for producer in list(transport.producers):
             self.close_producer(handle.room, producer)
-        if transport.link is not None:
-            self._close_later(transport.link)
-            transport.link = None
+        if transport.connection is not None:
+            self._close_later(transport.connection)
+            transport.connection = None
             self._report(handle, "closed")
 
     def keep_only(
@@ -244,16 +248,16 @@ class EmbeddedMediaNode(ABC):
     ) -> None:
         for handle in self._rooms.get(room, set()).difference(transports):
             self.close_transport(handle)
-        kept = {*producers}, {*consumers}
+        kept_producers, kept_consumers = {*producers}, {*consumers}
         for transport in [self._transports[handle] for handle in self._rooms.get(room, ())]:
-            for consumer in [each for each in transport.consumers if each not in kept[1]]:
+            for consumer in [id for id in transport.consumers if id not in kept_consumers]:
                 self.close_consumer(room, consumer)
-            for producer in [each for each in transport.producers if each not in kept[0]]:
+            for producer in [id for id in transport.producers if id not in kept_producers]:
                 self.close_producer(room, producer)
         for handle in transports:
-            link = self._transports[handle].link if handle in self._transports else None
-            self._report(handle, "failed" if link is None else link.state)
-            for label in () if link is None else link.data_channels:
+            connection = self._transports[handle].connection if handle in self._transports else None
+            self._report(handle, "failed" if connection is None else connection.state)
+            for label in () if connection is None else connection.data_channels:
                 asyncio.get_running_loop().call_soon(self._events.data_channel, handle, label, True)
 
     def issues(self) -> Sequence[MediaIssue]:
@@ -262,11 +266,11 @@ class EmbeddedMediaNode(ABC):
 
     def stats(self) -> dict[str, int]:
         return {
-            "transports": sum(transport.link is not None for transport in self._transports.values()),
+            "transports": sum(transport.connection is not None for transport in self._transports.values()),
             "producers": len(self._producers),
             "consumers": len(self._consumers),
             "framesForwarded": self._forwarded
-            + sum(t.link.forwarded for t in self._transports.values() if t.link is not None),
+            + sum(t.connection.forwarded for t in self._transports.values() if t.connection is not None),
         }
 
     async def close(self) -> None:
@@ -292,57 +296,57 @@ class EmbeddedMediaNode(ABC):
             raise MediaUnavailable("the transport was closed in the meantime")
 
     def _connect(self, transport: Transport) -> MediaConnection:
-        def on_state(link: MediaConnection, state: TransportState) -> None:
-            if transport.link is not link:
+        def on_state(connection: MediaConnection, state: TransportState) -> None:
+            if transport.connection is not connection:
                 return
             if state == "closed":  # the client has closed the connection
-                transport.link = None
-                self._close_later(link)
+                transport.connection = None
+                self._close_later(connection)
                 self._reassign_sections(transport)
             self._report(transport.handle, state)
 
-        def on_share(link: MediaConnection, mid: str, spatial: int, temporal: int, reason: LayerReason) -> None:
-            for consumer in transport.consumers.values() if transport.link is link else ():
+        def on_layers(connection: MediaConnection, mid: str, spatial: int, temporal: int, reason: LayerReason) -> None:
+            for consumer in transport.consumers.values() if transport.connection is connection else ():
                 if consumer.mid == mid:
                     self._events.consumer_layers(transport.handle.room, consumer.id, spatial, temporal, reason)
 
-        return self._new_connection(transport.handle, on_state, on_share)
+        return self._new_connection(transport.handle, on_state, on_layers)
 
     @contextmanager
-    def _use_connection(self, transport: Transport, link: MediaConnection) -> Iterator[None]:
-        """Use the link for the transport if the block succeeds and the transport still exists. Otherwise close a new link."""
-        old = transport.link
+    def _use_connection(self, transport: Transport, connection: MediaConnection) -> Iterator[None]:
+        """Make `connection` the transport's peer connection if the `with` block succeeds. Close a new connection on failure."""
+        old = transport.connection
         try:
             yield
             self._check_open(transport)
         except BaseException:
-            if link is not old:
-                self._close_later(link)
+            if connection is not old:
+                self._close_later(connection)
             self._check_open(transport)
             raise
-        if transport.link is not link:
-            if transport.link is not None:
-                self._close_later(transport.link)
-            transport.link = link
+        if transport.connection is not connection:
+            if transport.connection is not None:
+                self._close_later(transport.connection)
+            transport.connection = connection
             self._report(transport.handle, "new")
-            if link.state != "new":
-                self._report(transport.handle, link.state)
+            if connection.state != "new":
+                self._report(transport.handle, connection.state)
         self._reassign_sections(transport)
 
     def _close_connection(self, transport: Transport) -> None:
-        """Close the link after the client has stopped all sections. The transport can be used again."""
-        if transport.link is not None:
-            self._close_later(transport.link)
-            transport.link = None
+        """Close the connection after the client has stopped all sections. The transport can be used again."""
+        if transport.connection is not None:
+            self._close_later(transport.connection)
+            transport.connection = None
             self._reassign_sections(transport)
             self._report(transport.handle, "new")
 
-    def _close_later(self, link: MediaConnection) -> None:
-        self._forwarded += link.forwarded
-        self._spawn(link.close(), "closing a link")
+    def _close_later(self, connection: MediaConnection) -> None:
+        self._forwarded += connection.forwarded
+        self._spawn(connection.close(), "closing a connection")
 
     def _reassign_sections(self, transport: Transport) -> None:
-        """Assign sections to producers and consumers again, and update the affected forwarding."""
+        """Match a transport's producers and consumers to its media sections again, and update the affected forwarding."""
         transport.assign()
         touched = {*transport.producers, *(consumer.producer for consumer in transport.consumers.values())}
         self._schedule_forwarding(transport.handle.room, touched)
@@ -354,16 +358,16 @@ class EmbeddedMediaNode(ABC):
         self._to_forward.update(dict.fromkeys((room, producer) for producer in producers))
 
     def _update_forwarding(self) -> None:
-        unwired, self._to_reassign = self._to_reassign, {}
-        for transport in unwired:
+        transports, self._to_reassign = self._to_reassign, {}
+        for transport in transports:
             self._reassign_sections(transport)
-        unplugged, self._to_forward = self._to_forward, {}
-        for room, name in unplugged:
+        producers, self._to_forward = self._to_forward, {}
+        for room, name in producers:
             producer = self._producers.get((room, name))
             if producer is not None and producer.source is not None:
                 audience = () if producer.paused else self._active_consumers(room, name)
-                outlets = [c.outlet for c in audience if c.outlet is not None and not c.paused]
-                producer.source.forward_to(frozenset(outlets))
+                downtracks = [c.downtrack for c in audience if c.downtrack is not None and not c.paused]
+                producer.source.forward_to(frozenset(downtracks))
                 if producer.is_voice:
                     self._update_speaker_detection(producer)
 
@@ -375,8 +379,8 @@ class EmbeddedMediaNode(ABC):
             await self._flush_candidates(transport)
 
     async def _flush_candidates(self, transport: Transport) -> None:
-        if transport.link is not None and transport.link.identity and not transport.closed:
-            await transport.link.trickle(transport.take_candidates())
+        if transport.connection is not None and transport.connection.identity and not transport.closed:
+            await transport.connection.trickle(transport.take_candidates())
 
     def _report(self, handle: TransportHandle, state: TransportState) -> None:
         asyncio.get_running_loop().call_soon(self._events.transport_state, handle, state)

@@ -24,15 +24,15 @@ DEFAULT_PORT: Final = MediaSettings().port
 
 
 def is_at_first_worker(settings: MediaSettings) -> bool:
-    """Return whether only the first worker runs the engine. With several on one port, the kernel would split the clients."""
+    """Return whether only the first worker process runs the media engine, because the native engine's port cannot be shared."""
     return settings.engine != "aiortc" and find_spec("palaver.media._engine") is not None
 
 
 def with_free_port(settings: Settings) -> MediaSettings:
-    """Return the media settings, with a free port if the node uses the default media port for something else."""
+    """Return the media settings, with port 0 (any) if another listener of this node is configured for the default media port."""
     media = settings.media
-    is_other = media.port == DEFAULT_PORT and any(each.port == media.port for each in listen_addresses(settings))
-    return replace(media, port=0) if is_other else media
+    is_taken = media.port == DEFAULT_PORT and any(address.port == media.port for address in listen_addresses(settings))
+    return replace(media, port=0) if is_taken else media
 
 
 def media_node(settings: MediaSettings, node: str, events: MediaEvents) -> EmbeddedMediaNode:
@@ -44,9 +44,9 @@ def media_node(settings: MediaSettings, node: str, events: MediaEvents) -> Embed
     except StartError as error:
         if settings.engine == "native" or settings.port not in (0, DEFAULT_PORT):
             raise
-        made = _aiortc_node(settings, node, events)
-        _add_limitation(made, "media use aiortc, which only supports a handful of participants", str(error))
-        return made
+        created = _aiortc_node(settings, node, events)
+        _add_limitation(created, "media use aiortc, which only supports a handful of participants", str(error))
+        return created
 
 
 def _aiortc_node(settings: MediaSettings, node: str, events: MediaEvents) -> EmbeddedMediaNode:
@@ -67,19 +67,19 @@ def _native_node(settings: MediaSettings, node: str, events: MediaEvents) -> Emb
         return NativeMediaNode(node, events, settings.addresses, port=port, advertised=settings.advertise)
 
     try:
-        made = at(settings.port)
+        created = at(settings.port)
     except OSError as error:
         if error.errno != errno.EADDRINUSE or settings.port != DEFAULT_PORT:
             raise StartError(_explain_listen_error(settings, error)) from error
-        made = at(0)
-        what = f"media.port {DEFAULT_PORT} is taken, so media use port {made.port}"
-        _add_limitation(made, what, "allow that port in the firewall, or set another media.port")
-    log.info("media use the native engine", extra={"port": made.port})
-    return made
+        created = at(0)
+        what = f"media.port {DEFAULT_PORT} is taken, so media use port {created.port}"
+        _add_limitation(created, what, "allow that port in the firewall, or set another media.port")
+    log.info("media use the native engine", extra={"port": created.port})
+    return created
 
 
-def _add_limitation(made: EmbeddedMediaNode, what: str, cure: str) -> None:
-    made.limitations.append(MediaIssue(what, cure))
+def _add_limitation(created: EmbeddedMediaNode, what: str, cure: str) -> None:
+    created.limitations.append(MediaIssue(what, cure))
     log.warning("%s: %s", what, cure)
 
 

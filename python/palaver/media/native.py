@@ -1,6 +1,6 @@
 """Media node with the native engine, which forwards packets without decoding them, over a single port.
 
-Each link has its own agreement between client and engine; see `palaver.sdp.agreement`.
+The engine sees a rewritten form of each client's SDP; see `palaver.sdp.agreement`.
 """
 
 from __future__ import annotations
@@ -39,9 +39,9 @@ support Opus and VP8. The others are for clients without a choice, such as telep
 `rust/sfu/src/capabilities.rs` describes how each codec is handled."""
 
 FAILURE_REPORT_SECONDS: Final = 3600.0
-"""Time for which an engine failure is reported to operators, in seconds."""
+"""Time for which a crash of the engine stays in the node's health report, in seconds."""
 MIN_TCP_PACKETS: Final = 100
-"""Number of TCP packets that prove that clients cannot use UDP. A client that tries both sends fewer of them."""
+"""Number of media packets over TCP, with none over UDP, from which the node reports that UDP is blocked."""
 
 
 class NativeMediaNode(EmbeddedMediaNode):
@@ -67,9 +67,9 @@ class NativeMediaNode(EmbeddedMediaNode):
         self._engine = EngineClient(media_addresses(addresses), port, advertised, events)
 
     def _new_connection(
-        self, handle: TransportHandle, on_state: OnState, on_share: OnLayersChanged
+        self, handle: TransportHandle, on_state: OnState, on_layers: OnLayersChanged
     ) -> NativeConnection:
-        return NativeConnection(self._engine, handle, on_state, on_share)
+        return NativeConnection(self._engine, handle, on_state, on_layers)
 
     def _update_speaker_detection(self, producer: Producer) -> None:
         handle = producer.transport.handle
@@ -91,7 +91,7 @@ class NativeMediaNode(EmbeddedMediaNode):
     def _peer(self, handle: TransportHandle) -> int | None:
         """Return the engine's id for the client of a transport, or None if the transport has no connection."""
         transport = self._transports.get(handle)
-        connection = None if transport is None else transport.link
+        connection = None if transport is None else transport.connection
         return connection.peer if isinstance(connection, NativeConnection) else None
 
     @property
@@ -100,7 +100,7 @@ class NativeMediaNode(EmbeddedMediaNode):
         return self._engine.engine.port
 
     def issues(self) -> Sequence[MediaIssue]:
-        flaws = [*self.limitations]
+        issues = [*self.limitations]
         datagrams, packets = self._engine.engine.heard
         if not datagrams and packets >= MIN_TCP_PACKETS:
             what = f"clients only reach the media engine over TCP: no datagram has arrived at port {self.port}"
@@ -108,11 +108,11 @@ class NativeMediaNode(EmbeddedMediaNode):
                 "allow that port over UDP, too, in the firewall, and forward it through NAT and containers: over TCP, "
                 "video freezes"
             )
-            flaws.append(MediaIssue(what, cure))
+            issues.append(MediaIssue(what, cure))
         if self._engine.failed is not None and time.monotonic() - self._engine.failed < FAILURE_REPORT_SECONDS:
             what = "the media engine has crashed within the last hour, and all calls had to reconnect"
-            flaws.append(MediaIssue(what, 'report the error from the log, or set media.engine = "aiortc" for now'))
-        return flaws
+            issues.append(MediaIssue(what, 'report the error from the log, or set media.engine = "aiortc" for now'))
+        return issues
 
     def stats(self) -> dict[str, int]:
         return super().stats() | {"framesForwarded": self._engine.engine.forwarded}
@@ -123,13 +123,16 @@ class NativeMediaNode(EmbeddedMediaNode):
 
 
 class EngineClient:
-    """Engine with its requests and peers. Events are processed on the event loop that creates the first peer."""
+    """Asynchronous wrapper of the native engine: matches replies to requests, and dispatches the engine's events.
+
+    Events are processed on the event loop that creates the first peer connection.
+    """
 
     def __init__(self, addresses: Sequence[str], port: int, advertised: Sequence[str], events: MediaEvents) -> None:
         self.engine = Engine(
-            [ipaddress.ip_address(each) for each in addresses],
+            [ipaddress.ip_address(address) for address in addresses],
             port=port,
-            advertised=[ipaddress.ip_address(each) for each in advertised],
+            advertised=[ipaddress.ip_address(address) for address in advertised],
         )
         self._events = events
         self._numbers = count(1)
@@ -140,12 +143,12 @@ class EngineClient:
         self.failed: float | None = None
         """Time of the engine's last restart after a failure."""
 
-    def new_peer(self, link: NativeConnection) -> int:
+    def new_peer(self, connection: NativeConnection) -> int:
         if self._loop is None:
             self._loop = asyncio.get_running_loop()
             self._loop.add_reader(self.engine.fileno(), self._read)
         number = next(self._numbers)
-        self._peers[number] = link
+        self._peers[number] = connection
         return number
 
     async def request(self, method: Callable[..., None], *arguments: Any) -> str:
@@ -175,13 +178,13 @@ class EngineClient:
             match event:
                 case "state", peer, state if peer in self._peers:
                     self._peers[peer].report_state(state)
-                case "share", peer, share if peer in self._peers:
-                    self._peers[peer].on_layers(self._peers[peer], *share)
+                case "share", peer, layers if peer in self._peers:
+                    self._peers[peer].on_layers(self._peers[peer], *layers)
                 case "broken", peer, why if peer in self._peers:
                     log.info(
                         "closed a media connection because of invalid data from its client: %s",
                         why,
-                        extra=_place(self._peers[peer].handle),
+                        extra=_log_fields(self._peers[peer].handle),
                     )
                 case "fault", why:
                     self._fail_all(why)
@@ -194,7 +197,7 @@ class EngineClient:
                     log.info(
                         "closed a reliable data channel, because it cannot deliver all messages: %s",
                         why,
-                        extra=_place(self._peers[peer].handle) | {"label": label},
+                        extra=_log_fields(self._peers[peer].handle) | {"label": label},
                     )
                 case "data", peer, label, data, is_text if peer in self._peers:
                     self._events.data(self._peers[peer].handle, label, data, is_text)
@@ -234,20 +237,20 @@ class OutgoingSection:
 class IncomingSection:
     """Media section that receives from the client."""
 
-    def __init__(self, unit: EngineClient, kind: str, peer: int, mid: str) -> None:
+    def __init__(self, engine: EngineClient, kind: str, peer: int, mid: str) -> None:
         self.kind = kind
-        self._engine = unit
+        self._engine = engine
         self._section = peer, mid
-        self._outlets: frozenset[OutgoingSection] = frozenset()
+        self._downtracks: frozenset[OutgoingSection] = frozenset()
         self._speaker: tuple[str, str] | None = None
 
-    def forward_to(self, outlets: frozenset[OutgoingSection]) -> None:
-        if outlets != self._outlets:
-            self._outlets = outlets
-            self._engine.engine.plug(*self._section, [each.section for each in outlets])
+    def forward_to(self, downtracks: frozenset[OutgoingSection]) -> None:
+        if downtracks != self._downtracks:
+            self._downtracks = downtracks
+            self._engine.engine.plug(*self._section, [downtrack.section for downtrack in downtracks])
 
     def set_speaker(self, speaker: tuple[str, str] | None) -> None:
-        """Treat the section as the microphone of a participant (room, peer). None: of nobody, or muted."""
+        """Register the section for speaker detection as the microphone of (room, peer). None unregisters the section."""
         if speaker != self._speaker:
             self._speaker = speaker
             if speaker is None:
@@ -262,60 +265,60 @@ class IncomingSection:
 
 class NativeConnection(MediaConnection):
     def __init__(
-        self, unit: EngineClient, handle: TransportHandle, on_state: OnState, on_share: OnLayersChanged
+        self, engine: EngineClient, handle: TransportHandle, on_state: OnState, on_layers: OnLayersChanged
     ) -> None:
         super().__init__(on_state)
         self.sources: dict[str, IncomingSection] = {}
-        self.outlets: dict[str, OutgoingSection] = {}
-        self._engine = unit
-        self.on_layers = on_share
+        self.downtracks: dict[str, OutgoingSection] = {}
+        self._engine = engine
+        self.on_layers = on_layers
         self.handle = handle
-        self.peer = unit.new_peer(self)
-        self._offers = False
-        self._before_offer = self._agreed
+        self.peer = engine.new_peer(self)
+        self._has_open_offer = False
+        self._before_offer = self._negotiated
 
     # --- negotiation ---
 
     async def answer(self, offer: Offer, direction: Direction) -> str:
-        agreed = self._agreed.extend(offer)
-        assert agreed is not None, "the caller has asked can_answer"
-        description = agreed.description(offer, simulcast=True)
+        negotiated = self._negotiated.extend(offer)
+        assert negotiated is not None, "the caller has checked can_answer"
+        description = negotiated.description(offer, simulcast=True)
         answer = await self._engine.request(self._engine.engine.answer, self.peer, description.text)
         self._check_open()
         for section in description.sections:
             if section.kind == "application":
                 continue
-            if section.mid not in self.sources and section.mid not in self.outlets:
+            if section.mid not in self.sources and section.mid not in self.downtracks:
                 if is_incoming(section, direction):
                     self.sources[section.mid] = IncomingSection(self._engine, section.kind, self.peer, section.mid)
                 else:
-                    self.outlets[section.mid] = OutgoingSection(section.kind, self.peer, section.mid)
-        self._store_agreement(agreed, description)
+                    self.downtracks[section.mid] = OutgoingSection(section.kind, self.peer, section.mid)
+        self._store_negotiation(negotiated, description)
         return complete_answer(offer, answer)
 
     async def _make_offer(self, kinds: Sequence[str], restarts_ice: bool) -> str:
-        if not self._agreed.is_plain:
+        if not self._negotiated.is_plain:
             raise MediaUnavailable("this transport has media sections that only its client can offer")
         offer = await self._engine.request(self._engine.engine.offer, self.peer, kinds, restarts_ice)
         self._check_open()
         sections = Description.parse(offer).sections
-        for each in sections:
-            if each.kind != "application" and each.mid not in self.outlets and each.mid not in self.sources:
-                self.outlets[each.mid] = OutgoingSection(each.kind, self.peer, each.mid)
-                self._receiving.add(each.mid)  # assumed until the answer arrives
-        self._before_offer = self._agreed
-        self._agreed = NegotiatedSections.of(EngineSection(s.mid, s.kind, not s.is_stopped) for s in sections)
-        self._offers = True
+        for section in sections:
+            if section.kind != "application" and section.mid not in self.downtracks and section.mid not in self.sources:
+                self.downtracks[section.mid] = OutgoingSection(section.kind, self.peer, section.mid)
+                self._receiving.add(section.mid)  # assumed until the answer arrives
+        self._before_offer = self._negotiated
+        self._negotiated = NegotiatedSections.of(EngineSection(s.mid, s.kind, not s.is_stopped) for s in sections)
+        self._has_open_offer = True
         return offer
 
     async def trickle(self, candidates: Sequence[Candidate]) -> None:
         """Ignore candidates: the client sends the connectivity checks, because the node has a fixed port (RFC 8445 § 2.5)."""
 
-    def set_layers(self, mid: str, wish: LayerLimits) -> None:
-        outlet = self.outlets[mid]
-        if wish != outlet.layers:
-            outlet.layers = wish
-            self._engine.engine.prefer(*outlet.section, *wish)
+    def set_layers(self, mid: str, limits: LayerLimits) -> None:
+        downtrack = self.downtracks[mid]
+        if limits != downtrack.layers:
+            downtrack.layers = limits
+            self._engine.engine.prefer(*downtrack.section, *limits)
 
     async def close(self) -> None:
         await super().close()
@@ -324,7 +327,7 @@ class NativeConnection(MediaConnection):
     # --- details ---
 
     def _awaits_answer(self) -> bool:
-        return self._offers
+        return self._has_open_offer
 
     def _is_current_peer(self, identity: tuple[str, ...]) -> bool:
         """Return whether the certificate is the same. New ICE credentials alone are an ICE restart of this connection."""
@@ -334,24 +337,24 @@ class NativeConnection(MediaConnection):
         if self._closed or self.state in ("closed", "failed"):
             raise MediaUnavailable("this connection has ended: create a new one")
 
-    async def _apply(self, answer: Description) -> None:
-        self._offers = False
+    async def _apply_answer(self, answer: Description) -> None:
+        self._has_open_offer = False
         try:
             await self._engine.request(self._engine.engine.accept, self.peer, answer.text)
         except BadSdp:  # the engine has dropped the offer with its new sections
             known = {section.mid for section in self._before_offer.engine}
-            for mid in self.outlets.keys() - known:
-                self._end(mid)
-            self._agreed = self._before_offer
+            for mid in self.downtracks.keys() - known:
+                self._release_section(mid)
+            self._negotiated = self._before_offer
             raise
 
-    def _end(self, mid: str) -> None:
-        self.outlets.pop(mid, None)
+    def _release_section(self, mid: str) -> None:
+        self.downtracks.pop(mid, None)
         if (source := self.sources.pop(mid, None)) is not None:
             source.reset()
 
 
-def _place(handle: TransportHandle) -> dict[str, str]:
+def _log_fields(handle: TransportHandle) -> dict[str, str]:
     """Return the log fields that identify a transport."""
     return {"room": handle.room, "peer": handle.peer, "transport": handle.transport}
 

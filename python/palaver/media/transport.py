@@ -1,4 +1,4 @@
-"""Assignment of the producers and consumers of a transport to the media sections of its link, without I/O."""
+"""Assignment of the producers and consumers of a transport to the media sections of its connection, without I/O."""
 
 from __future__ import annotations
 
@@ -9,7 +9,7 @@ from typing import cast
 from msgspec import Struct
 
 from palaver.media.connection import IncomingSection, LayerLimits, MediaConnection, OutgoingSection
-from palaver.sdp import assign_streams, find_section, join_stream, set_stream_ids
+from palaver.sdp.streams import assign_streams, find_section, join_stream, set_stream_ids
 from palaver.signaling.ports import Answer, Candidate, Kind, TransportHandle
 
 MAX_EARLY_CANDIDATES = 64
@@ -36,7 +36,7 @@ class Consumer(Struct, eq=False):
     transport: Transport
     sync_group: str = ""
     mid: str | None = None
-    outlet: OutgoingSection | None = None
+    downtrack: OutgoingSection | None = None
     layers: LayerLimits = LayerLimits()
 
 
@@ -50,33 +50,33 @@ class Transport:
     def __init__(self, handle: TransportHandle) -> None:
         self.handle = handle
         self.lock = asyncio.Lock()
-        self.link: MediaConnection | None = None
+        self.connection: MediaConnection | None = None
         self.closed = False
         self.was_answered = False
         """Whether an offer of the client has been answered."""
         self.producers: dict[str, Producer] = {}
         self.consumers: dict[str, Consumer] = {}
-        self._taken: dict[str, str] = {}
-        """Sync groups of the outgoing sections in use, by mid."""
-        self._early: list[Candidate] = []
+        self._sections_in_use: dict[str, str] = {}
+        """Lip-sync group of the track on each outgoing media section that is in use, by mid."""
+        self._pending_candidates: list[Candidate] = []
 
     def assign(self) -> None:
-        """Assign a section to each producer and consumer, as far as the link has suitable ones.
+        """Assign a section to each producer and consumer, as far as the connection has suitable ones.
 
         Assigned sections do not change. The others get free sections of their kind in order of creation.
         """
-        sources = self.link.sources if self.link is not None else {}
-        outlets = self.link.outlets if self.link is not None else {}
+        sources = self.connection.sources if self.connection is not None else {}
+        downtracks = self.connection.downtracks if self.connection is not None else {}
         self._assign_producers(sources)
         for consumer in self.consumers.values():
-            if consumer.mid is not None and outlets.get(consumer.mid) is not consumer.outlet:
-                consumer.mid, consumer.outlet = None, None
-        taken = self._taken = {
+            if consumer.mid is not None and downtracks.get(consumer.mid) is not consumer.downtrack:
+                consumer.mid, consumer.downtrack = None, None
+        taken = self._sections_in_use = {
             consumer.mid: consumer.sync_group for consumer in self.consumers.values() if consumer.mid is not None
         }
-        if self.link is None:
+        if self.connection is None:
             return
-        sections, streams = self.sections(), self.link.streams
+        sections, streams = self.sections(), self.connection.streams
         free = sections.keys() - taken.keys()
         for consumer in self.waiting():
             if not free:
@@ -86,18 +86,18 @@ class Transport:
                 free.remove(mid)
                 join_stream(mid, consumer.sync_group, streams, taken)
                 taken[mid] = consumer.sync_group
-                consumer.mid, consumer.outlet = mid, outlets[mid]
-                self.link.set_layers(mid, consumer.layers)
+                consumer.mid, consumer.downtrack = mid, downtracks[mid]
+                self.connection.set_layers(mid, consumer.layers)
 
     def has_free_section(self, kind: Kind, sync_group: str) -> bool:
-        """Return whether another consumer could get a section now. Examines sections, which are fewer than consumers."""
-        streams = {} if self.link is None else self.link.streams
-        return find_section(kind, sync_group, self.sections(), streams, self._taken) is not None
+        """Return whether a new consumer of this kind and lip-sync group could get a media section without renegotiation."""
+        streams = {} if self.connection is None else self.connection.streams
+        return find_section(kind, sync_group, self.sections(), streams, self._sections_in_use) is not None
 
     def close_consumer(self, consumer: Consumer) -> None:
         """Release the section of a closed consumer. `assign` can then give it to another one."""
         self.consumers.pop(consumer.id, None)
-        self._taken.pop(consumer.mid or "", None)
+        self._sections_in_use.pop(consumer.mid or "", None)
 
     def _assign_producers(self, sources: Mapping[str, IncomingSection]) -> None:
         producers = self.producers.values()
@@ -105,13 +105,13 @@ class Transport:
             if producer.mid not in sources:
                 producer.mid = None
         taken = {producer.mid for producer in producers}
-        asked_for = {producer.wanted_mid for producer in producers}
+        requested = {producer.wanted_mid for producer in producers}
         for producer in producers:
             if producer.mid is None:
                 wanted = producer.wanted_mid
-                choice = [wanted] if wanted is not None else [mid for mid in sources if mid not in asked_for]
-                fitting = [m for m in choice if m in sources and m not in taken and sources[m].kind == producer.kind]
-                producer.mid = fitting[0] if fitting else None
+                choice = [wanted] if wanted is not None else [mid for mid in sources if mid not in requested]
+                matching = [m for m in choice if m in sources and m not in taken and sources[m].kind == producer.kind]
+                producer.mid = matching[0] if matching else None
                 taken.add(producer.mid)
             producer.source = None if producer.mid is None else sources[producer.mid]
         for mid in sources.keys() - taken:
@@ -123,25 +123,29 @@ class Transport:
 
     def sections(self) -> dict[str, Kind]:
         """Return the kinds of all outgoing sections that the client can receive on, by mid."""
-        link = self.link
-        outlets = {} if link is None else link.outlets
-        return {mid: cast("Kind", each.kind) for mid, each in outlets.items() if link and link.can_receive(mid)}
+        connection = self.connection
+        downtracks = {} if connection is None else connection.downtracks
+        return {
+            mid: cast("Kind", section.kind)
+            for mid, section in downtracks.items()
+            if connection and connection.can_receive(mid)
+        }
 
     def describe(self, sdp: str) -> Answer:
-        """Return the node's SDP with the stream of each section, and the sections of the consumers."""
-        streams = {} if self.link is None else self.link.streams
+        """Return the node's SDP with MediaStream ids inserted, together with the mid of each consumer."""
+        streams = {} if self.connection is None else self.connection.streams
         sections = self.sections()
-        assign_streams(sections, streams, self._taken)
+        assign_streams(sections, streams, self._sections_in_use)
         return Answer(set_stream_ids(sdp, streams), self.bindings(), sections, {**streams})
 
     def bindings(self) -> dict[str, str]:
         return {consumer.id: consumer.mid for consumer in self.consumers.values() if consumer.mid is not None}
 
     def buffer_candidates(self, candidates: Sequence[Candidate]) -> bool:
-        """Buffer candidates, and return whether there are any."""
-        self._early += candidates[: MAX_EARLY_CANDIDATES - len(self._early)]
-        return bool(self._early)
+        """Buffer trickled ICE candidates up to the limit. Return whether any candidates are pending."""
+        self._pending_candidates += candidates[: MAX_EARLY_CANDIDATES - len(self._pending_candidates)]
+        return bool(self._pending_candidates)
 
     def take_candidates(self) -> list[Candidate]:
-        taken, self._early = self._early, []
+        taken, self._pending_candidates = self._pending_candidates, []
         return taken

@@ -5,17 +5,17 @@ tens of megabytes, so import it only where a peer connection is needed.
 """
 
 from palaver.rtc.addresses import addresses_with_loopback
-from palaver.rtc.candidates import AnyCandidate
 from palaver.rtc.connection import (
     CODECS,
+    AnyCandidate,
     IceServer,
     add_candidates,
     apply_description,
     close_connection,
     peer_connection,
+    reaches_peer,
 )
 from palaver.rtc.fanout import FanOut, SenderTrack
-from palaver.rtc.reachability import reaches_peer
 from palaver.rtc.timeline import Timeline
 from palaver.sdp.agreement import EngineSection, NegotiatedSections
 from palaver.sdp.answer import complete_answer, reject_all

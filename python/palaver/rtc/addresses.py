@@ -22,7 +22,7 @@ PATCHED_FUNCTION = "get_host_addresses"
 
 
 def original_function(module: Any) -> Callable[[bool, bool], list[str]]:
-    """Return the original function of aioice. Raises StartError if its signature or use has changed in the installed version."""
+    """Return aioice's unpatched `get_host_addresses`. Raises StartError if the installed version has changed it."""
     function = getattr(module, PATCHED_FUNCTION, None)
     gather = inspect.unwrap(getattr(getattr(module, "Connection", None), "gather_candidates", lambda: None))
     if (
@@ -39,19 +39,19 @@ def original_function(module: Any) -> Callable[[bool, bool], list[str]]:
 
 
 _gathering_addresses: ContextVar[tuple[str, ...]] = ContextVar("palaver_ice_addresses", default=())
-_every_address = original_function(ice)
+_original_host_addresses = original_function(ice)
 
 
 def _host_addresses(use_ipv4: bool, use_ipv6: bool) -> list[str]:
     chosen = _gathering_addresses.get()
     if not chosen:
-        return _every_address(use_ipv4, use_ipv6)
+        return _original_host_addresses(use_ipv4, use_ipv6)
     allowed = {version for version, use in ((4, use_ipv4), (6, use_ipv6)) if use}
     found: list[str] = []
     for address in chosen:
         parsed = ipaddress.ip_address(address)
         if parsed.is_unspecified:  # all interfaces; :: includes IPv4, as for listening sockets
-            found += _every_address(use_ipv4, use_ipv6 and parsed.version == 6)
+            found += _original_host_addresses(use_ipv4, use_ipv6 and parsed.version == 6)
         elif parsed.version in allowed:
             found.append(address)
     return list(dict.fromkeys(found))
@@ -62,7 +62,7 @@ ice.get_host_addresses = _host_addresses
 
 def addresses_with_loopback() -> tuple[str, ...]:
     """Return all addresses of this host with loopback first, to connect to a node on the same machine even without a network."""
-    return "127.0.0.1", *_every_address(True, True)
+    return "127.0.0.1", *_original_host_addresses(True, True)
 
 
 @contextlib.contextmanager

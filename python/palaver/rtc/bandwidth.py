@@ -2,7 +2,7 @@
 
 aiortc has one estimator per video, which follows the current bitrate. A sender that limits its total bitrate, or a delayed
 event loop at the receiver, looks like congestion to it. This estimator combines all sources, and lowers the estimate only after
-a queue has persisted for a second.
+queuing delay has persisted for a second.
 """
 
 from __future__ import annotations
@@ -16,15 +16,15 @@ MIN_ESTIMATE: Final = 50_000.0
 INTERVAL_MS: Final = 500
 """Interval between estimates, in milliseconds."""
 CONGESTED_INTERVALS: Final = 2
-"""Number of consecutive intervals with a queue that indicate congestion. A delayed event loop catches up within this time."""
+"""Number of consecutive intervals with increased delay that count as congestion. A stalled event loop recovers sooner."""
 BASELINE_INTERVALS: Final = 20
-"""Number of intervals for the baseline: their minimum delay is the delay without a queue."""
+"""Number of recent intervals whose minimum one-way delay is the baseline for an uncongested path."""
 QUEUE_MS: Final = 100
-"""Minimum delay above the baseline that indicates a queue, in milliseconds. Routers buffer about 300 ms."""
+"""One-way delay above the baseline that indicates queuing in the network, in milliseconds. Routers buffer about 300 ms."""
 DECREASE: Final = 0.85
-"""Factor for the received bitrate under congestion. Below 1, so that the queue drains."""
+"""Fraction of the received bitrate to which the estimate drops under congestion, so that network queues drain."""
 INCREASE: Final = 1.05
-"""Factor for the estimate after each interval without congestion."""
+"""Factor by which the bandwidth estimate grows after each interval without congestion."""
 SEND_TIME_WRAPS_MS: Final = 64_000
 """Period of abs-send-time, in milliseconds: 24 bits, 18 of them for fractions of a second."""
 MAX_SOURCES: Final = 255
@@ -36,19 +36,19 @@ class BandwidthEstimator:
 
     def __init__(self) -> None:
         self._estimate = MAX_ESTIMATE
-        self._began: int | None = None
+        self._interval_start: int | None = None
         """Start of the current interval, in milliseconds."""
         self._bytes = 0
         self._sources: dict[int, None] = {}
         self._first_delay: float | None = None
-        self._least_delay = 0.0
+        self._min_delay = 0.0
         """Minimum delay in the current interval, relative to the first packet, in milliseconds."""
         self._delays: deque[float] = deque(maxlen=BASELINE_INTERVALS)
-        self._queued = 0
-        """Number of consecutive intervals with a queue."""
+        self._delayed_intervals = 0
+        """Number of consecutive intervals in which the one-way delay exceeded the baseline by more than QUEUE_MS."""
 
     def count(self, size: int) -> None:
-        """Count a packet without a send time, such as audio, which uses bandwidth but does not reveal a queue."""
+        """Add a packet without abs-send-time, such as audio, to the received bitrate. Its delay cannot be measured."""
         self._bytes += size
 
     def add(
@@ -56,15 +56,15 @@ class BandwidthEstimator:
     ) -> tuple[int, list[int]] | None:
         """Process a packet. At the end of an interval, return the estimate in bits per second and the SSRCs it applies to."""
         delay = self._delay(arrival_time_ms, abs_send_time)
-        if self._began is None:
-            self._began, self._least_delay = arrival_time_ms, delay
-        elapsed = arrival_time_ms - self._began
+        if self._interval_start is None:
+            self._interval_start, self._min_delay = arrival_time_ms, delay
+        elapsed = arrival_time_ms - self._interval_start
         result = None
         if elapsed >= INTERVAL_MS:
             self._update(elapsed)
             result = int(self._estimate), list(self._sources)[:MAX_SOURCES]
-            self._began, self._least_delay, self._bytes, self._sources = arrival_time_ms, delay, 0, {}
-        self._least_delay = min(self._least_delay, delay)
+            self._interval_start, self._min_delay, self._bytes, self._sources = arrival_time_ms, delay, 0, {}
+        self._min_delay = min(self._min_delay, delay)
         self._bytes += payload_size
         self._sources[ssrc] = None
         return result
@@ -78,10 +78,10 @@ class BandwidthEstimator:
         return (delay - self._first_delay + half) % SEND_TIME_WRAPS_MS - half
 
     def _update(self, elapsed_ms: int) -> None:
-        self._delays.append(self._least_delay)
-        self._queued = self._queued + 1 if self._least_delay - min(self._delays) > QUEUE_MS else 0
-        if self._queued >= CONGESTED_INTERVALS:
+        self._delays.append(self._min_delay)
+        self._delayed_intervals = self._delayed_intervals + 1 if self._min_delay - min(self._delays) > QUEUE_MS else 0
+        if self._delayed_intervals >= CONGESTED_INTERVALS:
             received = self._bytes * 8000 / elapsed_ms
             self._estimate = max(min(self._estimate, DECREASE * received), MIN_ESTIMATE)
-        elif not self._queued:
+        elif not self._delayed_intervals:
             self._estimate = min(self._estimate * INCREASE, MAX_ESTIMATE)

@@ -10,31 +10,75 @@ import contextlib
 import logging
 from collections.abc import Callable, Collection, Coroutine, Generator, Iterable, Iterator, Sequence
 from contextvars import ContextVar
-from typing import Any
+from typing import Any, Protocol
 
+from aioice import stun
 from aiortc import (
     RTCBundlePolicy,
     RTCConfiguration,
+    RTCIceCandidate,
     RTCIceServer,
     RTCPeerConnection,
     RTCRtpReceiver,
     RTCRtpTransceiver,
     RTCSessionDescription,
 )
+from aiortc.sdp import candidate_from_sdp
 from msgspec import Struct
 
 from palaver.rtc import workarounds as workarounds  # imported to patch aiortc
 from palaver.rtc.addresses import gather_on
-from palaver.rtc.candidates import AnyCandidate, mline_of, parse_candidate
 from palaver.rtc.encoded import keep_encoded
 from palaver.sdp.codecs import Codec
 from palaver.sdp.description import Description
+from palaver.settings.addresses import can_bind
+
+MAX_CANDIDATE_BYTES = 1024
+"""Maximum length of a candidate, in bytes. RFC 8839 § 5.1 has no limit; actual candidates are below 300 bytes."""
+
+
+class AnyCandidate(Protocol):
+    """Object with the fields of RTCIceCandidateInit."""
+
+    @property
+    def candidate(self) -> str: ...
+    @property
+    def sdpMid(self) -> str | None: ...  # noqa: N802 (the wire's name)
+    @property
+    def sdpMLineIndex(self) -> int | None: ...  # noqa: N802 (the wire's name)
+
+
+def parse_candidate(text: str) -> RTCIceCandidate | None:
+    """Return the parsed candidate, or None if it cannot be used.
+
+    Unusable candidates are the end-of-candidates marker, protocols other than UDP, invalid ones, and mDNS names (`.local`). A
+    server should not resolve these by multicast. The browser sends connectivity checks in any case and is then found as a
+    peer-reflexive candidate.
+    """
+    text = text.strip().removeprefix("a=").removeprefix("candidate:")
+    if not text or len(text) > MAX_CANDIDATE_BYTES:
+        return None
+    try:
+        candidate = candidate_from_sdp(text)
+    except (ValueError, AssertionError):
+        return None
+    if candidate.ip.lower().endswith(".local") or candidate.protocol.lower() != "udp":
+        return None
+    return candidate
+
+
+def mline_of(candidate: AnyCandidate, mids: list[str]) -> int | None:
+    """Return the index of the media section that a trickled candidate belongs to, by its mid or, if unknown, by its index."""
+    if candidate.sdpMid is not None and candidate.sdpMid in mids:
+        return mids.index(candidate.sdpMid)
+    return candidate.sdpMLineIndex
+
 
 Task = asyncio.Future[Any]
-"""Result of a task factory, usually an asyncio.Task."""
+"""Return type of an asyncio task factory, usually an asyncio.Task."""
 
 TaskSource = Coroutine[Any, Any, Any] | Generator[Any, None, Any]
-"""Argument of a task factory."""
+"""Coroutine or generator that an asyncio task factory wraps in a task."""
 
 _watching: ContextVar[tuple[asyncio.Task[Any] | None, Callable[[Task], None]] | None] = ContextVar(
     "palaver_watched_tasks", default=None
@@ -59,7 +103,7 @@ def watch_tasks(on_start: Callable[[Task], None]) -> Iterator[None]:
 
 
 class _WatchingTaskFactory:
-    """Task factory that reports watched tasks and otherwise behaves like the previous one."""
+    """Task factory that reports new tasks to `watch_tasks`, and delegates their creation to the previous factory."""
 
     def __init__(self, inner: Any) -> None:
         self._make = inner or _plain_task
@@ -125,11 +169,11 @@ class _PeerConnection(RTCPeerConnection):
     async def setLocalDescription(self, sessionDescription: RTCSessionDescription | None = None) -> None:  # noqa: N802
         """Set the local description. aiortc gathers candidates only here."""
         async with self._gathering:
-            with gather_on(self._gather_on), watch_tasks(self._started):
+            with gather_on(self._gather_on), watch_tasks(self._track_task):
                 await super().setLocalDescription(sessionDescription)
 
     async def setRemoteDescription(self, sessionDescription: RTCSessionDescription) -> None:  # noqa: N802
-        with watch_tasks(self._started):
+        with watch_tasks(self._track_task):
             await super().setRemoteDescription(sessionDescription)
 
     async def close(self) -> None:
@@ -142,11 +186,11 @@ class _PeerConnection(RTCPeerConnection):
                 _, connecting = await asyncio.wait(connecting, timeout=0.05)
             await super().close()
 
-    def _started(self, task: Task) -> None:
+    def _track_task(self, task: Task) -> None:
         self._connecting.add(task)
-        task.add_done_callback(self._ended)
+        task.add_done_callback(self._on_task_done)
 
-    def _ended(self, task: Task) -> None:
+    def _on_task_done(self, task: Task) -> None:
         self._connecting.discard(task)
         error = None if task.cancelled() else task.exception()
         if isinstance(error, IndexError):
@@ -180,7 +224,7 @@ async def apply_description(pc: RTCPeerConnection, description: Description, kin
     """
     await pc.setRemoteDescription(RTCSessionDescription(description.text, kind))
     for line in description.candidates:
-        await _add(pc, line)
+        await _add_candidate(pc, line)
 
 
 async def add_candidates(
@@ -194,7 +238,7 @@ async def add_candidates(
     used = 0
     for candidate in candidates:
         if mline_of(candidate, list(mids)) in (None, *sections):
-            used += await _add(pc, candidate.candidate)
+            used += await _add_candidate(pc, candidate.candidate)
     return used
 
 
@@ -212,10 +256,46 @@ async def close_connection(pc: RTCPeerConnection) -> None:
         _log.warning("a peer connection did not close cleanly", exc_info=closing.exception())
 
 
-async def _add(pc: RTCPeerConnection, text: str) -> bool:
+async def _add_candidate(pc: RTCPeerConnection, text: str) -> bool:
     candidate = parse_candidate(text)
     if candidate is None:
         return False
     candidate.sdpMLineIndex = 0
     await pc.addIceCandidate(candidate)
     return True
+
+
+async def reaches_peer(pc: RTCPeerConnection, seconds: float) -> bool:
+    """Return whether the peer answers a STUN connectivity check within `seconds`, or ICE is still connecting.
+
+    This detects a change of the network, for which ICE itself needs half a minute (RFC 7675 § 5.1). Returns False if the local
+    address of the connection no longer exists.
+    """
+    if pc.connectionState in ("failed", "closed"):
+        return False
+    ice = _ice_connection(pc)
+    hosts = (
+        {candidate.host for candidate in ice.local_candidates if candidate.type == "host"} if ice is not None else set()
+    )
+    if hosts and not any(map(can_bind, hosts)):
+        return False
+    pair = ice._nominated.get(1) if ice is not None else None
+    if pc.connectionState != "connected" or pair is None:
+        return True
+    if pair.local_candidate.type == "host" and not can_bind(pair.local_candidate.host):
+        return False
+    check = ice.build_request(pair, nominate=False)
+    try:
+        async with asyncio.timeout(seconds):
+            await pair.protocol.request(check, pair.remote_addr, integrity_key=ice.remote_password.encode())
+    except (TimeoutError, stun.TransactionError):
+        return False
+    return True
+
+
+def _ice_connection(pc: RTCPeerConnection) -> Any:
+    """Return the aioice connection of a peer connection, or None if there is none. All media sections share it."""
+    transports = [transceiver.receiver.transport for transceiver in pc.getTransceivers()]
+    if pc.sctp is not None:
+        transports.append(pc.sctp.transport)
+    return next((dtls.transport._connection for dtls in transports if dtls is not None), None)

@@ -28,7 +28,7 @@ SEQUENCE_PARAMETERS: Final = 7
 
 
 class PassthroughCodec(RTCRtpCodecParameters):
-    """Codec whose frames are not decoded."""
+    """Marker for a negotiated codec whose frames the receiver returns without decoding them."""
 
 
 def keep_encoded(receiver: RTCRtpReceiver) -> None:
@@ -47,21 +47,21 @@ class PassthroughDecoder(Decoder):
 
     def __init__(self, codec: RTCRtpCodecParameters) -> None:
         self._name = codec.name
-        self._base = Fraction(1, codec.clockRate)
-        self._has_begun = False
-        self._asked_at = 0.0
+        self._time_base = Fraction(1, codec.clockRate)
+        self._has_key_frame = False
+        self._key_frame_requested_at = 0.0
 
     def decode(self, encoded_frame: JitterFrame) -> list[Frame]:
         is_key = is_key_frame(self._name, encoded_frame.data)
-        if not (is_key or self._has_begun):
-            if time.monotonic() - self._asked_at < KEY_FRAME_REQUEST_SECONDS:
+        if not (is_key or self._has_key_frame):
+            if time.monotonic() - self._key_frame_requested_at < KEY_FRAME_REQUEST_SECONDS:
                 return []
-            self._asked_at = time.monotonic()
-            raise av.error.InvalidDataError(0, "it does not begin with a key frame, and one is asked for")
-        self._has_begun = True
+            self._key_frame_requested_at = time.monotonic()
+            raise av.error.InvalidDataError(0, "the stream does not begin with a key frame")
+        self._has_key_frame = True
         packet: Any = Packet(encoded_frame.data)
         packet.pts = packet.dts = encoded_frame.timestamp
-        packet.time_base = self._base
+        packet.time_base = self._time_base
         packet.is_keyframe = is_key
         packet.opaque = self._name
         return [packet]
@@ -72,11 +72,11 @@ def is_key_frame(codec: str, data: bytes) -> bool:
     if codec == "VP8":
         return not data[0] & 1  # RFC 6386 § 9.1
     if codec == "H264":
-        return {SEQUENCE_PARAMETERS, KEY_FRAME_SLICE} <= _units(data)
+        return {SEQUENCE_PARAMETERS, KEY_FRAME_SLICE} <= _nal_unit_types(data)
     return True
 
 
-def _units(data: bytes) -> set[int]:
+def _nal_unit_types(data: bytes) -> set[int]:
     """Return the NAL unit types up to and including the first slice."""
     types: set[int] = set()
     start = data.find(b"\0\0\1")

@@ -19,15 +19,15 @@ from av.filter import Graph
 
 from palaver.rtc.timeline import VIDEO_BASE, Media, Timeline, TimelineConverter
 
-_EVEN = "iw-mod(iw\\,2):ih-mod(ih\\,2):0:0"
+_CROP_TO_EVEN = "iw-mod(iw\\,2):ih-mod(ih\\,2):0:0"
 
 
 class FrameCopier:
-    """Frame copier for one source. Crops to even dimensions, because H.264 with odd ones makes aiortc stop sending."""
+    """Copier of one source's video frames for several encoders. Crops to even dimensions, which aiortc's H.264 encoder needs."""
 
     def __init__(self) -> None:
         self._graph = Graph()
-        self._form = (0, 0, "")
+        self._input_format = (0, 0, "")
         """Width, height and pixel format of the input."""
 
     def copies(self, media: Media, count: int) -> list[Media]:
@@ -40,8 +40,8 @@ class FrameCopier:
         form = media.width, media.height, media.format.name
         if min(form[:2]) < 2:
             return []
-        if form != self._form:
-            self._graph, self._form = _cropping(*form), form
+        if form != self._input_format:
+            self._graph, self._input_format = _crop_graph(*form), form
         copies: list[Media] = []
         for _ in range(count):
             self._graph.push(media)
@@ -49,10 +49,10 @@ class FrameCopier:
         return copies
 
 
-def _cropping(width: int, height: int, format: str) -> Graph:
+def _crop_graph(width: int, height: int, format: str) -> Graph:
     graph = Graph()
     source = graph.add_buffer(width=width, height=height, format=format, time_base=VIDEO_BASE)
-    graph.link_nodes(source, graph.add("crop", _EVEN), graph.add("buffersink")).configure()
+    graph.link_nodes(source, graph.add("crop", _CROP_TO_EVEN), graph.add("buffersink")).configure()
     return graph
 
 
@@ -67,7 +67,10 @@ _log = logging.getLogger(__name__)
 
 
 class SenderTrack(MediaStreamTrack):
-    """Track of a sender that never ends by itself, because an aiortc sender cannot be used again after its track."""
+    """Outgoing track that frames are pushed into.
+
+    Outlives its sources, because an aiortc sender is unusable after its track ends.
+    """
 
     def __init__(self, kind: str, backlog: int | None = None) -> None:
         super().__init__()
@@ -77,7 +80,7 @@ class SenderTrack(MediaStreamTrack):
         self._last = -1
 
     def push(self, frame: Media) -> bool:
-        """Queue a frame. Return False if it is not newer than the last one, which may come from another source."""
+        """Queue a frame for the encoder. Return False if the track has ended or the frame's timestamp does not increase."""
         pts = frame.pts
         if pts is None or pts <= self._last or self.readyState != "live":
             return False
@@ -100,7 +103,7 @@ class SenderTrack(MediaStreamTrack):
         raise MediaStreamError
 
     def stop(self) -> None:
-        """End the track. A sender also calls this when its connection has closed."""
+        """End the track and wake up a waiting `recv`. aiortc also calls this when the peer connection closes."""
         super().stop()
         self._ready.set()
 
@@ -109,8 +112,8 @@ class FanOut:
     """Reader that distributes the frames of `track` from its creation until `stop`, which the caller must call.
 
     Needs a running event loop. `done` is set when reading has ended. `on_end` is called if the track has ended or failed. With
-    `remembers`, new outlets receive the last video frame, because a shared screen may not change for a long time. With
-    `repeats`, all outlets receive it again until there is a new one.
+    `remembers`, new downtracks receive the last video frame, because a shared screen may not change for a long time. With
+    `repeats`, all downtracks receive it again until there is a new one.
     """
 
     def __init__(
@@ -124,32 +127,32 @@ class FanOut:
     ) -> None:
         self.kind = track.kind
         self.frames = 0
-        """Number of frames read."""
+        """Number of frames read from the source track."""
         self.forwarded = 0
-        """Number of frames passed to outlets."""
+        """Number of frames passed to downtracks."""
         self.done = asyncio.Event()
         self._track = track
-        self._outlets: frozenset[SenderTrack] = frozenset()
+        self._downtracks: frozenset[SenderTrack] = frozenset()
         self._converter = TimelineConverter(track.kind, timeline)
         self._copier = FrameCopier()
         self._remembers = remembers
         self._repeats = repeats
         self._on_end = on_end
         self._last: VideoFrame | None = None
-        self._still: asyncio.TimerHandle | None = None
+        self._repeat_timer: asyncio.TimerHandle | None = None
         self._task = asyncio.create_task(self._run(), name=f"fan-out of {track.kind} {track.id}")
 
-    def forward_to(self, outlets: frozenset[SenderTrack]) -> None:
-        """Pass frames to exactly these outlets from now on."""
-        for outlet in self._outlets - outlets:
-            outlet.clear()
-        added, self._outlets = outlets - self._outlets, outlets
+    def forward_to(self, downtracks: frozenset[SenderTrack]) -> None:
+        """Pass frames to exactly these downtracks from now on."""
+        for downtrack in self._downtracks - downtracks:
+            downtrack.clear()
+        added, self._downtracks = downtracks - self._downtracks, downtracks
         if self._last is not None and added:
             self._converter.move_after_pause(self._last)
             self._distribute(self._last, added)
 
     def reset(self) -> None:
-        """Drop the stored video frame."""
+        """Forget the last video frame, so that new downtracks do not get a frame of a previous producer."""
         self._last = None
 
     def stop(self) -> None:
@@ -164,8 +167,8 @@ class FanOut:
                     self.frames += 1
                     if self._remembers and isinstance(frame, VideoFrame):
                         self._last = frame
-                        self._await_next()
-                    self._distribute(frame, self._outlets)
+                        self._schedule_repeat()
+                    self._distribute(frame, self._downtracks)
                 await asyncio.sleep(0)  # a track that never blocks must not stall the event loop
         except MediaStreamError:
             self._on_end()
@@ -175,21 +178,21 @@ class FanOut:
         finally:
             self.done.set()
 
-    def _await_next(self) -> None:
+    def _schedule_repeat(self) -> None:
         self._cancel_repeat()
         if self._repeats:
-            self._still = asyncio.get_running_loop().call_later(REPEAT_SECONDS, self._repeat)
+            self._repeat_timer = asyncio.get_running_loop().call_later(REPEAT_SECONDS, self._repeat)
 
     def _repeat(self) -> None:
         if self._last is not None:
             self._converter.move_to_now(self._last)
-            self._distribute(self._last, self._outlets)
-            self._await_next()
+            self._distribute(self._last, self._downtracks)
+            self._schedule_repeat()
 
     def _cancel_repeat(self) -> None:
-        if self._still is not None:
-            self._still.cancel()
+        if self._repeat_timer is not None:
+            self._repeat_timer.cancel()
 
-    def _distribute(self, frame: Media, outlets: frozenset[SenderTrack]) -> None:
-        copies = self._copier.copies(frame, len(outlets))
-        self.forwarded += sum(outlet.push(copy) for outlet, copy in zip(outlets, copies, strict=False))
+    def _distribute(self, frame: Media, downtracks: frozenset[SenderTrack]) -> None:
+        copies = self._copier.copies(frame, len(downtracks))
+        self.forwarded += sum(downtrack.push(copy) for downtrack, copy in zip(downtracks, copies, strict=False))

@@ -17,25 +17,27 @@ from av.frame import Frame
 
 WINDOW_SECONDS: Final = 10.0
 TOLERANCE_SECONDS: Final = 0.02
-"""Minimum correction of the offset of a source, in seconds."""
+"""Deviation below which the clock offset of a source is not corrected, in seconds."""
 JITTER_BUFFER_SECONDS: Final = {"audio": 0.08, "video": 0.0}
 """Time that aiortc buffers a received packet, in seconds. Audio waits until four more packets have arrived."""
 
 
 class ClockOffsetEstimator:
+    """Estimator of the offset between a source's RTP clock and the local timeline, from the minimum recent packet delay."""
+
     def __init__(self, kind: str) -> None:
-        self._held = JITTER_BUFFER_SECONDS[kind]
+        self._jitter_buffer_seconds = JITTER_BUFFER_SECONDS[kind]
         self._offset: float | None = None
-        self._least = self._former = math.inf
+        self._min_delay = self._previous_min_delay = math.inf
         """Minimum delays of the current and the previous window, in seconds."""
-        self._since = 0.0
+        self._window_start = 0.0
 
     def offset(self, source: float, now: float) -> float:
         """Return the offset from the packet's time at its source to its time on the timeline, in seconds."""
-        if now - self._since > WINDOW_SECONDS:
-            self._former, self._least, self._since = self._least, math.inf, now
-        self._least = min(self._least, now - self._held - source)
-        least = min(self._least, self._former)
+        if now - self._window_start > WINDOW_SECONDS:
+            self._previous_min_delay, self._min_delay, self._window_start = self._min_delay, math.inf, now
+        self._min_delay = min(self._min_delay, now - self._jitter_buffer_seconds - source)
+        least = min(self._min_delay, self._previous_min_delay)
         if self._offset is None or abs(least - self._offset) > TOLERANCE_SECONDS:
             self._offset = least
         return self._offset
@@ -78,12 +80,12 @@ class TimelineConverter:
         self._last = -1
         self._delay = ClockOffsetEstimator(kind)
         self._resampler: AudioResampler | None = None
-        self._resampled = ("", "", 0)
+        self._resampler_input = ("", "", 0)
         """Format, layout and sample rate of the resampler's input."""
 
     def convert(self, media: Media) -> Iterator[Media]:
         """Yield the converted frames, usually the same object with new `pts` and `time_base`."""
-        for frame in self._even(media) if isinstance(media, AudioFrame) else (media,):
+        for frame in self._to_opus_format(media) if isinstance(media, AudioFrame) else (media,):
             pts, base = frame.pts, frame.time_base
             now = self._timeline.now()
             source = now if pts is None or not base else float(pts * base)
@@ -96,22 +98,22 @@ class TimelineConverter:
             yield frame
 
     def move_after_pause(self, frame: Media) -> None:
-        """Move the last frame to the current time if it is sent again after a long pause."""
+        """Set the timestamp of a repeated frame to the current time if the source has been paused for long."""
         now = round(self._timeline.now() * self._rate)
         if now - self._last > MAX_DRIFT_SECONDS * self._rate:
             frame.pts = self._last = now
 
     def move_to_now(self, frame: Media) -> None:
-        """Move the last frame to the current time so that it can be sent again to the same receivers."""
+        """Set the timestamp of a repeated frame to the current time, so that the same receivers accept the frame again."""
         frame.pts = self._last = max(round(self._timeline.now() * self._rate), self._last + 1)
 
-    def _even(self, frame: AudioFrame) -> list[AudioFrame]:
+    def _to_opus_format(self, frame: AudioFrame) -> list[AudioFrame]:
         if frame.format.name == "s16" and frame.layout.name == "stereo" and frame.sample_rate == AUDIO_RATE:
             return [_trimmed(frame)]
         form = frame.format.name, frame.layout.name, frame.sample_rate
-        if self._resampler is None or form != self._resampled:  # a telephone may change its codec at any time
+        if self._resampler is None or form != self._resampler_input:  # a telephone may change its codec at any time
             self._resampler = AudioResampler(format="s16", layout="stereo", rate=AUDIO_RATE)
-            self._resampled = form
+            self._resampler_input = form
         return list(self._resampler.resample(frame))
 
 

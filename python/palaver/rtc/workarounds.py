@@ -33,7 +33,7 @@ ESTIMATOR = "_RTCRtpReceiver__remote_bitrate_estimator"
 """Private attribute of aiortc's receivers with the estimator for their REMB messages."""
 
 MAX_KNOWN_SOURCES = 1024
-"""Maximum number of sources whose receiver is remembered per connection. Browsers use a few for each media section."""
+"""Maximum number of SSRCs per connection in the RTP routing table. Browsers use a few for each media section."""
 
 CACHED_LEVELS = 256
 """Maximum number of audio frames with a cached level, sufficient for the encoder queues of about twenty speakers."""
@@ -116,11 +116,13 @@ def _read_ice_url(uri: str) -> dict[str, Any]:
     }
 
 
-def require_release(found: str) -> None:
+def require_release(installed: str) -> None:
     """Raise StartError if the installed version of aiortc is too old."""
-    if [int(each) for each in re.findall(r"\d+", found)] < [int(each) for each in MIN_AIORTC_VERSION.split(".")]:
+    if [int(number) for number in re.findall(r"\d+", installed)] < [
+        int(number) for number in MIN_AIORTC_VERSION.split(".")
+    ]:
         raise StartError(
-            f"aiortc {found} is installed, with which no media arrive: pip install 'aiortc>={MIN_AIORTC_VERSION}'"
+            f"aiortc {installed} is installed, with which no media arrive: pip install 'aiortc>={MIN_AIORTC_VERSION}'"
         )
 
 

@@ -5,7 +5,6 @@ from palaver.sdp.answer import complete_answer, reject_all
 from palaver.sdp.codecs import Codec
 from palaver.sdp.description import Description, Section
 from palaver.sdp.offer import NoUsableMedia, Offer
-from palaver.sdp.streams import assign_streams, find_section, join_stream, set_stream_ids
 from palaver.sdp.text import SdpError
 
 __all__ = [
@@ -17,10 +16,6 @@ __all__ = [
     "Offer",
     "SdpError",
     "Section",
-    "assign_streams",
     "complete_answer",
-    "find_section",
-    "join_stream",
     "reject_all",
-    "set_stream_ids",
 ]

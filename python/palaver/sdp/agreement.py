@@ -1,4 +1,4 @@
-"""Agreement between a client and a media engine about the media sections of a transport.
+"""Mapping between the media sections (m-lines) that a client has negotiated and those that the media engine sees.
 
 A client may reject or stop sections and reuse their m-lines (RFC 8829 § 5.2.2). The engine has its own list of sections
 instead, which only grows and in which stopped sections remain stopped.
@@ -19,16 +19,16 @@ from palaver.sdp.simulcast import every_encoding
 from palaver.sdp.text import MAX_SECTIONS, PLAIN_SESSION, SdpError
 
 MAX_ENGINE_SECTIONS = 2 * MAX_SECTIONS
-"""Maximum number of sections that an engine sees during a connection, including stopped ones. Then a new connection is needed."""
+"""Maximum number of media sections of one connection in the engine, including stopped ones. More need a new connection."""
 
 PROTOCOL = "UDP/TLS/RTP/SAVPF"
 """RTP profile that engines see, whatever the client writes (RFC 8829 § 5.1.2)."""
 _FORWARDED_ATTRIBUTE = re.compile(r"a=(extmap:\d+(/\w+)? |msid:|ssrc:\d+ )\S")
 _DATA_ATTRIBUTES = ("a=sctp-port:", "a=sctpmap:", "a=max-message-size:")
 MAX_CHECKED_CANDIDATES = 4
-"""Maximum number of candidates of a lite ICE agent that the node checks. Gateways have one or two addresses."""
+"""Maximum number of candidates of an ICE-lite peer to which the node sends connectivity checks. Such peers have one or two."""
 MAX_FORWARDED_LINES = 128
-"""Maximum number of attribute lines per section that engines receive unchanged. Browsers write fewer than 50."""
+"""Maximum number of attribute lines per media section that are passed to the engine. Browsers write fewer than 50."""
 
 
 class EngineSection(Struct, frozen=True):
@@ -38,11 +38,13 @@ class EngineSection(Struct, frozen=True):
 
 
 class NegotiatedSections(Struct, frozen=True):
+    """Media sections of a transport after the last negotiation, as the client and as the media engine see them."""
+
     client_sections: tuple[tuple[str, str, bool], ...] = ()
     """Sections of the client: mid, kind, and whether the section was accepted."""
     engine: tuple[EngineSection, ...] = ()
     tag: str = ""
-    """Mid of the section that established the transport."""
+    """Mid of the BUNDLE-tagged section, which established the transport."""
 
     @property
     def is_plain(self) -> bool:
@@ -51,13 +53,13 @@ class NegotiatedSections(Struct, frozen=True):
 
     @staticmethod
     def of(sections: Iterable[EngineSection]) -> NegotiatedSections:
-        """Return the agreement if the client has the same sections as the engine, for example after an offer of the engine."""
+        """Return the state in which client and engine both have exactly these sections, as after an offer of the engine."""
         engine = tuple(sections)
         tag = next((section.mid for section in engine if section.is_live), "")
         return NegotiatedSections(tuple((s.mid, s.kind, s.is_live) for s in engine), engine, tag)
 
     def extend(self, offer: Offer) -> NegotiatedSections | None:
-        """Return the agreement after this offer, or None if the engine cannot apply the offer and needs a new connection.
+        """Return the sections after this offer, or None if the engine cannot apply the offer and needs a new connection.
 
         Raises SdpError if a section was removed or changed without having been rejected.
         """
@@ -77,13 +79,13 @@ class NegotiatedSections(Struct, frozen=True):
 
     def _check(self, offer: Offer) -> None:
         for index, (mid, kind, is_used) in enumerate(self.client_sections):
-            now = offer.sections[index] if index < len(offer.sections) else None
-            same = now is not None and (now.mid, now.text.kind) == (mid, kind)
-            if now is None or not (same or now.text.is_stopped or not is_used):
+            offered = offer.sections[index] if index < len(offer.sections) else None
+            same = offered is not None and (offered.mid, offered.text.kind) == (mid, kind)
+            if offered is None or not (same or offered.text.is_stopped or not is_used):
                 raise SdpError("media sections were removed or reordered since the last offer (RFC 8829 § 5.2.2)")
 
     def description(self, offer: Offer, *, simulcast: bool = False) -> Description:
-        """Return the offer as the engine should see it, without unsupported parts. `simulcast`: it accepts several encodings."""
+        """Rewrite a client's offer for the engine, without unsupported parts. With `simulcast`, all encodings are included."""
         accepted = {section.mid: section for section in offer.accepted}
         mids = [self.tag, *(mid for mid in accepted if mid != self.tag)]
         lines = [*PLAIN_SESSION, f"a=group:BUNDLE {' '.join(mids)}"]
@@ -106,7 +108,7 @@ class NegotiatedSections(Struct, frozen=True):
 
 
 def _checked_candidates(candidates: Iterable[str]) -> list[str]:
-    """Return the candidates of a lite ICE agent, which the node has to check because the agent checks none itself.
+    """Return the candidates of an ICE-lite peer to which the node must send connectivity checks.
 
     The result contains only a few plain UDP addresses, so that an offer cannot make the node send to many places.
     """
@@ -139,6 +141,6 @@ def _engine_lines(section: OfferedSection, offer: Offer) -> Iterator[str]:
     yield offer.transport.setup
     for format in section.formats:
         yield from format.lines
-    about = tuple(f"a=rtcp-fb:{type} " for type in (*types, "*"))
-    yield from [line for line in text.lines if line.startswith(about)][:MAX_FORWARDED_LINES]
+    feedback_prefixes = tuple(f"a=rtcp-fb:{type} " for type in (*types, "*"))
+    yield from [line for line in text.lines if line.startswith(feedback_prefixes)][:MAX_FORWARDED_LINES]
     yield from [line for line in text.lines if _FORWARDED_ATTRIBUTE.match(line)][:MAX_FORWARDED_LINES]

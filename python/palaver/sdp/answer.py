@@ -33,8 +33,8 @@ def reject_all(offer: Offer) -> str:
 
 def _answer_text(session: Iterable[str], offer: Offer, answered: Mapping[str, ParsedMediaSection]) -> str:
     lines = [*session]
-    some = next(iter(answered.values()), None)
-    transport = [line for line in some.lines if line.startswith(_TRANSPORT)] if some is not None else []
+    first = next(iter(answered.values()), None)
+    transport = [line for line in first.lines if line.startswith(_TRANSPORT)] if first is not None else []
     for section in offer.sections:
         answer = answered.get(section.mid)
         lines += _rejected(section, transport) if answer is None else _accepted(section, answer)
@@ -45,18 +45,18 @@ def _accepted(section: OfferedSection, answer: ParsedMediaSection) -> Iterator[s
     formats = list(answer.formats)
     if answer.kind == "audio":
         # Clients send the first format of an answer. Those that want redundancy (RED) offer it first, so keep their order.
-        last = {format.payload_type for format in section.formats if format.is_fallback}
-        formats.sort(key=lambda type: (type in last, section.text.formats.index(type)))
+        fallbacks = {format.payload_type for format in section.formats if format.is_fallback}
+        formats.sort(key=lambda type: (type in fallbacks, section.text.formats.index(type)))
     yield f"m={answer.kind} {answer.port} {section.text.protocol} {' '.join(formats)}"
-    named = section.text.mid is not None
-    own_words = {
+    has_mid = section.text.mid is not None
+    fmtp_overrides = {
         f"a=fmtp:{f.payload_type}": f.answer_parameters for f in section.formats if f.answer_parameters is not None
     }
     for line in answer.lines:
         head = line.partition(" ")[0]
-        if own_words.get(head):
-            yield f"{head} {own_words[head]}"
-        elif head not in own_words and (named or not line.startswith("a=mid:")):
+        if fmtp_overrides.get(head):
+            yield f"{head} {fmtp_overrides[head]}"
+        elif head not in fmtp_overrides and (has_mid or not line.startswith("a=mid:")):
             yield line
     if "simulcast" not in answer.attributes:
         yield from (line for line in best_encoding(section.text) if line not in answer.lines)

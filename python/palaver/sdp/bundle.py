@@ -26,25 +26,25 @@ class TransportAttributes(Struct, frozen=True):
     candidates: tuple[str, ...] = ()
     """ICE candidates as SDP lines."""
     missing_attribute: str | None = None
-    """Name of a missing attribute that is required for a connection."""
+    """Name of a required attribute, such as ice-ufrag, that the SDP lacks; None if all are present."""
 
 
 def groups(session: Attributes, mids: Collection[str]) -> list[BundleGroup]:
     """Return the BUNDLE groups and then the other sections. A section belongs to the first group that contains its mid."""
-    left = dict.fromkeys(mids)
+    ungrouped = dict.fromkeys(mids)
     found = []
     for value in values(session, "group"):
         semantics, _, named = value.partition(" ")
-        members = tuple(m for m in dict.fromkeys(named.split()) if m in left and semantics == "BUNDLE")
+        members = tuple(m for m in dict.fromkeys(named.split()) if m in ungrouped and semantics == "BUNDLE")
         if members:
             found.append(BundleGroup(members, True))
             for mid in members:
-                del left[mid]
-    return found + [BundleGroup((mid,), False) for mid in left]
+                del ungrouped[mid]
+    return found + [BundleGroup((mid,), False) for mid in ungrouped]
 
 
 def transport(session: Attributes, members: Sequence[ParsedMediaSection], setup: str = "") -> TransportAttributes:
-    """Return the transport of sections in one group.
+    """Return the ICE and DTLS attributes that the media sections of one BUNDLE group share.
 
     Attributes may be in the first section, the session, or another section. `setup` is the default DTLS role. Without a
     default, the attribute is required.

@@ -16,18 +16,18 @@ from msgspec import Struct
 
 from palaver.sdp.text import ParsedMediaSection, values
 
-_STATIC = {"0": "PCMU/8000", "8": "PCMA/8000", "9": "G722/8000"}
-"""Payload types without a=rtpmap (RFC 3551 § 6) whose codec at least one engine supports."""
-_ANSWERED = {
+_STATIC_PAYLOAD_TYPES = {"0": "PCMU/8000", "8": "PCMA/8000", "9": "G722/8000"}
+"""Static payload types, which need no a=rtpmap (RFC 3551 § 6), for the codecs that a media engine supports."""
+_ECHOED_PARAMETERS = {
     "AV1": ("profile", "level-idx", "tier"),
     "H264": ("level-asymmetry-allowed", "packetization-mode", "profile-level-id"),
     "H265": ("profile-id", "tier-flag", "level-id", "tx-mode"),
     "VP9": ("profile-id",),
 }
-"""Parameters that the answer copies from the offer. The others describe the stream that the client sends."""
+"""Format parameters (a=fmtp) that the answer copies from the offer, by codec."""
 _DEFAULT_PROFILES = {"AV1": ("profile", "0"), "H265": ("profile-id", "1"), "VP9": ("profile-id", "0")}
-"""Profile that every decoder of a codec supports, which is also the default value. Other profiles are not negotiated, because
-the node cannot know which receivers support them."""
+"""Parameter and value of the default profile of each codec, which every decoder supports. Other profiles are not negotiated,
+because the node cannot know which subscribers support them."""
 
 
 class Codec(Struct, frozen=True):
@@ -38,7 +38,7 @@ class Codec(Struct, frozen=True):
     clock_rate: int
     channels: int = 1
     parameters: str = ""
-    """Value of a=fmtp for the engine."""
+    """Format parameters (a=fmtp) that the media engine declares for the codec."""
     accepts_redundancy: bool = False
     """Whether the engine also accepts redundant audio (RED, RFC 2198)."""
     is_fallback: bool = False
@@ -54,43 +54,43 @@ class PayloadFormat(Struct, frozen=True):
 
     payload_type: str
     lines: tuple[str, ...]
-    """SDP lines for the engine."""
+    """The a=rtpmap and a=fmtp lines that describe the payload type to the media engine."""
     answer_parameters: str | None = None
-    """Value of a=fmtp in the answer, instead of the engine's. Empty: no a=fmtp."""
+    """Format parameters (a=fmtp) for the answer to the client. None keeps the engine's; empty omits the line."""
     is_fallback: bool = False
 
 
 def usable_formats(section: ParsedMediaSection, codecs: Sequence[Codec]) -> list[PayloadFormat]:
     """Return the supported formats of a section in the order of the offer, with their RTX and RED formats."""
-    maps = _STATIC | dict(_split(values(section.attributes, "rtpmap")))
+    rtpmaps = _STATIC_PAYLOAD_TYPES | dict(_split(values(section.attributes, "rtpmap")))
     parameters = dict(_split(values(section.attributes, "fmtp")))
     types = [type for type in dict.fromkeys(section.formats) if _is_payload_type(type)]
-    known = {
+    supported = {
         type: codec
         for type in types
         for codec in codecs
-        if codec.kind == section.kind and codec.is_named(maps.get(type, ""))
+        if codec.kind == section.kind and codec.is_named(rtpmaps.get(type, ""))
     }
-    fields = {type: _fields(parameters.get(type, "")) for type in known}
-    h264 = {type: fields[type] for type, codec in known.items() if codec.name == "H264"}
+    fields = {type: _parse_fmtp(parameters.get(type, "")) for type in supported}
+    h264 = {type: fields[type] for type, codec in supported.items() if codec.name == "H264"}
     for type in h264.keys() - _best_h264(h264):
-        del known[type]
-    for type, codec in [*known.items()]:
+        del supported[type]
+    for type, codec in [*supported.items()]:
         name, profile = _DEFAULT_PROFILES.get(codec.name, ("", ""))
         if fields[type].get(name, profile) != profile:
-            del known[type]
+            del supported[type]
     formats = []
     for type in types:
-        repaired = _fields(parameters.get(type, "")).get("apt", "")
-        if type in known:
-            formats.append(_format(type, known[type], fields[type]))
-        elif maps.get(type, "").lower() == "rtx/90000" and repaired in known:
+        repaired = _parse_fmtp(parameters.get(type, "")).get("apt", "")
+        if type in supported:
+            formats.append(_format(type, supported[type], fields[type]))
+        elif rtpmaps.get(type, "").lower() == "rtx/90000" and repaired in supported:
             formats.append(PayloadFormat(type, (f"a=rtpmap:{type} rtx/90000", f"a=fmtp:{type} apt={repaired}")))
-        elif maps.get(type, "").lower().startswith("red/"):
+        elif rtpmaps.get(type, "").lower().startswith("red/"):
             copied = parameters.get(type, "")
-            primary = known.get(copied.partition("/")[0])
+            primary = supported.get(copied.partition("/")[0])
             if primary is not None and primary.accepts_redundancy:
-                formats.append(PayloadFormat(type, (f"a=rtpmap:{type} {maps[type]}", f"a=fmtp:{type} {copied}")))
+                formats.append(PayloadFormat(type, (f"a=rtpmap:{type} {rtpmaps[type]}", f"a=fmtp:{type} {copied}")))
     return formats
 
 
@@ -100,8 +100,8 @@ def _format(type: str, codec: Codec, offered: dict[str, str]) -> PayloadFormat:
     if codec.parameters:
         lines.append(f"a=fmtp:{type} {codec.parameters}")
     answered = None
-    if codec.name in _ANSWERED:
-        answered = ";".join(f"{name}={offered[name]}" for name in _ANSWERED[codec.name] if name in offered)
+    if codec.name in _ECHOED_PARAMETERS:
+        answered = ";".join(f"{name}={offered[name]}" for name in _ECHOED_PARAMETERS[codec.name] if name in offered)
     elif codec.name == "opus" and "1" in (offered.get("stereo"), offered.get("sprop-stereo")):
         answered = ";".join(filter(None, [codec.parameters, "stereo=1"]))
     return PayloadFormat(type, tuple(lines), answered, codec.is_fallback)
@@ -116,14 +116,16 @@ def _best_h264(offered: dict[str, dict[str, str]]) -> set[str]:
 
 def _is_payload_type(text: str) -> bool:
     """Return whether the payload type is allowed if RTP and RTCP share a port. 64 to 95 look like RTCP (RFC 5761 § 4)."""
-    return text in _STATIC or re.fullmatch(r"3[5-9]|[45]\d|6[0-3]|9[6-9]|1[01]\d|12[0-7]", text) is not None
+    return (
+        text in _STATIC_PAYLOAD_TYPES or re.fullmatch(r"3[5-9]|[45]\d|6[0-3]|9[6-9]|1[01]\d|12[0-7]", text) is not None
+    )
 
 
 def _split(attributes: Iterable[str]) -> list[tuple[str, str]]:
     """Split attribute values into the payload type and the rest."""
-    return [(type, rest.strip()) for type, _, rest in (each.partition(" ") for each in attributes)]
+    return [(type, rest.strip()) for type, _, rest in (value.partition(" ") for value in attributes)]
 
 
-def _fields(parameters: str) -> dict[str, str]:
-    pairs = (each.partition("=") for each in parameters.split(";"))
+def _parse_fmtp(parameters: str) -> dict[str, str]:
+    pairs = (parameter.partition("=") for parameter in parameters.split(";"))
     return {name.strip().lower(): value.strip() for name, _, value in pairs}

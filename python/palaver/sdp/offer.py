@@ -39,7 +39,7 @@ class OfferedSection(Struct, frozen=True):
     refusal: str | None = None
     """Reason why the section is rejected."""
     missing_attribute: str | None = None
-    """Missing attribute that caused the rejection."""
+    """Name of the required attribute for whose absence the section is rejected, if any."""
 
 
 class Offer(Struct, frozen=True):
@@ -59,9 +59,9 @@ class Offer(Struct, frozen=True):
 
     @property
     def on_transport(self) -> frozenset[int]:
-        """Indices of the sections whose candidates belong to the transport.
+        """Indices of the media sections whose trickled ICE candidates apply to the bundled transport.
 
-        These are the first accepted section, and the first one of its group, which clients use before they have an
+        These are the first accepted section, and the first section of its BUNDLE group, which clients use before they have an
         answer.
         """
         names = {section.mid for section in self.accepted[:1]} | set(self.group[:1])
@@ -69,7 +69,7 @@ class Offer(Struct, frozen=True):
 
     @staticmethod
     def parse(sdp: str, codecs: Sequence[Codec], *, data: bool = False) -> Offer:
-        """Parse an offer. `data`: the engine supports data channels. Raises SdpError if the offer is invalid for any engine."""
+        """Parse an offer, and accept or reject each media section. `data` enables data channels. Raises SdpError."""
         text = ParsedSdp.parse(sdp)
         sections = {
             mid: _section(mid, media, codecs, data) for mid, media in zip(_mids(text.media), text.media, strict=True)
@@ -106,9 +106,9 @@ class Offer(Struct, frozen=True):
                 raise SdpError(f"the media section has no a={section.missing_attribute}", section.text.line)
         reasons = dict.fromkeys(f"{s.text.kind[:32]}: {s.refusal}" for s in self.sections)
         names = {codec.kind: dict.fromkeys(c.name for c in codecs if c.kind == codec.kind) for codec in codecs}
-        have = " and ".join(f"{', '.join(each)} for {kind}" for kind, each in names.items())
+        supported = " and ".join(f"{', '.join(codec_names)} for {kind}" for kind, codec_names in names.items())
         raise NoUsableMedia(
-            f"no media section of the offer can be used ({'; '.join(reasons)}); this node supports {have}"
+            f"no media section of the offer can be used ({'; '.join(reasons)}); this node supports {supported}"
         )
 
 
@@ -120,10 +120,10 @@ def _mids(media: Sequence[ParsedMediaSection]) -> Iterator[str]:
         if mid and named.setdefault(mid, section.line) != section.line:
             raise SdpError(f"mid {mid!r} is used twice", section.line)
     for index, section in enumerate(media):
-        made_up = str(index)
-        while made_up in named:
-            made_up += "."
-        yield section.mid or made_up
+        generated = str(index)
+        while generated in named:
+            generated += "."
+        yield section.mid or generated
 
 
 def _section(mid: str, media: ParsedMediaSection, codecs: Sequence[Codec], data: bool) -> OfferedSection:

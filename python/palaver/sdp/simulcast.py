@@ -14,28 +14,28 @@ from palaver.sdp.text import ParsedMediaSection, values
 _STREAM_ID = "urn:ietf:params:rtp-hdrext:sdes:rtp-stream-id"
 """RTP header extension that identifies the encoding of a packet (RFC 8852)."""
 _NAME = re.compile(r"[A-Za-z0-9]{1,8}")
-"""Valid names of encodings."""
+"""Pattern of a valid simulcast stream id (rid)."""
 MAX_ENCODINGS = 8
 """Maximum number of encodings per video. Browsers send up to three."""
 
 
 def every_encoding(offered: ParsedMediaSection) -> Iterator[str]:
-    """Yield the SDP lines that offer all encodings to an engine, including paused ones, if their names are unique."""
-    streams = [stream.removeprefix("~") for stream in _sent(offered)]
+    """Yield the a=rid and a=simulcast lines that offer all simulcast encodings to the engine, or nothing for invalid rids."""
+    streams = [stream.removeprefix("~") for stream in _offered_rids(offered)]
     if 0 < len(set(streams)) == len(streams) <= MAX_ENCODINGS and all(map(_NAME.fullmatch, streams)):
         yield from (f"a=rid:{stream} send" for stream in streams)
         yield f"a=simulcast:send {';'.join(streams)}"
 
 
 def best_encoding(offered: ParsedMediaSection) -> Iterator[str]:
-    """Yield the SDP lines that request the last active encoding in an answer, or nothing without simulcast."""
-    flowing = [stream for stream in _sent(offered) if not stream.startswith("~")]
-    if flowing:
+    """Yield the SDP lines with which an answer accepts only the last active simulcast encoding, usually the largest."""
+    active = [stream for stream in _offered_rids(offered) if not stream.startswith("~")]
+    if active:
         yield from _extension(offered)
-        yield from (f"a=rid:{flowing[-1]} recv", f"a=simulcast:recv {flowing[-1]}")
+        yield from (f"a=rid:{active[-1]} recv", f"a=simulcast:recv {active[-1]}")
 
 
-def _sent(offered: ParsedMediaSection) -> list[str]:
+def _offered_rids(offered: ParsedMediaSection) -> list[str]:
     """Return the offered encodings in order, with "~" before paused ones. Of alternatives, only the first is included."""
     if not _extension(offered):
         return []

@@ -13,23 +13,23 @@ from collections.abc import Mapping
 from typing import Final
 
 CROWDED_SECTIONS: Final = 48
-"""Number of sections from which tracks get any free section, even out of sync. An offer can have at most 64."""
+"""Number of media sections from which a track takes any free section, giving up lip sync. An offer can have at most 64."""
 _MSID = re.compile(r"(a=(?:ssrc:\d+ )?msid:)\S+")
 
 
 def find_section(
     kind: str, group: str, sections: Mapping[str, str], streams: Mapping[str, str], taken: Mapping[str, str]
 ) -> str | None:
-    """Return the mid of a free section for a track of this sync group, or None if the client must offer another section.
+    """Return the mid of a free media section that keeps a track in sync with its `group`, or None if there is none.
 
     `sections` contains the kind of all sections by mid, in order of preference. `streams` contains their streams; sections
     without one may join any stream. `taken` contains the sync groups of the sections in use.
     """
-    free = [mid for mid, of in sections.items() if of == kind and mid not in taken]
+    free = [mid for mid, value in sections.items() if value == kind and mid not in taken]
     if not free or not group or len(sections) >= CROWDED_SECTIONS:
         return free[0] if free else None
-    occupied = {streams.get(mid): of for mid, of in taken.items()}
-    own = {stream for stream, of in occupied.items() if of == group}
+    occupied = {streams.get(mid): value for mid, value in taken.items()}
+    own = {stream for stream, value in occupied.items() if value == group}
     open_to_all = (mid for mid in free if mid not in streams)
     if own:
         return next((mid for mid in free if streams.get(mid) in own), next(open_to_all, None))
@@ -37,25 +37,34 @@ def find_section(
 
 
 def join_stream(mid: str, group: str, streams: dict[str, str], taken: Mapping[str, str]) -> None:
-    """Assign a section without a stream to the stream of the sync group, or to a new one."""
+    """Give a media section the MediaStream id of its track's sync group, or a new id, unless the section already has one."""
     if mid not in streams:
-        own = (streams[other] for other, of in taken.items() if group and of == group and other in streams)
+        own = (
+            streams[other]
+            for other, other_group in taken.items()
+            if group and other_group == group and other in streams
+        )
         streams[mid] = next(own, f"stream-{len(streams)}")
 
 
 def assign_streams(sections: Mapping[str, str], streams: dict[str, str], taken: Mapping[str, str]) -> None:
-    """Assign a stream to every section. Free sections of different kinds share one, to fit all tracks of a sync group."""
+    """Give every media section a MediaStream id.
+
+    Free audio and video sections are paired, for later tracks that need lip sync.
+    """
     for mid, kind in sections.items():
         if mid in streams:
             continue
-        closed = {streams[other] for other, of in sections.items() if other in streams and of == kind}
-        closed |= {streams[other] for other in taken if other in streams}
-        free = (streams[other] for other in sections if other in streams and streams[other] not in closed)
+        unavailable = {
+            streams[other] for other, other_kind in sections.items() if other in streams and other_kind == kind
+        }
+        unavailable |= {streams[other] for other in taken if other in streams}
+        free = (streams[other] for other in sections if other in streams and streams[other] not in unavailable)
         streams[mid] = next(free, f"stream-{len(streams)}")
 
 
 def set_stream_ids(sdp: str, streams: Mapping[str, str]) -> str:
-    """Return the SDP with the stream ids of all sections in `streams`."""
+    """Return the SDP with the stream id in each section's a=msid replaced by that in `streams`, which is keyed by mid."""
     first, *sections = re.split(r"^(?=m=)", sdp, flags=re.MULTILINE)
     named = [first]
     for section in sections:

@@ -12,7 +12,7 @@ from collections.abc import Mapping, Sequence
 from msgspec import Struct
 
 MAX_SECTIONS = 64
-"""Maximum number of media sections in one SDP. Each incoming section needs a decoder thread."""
+"""Maximum number of media sections in one SDP. With aiortc, each incoming section needs a decoder thread."""
 DIRECTIONS = ("sendrecv", "sendonly", "recvonly", "inactive")
 
 PLAIN_SESSION = ("v=0", "o=- 0 0 IN IP4 0.0.0.0", "s=-", "t=0 0")
@@ -59,8 +59,8 @@ class ParsedMediaSection(Struct, frozen=True):
 
     def direction(self, session: Attributes) -> str:
         """Return the direction of the section or, if missing, of the session. The default is "sendrecv" (RFC 8866 § 6.7)."""
-        said = [d for attributes in (self.attributes, session) for d in DIRECTIONS if d in attributes]
-        return said[0] if said else "sendrecv"
+        stated = [d for attributes in (self.attributes, session) for d in DIRECTIONS if d in attributes]
+        return stated[0] if stated else "sendrecv"
 
 
 class ParsedSdp(Struct, frozen=True):
@@ -70,16 +70,16 @@ class ParsedSdp(Struct, frozen=True):
     media: tuple[ParsedMediaSection, ...]
 
     @staticmethod
-    def parse(sdp: str, most: int = MAX_SECTIONS) -> ParsedSdp:
-        """Parse an SDP with at most `most` media sections. Raises SdpError."""
+    def parse(sdp: str, max_sections: int = MAX_SECTIONS) -> ParsedSdp:
+        """Parse an SDP with at most `max_sections` media sections. Raises SdpError."""
         lines = [line.rstrip() for line in sdp.translate(_NO_LINE_END).rstrip().split("\n")]
         if not lines[0].startswith("v=0"):
             raise SdpError("an SDP starts with v=0", 1)
         starts = [i for i, line in enumerate(lines) if line.startswith("m=")]
         if not starts:
             raise SdpError("there is no media section (m= line)")
-        if len(starts) > most:
-            raise SdpError(f"more than {most} media sections", starts[most] + 1)
+        if len(starts) > max_sections:
+            raise SdpError(f"more than {max_sections} media sections", starts[max_sections] + 1)
         ends = [*starts[1:], len(lines)]
         return ParsedSdp(
             session=tuple(lines[: starts[0]]),

@@ -39,7 +39,7 @@ def test_a_request_is_json_rpc(encoding: str) -> None:
 @pytest.mark.parametrize("form", [*FORMS, *ENDS], ids=str)
 def test_candidates_of_every_form_are_taken(form: object) -> None:
     from palaver.client.peer_call import _Candidate
-    from palaver.rtc.candidates import mline_of, parse_candidate
+    from palaver.rtc.connection import mline_of, parse_candidate
 
     candidate = _Candidate.from_wire(form)  # type: ignore[arg-type]
     assert mline_of(candidate, ["0", "1"]) in (None, 0)

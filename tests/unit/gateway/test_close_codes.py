@@ -2,7 +2,7 @@ from __future__ import annotations
 
 import pytest
 
-from palaver.gateway.close_codes import MAX_REASON_BYTES, InvalidCloseFrame, close_payload, is_sendable, parse_close
+from palaver.gateway.frames import MAX_REASON_BYTES, InvalidCloseFrame, close_payload, is_sendable, parse_close
 from palaver.protocol.close_codes import CloseCode
 
 

@@ -3,7 +3,7 @@ from __future__ import annotations
 import pytest
 
 from palaver.rtc.addresses import gather_on
-from palaver.rtc.candidates import mline_of, parse_candidate
+from palaver.rtc.connection import mline_of, parse_candidate
 from palaver.signaling.ports import Candidate
 
 

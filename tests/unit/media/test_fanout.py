@@ -183,8 +183,8 @@ async def test_a_picture_that_stands_still_comes_again_until_the_source_is_stopp
     assert times == sorted(set(times))
     source.stop()
     await asyncio.sleep(0)
-    assert source._still is not None
-    assert source._still.cancelled()
+    assert source._repeat_timer is not None
+    assert source._repeat_timer.cancelled()
 
 
 async def test_a_frame_that_is_not_later_is_not_taken() -> None:

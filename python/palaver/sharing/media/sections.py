@@ -7,7 +7,7 @@ an offer, and the answer contains the actual assignment.
 
 from __future__ import annotations
 
-from palaver.sdp import find_section
+from palaver.sdp.streams import find_section
 from palaver.signaling.ports import Answer, Kind, TransportHandle
 
 
