@@ -5,12 +5,14 @@ from __future__ import annotations
 import inspect
 import re
 import sys
-from collections.abc import Callable
+import textwrap
+from collections.abc import Callable, Iterable
 from pathlib import Path
 from typing import Final
 
 import capacity
 
+from palaver import native
 from palaver.protocol.schema import tables
 from palaver.settings.describe import config_doc
 from palaver.settings.live import RELOADABLE
@@ -25,6 +27,13 @@ from harness.livekit.server_sdks import SERVER_SDKS
 
 CLIENT_SDKS: Final = ("livekit-client", "livekit")
 """Packages of npm and PyPI that run the scenarios of FEATURES."""
+
+MESSAGE_PATH: Final = {
+    *native.__all__,
+    *("Desk", "Ferry", "Passage", "Presence"),  # earlier names of classes in palaver.native
+    *("FrameError", "MessageSizeError", "MediaKind"),
+}
+"""Names that `palaver.core` exports only because earlier releases did. They are not part of the gossip core."""
 
 
 def live_settings() -> str:
@@ -48,9 +57,13 @@ def packages() -> str:
     """Return a table of the public packages with their exported names."""
     lines = ["| package | names |", "|---|---|"]
     for package in PACKAGES:
-        names = sorted(exported(package), key=str.lower)
-        lines.append(f"| `palaver.{package}` | {', '.join(f'`{name}`' for name in names)} |")
+        names = exported(package).keys() - (MESSAGE_PATH if package == "core" else set())
+        lines.append(f"| `palaver.{package}` | {name_list(names)} |")
     return "\n".join(lines)
+
+
+def name_list(names: Iterable[str]) -> str:
+    return ", ".join(f"`{name}`" for name in sorted(names, key=str.lower))
 
 
 def node_messages() -> str:
@@ -77,6 +90,7 @@ GENERATED: Final[dict[tuple[str, str], Callable[[], str]]] = {
     ("settings.md", "live"): live_settings,
     ("settings.md", "settings"): all_settings,
     ("building-on.md", "packages"): packages,
+    ("building-on.md", "message-path"): lambda: textwrap.fill(name_list(MESSAGE_PATH), 140),
     ("coming-from-livekit.md", "features"): livekit_features,
     ("internals/rooms-across-nodes.md", "messages"): node_messages,
 }

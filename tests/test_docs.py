@@ -136,6 +136,7 @@ def test_every_target_of_make_exists(page: Path) -> None:
         ("settings.md", "live"),
         ("settings.md", "settings"),
         ("building-on.md", "packages"),
+        ("building-on.md", "message-path"),
         ("coming-from-livekit.md", "features"),
         ("internals/rooms-across-nodes.md", "messages"),
     ],

@@ -1,4 +1,7 @@
-"""Native gossip core, usable on its own: ``from palaver.core import MembershipTable``. The manual is ``_native.pyi``."""
+"""Native gossip core, usable on its own: ``from palaver.core import MembershipTable``. The manual is ``_native.pyi``.
+
+The names of `palaver.native` are also exported, but only for programs of earlier releases (docs/building-on.md).
+"""
 # ruff: noqa: F403, F405 - __all__ has the names
 
 try:
