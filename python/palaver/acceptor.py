@@ -18,13 +18,13 @@ _log = logging.getLogger("palaver.gateway")
 BACKLOG: Final = 1024
 """Maximum number of connections that wait in the kernel, enough for a storm of reconnects. Limited by net.core.somaxconn."""
 MAX_ACCEPTS_PER_TURN: Final = 64
-"""Maximum number of connections accepted in one turn of the event loop, so that many new clients do not delay existing ones."""
+"""Maximum number of connections accepted per iteration of the event loop, so that a burst does not delay existing clients."""
 RESERVED_DESCRIPTORS: Final = 32
 """Number of file descriptors that clients cannot use: for the database, certificates, key sets, and the side port."""
 RESERVED_FOR_FILES: Final = 16
-"""Part of RESERVED_DESCRIPTORS that clients of the side port cannot use either."""
+"""Number of the RESERVED_DESCRIPTORS that connections to the side port cannot use either."""
 PAUSE_SECONDS: Final = 0.25
-"""Minimum pause after the last file descriptor was used, in seconds. New connections wait in the kernel's backlog."""
+"""Interval at which a paused acceptor checks for free file descriptors, in seconds. New connections wait in the backlog."""
 
 _EXHAUSTED: Final = (errno.EMFILE, errno.ENFILE, errno.ENOBUFS, errno.ENOMEM)
 
@@ -32,7 +32,7 @@ Address = tuple[Any, ...]
 
 
 class _AcceptedSocket(socket.socket):
-    """Accepted connection with a constant type, which `socket.socket` would compute at each of uvloop's three accesses."""
+    """Socket with constant `type` and `family`. `socket.socket` computes both on every access, and uvloop reads them thrice."""
 
     __slots__ = ()
     type = socket.SOCK_STREAM
@@ -48,7 +48,7 @@ class _AcceptedIpv6Socket(_AcceptedSocket):
     family = socket.AF_INET6
 
 
-_KINDS: Final = {kind.family: kind for kind in (_AcceptedIpv4Socket, _AcceptedIpv6Socket)}
+_SOCKET_CLASSES: Final = {kind.family: kind for kind in (_AcceptedIpv4Socket, _AcceptedIpv6Socket)}
 
 
 class Acceptor:
@@ -108,13 +108,13 @@ class Acceptor:
         self._listeners.clear()
 
     def free_descriptor(self) -> bool:
-        """Return whether a file descriptor will be free in the next loop turn. If not, accepting pauses."""
+        """Try to free a file descriptor by closing a connection, and return whether that worked. Subclasses override this."""
         return False
 
     def _accept(self, listener: socket.socket) -> None:
         ceiling = lowest_reserved_descriptor(self.reserved_descriptors)
         family = listener.family
-        kind = _KINDS[family]
+        kind = _SOCKET_CLASSES[family]
         for _ in range(self.max_accepts_per_turn):
             try:
                 descriptor, address = listener._accept()  # type: ignore[attr-defined]  # `accept` would make a socket object

@@ -1,4 +1,4 @@
-"""SQLite databases of a node, private to its owner and durable after each commit."""
+"""Opening of a node's SQLite databases, with mode 0600 and durable commits."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""Explanation of permission errors by the owner of a file, such as root for container volumes and files from `sudo palaver`."""
+"""Messages for permission errors on files that belong to another user, as in container volumes or after `sudo palaver`."""
 
 from __future__ import annotations
 

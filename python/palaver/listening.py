@@ -26,10 +26,10 @@ async def listen(host: str, port: int, *, backlog: int = BACKLOG, shared: bool =
     `shared`: other processes of this user can use the port, and the kernel distributes connections (SO_REUSEPORT, socket(7)).
     """
     loop = asyncio.get_running_loop()
-    found = await loop.getaddrinfo(host, port, type=socket.SOCK_STREAM, flags=socket.AI_PASSIVE)
+    addresses = await loop.getaddrinfo(host, port, type=socket.SOCK_STREAM, flags=socket.AI_PASSIVE)
     opened: list[socket.socket] = []
     try:
-        for family, address in dict.fromkeys((each[0], each[4]) for each in found):
+        for family, address in dict.fromkeys((entry[0], entry[4]) for entry in addresses):
             opened.append(open_listener(family, address, backlog=backlog, shared=shared))
     except BaseException:
         for listener in opened:
@@ -56,8 +56,8 @@ def explain_bind_error(group: str, host: str, port: int, error: OSError, holder:
     """
     where = f"cannot listen on {host}:{port}"
     if error.errno == errno.EADDRINUSE:
-        by, whom = (f" by {holder}", "it") if holder else ("", "the program that has it")
-        return f"{where}: the port is taken{by}; stop {whom}, or set another {group}.port ({PORT_FLAGS[group]})"
+        by, owner = (f" by {holder}", "it") if holder else ("", "the program that has it")
+        return f"{where}: the port is taken{by}; stop {owner}, or set another {group}.port ({PORT_FLAGS[group]})"
     if error.errno in (errno.EACCES, errno.EPERM):
         return f"{where}: not permitted; choose a {group}.port above 1023, or grant CAP_NET_BIND_SERVICE"
     # The messages of asyncio's errors would repeat the address.

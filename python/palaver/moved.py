@@ -1,4 +1,4 @@
-"""Aliases for modules and classes that were renamed, so that programs for earlier releases still work."""
+"""Aliases for renamed modules and objects, so that programs written for earlier releases still import them."""
 
 from __future__ import annotations
 

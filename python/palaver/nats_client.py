@@ -35,16 +35,16 @@ CLOSED_CHECK_SECONDS: Final = 0.5
 """Interval of checks whether the library has closed a connection without notification, in seconds."""
 MIN_BACKOFF_SECONDS: Final = 0.05
 MAX_BACKOFF_SECONDS: Final = 2.0
-"""Maximum delay before the next attempt, in seconds. The delay starts at FIRST_PAUSE and doubles each time."""
+"""Maximum delay between connection attempts, in seconds. The delay starts at MIN_BACKOFF_SECONDS and doubles each time."""
 
 CLOSED: Final = "the server has closed the connection"
 
 ConnectionEnd = asyncio.Future[None]
-"""Future that raises the reason when a connection ends. Has no other result."""
+"""Future that fails with NatsConnectionError when a connection to NATS ends. It never has a result."""
 
 
 class NatsConnectionError(PalaverError):
-    """Reason for the end of a connection."""
+    """A connection to a NATS server has failed or ended. The message is the reason."""
 
 
 def require_client(group: str, access: NatsAccess) -> None:
@@ -63,7 +63,7 @@ async def stay_connected(
     use_connection: Callable[[Client, ConnectionEnd], Awaitable[None]],
     on_failure: Callable[[NatsServer, str], None],
 ) -> None:
-    """Stay connected until cancelled. `name` identifies this client on the server.
+    """Keep a connection to one of the NATS servers until cancelled, reconnecting with backoff. `name` is the client's name.
 
     `use_connection` must return or raise when the connection ends. `on_failure` gets the reason after each failure.
     """
@@ -75,19 +75,19 @@ async def stay_connected(
     pause, loop, task = MIN_BACKOFF_SECONDS, asyncio.get_running_loop(), asyncio.current_task()
     for server in cycle(servers):
         began = loop.time()
-        client, over = Client(), loop.create_future()
+        client, connection_end = Client(), loop.create_future()
         try:
-            await _connect(client, access, server, name, over)
-            async with _detect_silent_close(client, over):
-                await use_connection(client, over)
+            await _connect(client, access, server, name, connection_end)
+            async with _detect_silent_close(client, connection_end):
+                await use_connection(client, connection_end)
         except Exception as error:  # the next attempt may succeed
             if not isinstance(error, (OSError, errors.Error, PalaverError)):
                 log.exception("a connection to NATS has failed")
             on_failure(server, str(error) or type(error).__name__)
         finally:
-            over.cancel()
+            connection_end.cancel()
             with suppress(asyncio.CancelledError, NatsConnectionError):
-                over.result()  # prevents asyncio's warning about an exception that was never retrieved
+                connection_end.result()  # prevents asyncio's warning about an exception that was never retrieved
             await _close(client)
         if task is not None and task.cancelling():  # the client library can suppress a cancellation
             raise asyncio.CancelledError
@@ -97,7 +97,9 @@ async def stay_connected(
         pause = min(2 * pause, MAX_BACKOFF_SECONDS)
 
 
-async def _connect(client: Client, access: NatsAccess, server: NatsServer, name: str, over: ConnectionEnd) -> None:
+async def _connect(
+    client: Client, access: NatsAccess, server: NatsServer, name: str, connection_end: ConnectionEnd
+) -> None:
     """Connect to one server, with the library's own reconnects disabled."""
     from nats import errors
     from nats.aio.client import RawCredentials
@@ -108,17 +110,17 @@ async def _connect(client: Client, access: NatsAccess, server: NatsServer, name:
     if authority or server.url.startswith("tls:"):
         trust = await asyncio.to_thread(_tls_context, authority)
 
-    async def trouble(error: Exception) -> None:
+    async def on_error(error: Exception) -> None:
         """Handle an asynchronous error of the library. After a "slow consumer" error, messages have been lost."""
         if not isinstance(error, (OSError, errors.Error)):
             log.error("a message over NATS could not be handled", exc_info=error)
         refused = "the server refuses a subject: " if "permissions violation" in str(error) else ""
         end(refused + (str(error) or type(error).__name__))
 
-    async def closed() -> None:
+    async def on_closed() -> None:
         end(CLOSED)
 
-    end = partial(end_connection, over)
+    end = partial(end_connection, connection_end)
     try:
         await client.connect(
             [server.url],
@@ -133,24 +135,24 @@ async def _connect(client: Client, access: NatsAccess, server: NatsServer, name:
             allow_reconnect=False,
             max_reconnect_attempts=1,
             reconnect_time_wait=0,
-            error_cb=trouble,
-            closed_cb=closed,
+            error_cb=on_error,
+            closed_cb=on_closed,
         )
     except errors.NoServersError:
-        if over.done():
-            over.result()  # raises the actual reason
+        if connection_end.done():
+            connection_end.result()  # raises the actual reason
         raise
 
 
 @asynccontextmanager
-async def _detect_silent_close(client: Client, over: ConnectionEnd) -> AsyncIterator[None]:
-    """End `over` if the library closes the connection without notification, as after a reset during a write."""
+async def _detect_silent_close(client: Client, connection_end: ConnectionEnd) -> AsyncIterator[None]:
+    """Fail `connection_end` if the library closes the connection without a callback, as after a reset during a write."""
 
     async def watch() -> None:
         while True:
             await asyncio.sleep(CLOSED_CHECK_SECONDS)
             if client.is_closed:
-                return end_connection(over, CLOSED)
+                return end_connection(connection_end, CLOSED)
 
     watching = asyncio.create_task(watch(), name="nats watch")
     try:
@@ -159,10 +161,10 @@ async def _detect_silent_close(client: Client, over: ConnectionEnd) -> AsyncIter
         watching.cancel()
 
 
-def end_connection(over: ConnectionEnd, why: str) -> None:
-    """Mark a connection as ended, unless this has already happened."""
-    if not over.done():
-        over.set_exception(NatsConnectionError(why))
+def end_connection(connection_end: ConnectionEnd, why: str) -> None:
+    """Fail the future `connection_end` with the reason `why`, unless the future is already done."""
+    if not connection_end.done():
+        connection_end.set_exception(NatsConnectionError(why))
 
 
 async def _close(client: Client) -> None:

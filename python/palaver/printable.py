@@ -10,13 +10,13 @@ UNPRINTABLE: Final = re.compile("[\\x00-\\x1f\\x7f-\\x9f\\u2028-\\u202e\\u2066-\
 
 
 def printable(text: str, *, lines: bool = False) -> str:
-    """Return the text with such characters escaped. `lines` preserves line breaks and tabs."""
+    """Return the text with control characters escaped (see UNPRINTABLE). `lines` preserves line breaks and tabs."""
     return UNPRINTABLE.sub(_escape_except_whitespace if lines else _escape, text)
 
 
-def _escape(found: re.Match[str]) -> str:
-    return found[0].encode("unicode_escape").decode()
+def _escape(match: re.Match[str]) -> str:
+    return match[0].encode("unicode_escape").decode()
 
 
-def _escape_except_whitespace(found: re.Match[str]) -> str:
-    return found[0] if found[0] in "\n\t" else _escape(found)
+def _escape_except_whitespace(match: re.Match[str]) -> str:
+    return match[0] if match[0] in "\n\t" else _escape(match)

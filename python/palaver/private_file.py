@@ -16,7 +16,7 @@ from palaver.file_owner import explain_file_error
 _log = logging.getLogger(__name__)
 
 MAX_BYTES: Final = 1 << 20
-"""Maximum file size in bytes. Keys and credentials need some hundred."""
+"""Default size limit of a file with secrets, in bytes. Keys and credentials need a few hundred."""
 
 
 def write_private(path: Path, data: bytes, bound: int = MAX_BYTES) -> None:
@@ -49,7 +49,7 @@ def write_private(path: Path, data: bytes, bound: int = MAX_BYTES) -> None:
 
 
 def read_private(path: Path, bound: int = MAX_BYTES) -> bytes | None:
-    """Return the content of a file, or None without a file. Raises SettingsError if it is unreadable, or public.
+    """Return the content of a secret file, or None if it is missing. Raises SettingsError if unreadable or world-accessible.
 
     Permissions of the group are removed, because Kubernetes sets them on volumes (fsGroup). If that fails, a warning is logged.
     """

@@ -19,10 +19,10 @@ def normalize_secret(text: str) -> str:
 
 
 def secret_variants(secret: str) -> tuple[str, ...]:
-    """Return the normalized secret, which is used to sign, and the original text, which other programs may sign or verify with.
+    """Return the forms of a secret to verify signatures with: first the normalized one, which also signs, then the original.
 
     Returns only the original if both are equal, or if the secret is too short without its spaces, which are easy to guess.
     """
-    found = normalize_secret(secret)
-    is_too_short = not found or len(found.encode()) < MIN_SECRET_BYTES <= len(secret.encode())
-    return (secret,) if found == secret or is_too_short else (found, secret)
+    normalized = normalize_secret(secret)
+    is_too_short = not normalized or len(normalized.encode()) < MIN_SECRET_BYTES <= len(secret.encode())
+    return (secret,) if normalized == secret or is_too_short else (normalized, secret)

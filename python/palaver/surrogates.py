@@ -1,6 +1,7 @@
 """Replacement of lone surrogates, which remain when a program splits an emoji, as `"😀".slice(0, 1)` does in JavaScript.
 
-UTF-8 cannot encode lone surrogates. As in browsers, U+FFFD replaces them; in received messages by `palaver.core.mend_text`.
+UTF-8 cannot encode lone surrogates. U+FFFD replaces them, as in browsers. `palaver.native.mend_text` does the same for
+received messages.
 """
 
 from __future__ import annotations
@@ -9,7 +10,7 @@ from typing import Any
 
 
 def replace_surrogates(text: str) -> str:
-    """Return the text in a form that can be encoded. Adjacent halves are combined to one character."""
+    """Return the text with lone surrogates replaced by U+FFFD. Surrogate pairs are combined into one character."""
     return text.encode("utf-16-le", "surrogatepass").decode("utf-16-le", "replace")
 
 
@@ -19,7 +20,7 @@ def replace_surrogates_in_json(value: Any) -> Any:
         case str():
             return replace_surrogates(value)
         case dict():
-            return {replace_surrogates_in_json(key): replace_surrogates_in_json(each) for key, each in value.items()}
+            return {replace_surrogates_in_json(key): replace_surrogates_in_json(item) for key, item in value.items()}
         case list() | tuple():
             return [*map(replace_surrogates_in_json, value)]
     return value

@@ -65,7 +65,7 @@ def installed_twice() -> str | None:
     except PackageNotFoundError:
         return None
     shared = Path(__file__).parent
-    if not any(shared in Path(str(former.locate_file(each))).parents for each in former.files or ()):
+    if not any(shared in Path(str(former.locate_file(file))).parents for file in former.files or ()):
         return None
     return (
         f"the distribution {FORMER_DISTRIBUTION} {former.version} is still installed, and shares its files with "

@@ -1,4 +1,4 @@
-"""NarrowLine: UDP proxy with limited bandwidth between a browser and the media node."""
+"""UDP proxy with limited bandwidth between a browser and the media node."""
 
 from __future__ import annotations
 

@@ -160,7 +160,7 @@ async def test_an_offer_under_way_does_not_take_the_place_of_the_next_connection
         alice.media._restart(fresh=False)
         await publishing
         await sink.wait_for_frames(10)
-        assert alice.media._round == 1
+        assert alice.media._restart_count == 1
 
 
 async def test_a_track_may_be_published_just_when_the_connection_ends() -> None:

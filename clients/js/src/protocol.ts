@@ -632,7 +632,7 @@ export interface NetworkQualityResult {
   trend: "down" | "steady" | "up";
 }
 
-/** A node of the cluster. */
+/** Id and name of a node of the cluster. */
 export interface NodeRef {
   id: string;
   name: string;
@@ -779,7 +779,7 @@ export interface PrepareRoom {
   emptyS?: number | null | undefined;
 }
 
-/** The room as it will open. Times are seconds since the Unix epoch. */
+/** Settings with which a prepared room will open. Times are seconds since the Unix epoch. */
 export interface PreparedView {
   id: string;
   version: number;

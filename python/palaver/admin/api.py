@@ -1,4 +1,4 @@
-"""Table of all operations of the admin API, and their execution at the node that they concern."""
+"""Execution of admin operations: at this node, at the node that owns the room, or at all nodes for cluster-wide lists."""
 
 from __future__ import annotations
 
@@ -28,7 +28,7 @@ from palaver.version import VERSION
 
 
 class AdminApi:
-    """Operations for operators, who must be authorized already. web.py serves them over HTTP."""
+    """Dispatcher of all admin operations, independent of HTTP. The caller must have authenticated the operator."""
 
     def __init__(
         self,
@@ -36,7 +36,7 @@ class AdminApi:
         notify_participants: Callable[[], None],
         nodes: ClusterNodes | None = None,
     ) -> None:
-        """`notify_participants` is called after each operation."""
+        """`notify_participants` sends pending events to clients after each operation. `nodes` is None without a cluster."""
         self._notify_participants = notify_participants
         self._forwarder = None if nodes is None else RequestForwarder(nodes)
         self.operations = (
@@ -76,6 +76,8 @@ Page = TypeVar("Page", RoomPage, SessionPage)
 
 
 class RequestForwarder:
+    """Forwarder of admin requests to the owner of a room, or to all nodes for a cluster-wide list."""
+
     def __init__(self, nodes: ClusterNodes) -> None:
         self._nodes = nodes
 
@@ -89,15 +91,15 @@ class RequestForwarder:
             )
         if not (isinstance(call.query, ListQuery) and call.query.cluster):
             return None
-        pages, silent = [(self._nodes.this_node(), await operation.execute(call))], []
+        pages, unresponsive = [(self._nodes.this_node(), await operation.execute(call))], []
         for node, response in await self._nodes.ask_others(msgspec.msgpack.encode(request)):
             page = decode_response(response, operation.result, operation.status)
             if page is None:
-                silent.append(node)
+                unresponsive.append(node)
             else:
                 pages.append((node, page))
         order: Order = getattr(call.query, "order", "name")
-        return encode_result(operation, merge_pages(pages, silent, call.query.limit, order))
+        return encode_result(operation, merge_pages(pages, unresponsive, call.query.limit, order))
 
     async def wait_until_replicated(self, call: OperationCall) -> None:
         """Wait until a change to a room has been replicated. Must be awaited before the reply to the operator."""
@@ -107,28 +109,30 @@ class RequestForwarder:
             await confirmed
 
 
-def merge_pages(pages: list[tuple[NodeRef, Page]], silent: list[NodeRef], limit: int, order: Order = "name") -> Page:
+def merge_pages(
+    pages: list[tuple[NodeRef, Page]], unresponsive: list[NodeRef], limit: int, order: Order = "name"
+) -> Page:
     """Merge the pages of several nodes into one. Each node must have returned its first entries after the same cursor."""
     kind = type(pages[0][1])
-    listed = kind.__struct_fields__[0]
-    found: list[Any] = [each for _, page in pages for each in getattr(page, listed)]
+    list_field = kind.__struct_fields__[0]
+    all_entries: list[Any] = [entry for _, page in pages for entry in getattr(page, list_field)]
     # After a partition, two nodes may own the same room. The one with the greater term keeps it.
-    entries = {each.id: each for each in sorted(found, key=lambda each: getattr(each, "term", 0))}
+    entries = {entry.id: entry for entry in sorted(all_entries, key=lambda entry: getattr(entry, "term", 0))}
     cursor = None
     if order == "name":
-        ends = [page.cursor for _, page in pages if page.cursor is not None]
-        last = min(ends, default=max(entries, default=""))  # beyond this name, the lists are incomplete
-        known = sorted(id for id in entries if id <= last)
-        shown = known[:limit]
-        if shown and (ends or len(shown) < len(known)):
-            cursor = shown[-1]
+        cursors = [page.cursor for _, page in pages if page.cursor is not None]
+        last = min(cursors, default=max(entries, default=""))  # beyond this name, the lists are incomplete
+        complete_ids = sorted(id for id in entries if id <= last)
+        page_ids = complete_ids[:limit]
+        if page_ids and (cursors or len(page_ids) < len(complete_ids)):
+            cursor = page_ids[-1]
     else:
-        shown = sorted(entries, key=lambda id: room_sort_key(order, id, entries[id].participants, entries[id].epoch))
-        shown = shown[:limit]
+        page_ids = sorted(entries, key=lambda id: room_sort_key(order, id, entries[id].participants, entries[id].epoch))
+        page_ids = page_ids[:limit]
     return kind(
-        [entries[id] for id in shown],
+        [entries[id] for id in page_ids],
         cursor=cursor,
         total=sum(page.total for _, page in pages),
         nodes=[NodeTotal(node.id, node.name, page.total) for node, page in pages],
-        silent=silent,
+        silent=unresponsive,
     )

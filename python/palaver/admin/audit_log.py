@@ -1,4 +1,4 @@
-"""Log entry for each operation that has changed something, with its target and the operator's address."""
+"""Audit log: one entry for each admin operation that changes something, with its target and the operator's address."""
 
 from __future__ import annotations
 
@@ -18,9 +18,10 @@ def log_operation(operation: Operation, call: OperationCall, client: str) -> Non
     path, body = dict(call.path), call.body
     room = path.pop("room", None) or getattr(body, "room", None) or getattr(body, "id", None)
     target = next(iter(path.values()), None) or _target_in(body) or _target_in(getattr(body, "target", None))
-    said: dict[str, Any] = {"operation": operation.id, "room": room, "target": target, "client": client}
-    log.info("administered", extra={name: value for name, value in said.items() if value})
+    fields: dict[str, Any] = {"operation": operation.id, "room": room, "target": target, "client": client}
+    log.info("administered", extra={name: value for name, value in fields.items() if value})
 
 
 def _target_in(body: object) -> str | None:
-    return next((name for each in _TARGET_FIELDS if (name := getattr(body, each, None))), None)
+    """Return the participant or producer that a request body refers to, or None."""
+    return next((name for field in _TARGET_FIELDS if (name := getattr(body, field, None))), None)

@@ -21,7 +21,7 @@ class BansApi:
     def list(self, call: OperationCall) -> BanPage:
         in_order = self._administration.bans_after(call.query.cursor)
         bans, cursor = first_page(in_order, lambda ban: ban.id, call.query.limit)
-        return BanPage([ban_view(each) for each in bans], cursor)
+        return BanPage([ban_view(ban) for ban in bans], cursor)
 
     def ban(self, call: OperationCall) -> BanResult:
         body: BanBody = call.body

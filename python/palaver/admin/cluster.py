@@ -27,7 +27,7 @@ from palaver.protocol.errors import ProtocolError
 
 
 class ClusterAdmin(Protocol):
-    """Interface to the node's cluster membership, implemented in `palaver.node`. All methods can raise ProtocolError."""
+    """Membership operations that the admin API needs, implemented in `palaver.node`. All methods can raise ProtocolError."""
 
     def view(self) -> ClusterView: ...
     def members(self) -> list[MemberView]: ...
@@ -41,7 +41,7 @@ class ClusterAdmin(Protocol):
 
 
 class ClusterApi:
-    """Cluster operations. A node without a cluster does not have them."""
+    """Admin operations below /v1/cluster. Only registered on a node that is in a cluster."""
 
     def __init__(self, cluster: ClusterAdmin) -> None:
         self._cluster = cluster
@@ -76,10 +76,10 @@ class ClusterApi:
         return MemberPage(members, cursor)
 
     def get_member(self, call: OperationCall) -> MemberView:
-        return self._find(call.path["node"])
+        return self._find_member(call.path["node"])
 
     def rtt(self, call: OperationCall) -> RttView:
-        member = self._find(call.path["node"])
+        member = self._find_member(call.path["node"])
         return RttView(member.node_id, member.name, member.rtt_ms)
 
     def list_events(self, call: OperationCall) -> ClusterEventPage:
@@ -90,39 +90,39 @@ class ClusterApi:
         return await self._cluster.leave()
 
     async def force_leave(self, call: OperationCall) -> ForceLeaveView:
-        return await self._cluster.force_leave(self._find(call.path["node"]).node_id)
+        return await self._cluster.force_leave(self._find_member(call.path["node"]).node_id)
 
     def put_credentials(self, call: OperationCall) -> CredentialsTaken:
         body: CredentialsBody = call.body
-        notices = [_decoded(notice, f"$.notices[{index}]") for index, notice in enumerate(body.notices)]
-        ban = None if body.ban is None else _decoded(body.ban, "$.ban")
-        taken, refused = 0, None
+        notices = [_decode_base64(notice, f"$.notices[{index}]") for index, notice in enumerate(body.notices)]
+        ban = None if body.ban is None else _decode_base64(body.ban, "$.ban")
+        accepted, last_error = 0, None
         for notice in notices:
             try:
                 self._cluster.take_notice(notice)
-                taken += 1
+                accepted += 1
             except ProtocolError as error:  # all trusted keys sign the same statement, and one known key suffices
-                refused = error
-        if refused is not None and not taken:
-            raise refused
+                last_error = error
+        if last_error is not None and not accepted:
+            raise last_error
         if ban is not None:
             self._cluster.ban(ban)
-        return CredentialsTaken(taken + (ban is not None))
+        return CredentialsTaken(accepted + (ban is not None))
 
-    def _find(self, wanted: str) -> MemberView:
+    def _find_member(self, id_or_name: str) -> MemberView:
         """Return the member with this id or unique name. Raises ProtocolError not_found or invalid_params."""
         members = self._cluster.members()
-        found = [member for member in members if member.node_id == wanted] or [
-            member for member in members if member.name == wanted
+        matches = [member for member in members if member.node_id == id_or_name] or [
+            member for member in members if member.name == id_or_name
         ]
-        if len(found) > 1:
-            raise ProtocolError("invalid_params", f"{len(found)} members have this name: use an id", path="$.node")
-        if not found:
+        if len(matches) > 1:
+            raise ProtocolError("invalid_params", f"{len(matches)} members have this name: use an id", path="$.node")
+        if not matches:
             raise ProtocolError("not_found", "there is no such member")
-        return found[0]
+        return matches[0]
 
 
-def _decoded(text: str, path: str) -> bytes:
+def _decode_base64(text: str, path: str) -> bytes:
     try:
         return base64.b64decode(text, validate=True)
     except (binascii.Error, ValueError):

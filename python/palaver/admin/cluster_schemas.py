@@ -10,6 +10,7 @@ from palaver.protocol.types import Params, Result
 
 MemberStatus = Literal["alive", "suspect", "unreachable", "dead", "left", "banned"]
 Encoded = Annotated[str, Meta(min_length=1, max_length=2_048, pattern="^[A-Za-z0-9+/=]*$")]
+"""Base64 text of a signed key notice or ban."""
 
 
 class ClusterView(Result):
@@ -22,7 +23,7 @@ class ClusterView(Result):
     """Gossip address as host:port."""
     public_key: str
     state: Literal["member", "alone", "left", "banned"]
-    """"alone": no seed or known member has responded. "banned": permanently, for this key."""
+    """Membership of this node. "alone": no seed or known member has responded. "banned": its key is banned permanently."""
     incarnation: int
     members: int
     """Number of alive and unreachable members, including this node."""
@@ -32,20 +33,20 @@ class ClusterView(Result):
     partition_suspected: bool
     admission: Literal["open", "keys", "authorities"]
     ticket_ends: int | None
-    """Expiry in seconds since the Unix epoch; null if no ticket is needed."""
+    """Expiry of this node's admission ticket, in seconds since the Unix epoch; null if the cluster needs no ticket."""
     seeds: list[str]
     root: str
     """Hash of the membership list. Two nodes have the same hash exactly if they agree on all members."""
 
 
 class MemberView(Result):
-    """One member, as this node sees it."""
+    """A member of the cluster in the view of the answering node."""
 
     node_id: str
     name: str
     status: MemberStatus
     suspected: bool
-    """Whether only this node is missing its replies."""
+    """Whether the member fails to answer this node's probes, while no other node has confirmed the failure."""
     incarnation: int
     address: str | None
     region: str
@@ -73,7 +74,7 @@ class RttView(Result):
 
 
 class ReachabilityView(Result):
-    """The members that can be reached from here."""
+    """Members that this node suspects, cannot reach or considers dead, and the state of its seeds."""
 
     members: int
     suspected: list[str]
@@ -82,7 +83,7 @@ class ReachabilityView(Result):
     partition_suspected: bool
     seeds: Literal["none", "asking", "silent", "joined"]
     findings: list[str]
-    """Interpretation of the values, in sentences."""
+    """Summary of the other fields for operators, one sentence per finding."""
 
 
 class ReportView(Result):
@@ -104,7 +105,7 @@ class LeaveView(Result):
 class ForceLeaveView(Result):
     node_id: str
     status: MemberStatus
-    """Current status. A member that still responds remains "alive", and the operation has no effect."""
+    """Status of the member after the operation. A member that still responds remains "alive"."""
 
 
 class ClusterEvent(Result):

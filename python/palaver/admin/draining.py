@@ -1,4 +1,4 @@
-"""Admin operations that drain a node and end the draining."""
+"""Admin operations that start and cancel a drain, which moves a node's clients to other nodes."""
 
 from __future__ import annotations
 
@@ -10,18 +10,18 @@ from palaver.admin.schemas import DrainBody, DrainState, EmptyBody
 
 
 class DrainControl(Protocol):
-    """Interface to the draining of the node."""
+    """Interface for starting and cancelling the drain of this node."""
 
     @property
     def is_on(self) -> bool: ...
     def begin(self, seconds: float | None) -> None:
-        """Accept no new clients, and move the connected ones to other nodes within this time (None: gateway.drain_seconds)."""
+        """Refuse new clients, and move the connected ones to other nodes within `seconds` (None: gateway.drain_seconds)."""
 
     def undrain(self) -> None: ...
 
 
 class DrainApi:
-    """Drain operations. `sessions()` returns the number of sessions."""
+    """Admin operations /v1/drain and /v1/undrain. `sessions()` returns the number of sessions on this node."""
 
     def __init__(self, drain: DrainControl, sessions: Callable[[], int]) -> None:
         self._drain = drain

@@ -1,4 +1,4 @@
-"""Server-sent events (HTML Standard § 9.2) for one reader, from this node or the whole cluster."""
+"""Room events of this node or the whole cluster, encoded as server-sent events (HTML Standard § 9.2) for one HTTP client."""
 
 from __future__ import annotations
 
@@ -16,13 +16,13 @@ from palaver.admin.schemas import NodeRef
 from palaver.admin.stream_position import decode_header, format_position, node_key, parse_position
 
 POLL_SECONDS: Final = 1.0
-"""Interval between requests to other nodes and between checks of the reader's connection, in seconds."""
+"""Interval for polling other nodes for events and for checking that the client is still connected, in seconds."""
 HEARTBEAT_SECONDS: Final = 10.0
-"""Maximum time without data, in seconds. A comment is then sent, because proxies close silent connections."""
+"""Idle time after which the stream sends a keepalive comment, in seconds. Proxies close idle connections."""
 MAX_ABSENT_NODES: Final = 32
-"""Maximum number of absent nodes in the reader's position. A node that restarts returns soon and continues from there."""
+"""Maximum number of former members whose cursors stay in a stream position, so that events continue after a node restarts."""
 CHUNK_BYTES: Final = 32 * 1024
-"""Approximate size at which events are sent without waiting for more, in bytes."""
+"""Size at which a batch of encoded events is written to the stream, in bytes."""
 STREAM_START: Final = b"retry: 1000\n\n"
 
 EventsByNode = list[tuple[NodeRef, NewEvents | None]]
@@ -31,6 +31,8 @@ ReadEvents = Callable[[StreamQuery], Awaitable[EventsByNode]]
 
 
 class EventFeed:
+    """Event stream for one HTTP client: merges local and remote events, and tracks the client's position at each node."""
+
     def __init__(self, query: StreamQuery, log: EventLog, own: NodeRef, ask_others: ReadEvents | None) -> None:
         """Without `ask_others`, only events of this node are sent. Raises ProtocolError invalid_params for a bad position."""
         self._query = query
@@ -40,40 +42,39 @@ class EventFeed:
         self._position = parse_position(query.after)
         self._unresponsive: set[str] = set()
         self._has_read_own_events = False
-        """Whether the events of this node have been read once."""
         self._poll_delay = 0.0
         """Delay before the next request to the other nodes, in seconds."""
 
     async def run(self) -> AsyncGenerator[bytes, None]:
-        """Yield the data to send. Yields at least once per second, if necessary an empty chunk."""
+        """Yield the bytes of the stream forever. An idle stream yields an empty chunk each second, to detect disconnects."""
         clock = asyncio.get_running_loop().time
-        spoken_at = -math.inf
+        last_sent_at = -math.inf
         yield STREAM_START
-        places = (
+        readers = (
             [self._read_own_events] if self._ask_others is None else [self._read_own_events, self._read_other_events]
         )
-        looks = {self._start_read(place): place for place in places}
+        pending_reads = {self._start_read(reader): reader for reader in readers}
         try:
             while True:
-                done, _ = await asyncio.wait(looks, timeout=POLL_SECONDS, return_when=asyncio.FIRST_COMPLETED)
+                done, _ = await asyncio.wait(pending_reads, timeout=POLL_SECONDS, return_when=asyncio.FIRST_COMPLETED)
                 for task in done:
-                    place = looks.pop(task)
+                    reader = pending_reads.pop(task)
                     for chunk in self._encode_chunks(task.result()):
-                        spoken_at = clock()
+                        last_sent_at = clock()
                         yield chunk
-                    looks[self._start_read(place)] = place
-                if clock() - spoken_at >= HEARTBEAT_SECONDS:
-                    spoken_at = clock()
+                    pending_reads[self._start_read(reader)] = reader
+                if clock() - last_sent_at >= HEARTBEAT_SECONDS:
+                    last_sent_at = clock()
                     yield f": nothing new\nid: {format_position(self._position)}\n\n".encode()
                 else:
                     yield b""
         finally:
-            for task in looks:
+            for task in pending_reads:
                 task.cancel()
 
-    def _start_read(self, look: ReadEvents) -> asyncio.Task[EventsByNode]:
+    def _start_read(self, reader: ReadEvents) -> asyncio.Task[EventsByNode]:
         query = replace(self._query, after=format_position(self._position))
-        return asyncio.ensure_future(look(query))
+        return asyncio.ensure_future(reader(query))
 
     async def _read_own_events(self, query: StreamQuery) -> EventsByNode:
         if self._has_read_own_events:
@@ -82,7 +83,7 @@ class EventFeed:
         return [(self._own_node, await read_new_events(query, self._log, self._own_node.id))]
 
     async def _read_other_events(self, query: StreamQuery) -> EventsByNode:
-        assert self._ask_others is not None, "there are others"
+        assert self._ask_others is not None, "only a cluster-wide stream reads other nodes"
         await asyncio.sleep(self._poll_delay)
         self._poll_delay = POLL_SECONDS
         answers = await self._ask_others(query)
@@ -105,24 +106,24 @@ class EventFeed:
 
     def _encode_events(self, answers: EventsByNode) -> Iterator[bytes]:
         """Yield the encoded events one by one, and advance the reader's position."""
-        for node, news in answers:
-            name, about = node_key(node.id), msgspec.json.encode({"node": node})
-            if (news is None) != (name in self._unresponsive):
+        for node, new_events in answers:
+            name, node_json = node_key(node.id), msgspec.json.encode({"node": node})
+            if (new_events is None) != (name in self._unresponsive):
                 self._unresponsive ^= {name}
-                yield self._encode_event("silent" if news is None else "heard", about)
-            if news is None:
+                yield self._encode_event("silent" if new_events is None else "heard", node_json)
+            if new_events is None:
                 continue
-            if news.missed:
-                self._position[name] = news.cursor
-                yield self._encode_event("missed", about)
-            for body in news.events:
-                heading = decode_header(body)
-                self._position[name] = heading.cursor
-                yield self._encode_event(heading.event, bytes(body))
-            self._position[name] = news.cursor
-            if news.more:
+            if new_events.missed:
+                self._position[name] = new_events.cursor
+                yield self._encode_event("missed", node_json)
+            for body in new_events.events:
+                header = decode_header(body)
+                self._position[name] = header.cursor
+                yield self._encode_event(header.event, bytes(body))
+            self._position[name] = new_events.cursor
+            if new_events.more:
                 self._poll_delay = 0.0
 
     def _encode_event(self, kind: str, data: bytes) -> bytes:
-        """Encode an event whose JSON has no line breaks."""
+        """Encode a server-sent event with the current position as its id. `data` must not contain line breaks."""
         return b"id: %b\nevent: %b\ndata: %b\n\n" % (format_position(self._position).encode(), kind.encode(), data)

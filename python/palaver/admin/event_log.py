@@ -1,4 +1,4 @@
-"""Interface to the stored events of this node, and selection of the events that a reader needs."""
+"""Interface to this node's journal of room events, and reading of the events after a stream position."""
 
 from __future__ import annotations
 
@@ -10,27 +10,30 @@ from palaver.admin.event_schemas import NewEvents, StreamQuery
 from palaver.admin.stream_position import EventCursor, decode_header, node_key, parse_position
 
 MAX_EVENTS: Final = 500
+"""Maximum number of events in one read from the journal."""
 MAX_EVENTS_BYTES: Final = 256 * 1024
-"""Approximate maximum size of the events that are read at once for a reader, in bytes. A single event may be larger."""
+"""Size at which one read from the journal stops, in bytes. The last event may exceed this size."""
 
 
 class EventLog(Protocol):
+    """Read access to the room events that this node has stored. Events are numbered in the order of storage."""
+
     newest: int
     """Number of the newest stored event."""
 
     async def wait_beyond(self, number: int) -> None:
-        """Wait until an event with a greater number exists."""
+        """Wait until the journal contains an event whose number is greater than `number`."""
 
     async def events(self, after: int, limit: int, most_bytes: float = ...) -> tuple[list[tuple[int, bytes]], int]:
-        """Return number and JSON body of the events after a number, and the number of the oldest stored event.
+        """Return number and JSON body of the events after number `after`, and the number of the oldest stored event.
 
-        The page ends when it reaches `most_bytes` or `limit`.
+        The page ends at `limit` events, or when its size reaches `most_bytes`.
         """
 
     async def events_of(self, room: str, life: str, before: int | None, limit: int) -> list[bytes]:
         """Return the newest events of a room incarnation, oldest first, optionally only those with a `seq` below `before`.
 
-        An empty `life` stands for the newest incarnation.
+        `life` is the incarnation's `sid`; an empty string selects the newest incarnation.
         """
 
 
@@ -44,17 +47,17 @@ async def read_new_events(query: StreamQuery, log: EventLog, node: str) -> NewEv
     cursor = parse_position(query.after).get(node_key(node))
     if cursor is None:
         return NewEvents([], await _cursor_at(log, log.newest), missed=bool(query.after))
-    is_kept = await _cursor_at(log, cursor.number) == cursor
+    is_stored = await _cursor_at(log, cursor.number) == cursor
     rows, oldest = await log.events(cursor.number, MAX_EVENTS, MAX_EVENTS_BYTES)
-    if not is_kept or oldest > cursor.number + 1:
+    if not is_stored or oldest > cursor.number + 1:
         return NewEvents([], await _cursor_at(log, log.newest), missed=True)
-    found = [(decode_header(body), Raw(body)) for _, body in rows]
-    events = [body for heading, body in found if query.room in ("", heading.room.name)]
-    last = found[-1][0].cursor if found else cursor
+    decoded = [(decode_header(body), Raw(body)) for _, body in rows]
+    events = [body for header, body in decoded if query.room in ("", header.room.name)]
+    last = decoded[-1][0].cursor if decoded else cursor
     return NewEvents(events, last, more=last.number < log.newest)
 
 
 async def _cursor_at(log: EventLog, number: int) -> EventCursor:
-    """Return the cursor of the event with this number, or of the next stored one. Before all events, its number is 0."""
+    """Return the cursor of the stored event `number`, or of the next stored one. Number 0 is the position before all events."""
     rows, _ = await log.events(number - 1, 1) if number else ([], 0)
     return decode_header(rows[0][1]).cursor if rows else EventCursor(0, "")

@@ -45,19 +45,19 @@ class RoomLogQuery(QueryParams, frozen=True):
 
 
 class RoomLog(Result):
-    """The events of one incarnation of a room from all nodes that have owned it, as far as they are stored."""
+    """Stored events of one incarnation of a room, merged from all nodes that have owned the room."""
 
     events: Annotated[list[WebhookEvent], Meta(description="Events, the oldest first.")]
     more: Annotated[bool, Meta(description="Whether older events are available.")] = False
 
 
 class NewEvents(Result):
-    """The events of one node after a position, as nodes exchange them."""
+    """Reply to a node that polls this one for the room events after a stream position."""
 
     events: list[Raw]
     cursor: stream_position.EventCursor = field(name="mark")
-    """Position after these events. The field is encoded as "mark", as in other releases."""
+    """Stream position after the last of `events`. Encoded as "mark" for compatibility with other releases."""
     missed: bool = False
-    """Whether some events are no longer stored."""
+    """Whether the client may have missed events, because the journal no longer reaches back to the requested position."""
     more: bool = False
     """Whether more events are available immediately."""

@@ -28,7 +28,7 @@ T = TypeVar("T")
 
 
 class EventsApi:
-    """Event operations. `rooms` are owned by this node. `log` is None if the node stores no events (without an admin API)."""
+    """Admin operations for room events. `rooms` are the rooms that this node owns; `log` is None if it stores no events."""
 
     def __init__(self, rooms: Mapping[str, Room], log: EventLog | None, nodes: ClusterNodes | None = None) -> None:
         self._rooms = rooms
@@ -50,7 +50,7 @@ class EventsApi:
                       self.get_stored_log, RoomLog, RoomLogQuery),
             room_log,
         )  # fmt: skip
-        """Operations for other nodes of the cluster."""
+        """Operations that other nodes of the cluster may request from this one."""
 
     async def list_events(self, call: OperationCall) -> EventPage:
         rows, oldest = await self._stored_events().events(call.query.after, call.query.limit)
@@ -66,28 +66,28 @@ class EventsApi:
         return EventFeed(call.query, self._stored_events(), own, ask_others if wants_others else None).run()
 
     async def list_new_events(self, call: OperationCall) -> NewEvents:
-        assert self._nodes is not None, "one of them asks"
+        assert self._nodes is not None, "only another node requests this operation"
         return await read_new_events(call.query, self._stored_events(), self._nodes.this_node().id)
 
     async def room_log(self, call: OperationCall) -> RoomLog:
         """Return the events of an open room, or of its newest incarnation, merged from all nodes that have stored some."""
         room, query = call.path["room"], call.query
         if room in self._rooms and not query.life:
-            life = self._rooms[room].incarnation
-            query = replace(query, life=life.sid)
-            last = life.seq if query.before is None else min(life.seq, query.before - 1)
+            incarnation = self._rooms[room].incarnation
+            query = replace(query, life=incarnation.sid)
+            last = incarnation.seq if query.before is None else min(incarnation.seq, query.before - 1)
             own = await self._read_stored_log(room, query)
-            if [each.seq for each in own.events] == [*range(max(0, last - query.limit) + 1, last + 1)]:
+            if [event.seq for event in own.events] == [*range(max(0, last - query.limit) + 1, last + 1)]:
                 return own
         if not query.life:
             newest = [log.events[-1] for log in await self._read_all_logs(room, RoomLogQuery(limit=1)) if log.events]
-            begun = max(newest, key=lambda event: event.room.epoch, default=None)
-            query = replace(query, life="" if begun is None else begun.room.sid)
+            latest = max(newest, key=lambda event: event.room.epoch, default=None)
+            query = replace(query, life="" if latest is None else latest.room.sid)
         logs = await self._read_all_logs(room, query)
         if not logs:
             raise ProtocolError("not_found", "there are no stored events of this room")
-        events = {each.id: each for log in logs for each in log.events}
-        return _page(sorted(events.values(), key=lambda each: each.seq)[-query.limit :], query.limit)
+        events = {event.id: event for log in logs for event in log.events}
+        return _page(sorted(events.values(), key=lambda event: event.seq)[-query.limit :], query.limit)
 
     async def get_stored_log(self, call: OperationCall) -> RoomLog:
         return await self._read_stored_log(call.path["room"], call.query)
@@ -107,30 +107,32 @@ class EventsApi:
         bodies = await self._stored_events().events_of(room, query.life, query.before, query.limit)
         if not bodies and room not in self._rooms:
             raise ProtocolError("not_found", "there are no stored events of this room")
-        return _page([msgspec.json.decode(each, type=WebhookEvent) for each in bodies], query.limit)
+        return _page([msgspec.json.decode(body, type=WebhookEvent) for body in bodies], query.limit)
 
-    async def has_newer_events_elsewhere(self, life: RoomIncarnation) -> bool:
+    async def has_newer_events_elsewhere(self, incarnation: RoomIncarnation) -> bool:
         """Return whether another node has stored later events of a room incarnation than this one."""
         if self._nodes is None:
             return False
-        newest = RoomLogQuery(life=life.sid, limit=1)
-        answers = await self._ask_others(GET_STORED_LOG, {"room": life.room}, newest, RoomLog)
-        return any(log is not None and log.events and log.events[-1].seq > life.seq for _, log in answers)
+        newest = RoomLogQuery(life=incarnation.sid, limit=1)
+        answers = await self._ask_others(GET_STORED_LOG, {"room": incarnation.room}, newest, RoomLog)
+        return any(log is not None and log.events and log.events[-1].seq > incarnation.seq for _, log in answers)
 
-    async def event_ids_elsewhere(self, life: RoomIncarnation) -> set[str]:
+    async def event_ids_elsewhere(self, incarnation: RoomIncarnation) -> set[str]:
         """Return the ids of the newest events that other nodes have stored for a room incarnation."""
-        assert self._nodes is not None, "it has gone on at one of them"
-        answers = await self._ask_others(GET_STORED_LOG, {"room": life.room}, RoomLogQuery(life=life.sid), RoomLog)
+        assert self._nodes is not None, "a room only continues elsewhere in a cluster"
+        answers = await self._ask_others(
+            GET_STORED_LOG, {"room": incarnation.room}, RoomLogQuery(life=incarnation.sid), RoomLog
+        )
         return {event.id for _, log in answers if log is not None for event in log.events}
 
     async def _ask_others(
         self, operation: str, path: dict[str, str], query: StreamQuery | RoomLogQuery, kind: type[T]
     ) -> list[tuple[NodeRef, T | None]]:
         """Send a request to all other nodes. A result is None if the node does not respond or cannot answer."""
-        assert self._nodes is not None, "there are others"
-        given: dict[str, Any] = msgspec.to_builtins(query)
-        words = {name: str(value) for name, value in given.items() if value not in (None, False)}
-        answers = await self._nodes.ask_others(msgspec.msgpack.encode(AdminRequest(operation, path, words)))
+        assert self._nodes is not None, "callers check for a cluster"
+        fields: dict[str, Any] = msgspec.to_builtins(query)
+        parameters = {name: str(value) for name, value in fields.items() if value not in (None, False)}
+        answers = await self._nodes.ask_others(msgspec.msgpack.encode(AdminRequest(operation, path, parameters)))
         return [(node, decode_response(answer, kind)) for node, answer in answers]
 
     def _stored_events(self) -> EventLog:
@@ -140,5 +142,5 @@ class EventsApi:
 
 
 def _page(events: list[WebhookEvent], limit: int) -> RoomLog:
-    """Return a page of the newest events. `limit` is the requested number of events."""
+    """Return the events as a RoomLog, with `more` set if the page is full and the room has older events."""
     return RoomLog(events, len(events) == limit and events[0].seq > 1)

@@ -9,7 +9,7 @@ from palaver.signaling.administration import OPERATOR, Administration
 
 
 class InvitationsApi:
-    """Invitation operations. The operator has the same permissions as a moderator, but a higher rank."""
+    """Admin operations for invitations. The operator has the permissions of a moderator, and outranks all participants."""
 
     def __init__(self, administration: Administration) -> None:
         self._administration = administration

@@ -1,4 +1,4 @@
-"""Admin operations for the state of this node, and for version and clock of all nodes."""
+"""Admin operations that report the settings and health of this node, and the version, clock and load of all nodes."""
 
 from __future__ import annotations
 
@@ -14,7 +14,7 @@ from palaver.protocol.types import IceServer, Result
 
 
 class Attention(Result):
-    """One thing that is wrong with a node at this moment."""
+    """A current health issue of a node, such as a full disk or an unreachable webhook receiver."""
 
     kind: Annotated[str, Meta(description="Stable name of the problem, such as disk, alone or webhooks.")]
     message: Annotated[str, Meta(description="Description of the problem and its solution, without secrets.")]
@@ -23,7 +23,7 @@ class Attention(Result):
 
 
 class NodeReport(Result):
-    """State of a node, for `palaver doctor`."""
+    """Addresses, settings and health issues of a node, which `palaver doctor` checks."""
 
     pid: int
     gateway: Annotated[str, Meta(description="WebSocket URL of the node's own gateway.")]
@@ -65,7 +65,7 @@ class NodeApi:
         self._view = view
         self.list_operation = Operation("GET", "/v1/nodes", "listNodes", "List version, clock and load of one or all nodes.",
                                         self.list_nodes, NodePage, ListQuery)  # fmt: skip
-        """Operation that other nodes of the cluster may also request."""
+        """GET /v1/nodes, which other nodes also request to build a cluster-wide list."""
         self.operations = (
             Operation("GET", "/v1/node", "getNode", "Get the settings of this node, without secrets, and its current problems.",
                       lambda call: report(), NodeReport),
@@ -73,5 +73,5 @@ class NodeApi:
         )  # fmt: skip
 
     def list_nodes(self, call: OperationCall) -> NodePage:
-        found, cursor = page([self._view()], lambda node: node.id, call.query)
-        return NodePage(found, cursor=cursor, total=1)
+        nodes, cursor = page([self._view()], lambda node: node.id, call.query)
+        return NodePage(nodes, cursor=cursor, total=1)

@@ -1,4 +1,4 @@
-"""Interface to the other nodes of the cluster, implemented in node/admin_nodes.py."""
+"""Interface through which the admin API reaches the other nodes of the cluster, implemented in node/admin_nodes.py."""
 
 from __future__ import annotations
 
@@ -14,14 +14,14 @@ from palaver.rooms.session import SignalingSession
 
 
 class RoomLocation(Struct, frozen=True):
-    """Location of a room that this node owns."""
+    """Owner, successor and ownership term of an open room."""
 
     node: NodeRef
     successor: NodeRef | None
-    """Node with a replica of the room."""
+    """Node that holds the room's replica and takes over if the owner fails."""
     term: int
     since: int
-    """Time when the node opened the room or took it over, in seconds since the Unix epoch."""
+    """Time when the owner opened the room or took it over, in seconds since the Unix epoch."""
 
 
 class ClusterNodes(Protocol):
@@ -33,16 +33,16 @@ class ClusterNodes(Protocol):
         """Return whether this node would own a room that is not open, according to its view of the cluster."""
 
     def connected_node(self, session: SignalingSession) -> NodeRef | None:
-        """Return the node with the session's WebSocket, or None while it is suspended."""
+        """Return the node that holds the session's WebSocket, or None while the session is suspended."""
 
     def confirm(self, room: str, confirmed: Callable[[], None]) -> None:
         """Call `confirmed` when all changes to a room have been replicated, or at once if there is no other node."""
 
     async def ask_owner(self, room: str, request: bytes, is_wanted: bool = False) -> AdminResponse | None:
-        """Return the reply of the room's owner, or None if this node is the owner. Raises ProtocolError unavailable.
+        """Forward an encoded request to the room's owner and return the response, or None if this node is the owner.
 
-        A room without an owner gets one if it `is_wanted`.
+        With `is_wanted`, a room without an owner is assigned one. Raises ProtocolError unavailable.
         """
 
     async def ask_others(self, request: bytes) -> list[tuple[NodeRef, AdminResponse | None]]:
-        """Return the reply of each other node, or None for nodes that do not reply within two seconds."""
+        """Send an encoded request to all other nodes. Return each node's response, or None after a timeout of two seconds."""

@@ -39,12 +39,12 @@ STATUS: Final[dict[str, int]] = {
 
 def openapi(operations: Iterable[Operation], version: str) -> OpenApi:
     operations = tuple(operations)
-    kinds = {ErrorReply, *(each.result for each in operations), *(each.body for each in operations)}
-    structs = sorted((each for each in kinds if _is_struct(each)), key=lambda each: each.__name__)
+    kinds = {ErrorReply, *(operation.result for operation in operations), *(operation.body for operation in operations)}
+    structs = sorted((kind for kind in kinds if _is_struct(kind)), key=lambda struct: struct.__name__)
     _, components = msgspec.json.schema_components(structs, ref_template=_REF)
     paths: dict[str, dict[str, Any]] = {}
-    for each in operations:
-        paths.setdefault(each.path, {})[each.method.lower()] = _operation(each)
+    for operation in operations:
+        paths.setdefault(operation.path, {})[operation.method.lower()] = _operation(operation)
     return {
         "openapi": "3.1.0",
         "info": {"title": "Palaver admin API", "version": version, "license": {"name": "Apache-2.0"}},
@@ -58,36 +58,38 @@ def openapi(operations: Iterable[Operation], version: str) -> OpenApi:
     }  # fmt: skip
 
 
-def _operation(each: Operation) -> dict[str, Any]:
-    told: dict[str, Any] = {
-        "operationId": each.id,
-        "summary": each.summary,
-        "parameters": [*_path_parameters(each.path), *_query_parameters(each.query)],
+def _operation(operation: Operation) -> dict[str, Any]:
+    document: dict[str, Any] = {
+        "operationId": operation.id,
+        "summary": operation.summary,
+        "parameters": [*_path_parameters(operation.path), *_query_parameters(operation.query)],
         "responses": {
-            str(each.status): _stream(each) if each.streams else _json(_schema(each.result), each.summary),
-            **{str(status): {"$ref": "#/components/responses/Error"} for status in _statuses(each)},
+            str(operation.status): _stream(operation)
+            if operation.streams
+            else _json(_schema(operation.result), operation.summary),
+            **{str(status): {"$ref": "#/components/responses/Error"} for status in _statuses(operation)},
         },
     }
-    if each.body is not None:
-        told["requestBody"] = {
-            "required": each.body_required,
-            "content": {"application/json": {"schema": _schema(each.body)}},
+    if operation.body is not None:
+        document["requestBody"] = {
+            "required": operation.body_required,
+            "content": {"application/json": {"schema": _schema(operation.body)}},
         }
-    return told
+    return document
 
 
-def _statuses(each: Operation) -> list[int]:
-    """Return the error statuses of an operation. 503: another node did not respond."""
+def _statuses(operation: Operation) -> list[int]:
+    """Return the HTTP error statuses that an operation can respond with. 503 means that another node did not respond."""
     statuses = {400, 401}
-    if "{" in each.path:
+    if "{" in operation.path:
         statuses.add(404)
-    if "{room}" in each.path:
+    if "{room}" in operation.path:
         statuses.add(503)
-    if each.body is not None:
+    if operation.body is not None:
         statuses |= {408, 409, 413, 415}
-    if each.body is not None or each.method == "DELETE":
+    if operation.body is not None or operation.method == "DELETE":
         statuses.add(503)
-    if each.streams:
+    if operation.streams:
         statuses.add(429)
     return sorted(statuses)
 
@@ -111,9 +113,9 @@ def _is_struct(kind: Any) -> TypeGuard[type[msgspec.Struct]]:
     return isinstance(kind, type) and issubclass(kind, msgspec.Struct)
 
 
-def _stream(each: Operation) -> dict[str, Any]:
-    told = f"{each.summary} Server-sent events whose data are JSON, mostly a {each.result.__name__}."
-    return {"description": told, "content": {"text/event-stream": {"schema": {"type": "string"}}}}
+def _stream(operation: Operation) -> dict[str, Any]:
+    description = f"{operation.summary} Server-sent events whose data are JSON, mostly a {operation.result.__name__}."
+    return {"description": description, "content": {"text/event-stream": {"schema": {"type": "string"}}}}
 
 
 def _json(schema: dict[str, Any], description: str) -> dict[str, Any]:

@@ -16,7 +16,7 @@ from palaver.protocol.types import Name, Params
 
 
 class OperationCall(Struct, frozen=True):
-    """Decoded request: path parameters, query and body in the types that the operation declares."""
+    """Arguments for the handler of an admin operation: path parameters, and query and body decoded to their declared types."""
 
     path: Mapping[str, str]
     query: Any
@@ -24,7 +24,7 @@ class OperationCall(Struct, frozen=True):
 
     @property
     def new_room(self) -> str:
-        """Name of a room that need not exist. Raise ProtocolError invalid_params if clients could not join such a room."""
+        """Room name from the path, for operations that may create the room. Raises ProtocolError invalid_params if invalid."""
         try:
             rule = broken_rule(msgspec.convert(self.path["room"], Name))
         except msgspec.ValidationError as error:
@@ -35,7 +35,7 @@ class OperationCall(Struct, frozen=True):
 
 
 class Operation(Struct, frozen=True):
-    """Operation of the admin API, whose `handler` reports errors as ProtocolError."""
+    """Definition of one admin endpoint: route, types, OpenAPI summary, and a handler that raises ProtocolError to refuse."""
 
     method: Literal["GET", "POST", "PATCH", "DELETE"]
     path: str
@@ -48,11 +48,11 @@ class Operation(Struct, frozen=True):
     body_required: bool = False
     status: int = 200
     opens_room: bool = False
-    """Whether the operation opens the room in its path, so that a room without an owner gets one."""
+    """Whether the operation opens the room in its path, so that the cluster must assign an owner if the room has none."""
     streams: bool = False
     """Whether the handler returns an endless stream of server-sent events of the type `result`."""
 
     async def execute(self, call: OperationCall) -> Any:
-        """Return the result of the handler, which may be asynchronous."""
+        """Call the handler, which may be synchronous or asynchronous, and return its result."""
         result = self.handler(call)
         return await result if inspect.isawaitable(result) else result

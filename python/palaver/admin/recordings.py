@@ -9,7 +9,7 @@ from palaver.signaling.administration import OPERATOR, Administration, Recording
 
 
 class RecordingsApi:
-    """Recording operations. The operator has the same permissions as a moderator, but a higher rank."""
+    """Admin operations for recordings. The operator has the permissions of a moderator, and outranks all participants."""
 
     def __init__(self, administration: Administration, recordings: RecordingController) -> None:
         self._administration = administration

@@ -14,19 +14,19 @@ from palaver.admin.views import page
 from palaver.protocol.types import Result
 from palaver.signaling.admission import RefusedJoin
 
-Moment = Annotated[float, Meta(description="Seconds since the Unix epoch.")]
+UnixTime = Annotated[float, Meta(description="Seconds since the Unix epoch.")]
 
 
 class RefusalView(Result):
-    """One reason for refusing one person, however often they have tried."""
+    """Refused joins or handshakes of one client for one reason, with the number of attempts."""
 
     id: Annotated[str, Meta(description="Position in the list, in which the latest refusals come first.")]
     address: Address
     reason: Annotated[str, Meta(description="Error reason. For a handshake, `handshake` or as in `http_403`.")]
     message: Annotated[str, Meta(description="Latest error message. For a handshake, the solution.")]
     times: int
-    since: Moment
-    last: Moment
+    since: UnixTime
+    last: UnixTime
     identity: Annotated[str, Meta(description="Identity from a valid token. Omitted without one.")] = ""
     room: str = ""
     node: Annotated[NodeRef | None, Meta(description="Node that refused it. Omitted without a cluster.")] = None
@@ -44,15 +44,16 @@ class RefusalsApi:
         self.list_operation = Operation("GET", "/v1/refusals", "listRefusals",
                                         "List clients refused in the last hour, with reasons.",
                                         self.list_refusals, RefusalPage, ListQuery)  # fmt: skip
-        """Operation that other nodes of the cluster may also request."""
+        """GET /v1/refusals, which other nodes also request to build a cluster-wide list."""
 
     def list_refusals(self, call: OperationCall) -> RefusalPage:
-        refusals, own = self._recent_refusals(), None if self._nodes is None else self._nodes.this_node()
-        found, cursor = page(refusals, _sort_key, call.query)
-        return RefusalPage([_view(each, own) for each in found], cursor=cursor, total=len(refusals))
+        refusals, own_node = self._recent_refusals(), None if self._nodes is None else self._nodes.this_node()
+        page_items, cursor = page(refusals, _sort_key, call.query)
+        return RefusalPage([_view(refusal, own_node) for refusal in page_items], cursor=cursor, total=len(refusals))
 
 
 def _sort_key(refusal: RefusedJoin) -> str:
+    """Return an id that sorts the latest refusal first and serves as the cursor for paging."""
     return f"{2**53 - round(refusal.last * 1e6):014x}.{refusal.number}"
 
 

@@ -1,4 +1,4 @@
-"""Execution of admin requests from this node's operator or from other nodes: decode, call, encode."""
+"""Encoding of admin requests and responses, and execution of requests that other nodes forward to this one."""
 
 from __future__ import annotations
 
@@ -33,13 +33,13 @@ class AdminRequest(Struct, frozen=True):
     path: dict[str, str]
     query: dict[str, str]
     body: bytes = b""
-    """JSON document, or empty."""
+    """Request body as JSON; empty if the request has none."""
     client: str = ""
     """IP address of the operator."""
 
 
 class AdminResponse(NamedTuple):
-    """HTTP status and JSON document."""
+    """Response to an admin request: HTTP status and JSON body."""
 
     status: int
     body: bytes
@@ -53,10 +53,10 @@ def decode_request(operation: Operation, request: AdminRequest) -> OperationCall
         message, path = split_path(str(error))
         raise ProtocolError("invalid_params", message, path=path) from None
     normalize_text(query)
-    return OperationCall(request.path, query, _body(operation, request.body))
+    return OperationCall(request.path, query, _decode_body(operation, request.body))
 
 
-def _body(operation: Operation, data: bytes) -> Any:
+def _decode_body(operation: Operation, data: bytes) -> Any:
     if operation.body is None:
         if data:
             raise ProtocolError("invalid_params", f"{operation.id} must not have a body")
@@ -101,7 +101,7 @@ TOO_LARGE: Final = error_response(ProtocolError("too_large", "the response is to
 
 
 class RequestExecutor:
-    """Executor of requests from operators of other nodes, which have checked the admin token, about rooms of this node."""
+    """Executor of admin requests that other nodes forward to this one. The forwarding node has checked the admin token."""
 
     def __init__(
         self,
@@ -109,8 +109,8 @@ class RequestExecutor:
         notify_participants: Callable[[], None],
         confirm: Callable[[str, Callable[[], None]], None],
     ) -> None:
-        """`notify_participants` is called after each request. `confirm` has the same meaning as in Nodes."""
-        self._operations = {each.id: each for each in operations}
+        """`notify_participants` sends pending events to clients. `confirm(room, callback)` calls back after replication."""
+        self._operations = {operation.id: operation for operation in operations}
         self._notify_participants = notify_participants
         self._when_replicated = confirm
         self._running_tasks: set[asyncio.Task[None]] = set()
@@ -167,6 +167,6 @@ class RequestExecutor:
 
 
 def _with_half_limit(operation: Operation, request: AdminRequest) -> AdminRequest | None:
-    """Return the request with half of its page size, or None if it does not return a list or only one entry."""
+    """Return the request with half of its page size, or None if the request has no page size above 1."""
     limit = getattr(decode_request(operation, request).query, "limit", 1)
     return None if limit == 1 else replace(request, query={**request.query, "limit": str(limit // 2)})

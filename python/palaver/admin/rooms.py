@@ -48,18 +48,18 @@ from palaver.rooms.session_manager import SessionManager
 from palaver.signaling.administration import OPERATOR, Administration, mute_as, unmute_as
 
 SEARCH_BATCH: Final = 1000
-"""Number of names that a search examines before other tasks may run."""
+"""Number of room names that a search compares before it yields to the event loop."""
 
 
 async def search_names(text: str, names: Iterable[str]) -> list[str]:
-    """Return the names that contain a text, ignoring case."""
-    wanted, found = text.casefold(), []
+    """Return the names that contain `text`, ignoring case. Yields to the event loop regularly."""
+    needle, matches = text.casefold(), []
     for number, name in enumerate([*names], 1):
-        if wanted in name.casefold():
-            found.append(name)
+        if needle in name.casefold():
+            matches.append(name)
         if number % SEARCH_BATCH == 0:
             await asyncio.sleep(0)
-    return found
+    return matches
 
 
 def _recipients(room: Room, body: MessageBody) -> frozenset[str]:
@@ -68,12 +68,12 @@ def _recipients(room: Room, body: MessageBody) -> frozenset[str]:
         return frozenset(peer for peer, participant in room.participants.items() if participant.is_moderator)
     if body.to is None and body.identities is None:
         return frozenset(room.participants)
-    named = {room.peer_of.get(identity, "") for identity in body.identities or ()}.union(body.to or ())
-    return frozenset(named & room.participants.keys())
+    addressed = {room.peer_of.get(identity, "") for identity in body.identities or ()}.union(body.to or ())
+    return frozenset(addressed & room.participants.keys())
 
 
 class RoomsApi:
-    """Room operations. The operator has the same permissions as a moderator, but a higher rank."""
+    """Admin operations for rooms. The operator has the permissions of a moderator, and outranks all participants."""
 
     def __init__(
         self, sessions: SessionManager, administration: Administration, nodes: ClusterNodes | None = None
@@ -125,11 +125,11 @@ class RoomsApi:
         rooms, prepared = self._sessions.rooms, self._administration.prepared
         names, total = self._names(query, query.cursor), len(rooms)
         if query.search:
-            found = await search_names(query.search, self._names(query, ""))
-            begin = bisect_right(found, query.cursor) if query.order == "name" else 0
-            names, total = iter(found[begin:]), sum(each in rooms for each in found)
-        shown, cursor = first_page(names, str, query.limit)
-        views = [self._view(each) for each in shown if each in rooms or prepared.get(each) is not None]
+            matches = await search_names(query.search, self._names(query, ""))
+            begin = bisect_right(matches, query.cursor) if query.order == "name" else 0
+            names, total = iter(matches[begin:]), sum(name in rooms for name in matches)
+        page_keys, cursor = first_page(names, str, query.limit)
+        views = [self._view(name) for name in page_keys if name in rooms or prepared.get(name) is not None]
         return RoomPage(views, cursor=cursor if query.order == "name" else None, total=total)
 
     def _names(self, query: RoomQuery, after: str) -> Iterator[str]:
@@ -140,9 +140,9 @@ class RoomsApi:
         is_shown = None if query.cluster or self._nodes is None else self._nodes.would_own
         is_by_name = query.order == "name"
         unopened = (
-            each
-            for each in self._administration.prepared.names_after(after if is_by_name else "")
-            if each not in self._sessions.rooms and (is_shown is None or is_shown(each))
+            name
+            for name in self._administration.prepared.names_after(after if is_by_name else "")
+            if name not in self._sessions.rooms and (is_shown is None or is_shown(name))
         )
         opened = self._sessions.index.in_order(query.order, after)
         return merge(opened, unopened) if is_by_name else chain(opened, unopened)
@@ -169,10 +169,10 @@ class RoomsApi:
         if self._is_unopened(id):
             return ParticipantPage([])
         room = self._administration.find_room(id)
-        only = room.peer_of.get(query.identity, "")
-        peers = sorted(room.participants.keys() & {only} if query.identity else room.participants)
-        shown, cursor = first_page(peers[bisect_right(peers, query.cursor) :], str, query.limit)
-        views = [participant_view(room.participants[each], self._nodes) for each in shown]
+        requested_peer = room.peer_of.get(query.identity, "")
+        peers = sorted(room.participants.keys() & {requested_peer} if query.identity else room.participants)
+        page_keys, cursor = first_page(peers[bisect_right(peers, query.cursor) :], str, query.limit)
+        views = [participant_view(room.participants[peer], self._nodes) for peer in page_keys]
         return ParticipantPage(views, cursor)
 
     def update_room(self, call: OperationCall) -> VersionResult:
@@ -232,10 +232,10 @@ class RoomsApi:
     def list_sessions(self, call: OperationCall) -> SessionPage:
         query: ListQuery = call.query
         sessions = self._sessions.sessions
-        shown, cursor = first_page(self._sessions.index.session_ids.after(query.cursor), str, query.limit)
-        views = [session_view(sessions[id], self._nodes) for id in shown]
+        page_keys, cursor = first_page(self._sessions.index.session_ids.after(query.cursor), str, query.limit)
+        views = [session_view(sessions[id], self._nodes) for id in page_keys]
         return SessionPage(views, cursor=cursor, total=len(sessions))
 
     def notify_participants(self) -> None:
-        """Notify participants of the changes by an operation. Must be called after each operation."""
+        """Send the events that an operation has queued to the participants. Must be called after each operation."""
         self._sessions.deliver_all()

@@ -16,11 +16,12 @@ from palaver.protocol.types import Attributes, CallKind, Count, Name, Params, Re
 from palaver.rooms.session_manager import RoomOrder
 
 PAGE: int = 100
+"""Default number of items per page."""
 MAX_PAGE: int = 1000
 
 
 class QueryParams(Struct, frozen=True, rename="camel", forbid_unknown_fields=True):
-    """Base class of all query strings."""
+    """Base class for the query parameters of admin operations. Unknown parameters are rejected."""
 
 
 class PageQuery(QueryParams, frozen=True):
@@ -49,7 +50,7 @@ class CloseRoomQuery(QueryParams, frozen=True):
 
 
 class EmptyBody(Params, forbid_unknown_fields=True):
-    pass
+    """Body of an operation without parameters."""
 
 
 class DrainBody(Params, forbid_unknown_fields=True):
@@ -60,7 +61,7 @@ class DrainBody(Params, forbid_unknown_fields=True):
 
 
 class GrantsBody(Params, forbid_unknown_fields=True):
-    """Grants to change. Omitted ones stay unchanged."""
+    """Changes to the grants of a participant. Omitted grants stay unchanged."""
 
     can_publish: bool | None = None
     can_publish_data: bool | None = None
@@ -73,7 +74,7 @@ class GrantsBody(Params, forbid_unknown_fields=True):
 
 class ParticipantBody(UpdatePeer, forbid_unknown_fields=True):
     peer: None = None
-    """Always absent, because the path contains the peer id."""
+    """Unused field of the base class: the admin API takes the peer id from the path."""
     grants: Annotated[
         GrantsBody | None,
         Meta(description="Changes that last until the application issues a newer token for the participant."),
@@ -86,11 +87,11 @@ class MessageBody(SendMessage, forbid_unknown_fields=True):
         Meta(description="Identities of the recipients, in addition to the peer ids in `to`."),
     ] = None
     id: None = None
-    """Always absent: the node does not recognize repeated messages of operators."""
+    """Unused field of the base class: the node does not deduplicate the messages of operators."""
 
 
 class LockBody(LockRoom, forbid_unknown_fields=True):
-    pass
+    """Mode and message of a room's lock, and the identities that may still join."""
 
 
 class InvitationBody(CreateInvitation, forbid_unknown_fields=True):
@@ -120,7 +121,7 @@ class UnlockBody(UnlockRoom, forbid_unknown_fields=True):
 
 
 class WhomToMute(MuteTarget, forbid_unknown_fields=True):
-    pass
+    """Target of a mute or unmute: one participant, one producer, or everybody."""
 
 
 class UnmuteBody(Params, forbid_unknown_fields=True):
@@ -134,7 +135,7 @@ class MuteBody(UnmuteBody, forbid_unknown_fields=True):
 
 
 class BanOfKick(Ban, forbid_unknown_fields=True):
-    pass
+    """Ban that is imposed together with a kick."""
 
 
 class KickBody(KickUser, forbid_unknown_fields=True):
@@ -149,7 +150,7 @@ class BanBody(Params, forbid_unknown_fields=True):
 
 
 class NodeRef(Result):
-    """A node of the cluster."""
+    """Id and name of a node of the cluster."""
 
     id: str
     name: str
@@ -165,7 +166,7 @@ class NodeTotal(NodeRef):
 
 
 class ListPage(Result, kw_only=True):
-    """Base class of responses to a ListQuery. The first field of each subclass contains the list."""
+    """Base class for pages of lists that can span the cluster. The first field of each subclass holds the items."""
 
     cursor: str | None = None
     total: Annotated[int, Meta(description="Total on all pages, without unopened prepared rooms. Omitted if 0.")] = 0
@@ -180,7 +181,7 @@ class LockView(Result):
 
 
 class PreparedView(Result):
-    """The room as it will open. Times are seconds since the Unix epoch."""
+    """Settings with which a prepared room will open. Times are seconds since the Unix epoch."""
 
     id: str
     version: int
@@ -346,7 +347,7 @@ class ErrorBody(Struct):
 
 
 class ErrorReply(Struct):
-    """An error as in a JSON-RPC reply. `data` may have further fields."""
+    """Body of an error response, in the format of a JSON-RPC error. `data` may have further fields."""
 
     error: ErrorBody
 

@@ -1,4 +1,4 @@
-"""Position of an event reader at each node of a cluster, which is also the `id` of server-sent events."""
+"""Position in an event stream: the last event received from each node. Sent as the `id` of server-sent events."""
 
 from __future__ import annotations
 
@@ -12,24 +12,24 @@ from msgspec import Struct
 from palaver.protocol.errors import ProtocolError
 
 SINGLE_NODE: Final = "0"
-"""Name for the node in a position if there is no cluster."""
+"""Node key in stream positions of a node without a cluster."""
 NODE_KEY_DIGITS: Final = 12
-"""Number of digits of a node id that distinguish the nodes of a cluster."""
+"""Number of leading hex digits of a node id that identify the node in a stream position."""
 MAX_POSITION_LENGTH: Final = 8_000
-"""Maximum length of a position in characters. Fits into an HTTP header and is sufficient for 250 nodes."""
+"""Maximum length of an encoded stream position, in characters. Enough for 250 nodes, and fits into Last-Event-ID."""
 PATTERN: Final = r"^(([0-9a-f]{1,12}\.[0-9]{1,15}\.[0-9a-f]{0,6})(,|$))*$"
 
 
 class EventCursor(NamedTuple):
-    """Last event that a reader has received from one node."""
+    """Last event that a client of an event stream has received from one node."""
 
     number: int
     tag: str
-    """First characters of the event's id. Event numbers may start again after a node has lost its journal, ids do not repeat."""
+    """First characters of the event's id, to detect that a node has lost its journal and reuses event numbers."""
 
 
 class EventHeader(Struct, frozen=True):
-    """Fields of an event that identify the event and its room."""
+    """Fields of a stored room event that are needed to filter the event and to advance a stream position."""
 
     event: str
     id: str
@@ -53,10 +53,10 @@ def node_key(node: str) -> str:
 
 
 def parse_position(text: str) -> dict[str, EventCursor]:
-    """Decode a position into cursors by node. Raises ProtocolError invalid_params."""
+    """Decode the id of a server-sent event into cursors by node key. Raises ProtocolError invalid_params."""
     if not re.fullmatch(PATTERN, text):
         raise ProtocolError("invalid_params", "the value is not the id of an event in a stream", path="$.after")
-    cursors = (each.split(".") for each in text.split(",") if each)
+    cursors = (part.split(".") for part in text.split(",") if part)
     return {name: EventCursor(int(number), tag) for name, number, tag in cursors}
 
 

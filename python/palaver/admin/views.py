@@ -34,30 +34,30 @@ T = TypeVar("T")
 
 
 def page(items: Iterable[T], key: Callable[[T], str], query: PageQuery) -> tuple[list[T], str | None]:
-    """Return the items after the query's cursor, sorted by key, and the next cursor (None: no more items).
+    """Return the items after the query's cursor, sorted by key, and the next cursor (None on the last page).
 
     The cursor is the key of the last item, so items that are added or removed meanwhile do not affect others. All items are
     examined: use `first_page` for large collections that are already sorted.
     """
-    after = (each for each in items if key(each) > query.cursor)
+    after = (item for item in items if key(item) > query.cursor)
     return first_page(heapq.nsmallest(query.limit + 1, after, key=key), key, query.limit)
 
 
 def first_page(in_order: Iterable[T], key: Callable[[T], str], limit: int) -> tuple[list[T], str | None]:
-    """Return the first `limit` of sorted items, and the next cursor (None: no more items)."""
-    found = [*islice(in_order, limit + 1)]
-    if len(found) <= limit:
-        return found, None
-    return found[:-1], key(found[-2])
+    """Return the first `limit` items of a sorted iterable, and the next cursor (None on the last page)."""
+    items = [*islice(in_order, limit + 1)]
+    if len(items) <= limit:
+        return items, None
+    return items[:-1], key(items[-2])
 
 
-def room_sort_key(order: Order, id: str, people: int, epoch: int) -> tuple[int, str]:
+def room_sort_key(order: Order, id: str, participants: int, epoch: int) -> tuple[int, str]:
     """Return the sort key of a room. Prepared rooms that are not open come last."""
     match order:
         case "name":
             return 0, id
         case "people":
-            return -people, id
+            return -participants, id
         case "newest":
             return -epoch, id
         case "oldest":
@@ -81,19 +81,19 @@ def prepared_view(room: PreparedRoom) -> PreparedView:
 
 def unopened_view(room: PreparedRoom) -> RoomView:
     """Return the state of a prepared room that is not open."""
-    shown = prepared_view(room)
+    prepared = prepared_view(room)
     return RoomView(
         id=room.id,
         epoch=0,
         version=room.version,
-        locked=shown.lock is not None,
+        locked=prepared.lock is not None,
         participants=0,
         producers=0,
-        lock=shown.lock,
-        attributes=shown.attributes,
-        max_peers=shown.max_peers,
-        call=shown.call,
-        prepared=shown,
+        lock=prepared.lock,
+        attributes=prepared.attributes,
+        max_peers=prepared.max_peers,
+        call=prepared.call,
+        prepared=prepared,
     )
 
 
@@ -102,7 +102,7 @@ def _lock_view(lock: RoomLock | None) -> LockView | None:
 
 
 def room_view(room: Room, nodes: ClusterNodes | None = None, prepared: PreparedRoom | None = None) -> RoomView:
-    place = None if nodes is None else nodes.location(room)
+    location = None if nodes is None else nodes.location(room)
     view = RoomView(
         id=room.id,
         epoch=room.log.epoch,
@@ -122,8 +122,8 @@ def room_view(room: Room, nodes: ClusterNodes | None = None, prepared: PreparedR
         recording=room.recording.requested_id,
         agents=[job_view(room, job) for job in room.jobs.values()],
     )
-    if place is not None:
-        view.node, view.successor, view.term, view.since = astuple(place)
+    if location is not None:
+        view.node, view.successor, view.term, view.since = astuple(location)
     return view
 
 
@@ -142,7 +142,7 @@ def job_view(room: Room, job: Job) -> JobView:
 
 def participant_view(participant: Participant, nodes: ClusterNodes | None = None) -> ParticipantView:
     room = participant.session.room
-    assert room is not None, "who is in a room has a seat there"
+    assert room is not None, "the session of a participant has a room"
     report = participant.report if room.id.startswith(REGISTRY) else None
     return ParticipantView(
         peer=participant.peer,
@@ -151,7 +151,7 @@ def participant_view(participant: Participant, nodes: ClusterNodes | None = None
         state=_state(participant.session),
         session=participant.session.session_id,
         consumers=len(participant.consumers),
-        producers=[each.info for each in participant.producers.values()],
+        producers=[producer.info for producer in participant.producers.values()],
         name=participant.name,
         attributes=participant.attributes,
         hidden=participant.hidden,
@@ -159,7 +159,10 @@ def participant_view(participant: Participant, nodes: ClusterNodes | None = None
         address=_address(participant.session),
         muted=room.mutes.muted_sources(participant.identity),
         quality=participant.quality.score,
-        lines=[LineView(each.id, each.state, each.direction) for each in participant.transports.values()],
+        lines=[
+            LineView(transport.id, transport.state, transport.direction)
+            for transport in participant.transports.values()
+        ],
         links=len(participant.peer_connections),
         grants=participant.effective_grants,
         worker=None if report is None else WorkerView(report.jobs, report.free),
@@ -169,7 +172,7 @@ def participant_view(participant: Participant, nodes: ClusterNodes | None = None
 def session_view(session: SignalingSession, nodes: ClusterNodes | None = None) -> SessionView:
     """Return the state of a session. The resume ticket is a secret and not included."""
     participant, claims = session.participant, session.claims
-    assert participant is not None and claims is not None, "a registered session has a seat"
+    assert participant is not None and claims is not None, "a registered session has joined a room"
     return SessionView(
         id=session.session_id,
         identity=participant.identity,

@@ -1,4 +1,4 @@
-"""HTTP interface of the admin API, with authentication and size limits."""
+"""HTTP interface of the admin API: authentication, size limits, and streams of server-sent events."""
 
 from __future__ import annotations
 
@@ -28,12 +28,14 @@ PREFIX: Final = "/v1/"
 log = logging.getLogger(__name__)
 
 MAX_READERS: Final = 32
-"""Maximum number of concurrent readers. Each of them reads the event journal whenever there are new events."""
+"""Maximum number of open event streams. Each stream queries the event journal whenever there are new events."""
 WRITE_TIMEOUT_SECONDS: Final = 10.0
-"""Time after which a reader is disconnected if the buffers are full (about 200 KiB here, and those of the kernel), in seconds."""
+"""Time for which a write to an event stream may block before the slow client is disconnected, in seconds."""
 
 
 class EventStreams:
+    """Open streams of server-sent events. Limits their number and disconnects clients that read too slowly."""
+
     def __init__(self) -> None:
         self._timeouts: set[asyncio.Timeout] = set()
 
@@ -46,13 +48,13 @@ class EventStreams:
         headers = {"Content-Type": "text/event-stream", "X-Accel-Buffering": "no"}  # prevents buffering in nginx
         response = web.StreamResponse(headers=headers)
         try:
-            async with asyncio.timeout(None) as end:
-                self._timeouts.add(end)
+            async with asyncio.timeout(None) as timeout:
+                self._timeouts.add(timeout)
                 try:
                     await response.prepare(request)
                     await self._send(request, response, chunks)
                 finally:
-                    self._timeouts.discard(end)
+                    self._timeouts.discard(timeout)
         except TimeoutError:
             pass  # the node stops
         except ConnectionResetError:
@@ -82,8 +84,8 @@ class EventStreams:
     def end(self) -> None:
         """End all streams after their current event."""
         now = asyncio.get_running_loop().time()
-        for each in self._timeouts:
-            each.reschedule(now)
+        for timeout in self._timeouts:
+            timeout.reschedule(now)
 
 
 class AdminWeb:
@@ -93,7 +95,7 @@ class AdminWeb:
         self, api: AdminApi, token: str, address_of: Callable[[web.Request], str] = lambda request: request.remote or ""
     ) -> None:
         """`token` must not be empty. `address_of` returns the client address of a request for log messages."""
-        assert token, "without a token the API stays off"
+        assert token, "the admin API is disabled without a token"
         self._api = api
         self._token = token.encode()
         self._address_of = address_of
@@ -111,7 +113,8 @@ class AdminWeb:
         """Return method, path and handler of each operation."""
         # By default, aiohttp does not accept braces in a path parameter, not even encoded ones.
         return [
-            (each.method, each.path.replace("}", ":[^/]+}"), self._http_handler(each)) for each in self._api.operations
+            (operation.method, operation.path.replace("}", ":[^/]+}"), self._http_handler(operation))
+            for operation in self._api.operations
         ]
 
     def error_middleware(self) -> Middleware:
@@ -130,8 +133,8 @@ class AdminWeb:
                 error, headers = ProtocolError("not_found"), {}
             try:
                 self._authenticate(request)
-            except ProtocolError as bad:
-                return _http_error(bad)
+            except ProtocolError as auth_error:
+                return _http_error(auth_error)
             return _http_error(error, headers)
 
         return middleware

@@ -17,9 +17,9 @@ from palaver.native import LoadRun
 POLL_SECONDS: Final = 0.02
 SAMPLE_SECONDS: Final = 0.1
 ROUND_POLL_SECONDS: Final = 0.005
-"""Short polling interval for rounds, which only take some tenths of a second, in seconds."""
+"""Interval for polling the load generator during a round, in seconds. A round only takes some tenths of a second."""
 SPARE_FILES: Final = 64
-"""Number of file descriptors in addition to those of the clients."""
+"""Number of file descriptors that the load generator needs besides one per client."""
 
 Buckets = list[tuple[int, int]]
 """Histogram: pairs of a duration in ns and its number of occurrences."""
@@ -45,35 +45,37 @@ class RunProgress(Struct, frozen=True):
 
     @property
     def messages(self) -> int:
-        """Number of messages for the calculation of the server's cost per message."""
+        """Number of completed deliveries and joins, the divisor for the server's CPU time per message."""
         return self.arrived + self.cycles
 
 
 class StageReport(Struct, frozen=True):
+    """Raw counters and latency histograms of one stage, from the native load generator."""
+
     name: str
     sent: int
     arrived: int
     in_time: int
-    """Messages that arrived during the measurement, including those sent earlier."""
+    """Number of messages that arrived during the measurement, including those sent during the warm-up."""
     replies: int
     refused: int
-    """Messages that were rejected before the end of the waiting time."""
+    """Number of messages that the server rejected with an error."""
     lost: int
-    """Deliveries and replies that were lost: the server has answered messages that were sent later."""
+    """Number of deliveries and replies that never arrived although the server answered later messages."""
     undrained: int
-    """Deliveries and replies that were still missing at the end of the waiting time."""
+    """Number of deliveries and replies that were still outstanding when the drain phase ended."""
     limited: tuple[int, int] | None
-    """Time in the measurement of the first rejected or lost message, in ns, and the number of later arrivals."""
+    """Time from the start of the measurement to the first rejected or lost message in ns, and the arrivals after it."""
     overdue: int
-    """Messages (or bursts) of an open loop that were due but not sent at the end of the measurement."""
+    """Number of messages (or bursts) that a fixed-rate stage should have sent by the end of the measurement, but had not."""
     left_out: int
-    """Messages of an open loop that were skipped, because too many were in progress."""
+    """Number of messages that a fixed-rate stage skipped because too many were in flight."""
     latency: Buckets
     reply_latency: Buckets
     lateness: Buckets
-    """Delay with which an open loop sent its messages."""
+    """Histogram of how long after their scheduled time a fixed-rate stage sent its messages."""
     cut: int = 0
-    """Deliveries and replies that were lost because the sender's connection ended."""
+    """Number of deliveries and replies that were lost because the sender was disconnected."""
 
 
 class GeneratorReport(Struct, frozen=True):
@@ -89,26 +91,26 @@ class GeneratorReport(Struct, frozen=True):
     """Errors: reason, number of occurrences, first message, and longest requested delay before a retry in ms."""
     closes: list[tuple[int, int]]
     moves: list[tuple[str, int]]
-    """Redirects during the opening: address and number of clients."""
+    """Redirects of connecting clients, as pairs of the target URL and the number of clients."""
     others: int
     measured: int
     cpu: int
     """CPU time of the load generator's thread during the measurement."""
     waited: int
-    """Time that the thread waited for a core during the measurement."""
+    """Time that the load generator's thread was runnable but had no core during the measurement, in ns."""
     entry: int
-    """Time until every client was admitted or rejected."""
+    """Time from the start of the run until every client had joined or was rejected, in ns."""
     entry_cpu: int
     entry_waited: int
     stopped: bool
     pauses: Buckets = []
-    """Time from an unexpected disconnection to the client's return."""
+    """Histogram of the time that unexpectedly disconnected clients took to reconnect."""
     anew: int = 0
-    """Returning clients whose session was lost on the server."""
+    """Number of reconnecting clients that had lost their session and joined again."""
 
 
 class ServerSample(NamedTuple):
-    """Resource usage of the server and progress of the run at one time."""
+    """Snapshot of the server's CPU time (seconds) and memory (bytes), with the number of messages so far."""
 
     time: float
     cpu: float
@@ -117,14 +119,16 @@ class ServerSample(NamedTuple):
 
 
 class RunMeasurement(NamedTuple):
+    """Raw result of a run: the load generator's report and samples of the server's resource usage."""
+
     report: GeneratorReport
     before: ServerSample | None
-    """Sample before the first connection. None if the server's process is unknown."""
+    """Server sample before the first connection. None if the server's process is unknown."""
     settled: ServerSample | None
-    """Sample after all clients had joined and no more messages arrived."""
+    """Server sample after all clients had joined and the join events had been delivered."""
     first: ServerSample | None
     last: ServerSample | None
-    """Sample at the end of the measurement; `first` is the one at its start."""
+    """Server sample at the end of the measurement; `first` is the sample at its start."""
     peak_memory: int
 
 
@@ -138,7 +142,7 @@ class LoadTestRun:
         self._settled: ServerSample | None = None
         self._first: ServerSample | None = None
         self._last: ServerSample | None = None
-        self._over = False
+        self._has_final_sample = False
         self._peak = self._before.memory if self._before else 0
         self._run = LoadRun(plan)
 
@@ -152,7 +156,7 @@ class LoadTestRun:
         self._sample_if_due(self._progress())
 
     def wait_until_ready(self) -> None:
-        """Wait until all clients are ready. Only for a plan in rounds. Raises OSError if a client was rejected."""
+        """Wait until all clients have joined, before the first `run_round`. Raises OSError if a client was rejected."""
         while (progress := self._progress()).phase in ("connecting", "settling"):
             time.sleep(POLL_SECONDS)
         if progress.failed or self._run.is_finished():
@@ -161,7 +165,7 @@ class LoadTestRun:
         self._settled = self._sample(0)
 
     def run_round(self) -> RunMeasurement:
-        """Run the next round of a plan in rounds, and return its results only.
+        """Run one more warm-up, measurement and drain (`Timing.rounds`), and return the results of that round.
 
         The server is sampled when polling notices the start of the measurement, and at the end of the round. If polling is too
         slow, the sample from before the round replaces the first one, so messages always arrive between the two.
@@ -169,7 +173,7 @@ class LoadTestRun:
         self._first = self._sample(self._progress().messages)
         self._run.go()
         measuring = False
-        while (found := self._run.take_round()) is None:
+        while (round_result := self._run.take_round()) is None:
             progress = self._progress()
             if progress.phase == "measuring" and not measuring:
                 measuring, self._first = True, self._sample(progress.messages)
@@ -177,7 +181,7 @@ class LoadTestRun:
                 raise OSError("the run ended inside a round")
             time.sleep(ROUND_POLL_SECONDS)
         self._last = self._sample(self._progress().messages)
-        report = msgspec.convert(found, GeneratorReport)
+        report = msgspec.convert(round_result, GeneratorReport)
         return RunMeasurement(report, self._before, self._settled, self._first, self._last, self._peak)
 
     def _progress(self) -> RunProgress:
@@ -199,19 +203,19 @@ class LoadTestRun:
     def _sample_if_due(self, progress: RunProgress) -> None:
         """Sample the server: once when all clients are ready, every 0.1 s during the measurement, and once afterwards."""
         phase = progress.phase
-        over = phase in ("draining", "closing", "done")
+        has_ended = phase in ("draining", "closing", "done")
         due = self._last is None or time.monotonic() - self._last.time >= SAMPLE_SECONDS
-        wanted = self._settled is None or over or (phase == "measuring" and due)
-        if phase in ("connecting", "settling") or self._over or not wanted:
+        is_needed = self._settled is None or has_ended or (phase == "measuring" and due)
+        if phase in ("connecting", "settling") or self._has_final_sample or not is_needed:
             return
         sample = self._sample(progress.messages)
         if sample is None:
             return
         self._peak = max(self._peak, sample.memory)
         self._settled = self._settled or sample
-        if phase == "measuring" or over:
-            self._first, self._last = self._first or (self._settled if over else sample), sample
-        self._over = over
+        if phase == "measuring" or has_ended:
+            self._first, self._last = self._first or (self._settled if has_ended else sample), sample
+        self._has_final_sample = has_ended
 
     def _sample(self, messages: int) -> ServerSample | None:
         if self._server is None:

@@ -1,7 +1,7 @@
 """Plan for the native load generator: clients, their messages, and the phases of a test.
 
 The plan is independent of the protocol above WebSocket. `palaver.bench.plan_builder` creates plans for palaver,
-and `benches/peers` for other servers. `palaver.core.LoadRun` reads the attributes of these Structs.
+and `benches/peers` for other servers. `palaver.native.LoadRun` reads the attributes of these Structs.
 """
 
 from __future__ import annotations
@@ -16,47 +16,50 @@ TICKET: Final = "ticket"
 Part = bytes | int | str | EllipsisType | None
 """Part of a message: bytes, or a placeholder.
 
-- A number stands for the text that the client with this index has captured during its opening.
-- WORD stands for the client's next word, and TICKET for its ticket to resume (`ResumeSupport`).
+- A number stands for the text that the client with this index has captured while joining, such as its peer id.
+- WORD stands for the next of `Client.words`, and TICKET for the client's resume ticket (`ResumeSupport`).
 - ``...`` stands for the number of the message in its flow.
-- None stands for the last number that the sender has received (`Plan.numbered`).
+- None stands for the last event sequence number that the sender has received (`Plan.numbered`).
 """
 
 
 class Message(Struct, frozen=True):
-    """Message with placeholders."""
+    """Template of a WebSocket message, whose placeholders the load generator fills in for each send."""
 
     parts: tuple[Part, ...]
     binary: bool = False
 
 
 class OpeningStep(Struct, frozen=True):
-    """Step of a client's opening: send a message, then wait for one that contains `expect`."""
+    """Step of a client's join sequence after the WebSocket upgrade: send a message, then wait for one containing `expect`."""
 
     expect: bytes
     send: Message | None = None
     capture: bytes | None = None
-    """Prefix of the text to store. The text ends before the next ``"``, ``,``, ``}`` or ``<``."""
+    """Text that precedes a value to capture from the reply, such as the peer id. The value ends at ``"``, ``,``, ``}`` or ``<``.
+    """
 
 
 class Client(Struct, frozen=True):
+    """Script of one simulated client: how it connects, joins, reconnects and leaves."""
+
     target: str
     """Path and query of the upgrade request."""
     headers: str = ""
     """Additional header lines, each with a final CRLF."""
     opening: tuple[OpeningStep, ...] = ()
     goodbye: Message | None = None
-    """Message before leaving, after which the server closes the connection. None: the client sends a close frame."""
+    """Message that makes the server close the connection when the client leaves. None: the client sends a close frame."""
     source: str | None = None
     """Local IP address to connect from."""
     reads: bool = True
-    """Whether the client reads after its opening. If not, it also has a small receive buffer."""
+    """Whether the client keeps reading after it has joined. False simulates a slow reader with a small receive buffer."""
     words: tuple[bytes, ...] = ()
-    """Values for WORD in the opening, used in turn."""
+    """Values for the placeholder WORD, such as tokens. Each join uses the next one."""
     churns: int | None = None
     """Index of the stage during which the client repeatedly joins and leaves. None: it stays for the whole run."""
     back: OpeningStep | None = None
-    """Replacement for the opening when the client returns (`ResumeSupport`). None: it does not return."""
+    """Step that resumes the session after a disconnect, in place of `opening`. None: the client does not reconnect."""
 
 
 class Stage(Struct, frozen=True):
@@ -74,42 +77,44 @@ class Stage(Struct, frozen=True):
 
 
 class LossInquiry(Struct, frozen=True):
-    """Method to find out about lost messages, for servers that do not report rejected notifications."""
+    """Requests that detect lost messages, for servers that silently drop rate-limited notifications."""
 
     fence: Message
-    """Request that is answered after all earlier messages were processed. Sent when a message is overdue."""
+    """Barrier request, sent when a message is overdue. Its reply shows that the server has processed all earlier messages."""
     fenced: bytes
-    """Text in the first 256 bytes of any answer to `fence`."""
+    """Marker in the first 256 bytes that identifies the reply to `fence`."""
     requests: tuple[Message, ...] = ()
-    """Messages of the flow as requests, sent after a loss to learn the error. Empty if they already are requests."""
+    """The flow's messages with request ids, sent after a loss to get an error reply. Empty if the flow sends requests anyway."""
 
 
 class Flow(Struct, frozen=True):
-    """Messages from one sender."""
+    """Stream of messages from one simulated client to its receivers."""
 
     sender: int
     receivers: tuple[int, ...]
     messages: tuple[Message, ...]
-    """Messages to send in turn."""
+    """Message templates that the sender cycles through."""
     arrival: bytes
-    """Text in the first 256 bytes of the messages that receivers get."""
+    """Marker in the first 256 bytes that identifies a delivery of this flow at a receiver."""
     stage: int = 0
     reply: bytes | None = None
-    """Text in the first 256 bytes of the reply to the sender. None: there is no reply."""
+    """Marker in the first 256 bytes that identifies the server's reply to the sender. None: the flow expects no replies."""
     prologue: Message | None = None
-    """Message that is sent once before the others."""
+    """Message that the sender sends once before `messages`, such as an offer before ICE candidates."""
     epilogue: Message | None = None
     """Message that the sender and each receiver send once after the last burst (`limit`) has arrived."""
     burst: int = 1
     limit: int | None = None
-    """Maximum number of bursts."""
+    """Number of bursts after which the flow stops. None: unlimited."""
     inquiry: LossInquiry | None = None
-    """Method to find out about lost messages. None: wait for them."""
+    """Requests that detect lost messages. None: the flow waits for overdue messages."""
 
 
 class Tls(Struct, frozen=True):
+    """TLS options with which the simulated clients verify the server."""
+
     name: str
-    """Required name in the server's certificate."""
+    """Host name that the server's certificate must be valid for."""
     roots: tuple[bytes, ...]
     """Trusted certificates in DER format."""
     verified: bytes | None = None
@@ -117,22 +122,22 @@ class Tls(Struct, frozen=True):
 
 
 class ResumeSupport(Struct, frozen=True):
-    """Support of a server for clients that resume their session after a disconnection."""
+    """Description of how simulated clients resume their session at this server after a disconnect."""
 
     codes: tuple[int, ...]
-    """Close codes after which clients return. 1006 means no close frame."""
+    """Close codes after which a client reconnects. 1006 means that there was no close frame."""
     ticket: bytes
-    """Prefix of the ticket in the message that completes a client's opening."""
+    """Text that precedes the resume ticket in the reply to a join."""
     never: bytes
-    """Text in an error after which the client can only start a new session."""
+    """Marker of an error reply which means that the session cannot be resumed."""
 
 
 class Timing(Struct, frozen=True):
-    """Durations of the phases, in seconds."""
+    """Durations of the phases of a load test, in seconds."""
 
     connect: float = 60.0
     settle: float = 0.2
-    """Time without received messages after which all clients count as ready. The maximum waiting time is ten times longer."""
+    """Quiet period that ends the setup phase after all joins, in seconds. The setup waits at most ten such periods."""
     warm_up: float = 1.0
     measure: float = 10.0
     drain: float = 2.0
@@ -141,6 +146,8 @@ class Timing(Struct, frozen=True):
 
 
 class Plan(Struct, frozen=True):
+    """Complete input of the native load generator: server address, clients, traffic, and markers for parsing replies."""
+
     host: str
     """IP address of the server."""
     port: int
@@ -153,22 +160,22 @@ class Plan(Struct, frozen=True):
     connecting: int = 128
     """Maximum number of simultaneous connection attempts before the stages begin."""
     error: bytes = b""
-    """Text in the first 256 bytes of every error message."""
+    """Marker in the first 256 bytes that identifies an error reply."""
     reason: bytes = b""
-    """Prefix of the reason in an error message."""
+    """Text that precedes the reason in an error reply."""
     refused: bytes = b""
-    """Prefix of the request number in an error message. Empty if errors do not contain it."""
+    """Text that precedes the request id in an error reply. Empty if the server's errors have no request id."""
     after: bytes = b""
-    """Prefix of the delay before a retry in ms. A closed loop waits for this time."""
+    """Text that precedes the retry delay (ms) in an error reply. Closed-loop flows wait for that delay."""
     moved: int | None = None
-    """Close code that redirects a client during its opening. None: every close counts as a refusal.
+    """Close code that redirects a client while it joins. None: every close counts as a refusal.
 
     The close reason contains URLs that begin with ``ws://`` or ``wss://``, best first. Clients follow up to four redirects.
     """
     keepalive: tuple[bytes, bytes] | None = None
-    """Ping of the protocol above WebSocket, and its answer."""
+    """Application-level ping of the server, and the pong with which clients answer."""
     numbered: bytes | None = None
-    """Prefix of the number in messages to clients."""
+    """Text that precedes the sequence number in events from the server."""
     tls: Tls | None = None
     returns: ResumeSupport | None = None
-    """Support for resuming sessions. None: disconnected clients do not return."""
+    """How clients resume their session. None: disconnected clients do not reconnect."""

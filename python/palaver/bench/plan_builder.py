@@ -1,4 +1,4 @@
-"""Plans for palaver: the messages of the client protocol for each scenario (docs/protocol.md)."""
+"""Translation of a load test scenario into a plan for the load generator, with the messages of docs/protocol.md."""
 
 from __future__ import annotations
 
@@ -49,25 +49,25 @@ EVENT_NUMBER_PREFIX: Final = b'"seq":'
 RESUME_SUPPORT: Final = ResumeSupport(
     codes=(1006, CloseCode.SHUTDOWN, CloseCode.STATE_GAP), ticket=b'"ticket":"', never=b'"retry":"never"'
 )
-"""Close codes after which clients return. After others, the same problem would disconnect them again."""
+"""Resume rules of a node. Clients only reconnect after close codes whose cause would not recur."""
 ACKNOWLEDGEMENT: Final = Message((b'{"jsonrpc":"2.0","method":"heartbeat","params":{"t":0,"seqSeen":', None, b"}}"))
-"""Acknowledgement of received events. Without it, the node has to store the events."""
+"""Heartbeat that acknowledges received events, so that the node can drop them from its resume log."""
 FENCE_REPLY: Final = b'"id":"fence"'
 FENCE_REQUEST: Final = Message((b'{"jsonrpc":"2.0",' + FENCE_REPLY + b',"method":"heartbeat","params":{"t":0}}',))
-"""Request without side effects. Even an error is a sufficient answer."""
+"""Barrier request without side effects (`LossInquiry.fence`). An error reply serves the purpose, too."""
 TWO_BYTE_LETTER: Final = "ж"
-"""Character of two bytes in UTF-8. The message of a lock has at most 1,024 characters, but may need more bytes."""
+"""Padding character of two bytes in UTF-8, so that a lock's message (at most 1,024 characters) can reach 2 KiB."""
 JOIN_TOKENS: Final = 20_000
 """Number of tokens for clients that join repeatedly. Exceeds the node's cache (`CACHED_TOKENS`), so each join verifies one."""
 MAX_CONNECTIONS_PER_ADDRESS: Final = 20_000
-"""Maximum number of connections from one address, which has about 28,000 ports."""
+"""Maximum number of clients per source address, which only has about 28,000 ephemeral ports."""
 
 TokenMaker = Callable[[str, str, str], str]
 """Function (identity, room, role) that returns a token."""
 
 
 class NodeUnderTest(NamedTuple):
-    """Node under test."""
+    """Address, URL path and TLS options of the gateway that a load test connects to."""
 
     host: str
     """IP address of the node."""
@@ -123,9 +123,9 @@ class _PlanBuilder:
         self._rooms = 0
 
     def add(self, load: StageOptions) -> None:
-        comes_and_goes = isinstance(load, JoinsStage)
-        window = None if comes_and_goes or load.rate is not None else load.window
-        self.stages.append(Stage(load.label, window=window, rate=load.rate, churn=comes_and_goes))
+        has_churn = isinstance(load, JoinsStage)
+        window = None if has_churn or load.rate is not None else load.window
+        self.stages.append(Stage(load.label, window=window, rate=load.rate, churn=has_churn))
         match load:
             case RelayStage():
                 for _ in range(load.pairs):
@@ -142,9 +142,9 @@ class _PlanBuilder:
                             replace(flow, limit=load.messages, epilogue=ACKNOWLEDGEMENT if load.seen else None)
                         )
             case FanoutStage():
-                told = message_flow if load.verb == "sendMessage" else lock_flow
+                make_flow = message_flow if load.verb == "sendMessage" else lock_flow
                 for _ in range(load.rooms):
-                    self._add_flow(told(self._add_room(load.room_size), load.bytes))
+                    self._add_flow(make_flow(self._add_room(load.room_size), load.bytes))
             case HeartbeatStage():
                 for first in range(0, load.sessions, load.room_size):
                     for client in self._add_room(min(load.room_size, load.sessions - first)):
@@ -162,7 +162,7 @@ class _PlanBuilder:
             case JoinStormStage():
                 self._add_room(load.sessions)
             case _:
-                raise AssertionError(f"{load} is one of the kinds of a scenario")
+                raise AssertionError(f"{load} is an unknown kind of stage")
 
     def _add_flow(self, flow: Flow) -> None:
         self.flows.append(replace(flow, stage=len(self.stages) - 1))
@@ -195,33 +195,33 @@ class _PlanBuilder:
         return list(range(first, first + size))
 
     def _tokens_per_client(self, load: JoinsStage) -> int:
-        """Return the number of tokens per client in an open loop. Twice its share, because joins are not evenly distributed."""
+        """Return the number of tokens per client for joins at a fixed rate: twice the average, because joins are uneven."""
         seconds = self._scenario.warm_up + self._scenario.seconds
         due = (load.rate or 0.0) * seconds
         return math.ceil(min(2 * due, JOIN_TOKENS) / load.clients) + 1
 
     def _identities(self, index: int, count: int) -> Iterator[str]:
         """Yield the identities of a client, one for each join."""
-        for coming in range(count):
-            yield f"{self._run}-{index}.{coming}" if coming else f"{self._run}-{index}"
+        for join_number in range(count):
+            yield f"{self._run}-{index}.{join_number}" if join_number else f"{self._run}-{index}"
 
     def _source_address(self, index: int) -> str | None:
-        """Return a source address. Each 20,000 clients use another loopback address, because the ports of one are limited."""
-        beyond = index // MAX_CONNECTIONS_PER_ADDRESS
-        return f"127.0.0.{beyond + 1}" if beyond and self._target.is_loopback else None
+        """Return another loopback address for each 20,000 clients, so that ephemeral ports suffice. None: the default."""
+        address_index = index // MAX_CONNECTIONS_PER_ADDRESS
+        return f"127.0.0.{address_index + 1}" if address_index and self._target.is_loopback else None
 
 
 def join_step(room: str) -> OpeningStep:
     """Return the step that authenticates and joins in one message, and stores the peer id."""
-    said = _message_with_placeholders("join", {"room": room, "token": _TOKEN}, id=1)
-    return OpeningStep(b'"result":{"session"', said, capture=b'"you":{"peer":"')
+    message_or_params = _message_with_placeholders("join", {"room": room, "token": _TOKEN}, id=1)
+    return OpeningStep(b'"result":{"session"', message_or_params, capture=b'"you":{"peer":"')
 
 
 def resume_step(room: str) -> OpeningStep:
     """Return the step that resumes a session after the last received event."""
     resume = {"ticket": _TICKET, "lastSeq": _SEEN_NUMBER}
-    said = _message_with_placeholders("join", {"room": room, "token": _TOKEN, "resume": resume}, id=1)
-    return replace(join_step(room), send=said)
+    message_or_params = _message_with_placeholders("join", {"room": room, "token": _TOKEN, "resume": resume}, id=1)
+    return replace(join_step(room), send=message_or_params)
 
 
 def relay_flow(pair: Sequence[int], size: int, replies: bool) -> Flow:
@@ -244,16 +244,18 @@ def trickle_flow(pair: Sequence[int], size: int, burst: int) -> Flow:
     sender, receiver = pair
     base = {"transport": "c", "to": _PEER, "generation": 1}
     line = {"candidate": candidate(size), "sdpMid": "0", "sdpMLineIndex": 0}
-    said: dict[str, Any] = {**base, "candidates": [line]}
+    message_or_params: dict[str, Any] = {**base, "candidates": [line]}
     return Flow(
         sender=sender,
         receivers=(receiver,),
-        messages=(_message_with_placeholders("iceCandidate", said, receiver),),
+        messages=(_message_with_placeholders("iceCandidate", message_or_params, receiver),),
         arrival=b'"method":"transportIce"',
         prologue=_message_with_placeholders("sdpOffer", {**base, "direction": "p2p", "sdp": offer(2048)}, receiver),
         burst=burst,
         inquiry=LossInquiry(
-            FENCE_REQUEST, FENCE_REPLY, (_message_with_placeholders("iceCandidate", said, receiver, id=_NUMBER),)
+            FENCE_REQUEST,
+            FENCE_REPLY,
+            (_message_with_placeholders("iceCandidate", message_or_params, receiver, id=_NUMBER),),
         ),
     )
 
@@ -300,9 +302,9 @@ def _message_with_placeholders(
     head: dict[str, Any] = {"jsonrpc": "2.0"} if id is None else {"jsonrpc": "2.0", "id": id}
     message = {**head, "method": method, "params": params}
     text = json.dumps(message, separators=(",", ":"), ensure_ascii=False).encode()
-    gaps: dict[bytes, Part] = {b'"\\u0000number"': ..., b"\\u0000text": ..., b"\\u0000token": WORD}
-    gaps |= {b"\\u0000ticket": TICKET, b'"\\u0000seen"': None}
+    placeholders: dict[bytes, Part] = {b'"\\u0000number"': ..., b"\\u0000text": ..., b"\\u0000token": WORD}
+    placeholders |= {b"\\u0000ticket": TICKET, b'"\\u0000seen"': None}
     if peer is not None:
-        gaps[b"\\u0000peer"] = peer
-    pieces = re.split(b"(" + b"|".join(map(re.escape, gaps)) + b")", text)
-    return Message(tuple(gaps.get(piece, piece) for piece in pieces))
+        placeholders[b"\\u0000peer"] = peer
+    pieces = re.split(b"(" + b"|".join(map(re.escape, placeholders)) + b")", text)
+    return Message(tuple(placeholders.get(piece, piece) for piece in pieces))

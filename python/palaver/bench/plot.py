@@ -12,7 +12,7 @@ from palaver.bench.results import LoadTestResults
 WIDTH, HEIGHT = 760, 400
 LEFT, RIGHT, TOP, BOTTOM = 80, 190, 46, 52
 COLOURS: Final = ("#0072b2", "#d55e00", "#009e73", "#cc79a7", "#56b4e9", "#e69f00", "#000000", "#999999")
-"""Colours of Okabe and Ito, which colour-blind people can distinguish."""
+"""Okabe-Ito palette, whose colours colour-blind people can distinguish."""
 
 
 class PlotSeries(NamedTuple):
@@ -46,15 +46,15 @@ def zero_axis(label: str, values: Sequence[float]) -> Axis:
 
 def line_plot(title: str, x: Axis, y: Axis, lines: Sequence[PlotSeries]) -> str:
     """Return a line plot as an SVG document."""
-    across = _scale(x, LEFT, WIDTH - RIGHT)
-    up = _scale(y, HEIGHT - BOTTOM, TOP)
+    to_x = _scale(x, LEFT, WIDTH - RIGHT)
+    to_y = _scale(y, HEIGHT - BOTTOM, TOP)
     parts = _svg_header(title, HEIGHT, LEFT)
     for tick in x.ticks:
-        at = f"{across(tick):.1f}"
+        at = f"{to_x(tick):.1f}"
         parts.append(f'<path d="M{at} {TOP}V{HEIGHT - BOTTOM}" stroke="#ddd"/>')
         parts.append(f'<text x="{at}" y="{HEIGHT - BOTTOM + 18}" text-anchor="middle">{escape(x.text(tick))}</text>')
     for tick in y.ticks:
-        at = f"{up(tick):.1f}"
+        at = f"{to_y(tick):.1f}"
         parts.append(f'<path d="M{LEFT} {at}H{WIDTH - RIGHT}" stroke="#ddd"/>')
         parts.append(f'<text x="{LEFT - 8}" y="{at}" dy="4" text-anchor="end">{escape(y.text(tick))}</text>')
     middle = (LEFT + WIDTH - RIGHT) / 2
@@ -64,10 +64,10 @@ def line_plot(title: str, x: Axis, y: Axis, lines: Sequence[PlotSeries]) -> str:
     )
     for index, line in enumerate(lines):
         colour = COLOURS[index % len(COLOURS)]
-        spots = [(across(point[0]), up(point[1])) for point in line.points]
-        path = " ".join(f"{a:.1f},{b:.1f}" for a, b in spots)
+        coordinates = [(to_x(point[0]), to_y(point[1])) for point in line.points]
+        path = " ".join(f"{a:.1f},{b:.1f}" for a, b in coordinates)
         parts.append(f'<polyline points="{path}" fill="none" stroke="{colour}" stroke-width="2"/>')
-        parts += [f'<circle cx="{a:.1f}" cy="{b:.1f}" r="3" fill="{colour}"/>' for a, b in spots]
+        parts += [f'<circle cx="{a:.1f}" cy="{b:.1f}" r="3" fill="{colour}"/>' for a, b in coordinates]
         row = TOP + 8 + index * 20
         parts.append(f'<path d="M{WIDTH - RIGHT + 14} {row}h22" stroke="{colour}" stroke-width="3"/>')
         parts.append(f'<text x="{WIDTH - RIGHT + 42}" y="{row}" dy="4">{escape(line.name)}</text>')
@@ -110,10 +110,10 @@ def _svg_header(title: str, height: int, left: int) -> list[str]:
 _NINES: Final = (0.0, 50.0, 90.0, 99.0, 99.9, 99.99)
 
 
-def latency_plot(figures: LoadTestResults) -> str:
+def latency_plot(results: LoadTestResults) -> str:
     """Return a plot of latency by percentile, with a logarithmic scale as in HdrHistogram plots."""
-    named = [(stage.name, stage.latency) for stage in figures.stages]
-    named.append(("getting in", figures.entering))
+    named = [(stage.name, stage.latency) for stage in results.stages]
+    named.append(("getting in", results.entering))
     lines = [
         PlotSeries(name, [(min(percentile, _NINES[-1]), max(time, 1e-4)) for percentile, time in latency.curve])
         for name, latency in named
@@ -121,4 +121,4 @@ def latency_plot(figures: LoadTestResults) -> str:
     ]
     times = [time for line in lines for _, time in line.points] or [1.0]
     x = Axis("percentile", _NINES, lambda percentile: -math.log10(1 - percentile / 100))
-    return line_plot(f"{figures.scenario}: {figures.url}", x, log_axis("milliseconds", times), lines)
+    return line_plot(f"{results.scenario}: {results.url}", x, log_axis("milliseconds", times), lines)

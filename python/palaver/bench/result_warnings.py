@@ -37,7 +37,7 @@ HIGH_LIMITS: Final = {
     "limits.received_bytes_per_second": 1_000_000_000,
     "limits.received_burst_bytes": 1_000_000_000,
 }
-"""Values that no load test reaches. benches/gateway.toml contains the same."""
+"""Values for a node's limits that no load test reaches, by setting. benches/gateway.toml has the same values."""
 
 REQUEST_LIMITS: Final = ("limits.requests_per_second", "limits.request_burst")
 CANDIDATE_LIMITS: Final = ("limits.candidates_per_second", "limits.candidate_burst")
@@ -52,11 +52,11 @@ _LIMITS_BY_ERROR: Final = {
     r"this node holds at most \d+ rooms": ("limits.rooms",),
     r"the room holds at most \d+ participants": ("limits.room_participants",),
 }
-"""Error messages for rejected clients, with the settings that cause them."""
+"""Settings that limit the number of clients, by the pattern of the error message with which a node refuses a client."""
 
 
 def rate_limits_of(load: StageOptions) -> tuple[str, ...]:
-    """Return the settings that limit the rate of such a stage."""
+    """Return the names of the rate-limit settings that apply to the messages of a stage."""
     if isinstance(load, TrickleStage):
         return CANDIDATE_LIMITS
     return OUTGOING_LIMITS + REQUEST_LIMITS if isinstance(load, FanoutStage | SlowReaderStage) else REQUEST_LIMITS
@@ -70,9 +70,9 @@ def error_message(refusal: str) -> str:
     return found[1] if found else ""
 
 
-def limits_behind(words: str) -> tuple[str, ...]:
-    """Return the settings that cause this error message."""
-    return next((settings for said, settings in _LIMITS_BY_ERROR.items() if re.fullmatch(said, words)), ())
+def limits_behind(message: str) -> tuple[str, ...]:
+    """Return the names of the limit settings that make a node refuse clients with this error message."""
+    return next((settings for pattern, settings in _LIMITS_BY_ERROR.items() if re.fullmatch(pattern, message)), ())
 
 
 def options_to_raise(settings: Iterable[str]) -> str:
@@ -83,34 +83,34 @@ def options_to_raise(settings: Iterable[str]) -> str:
 BUSY_SHARE: Final = 0.9
 """CPU usage at which the load generator counts as the bottleneck, as a fraction of a core."""
 WAITING_SHARE: Final = 0.1
-"""Fraction of waiting time for a core at which a warning is given. An idle machine has a few percent."""
+"""Fraction of time that the load generator may wait for a core without a warning. A few percent are normal."""
 LATE_MS: Final = 100.0
-"""99th percentile of an open loop's delay at which a warning is given, in ms."""
+"""Send delay (99th percentile) of a fixed-rate stage that triggers a warning, in ms."""
 UNSENT_SHARE: Final = 0.01
-"""Fraction of unsent messages of an open loop at which a warning is given."""
+"""Fraction of a fixed-rate stage's scheduled messages that may remain unsent without a warning."""
 LIMITS_HINT: Final = "benches/gateway.toml sets all limits that high (docs/load-testing.md)"
 ABRUPT_CLOSES: Final = {"closed by the server", "connection reset"}
-"""Reasons of the load generator for connections that were closed during the join without an error message. The server causes a
-reset if it has not read the whole request."""
+"""Failure reasons of the load generator for a connection that the server closed or reset during the join, without an error reply.
+"""
 LARGE_BYTES: Final = 4096
-"""Message size from which the limits for bytes apply as well, in bytes."""
+"""Message size from which a node also applies limits.received_bytes_per_second, in bytes."""
 SPARE_FILES: Final = 64
-"""Number of files that a node needs in addition to its clients."""
+"""Number of file descriptors that a node needs besides one per client."""
 
 
-def warnings_of(scenario: Scenario, figures: LoadTestResults, stopped: bool) -> list[str]:
-    """Return all warnings, most important first."""
-    said = ["the measurement was stopped early: the results cover the time until then"] if stopped else []
-    said += _load_generator_warnings(scenario, figures)
-    said += _rate_limit_warnings(scenario, figures)
-    said += _join_warnings(scenario, figures)
-    for stage, load in zip(figures.stages, scenario.stage, strict=True):
-        said += _stage_warnings(stage, load, quiet=scenario.is_storm or isinstance(load, IdleStage))
-    return said
+def warnings_of(scenario: Scenario, results: LoadTestResults, stopped: bool) -> list[str]:
+    """Return warnings about conditions that distort the results of a load test, most important first."""
+    warnings = ["the measurement was stopped early: the results cover the time until then"] if stopped else []
+    warnings += _load_generator_warnings(scenario, results)
+    warnings += _rate_limit_warnings(scenario, results)
+    warnings += _join_warnings(scenario, results)
+    for stage, load in zip(results.stages, scenario.stage, strict=True):
+        warnings += _stage_warnings(stage, load, quiet=scenario.is_storm or isinstance(load, IdleStage))
+    return warnings
 
 
-def _load_generator_warnings(scenario: Scenario, figures: LoadTestResults) -> Iterator[str]:
-    busy, waited = figures.load_cpu_share, figures.load_waited_share
+def _load_generator_warnings(scenario: Scenario, results: LoadTestResults) -> Iterator[str]:
+    busy, waited = results.load_cpu_share, results.load_waited_share
     if busy is not None and busy >= BUSY_SHARE:
         yield (
             f"the load generator is the bottleneck: its thread used {busy:.0%} of a core, so rate and latency show "
@@ -123,13 +123,13 @@ def _load_generator_warnings(scenario: Scenario, figures: LoadTestResults) -> It
             "processes used, perhaps the node, so rate and latency are those of a shared core; give each process "
             "its own core (taskset)"
         )
-    for stage, load in zip(figures.stages, scenario.stage, strict=True):
-        due = (load.rate or 0.0) * figures.seconds * (load.burst if isinstance(load, TrickleStage) else 1)
+    for stage, load in zip(results.stages, scenario.stage, strict=True):
+        due = (load.rate or 0.0) * results.seconds * (load.burst if isinstance(load, TrickleStage) else 1)
         late = stage.lateness is not None and stage.lateness.p99 >= LATE_MS
         if stage.overdue > due * UNSENT_SHARE:
             yield (
                 f"{stage.name}: the load generator did not keep up: it sent {stage.sent:,} of {due:,.0f} scheduled "
-                f"messages, {stage.sent / (figures.seconds or 1):,.0f} per second, and 1 % of them at least "
+                f"messages, {stage.sent / (results.seconds or 1):,.0f} per second, and 1 % of them at least "
                 f"{stage.lateness.p99 if stage.lateness else 0:,.0f} ms late"
             )
         elif late and stage.lateness is not None:
@@ -139,10 +139,10 @@ def _load_generator_warnings(scenario: Scenario, figures: LoadTestResults) -> It
             )
 
 
-def _rate_limit_warnings(scenario: Scenario, figures: LoadTestResults) -> Iterator[str]:
-    waits = {each.reason: each.after_ms for each in figures.refusals}
+def _rate_limit_warnings(scenario: Scenario, results: LoadTestResults) -> Iterator[str]:
+    retry_delays = {refusal.reason: refusal.after_ms for refusal in results.refusals}
     settings: list[str] = []
-    for stage, load in zip(figures.stages, scenario.stage, strict=True):
+    for stage, load in zip(results.stages, scenario.stage, strict=True):
         if stage.limited_after is None:
             continue
         parts = []
@@ -150,13 +150,13 @@ def _rate_limit_warnings(scenario: Scenario, figures: LoadTestResults) -> Iterat
             when = f"from {stage.limited_after:.1f} s on " if stage.limited_after else ""
             parts.append(f"{when}{stage.limited_per_second:,.0f} per second were accepted")
         if stage.refused:
-            wait = waits.get("rate_limited")
+            wait = retry_delays.get("rate_limited")
             parts.append(f"{stage.refused:,} were refused" + (f" (afterMs up to {wait})" if wait else ""))
         if stage.lost:
             parts.append(f"{stage.lost:,} deliveries dropped (refused notifications get no reply)")
         yield f"{stage.name}: the node's rate limits were hit: " + ", ".join(parts)
         settings += rate_limits_of(load)
-    if closed := figures.closes.get("4013"):
+    if closed := results.closes.get("4013"):
         yield (f"the node closed {closed} connections with 4013, because they exceeded its limits of bytes or requests")
         settings += [name for load in scenario.stage for name in rate_limits_of(load)]
         if any(getattr(load, "bytes", 0) >= LARGE_BYTES for load in scenario.stage):
@@ -168,42 +168,42 @@ def _rate_limit_warnings(scenario: Scenario, figures: LoadTestResults) -> Iterat
         )
 
 
-def _join_warnings(scenario: Scenario, figures: LoadTestResults) -> Iterator[str]:
-    reasons = {refusal.reason: refusal for refusal in figures.refusals if refusal.reason != "rate_limited"}
+def _join_warnings(scenario: Scenario, results: LoadTestResults) -> Iterator[str]:
+    reasons = {refusal.reason: refusal for refusal in results.refusals if refusal.reason != "rate_limited"}
     if reasons:
         yield "refused: " + ", ".join(map(_describe_rejection, reasons.values()))
     if "token_invalid" in reasons:
         yield ("the node does not know the key of the tokens: select its settings with --config, or its --state-dir")
     if "connection refused" in reasons:
         yield ("no server listens there: start a node with `palaver dev` or `palaver serve`, or select one with --url")
-    caps = [name for refusal in reasons.values() for name in limits_behind(error_message(refusal.sample))]
+    limits = [name for refusal in reasons.values() for name in limits_behind(error_message(refusal.sample))]
     if ABRUPT_CLOSES & reasons.keys():
         yield (
             "probably too many clients connected at once: a node closes connections above "
             "gateway.max_half_open_per_address"
         )
-        caps += HALF_OPEN_LIMITS
-    if caps:
-        yield f"to admit more clients, start the node with {options_to_raise(caps)}"
-    if figures.failed:
-        yield f"{figures.failed} clients could not join"
-    files = None if figures.server is None else figures.server.file_limit
-    clients = figures.sessions + figures.failed
-    if figures.failed and files is not None and files < clients + SPARE_FILES:
+        limits += HALF_OPEN_LIMITS
+    if limits:
+        yield f"to admit more clients, start the node with {options_to_raise(limits)}"
+    if results.failed:
+        yield f"{results.failed} clients could not join"
+    files = None if results.server is None else results.server.file_limit
+    clients = results.sessions + results.failed
+    if results.failed and files is not None and files < clients + SPARE_FILES:
         yield (
             f"the node can open {files:,} files, and each client needs one: start the node with a limit of "
             f"{clients + SPARE_FILES:,} (ulimit -Hn, LimitNOFILE of systemd)"
         )
     expected = {"4002"} if any(isinstance(stage, SlowReaderStage) for stage in scenario.stage) else set()
-    if lost := {code: count for code, count in figures.closes.items() if code not in expected}:
+    if lost := {code: count for code, count in results.closes.items() if code not in expected}:
         yield "closed by the server: " + ", ".join(f"{count} with {code}" for code, count in lost.items())
-    if figures.anew:
-        yield f"of the clients that reconnected, {figures.anew:,} had lost their sessions and joined again"
+    if results.anew:
+        yield f"of the clients that reconnected, {results.anew:,} had lost their sessions and joined again"
 
 
 def _describe_rejection(refusal: RejectionSummary) -> str:
-    words = error_message(refusal.sample)
-    return f"{refusal.reason} ({refusal.count}{f', {words}' if words else ''})"
+    message = error_message(refusal.sample)
+    return f"{refusal.reason} ({refusal.count}{f', {message}' if message else ''})"
 
 
 def _stage_warnings(stage: StageResults, load: StageOptions, *, quiet: bool) -> Iterator[str]:

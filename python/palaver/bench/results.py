@@ -14,12 +14,12 @@ from palaver.bench.scenario import JoinsStage, Scenario, SlowReaderStage, StageO
 from palaver.bench.server_process import ServerProcess
 
 MIN_RATE_SECONDS: Final = 0.2
-"""Minimum duration for which a rate is calculated, in seconds."""
+"""Shortest period over which `limited_per_second` is calculated, in seconds."""
 CURVE_PERCENTILES: Final = (0, 10, 25, 50, 75, 90, 95, 99, 99.5, 99.9, 99.95, 99.99, 100)
 
 
 class LatencyDistribution(Struct, frozen=True, rename="camel"):
-    """Latency distribution in milliseconds."""
+    """Mean and percentiles of latencies, in milliseconds."""
 
     count: int
     mean: float
@@ -38,26 +38,26 @@ class StageResults(Struct, frozen=True, rename="camel"):
     arrived: int
     replies: int
     refused: int
-    """Messages that the node rejected with an error."""
+    """Number of messages that the node rejected with an error."""
     lost: int
-    """Deliveries and replies that were lost: the node has answered messages that were sent later."""
+    """Number of deliveries and replies that never arrived although the node answered later messages."""
     undrained: int
-    """Deliveries and replies that were still missing at the end of the waiting time."""
+    """Number of deliveries and replies that were still outstanding when the drain phase ended."""
     left_out: int
     overdue: int
-    """Messages of an open loop that were due but not sent."""
+    """Number of messages that a fixed-rate stage should have sent by the end of the measurement, but had not."""
     per_second: float
-    """Messages per second that arrived during the measurement. For joins, successful ones."""
+    """Throughput during the measurement: delivered messages per second, or successful joins per second."""
     latency: LatencyDistribution | None
     reply_latency: LatencyDistribution | None
     lateness: LatencyDistribution | None
-    """Delay with which an open loop sent its messages."""
+    """How long after their scheduled time a fixed-rate stage sent its messages."""
     limited_after: float | None
-    """Time in the measurement when the node began to reject or drop messages, in seconds. None if this did not happen."""
+    """Seconds from the start of the measurement until the node first rejected or dropped a message; None if it never did."""
     limited_per_second: float | None
     """Messages per second that arrived after `limited_after`."""
     cut: int = 0
-    """Deliveries and replies that were lost because the sender's connection ended."""
+    """Number of deliveries and replies that were lost because the sender was disconnected."""
 
 
 class ServerUsage(Struct, frozen=True, rename="camel"):
@@ -69,7 +69,7 @@ class ServerUsage(Struct, frozen=True, rename="camel"):
     memory_after: int
     memory_peak: int
     memory_per_session: float | None
-    """Growth in bytes for each session that joined."""
+    """Growth of the server's resident memory per joined session, in bytes."""
     file_limit: int | None = None
     """Maximum number of open files per process."""
 
@@ -90,10 +90,10 @@ class LoadTestResults(Struct, frozen=True, rename="camel"):
     failed: int
     stages: list[StageResults]
     entering: LatencyDistribution | None
-    """Time from connecting to having joined, for clients that stay."""
+    """Time from the start of connecting until the join reply, for clients that stay for the whole test."""
     entering_since_start: LatencyDistribution | None
     settled_ms: float
-    """Time until all clients had joined and no more messages arrived."""
+    """Time until all clients had joined and all join events had been delivered, in ms."""
     server: ServerUsage | None
     load_cpu_share: float | None
     """Fraction of a core that the load generator's thread used during the measurement (for a storm, until all joined)."""
@@ -101,15 +101,15 @@ class LoadTestResults(Struct, frozen=True, rename="camel"):
     """Fraction of the measurement in which the load generator's thread waited for a core."""
     refusals: list[RejectionSummary]
     closes: dict[str, int]
-    """Unexpectedly closed connections by close code."""
+    """Number of connections that the server closed unexpectedly, by close code."""
     redirects: dict[str, int]
     """Number of clients that were redirected during their join (4001), by URL of the worker."""
     notes: list[str]
-    """Warnings that readers must know before they use the results."""
+    """Warnings about conditions that distort the results, such as an overloaded load generator."""
     pauses: LatencyDistribution | None = None
-    """Time from an unexpected disconnection to the client's return."""
+    """Time that unexpectedly disconnected clients took to reconnect."""
     anew: int = 0
-    """Returning clients whose session was lost, so that they joined as new participants."""
+    """Number of reconnecting clients that had lost their session and joined as new participants."""
 
     @property
     def is_empty(self) -> bool:
@@ -118,15 +118,15 @@ class LoadTestResults(Struct, frozen=True, rename="camel"):
 
 
 def results_of(
-    name: str, url: str, scenario: Scenario, measured: RunMeasurement, pids: Sequence[int]
+    name: str, url: str, scenario: Scenario, measurement: RunMeasurement, pids: Sequence[int]
 ) -> LoadTestResults:
     """Return all results of a measurement. `pids` are the processes of the node, if known."""
-    report = measured.report
+    report = measurement.report
     seconds = report.measured / 1e9
     cpu, waited, time = report.cpu, report.waited, report.measured
     if scenario.is_storm:
         cpu, waited, time = report.entry_cpu, report.entry_waited, report.entry
-    figures = LoadTestResults(
+    results = LoadTestResults(
         scenario=name,
         url=url,
         seconds=seconds,
@@ -138,24 +138,24 @@ def results_of(
         entering=latency_of(report.ready_after),
         entering_since_start=latency_of(report.ready_since_start),
         settled_ms=report.settled / 1e6,
-        server=server_usage(scenario, measured, pids) if pids else None,
+        server=server_usage(scenario, measurement, pids) if pids else None,
         load_cpu_share=cpu / time if time else None,
         load_waited_share=waited / time if time else None,
-        refusals=[RejectionSummary(*each) for each in report.errors],
+        refusals=[RejectionSummary(*error) for error in report.errors],
         closes={str(code): count for code, count in report.closes},
         pauses=latency_of(report.pauses),
         anew=report.anew,
         redirects=dict(report.moves),
         notes=[],
     )
-    return replace(figures, notes=warnings_of(scenario, figures, report.stopped))
+    return replace(results, notes=warnings_of(scenario, results, report.stopped))
 
 
 def _stage_results(stage: StageReport, load: StageOptions, seconds: float) -> StageResults:
     since = None if stage.limited is None else stage.limited[0] / 1e9
-    held = None
+    limited_rate = None
     if stage.limited is not None and since is not None and seconds - since >= MIN_RATE_SECONDS:
-        held = stage.limited[1] / (seconds - since)
+        limited_rate = stage.limited[1] / (seconds - since)
     return StageResults(
         name=stage.name,
         sent=stage.sent,
@@ -172,7 +172,7 @@ def _stage_results(stage: StageReport, load: StageOptions, seconds: float) -> St
         reply_latency=latency_of(stage.reply_latency),
         lateness=latency_of(stage.lateness),
         limited_after=since,
-        limited_per_second=held,
+        limited_per_second=limited_rate,
     )
 
 
@@ -195,40 +195,40 @@ def latency_of(buckets: Buckets) -> LatencyDistribution | None:
     return LatencyDistribution(count, mean, at(50), at(90), at(99), at(99.9), buckets[-1][0] / 1e6, curve)
 
 
-def server_usage(scenario: Scenario, measured: RunMeasurement, pids: Sequence[int]) -> ServerUsage | None:
+def server_usage(scenario: Scenario, measurement: RunMeasurement, pids: Sequence[int]) -> ServerUsage | None:
     """Return the resource usage of the server, or None if it could not be measured."""
-    before, first, last = measured.before, measured.first, measured.last
+    before, first, last = measurement.before, measurement.first, measurement.last
     if scenario.is_storm:
-        first, last = before, measured.settled
+        first, last = before, measurement.settled
     if before is None or first is None or last is None:
         return None
     wall, cpu = last.time - first.time, last.cpu - first.cpu
-    messages = measured.report.ready if scenario.is_storm else last.messages - first.messages
+    messages = measurement.report.ready if scenario.is_storm else last.messages - first.messages
     return ServerUsage(
         pids=list(pids),
         cpu_share=cpu / wall if wall > 0 else None,
         cpu_micros_per_message=cpu / messages * 1e6 if messages > 0 else None,
         memory_before=before.memory,
         memory_after=last.memory,
-        memory_peak=measured.peak_memory,
-        memory_per_session=_memory_per_session(scenario, measured, before, last),
+        memory_peak=measurement.peak_memory,
+        memory_per_session=_memory_per_session(scenario, measurement, before, last),
         file_limit=ServerProcess(*pids).file_limit(),
     )
 
 
 def _memory_per_session(
-    scenario: Scenario, measured: RunMeasurement, before: ServerSample, last: ServerSample
+    scenario: Scenario, measurement: RunMeasurement, before: ServerSample, last: ServerSample
 ) -> float | None:
-    """Return the memory per session, or None if clients come and go.
+    """Return the server's memory growth per session in bytes, or None for a scenario with repeated joins.
 
-    For slow readers, the result is the growth up to the peak.
+    For slow readers, the result is the growth up to the peak, per slow client.
     """
     kinds = [type(stage) for stage in scenario.stage]
     if kinds == [SlowReaderStage]:
-        settled = measured.settled or before
+        settled = measurement.settled or before
         (load,) = scenario.stage
         slow = load.slow if isinstance(load, SlowReaderStage) else 1
-        return (measured.peak_memory - settled.memory) / slow
-    if JoinsStage in kinds or not measured.report.ready:
+        return (measurement.peak_memory - settled.memory) / slow
+    if JoinsStage in kinds or not measurement.report.ready:
         return None
-    return (last.memory - before.memory) / measured.report.ready
+    return (last.memory - before.memory) / measurement.report.ready

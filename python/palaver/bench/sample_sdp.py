@@ -66,7 +66,7 @@ a=ssrc:3409 cname:NzPzKhDZbEvbmkrX
 a=ssrc:3409 msid:6e2d6c1e-9a5b-4f0e-8f25-3f1f0b9c1d77 7c9e
 """
 LINES: Final = 65
-"""Number of lines in an offer of at least 2,048 bytes. Shorter ones have fewer."""
+"""Number of lines in a generated offer of at least 2,048 bytes. Smaller offers have fewer lines."""
 
 
 def offer(size: int) -> str:
@@ -78,15 +78,15 @@ def offer(size: int) -> str:
     filler = LINES - 1 - len(lines)
     rest = size - sum(len(line) + 2 for line in lines)
     # Short lines provide the required number of lines. The last line fills the remaining space.
-    while filler > 0 and rest - len(_host(filler)) - 2 >= len(last) + 2:
-        lines.append(_host(filler))
+    while filler > 0 and rest - len(_filler_line(filler)) - 2 >= len(last) + 2:
+        lines.append(_filler_line(filler))
         rest -= len(lines[-1]) + 2
         filler -= 1
     lines.append(last + "x" * (rest - len(last) - 2))
     return "\r\n".join(lines) + "\r\n"
 
 
-def _host(port: int) -> str:
+def _filler_line(port: int) -> str:
     return f"a=x-h:{port}"
 
 

@@ -38,18 +38,18 @@ MessageBytes = Annotated[int, Meta(ge=32, le=2048)]
 
 
 class ScenarioError(SettingsError):
-    """Error in a scenario, with its location and the violated rule. No connection was made."""
+    """Invalid load test scenario. The message has the location and the violated rule."""
 
 
 class StageOptions(Struct, frozen=True, forbid_unknown_fields=True, tag_field="kind", rename="kebab"):
     """Common options of all kinds of stages."""
 
     name: str = ""
-    """Name in tables. Empty: the kind of the stage."""
+    """Name of the stage in the results. Empty: the stage's kind."""
     window: Count = 1
-    """Closed loop: number of messages (or bursts) in progress in each flow."""
+    """Number of messages (or bursts) that each flow keeps in flight, for a closed-loop test."""
     rate: Rate | None = None
-    """Open loop: messages, bursts or clients per second over all flows, independent of the replies. Replaces `window`."""
+    """Messages, bursts or joins per second over all flows, for an open-loop test. Replaces `window`."""
 
     @property
     def label(self) -> str:
@@ -57,7 +57,7 @@ class StageOptions(Struct, frozen=True, forbid_unknown_fields=True, tag_field="k
 
 
 class RelayStage(StageOptions, frozen=True, tag="relay"):
-    """Offers from the first to the second participant of each room."""
+    """Stage in which one participant of each pair sends SDP offers to the other."""
 
     pairs: Count = 64
     bytes: SdpBytes = 2048
@@ -67,7 +67,7 @@ class RelayStage(StageOptions, frozen=True, tag="relay"):
 
 
 class TrickleStage(StageOptions, frozen=True, tag="trickle"):
-    """Bursts of ICE candidates between the two participants of each room, with one candidate per message."""
+    """Stage in which one participant of each pair trickles bursts of ICE candidates, one candidate per message."""
 
     pairs: Count = 64
     burst: Count = 10
@@ -76,17 +76,17 @@ class TrickleStage(StageOptions, frozen=True, tag="trickle"):
 
 
 class FanoutStage(StageOptions, frozen=True, tag="fanout"):
-    """Events that are sent to all participants of a room."""
+    """Stage in which one participant per room causes events that all other participants receive."""
 
     rooms: Count = 1
     room_size: Count = 100
     bytes: MessageBytes = 2048
     verb: Literal["lockRoom", "sendMessage"] = "lockRoom"
-    """Method that causes the events."""
+    """Protocol method that the sender calls to cause each event."""
 
 
 class JoinsStage(StageOptions, frozen=True, tag="joins"):
-    """Clients that repeatedly connect, join and leave."""
+    """Stage in which clients repeatedly connect, join and leave."""
 
     clients: Count = 64
     """Number of clients that join and leave at the same time."""
@@ -94,30 +94,30 @@ class JoinsStage(StageOptions, frozen=True, tag="joins"):
 
 
 class JoinStormStage(StageOptions, frozen=True, tag="storm"):
-    """Clients that connect and join the same room at the same time."""
+    """Stage in which all clients connect and join the same room at once."""
 
     sessions: Count = 300
 
 
 class IdleStage(StageOptions, frozen=True, tag="idle"):
-    """Idle sessions in rooms of two, after a few offers. Measures their memory usage."""
+    """Stage that measures the memory of idle sessions, in rooms of two that have exchanged a few offers."""
 
     sessions: Count = 5000
     messages: Annotated[int, Meta(ge=0, le=1000)] = 4
     bytes: SdpBytes = 2048
     seen: bool = True
-    """Whether clients acknowledge events. Otherwise the node stores the events, as for clients that never do."""
+    """Whether clients acknowledge received events. Without acknowledgements, the node keeps the events for a resume."""
 
 
 class HeartbeatStage(StageOptions, frozen=True, tag="heartbeat"):
-    """Sessions that only send heartbeats, in turn."""
+    """Stage in which sessions only send heartbeats."""
 
     sessions: Count = 1000
     room_size: Count = 4
 
 
 class SlowReaderStage(StageOptions, frozen=True, tag="slow-reader"):
-    """Events of a room with some participants that read, and some that never do."""
+    """Stage that broadcasts events to a room in which some clients never read their socket."""
 
     readers: Count = 4
     slow: Count = 20
@@ -130,6 +130,8 @@ AnyStage = (
 
 
 class Scenario(Struct, frozen=True, forbid_unknown_fields=True, rename="kebab"):
+    """Load test as defined in a TOML file: its stages, which run concurrently, and its durations."""
+
     stage: Annotated[list[AnyStage], Meta(min_length=1, max_length=16)]
     about: str = ""
     warm_up: Seconds = 2.0
@@ -188,19 +190,19 @@ def _convert_scenario(document: dict[str, Any], where: str) -> Scenario:
     return scenario
 
 
-def _hint(broken: str) -> str:
-    """Return a hint for some of msgspec's error messages, or an empty string."""
-    if broken.endswith("`$.stage`"):
+def _hint(message: str) -> str:
+    """Return advice to append to a validation error of msgspec, such as a similar key, or an empty string."""
+    if message.endswith("`$.stage`"):
         return "; each stage begins with [[stage]]"
-    if ".kind`" in broken or "field `kind`" in broken:
+    if ".kind`" in message or "field `kind`" in message:
         return f"; a stage is one of {', '.join(_KINDS)}"
-    unknown = re.search(r"unknown field `(.+?)`", broken)
-    near = difflib.get_close_matches(unknown[1], _KEYS, n=1) if unknown else []
-    return f"; did you mean {near[0]}?" if near else ""
+    unknown = re.search(r"unknown field `(.+?)`", message)
+    suggestions = difflib.get_close_matches(unknown[1], _KEYS, n=1) if unknown else []
+    return f"; did you mean {suggestions[0]}?" if suggestions else ""
 
 
 def with_options(scenario: Scenario, where: str, **changes: Any) -> Scenario:
-    """Return the scenario with other values. Options of stages are changed in each stage that has them.
+    """Return the scenario with overrides from the command line. A stage option changes in every stage that has it.
 
     Raises ScenarioError if a value is out of range, or if no stage has the option.
     """
@@ -209,11 +211,11 @@ def with_options(scenario: Scenario, where: str, **changes: Any) -> Scenario:
         if value is None:
             continue
         key = name.replace("_", "-")
-        places = [raw] if key in raw else [stage for stage in raw["stage"] if key in stage]
-        if not places:
+        tables = [raw] if key in raw else [stage for stage in raw["stage"] if key in stage]
+        if not tables:
             raise ScenarioError(f"{where}: no stage has {key}")
-        for place in places:
-            place[key] = value
+        for table in tables:
+            table[key] = value
         try:
             scenario = msgspec.convert(raw, Scenario)
         except msgspec.ValidationError as error:

@@ -13,15 +13,15 @@ from palaver.errors import PalaverError
 from palaver.settings.addresses import can_bind
 
 _LISTEN: Final = "0A"
-_PAGE: Final = os.sysconf("SC_PAGE_SIZE")
+_PAGE_BYTES: Final = os.sysconf("SC_PAGE_SIZE")
 
 
 class ServerProcessError(PalaverError):
-    """Error for a given process that cannot be observed."""
+    """The process named with --pid does not exist, or its resource usage cannot be read."""
 
 
 class ServerProcess:
-    """Processes of a server: one, or one for each worker."""
+    """Reader of CPU time, memory and file limit of a local server: one process, or one per worker."""
 
     def __init__(self, *pids: int) -> None:
         self.pids = pids
@@ -50,7 +50,7 @@ class ServerProcess:
     def memory(self) -> int | None:
         """Return the resident memory in bytes, or None if a process has ended. Shared memory counts for each process."""
         try:
-            return sum(int((each / "statm").read_bytes().split()[1]) for each in self._folders) * _PAGE
+            return sum(int((folder / "statm").read_bytes().split()[1]) for folder in self._folders) * _PAGE_BYTES
         except (OSError, IndexError):
             return None
 
@@ -69,21 +69,21 @@ def find_listener(port: int, host: str = "127.0.0.1") -> ServerProcess | None:
     sockets = {f"socket:[{inode}]" for inode in _listening_inodes(port, host)}
     if not sockets:
         return None
-    found = []
+    pids = []
     for entry in os.scandir("/proc"):
         if not entry.name.isdigit():
             continue
         try:
             if any(os.readlink(descriptor.path) in sockets for descriptor in os.scandir(f"{entry.path}/fd")):
-                found.append(int(entry.name))
+                pids.append(int(entry.name))
         except OSError:  # process of another user, or a process or descriptor that has just disappeared
             continue
-    return ServerProcess(*sorted(found)) if found else None
+    return ServerProcess(*sorted(pids)) if pids else None
 
 
 def _listening_inodes(port: int, host: str) -> set[str]:
-    wanted = _as_ipv6(ip_address(host).packed)
-    found = set()
+    target = _as_ipv6(ip_address(host).packed)
+    inodes = set()
     for table in ("tcp", "tcp6"):
         try:
             lines = Path("/proc/net", table).read_text().splitlines()[1:]
@@ -94,14 +94,14 @@ def _listening_inodes(port: int, host: str) -> set[str]:
             address, _, number = fields[1].partition(":")
             if fields[3] == _LISTEN and int(number, 16) == port:
                 listening = _as_ipv6(_parse_address(address))
-                if listening == wanted or listening in _ANY_ADDRESS:
-                    found.add(fields[9])
-    return found
+                if listening == target or listening in _ANY_ADDRESS:
+                    inodes.add(fields[9])
+    return inodes
 
 
 def _parse_address(text: str) -> bytes:
     """Parse an address in /proc/net/tcp, which consists of 4-byte words in native byte order."""
-    words = [bytes.fromhex(text[place : place + 8]) for place in range(0, len(text), 8)]
+    words = [bytes.fromhex(text[offset : offset + 8]) for offset in range(0, len(text), 8)]
     return b"".join(word[::-1] if sys.byteorder == "little" else word for word in words)
 
 

@@ -17,50 +17,50 @@ OPTIONAL_COLUMNS: Final = ("p99.9", "mean", "p90", "max", "p50")
 MIN_NAME_WIDTH: Final = 14
 """Minimum width of the name column, in characters. Longer names are wrapped."""
 PIPE_WIDTH: Final = 1_000
-"""Width of output that does not go to a terminal, in characters."""
+"""Line width for output to a pipe or file, in characters. Large enough that no row wraps."""
 
 
-def show(figures: LoadTestResults, console: Console) -> None:
+def show(results: LoadTestResults, console: Console) -> None:
     """Print the results: a row for each stage, then further observations."""
-    whole = not console.is_terminal
-    if whole:
+    is_pipe = not console.is_terminal
+    if is_pipe:
         console.width = PIPE_WIDTH  # no line breaks inside rows and sentences, for other programs
-    console.print(_table(figures, console))
-    facts = f"times in ms; {figures.sessions:,} sessions; measured {figures.seconds:.1f} s"
-    console.print(facts, highlight=False, soft_wrap=whole)
-    for line in _observations(figures):
-        console.print(line, highlight=False, soft_wrap=whole)
-    for note in figures.notes:
-        console.print(f"[yellow]note[/yellow]: {note}", highlight=False, soft_wrap=whole)
+    console.print(_table(results, console))
+    summary = f"times in ms; {results.sessions:,} sessions; measured {results.seconds:.1f} s"
+    console.print(summary, highlight=False, soft_wrap=is_pipe)
+    for line in _observations(results):
+        console.print(line, highlight=False, soft_wrap=is_pipe)
+    for note in results.notes:
+        console.print(f"[yellow]note[/yellow]: {note}", highlight=False, soft_wrap=is_pipe)
 
 
-def _table(figures: LoadTestResults, console: Console) -> Table:
+def _table(results: LoadTestResults, console: Console) -> Table:
     """Return the table. On a narrow terminal, names are wrapped first, then columns are omitted. Numbers are never cut."""
     from rich.table import Table
 
-    title, free = f"{figures.scenario}: {figures.url}", console.options.update(max_width=PIPE_WIDTH)
-    for spared in range(len(OPTIONAL_COLUMNS) + 1):
-        headings = [each for each in HEADINGS if each not in OPTIONAL_COLUMNS[:spared]]
+    title, unlimited = f"{results.scenario}: {results.url}", console.options.update(max_width=PIPE_WIDTH)
+    for omitted in range(len(OPTIONAL_COLUMNS) + 1):
+        headings = [heading for heading in HEADINGS if heading not in OPTIONAL_COLUMNS[:omitted]]
         table = Table(title=title, title_justify="left", box=None, pad_edge=False, padding=(0, 2, 0, 0))
         table.add_column(min_width=MIN_NAME_WIDTH)
         for heading in headings:
             table.add_column(heading, justify="right", no_wrap=True)
-        for name, count, rate, latency in _rows(figures):
+        for name, count, rate, latency in _rows(results):
             cells = dict(
                 zip(HEADINGS, (f"{count:,}", _number(rate) if rate else "", *_latency_cells(latency)), strict=True)
             )
             table.add_row(name, *(cells[heading] for heading in headings))
-        if console.measure(table, options=free).minimum <= console.width:
+        if console.measure(table, options=unlimited).minimum <= console.width:
             break
     return table
 
 
-def _rows(figures: LoadTestResults) -> Iterator[tuple[str, int, float, LatencyDistribution | None]]:
-    if figures.entering:
-        yield "getting in", figures.sessions, 0.0, figures.entering
-    if figures.pauses:
-        yield "coming back", figures.pauses.count, 0.0, figures.pauses
-    for stage in figures.stages:
+def _rows(results: LoadTestResults) -> Iterator[tuple[str, int, float, LatencyDistribution | None]]:
+    if results.entering:
+        yield "getting in", results.sessions, 0.0, results.entering
+    if results.pauses:
+        yield "coming back", results.pauses.count, 0.0, results.pauses
+    for stage in results.stages:
         if stage.latency or stage.sent:
             yield stage.name, stage.arrived, stage.per_second, stage.latency
         if stage.reply_latency:
@@ -77,24 +77,24 @@ def _latency_cells(latency: LatencyDistribution | None) -> list[str]:
 
 
 def _number(value: float) -> str:
-    """Return the number with at least three significant digits."""
+    """Format a number with at least three significant digits."""
     return f"{value:.3g}" if value < 100 else f"{value:,.0f}"
 
 
-def _observations(figures: LoadTestResults) -> Iterator[str]:
-    if figures.server is None:
+def _observations(results: LoadTestResults) -> Iterator[str]:
+    if results.server is None:
         yield (
             "server: CPU and memory are unknown, because the process is on another machine or belongs to another user"
         )
     else:
-        yield "server: " + "; ".join(_server_observations(figures.server, figures.stages))
-    if figures.redirects:
-        yield f"redirects (4001): {sum(figures.redirects.values()):,}, of which " + ", ".join(
-            f"{count:,} to {url}" for url, count in figures.redirects.items()
+        yield "server: " + "; ".join(_server_observations(results.server, results.stages))
+    if results.redirects:
+        yield f"redirects (4001): {sum(results.redirects.values()):,}, of which " + ", ".join(
+            f"{count:,} to {url}" for url, count in results.redirects.items()
         )
-    if figures.load_cpu_share is not None:
-        waited = figures.load_waited_share or 0.0
-        yield (f"load generator: {figures.load_cpu_share:.0%} of a core, {waited:.0%} of the time waiting for one")
+    if results.load_cpu_share is not None:
+        waited = results.load_waited_share or 0.0
+        yield (f"load generator: {results.load_cpu_share:.0%} of a core, {waited:.0%} of the time waiting for one")
 
 
 def _server_observations(server: ServerUsage, stages: list[StageResults]) -> Iterator[str]:

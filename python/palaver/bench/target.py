@@ -1,4 +1,4 @@
-"""Address of the node under test, from its URL."""
+"""Resolution of the URL that `palaver bench` tests, and a connection check before the test."""
 
 from __future__ import annotations
 
@@ -15,11 +15,11 @@ from palaver.bench.plan_builder import NodeUnderTest
 from palaver.errors import PalaverError
 
 CONNECT_SECONDS: Final = 5.0
-"""Timeout of the first connection, in seconds. Allows for the repetition of a lost SYN (RFC 6298)."""
+"""Timeout of the connection check before a test, in seconds. Allows for retransmitting a lost SYN (RFC 6298)."""
 
 
 class TargetError(PalaverError):
-    """Error for a URL that cannot be tested."""
+    """The URL for a load test is invalid, or no suitable server answers there."""
 
 
 def parse_target(url: str, authorities: Path | None = None) -> NodeUnderTest:
@@ -35,11 +35,11 @@ def parse_target(url: str, authorities: Path | None = None) -> NodeUnderTest:
     if not parts.hostname:
         raise TargetError(f"{url!r} names no host")
     try:
-        found = socket.getaddrinfo(parts.hostname, port, type=socket.SOCK_STREAM)
+        addresses = socket.getaddrinfo(parts.hostname, port, type=socket.SOCK_STREAM)
     except OSError as error:
         raise TargetError(f"{parts.hostname} cannot be resolved: {error.strerror or error}") from None
     # Use the first address, but prefer IPv4, because palaver listens at 127.0.0.1 by default.
-    host = str(min(found, key=lambda entry: entry[0] != socket.AF_INET)[4][0])
+    host = str(min(addresses, key=lambda entry: entry[0] != socket.AF_INET)[4][0])
     path = (parts.path or "/") + (f"?{parts.query}" if parts.query else "")
     tls = _tls_settings(parts.hostname, authorities) if parts.scheme == "wss" else None
     return NodeUnderTest(host, port, parts.netloc.rpartition("@")[2], path, tls)
@@ -51,31 +51,31 @@ def check_reachable(target: NodeUnderTest) -> NodeUnderTest:
     Returns the target with the server's certificate if OpenSSL trusts it. Clients of palaver use OpenSSL as well, while the load
     generator would reject some of these certificates. An untrusted certificate leads to errors in the test.
     """
-    where = f"{target.host}:{target.port}"
+    address = f"{target.host}:{target.port}"
     try:
         with socket.create_connection((target.host, target.port), timeout=CONNECT_SECONDS) as connection:
             if target.tls is None:
                 answered = _speaks_http(connection, target)
             else:
-                answered, shown = _probe_tls(connection, target.tls)
-                target = target._replace(tls=replace(target.tls, verified=shown))
+                answered, certificate = _probe_tls(connection, target.tls)
+                target = target._replace(tls=replace(target.tls, verified=certificate))
     except ConnectionRefusedError:
         raise TargetError(
-            f"no server listens at {where}: start a node with `palaver dev` or `palaver serve`, or select one with "
+            f"no server listens at {address}: start a node with `palaver dev` or `palaver serve`, or select one with "
             "--url"
         ) from None
     except TimeoutError:
-        raise TargetError(f"{where} does not answer within {CONNECT_SECONDS:g} s") from None
+        raise TargetError(f"{address} does not answer within {CONNECT_SECONDS:g} s") from None
     except OSError as error:
-        raise TargetError(f"cannot connect to {where}: {error.strerror or error}") from None
+        raise TargetError(f"cannot connect to {address}: {error.strerror or error}") from None
     if not answered:
-        spoken, other = ("plain HTTP", "wss://") if target.tls is None else ("TLS", "ws://")
-        raise TargetError(f"{where} does not speak {spoken}: use {other}{target.authority}{target.path}")
+        protocol, scheme = ("plain HTTP", "wss://") if target.tls is None else ("TLS", "ws://")
+        raise TargetError(f"{address} does not speak {protocol}: use {scheme}{target.authority}{target.path}")
     return target
 
 
 def _speaks_http(connection: socket.socket, target: NodeUnderTest) -> bool:
-    """Return whether the server speaks HTTP. A timeout counts as yes."""
+    """Return whether the server answers a request with plain HTTP. A server that does not answer in time counts as HTTP."""
     request = f"GET {target.path} HTTP/1.1\r\nHost: {target.authority}\r\nConnection: close\r\n\r\n"
     try:
         connection.sendall(request.encode())

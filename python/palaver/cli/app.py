@@ -1,4 +1,4 @@
-"""List of all commands, and handling of their errors.
+"""Table of the subcommands of `palaver`, and conversion of their exceptions to messages and exit codes.
 
 Each command is a module with a function of the same name, or with a Typer object if it has subcommands. Slow imports belong into
 the function, so that `palaver --help` stays fast.
@@ -62,16 +62,16 @@ def build_app() -> typer.Typer:
     for command in COMMANDS:
         name = command.replace("-", "_")
         module = importlib.import_module(f"palaver.cli.{name}")
-        found = getattr(module, name)
-        if isinstance(found, typer.Typer):
-            app.add_typer(found, name=command)
+        implementation = getattr(module, name)
+        if isinstance(implementation, typer.Typer):
+            app.add_typer(implementation, name=command)
         else:
-            app.command(command)(found)
+            app.command(command)(implementation)
     return app
 
 
-def _print_version(asked: bool) -> None:
-    if asked:
+def _print_version(is_requested: bool) -> None:
+    if is_requested:
         from palaver.cli.version import version
 
         version()
@@ -97,15 +97,15 @@ def main(arguments: Sequence[str] | None = None) -> None:
     except ImportError as error:
         _exit_with_error(error, _missing_module_message(error), EXIT_FAILED)
     except OSError as error:
-        what = error.strerror or str(error)
-        _exit_with_error(error, f"{error.filename}: {what}" if error.filename else what, EXIT_FAILED)
+        reason = error.strerror or str(error)
+        _exit_with_error(error, f"{error.filename}: {reason}" if error.filename else reason, EXIT_FAILED)
 
 
 def _missing_module_message(error: ImportError) -> str:
     name = error.name or "a module"
     if name.startswith("palaver.core"):
-        what = f"cannot be loaded ({error})" if error.path else "is not built for this Python"
-        return f"the native core {what}; run `make setup`"
+        reason = f"cannot be loaded ({error})" if error.path else "is not built for this Python"
+        return f"the native core {reason}; run `make setup`"
     if name in ("aiortc", "aioice", "av"):
         return (
             f"{name} is not installed, but the embedded media node needs it: set media.embedded to false, or "
@@ -114,8 +114,8 @@ def _missing_module_message(error: ImportError) -> str:
     return f"{name} cannot be imported ({error}); run `make setup`"
 
 
-def _exit_with_error(error: Exception, sentence: str, code: int) -> None:
+def _exit_with_error(error: Exception, message: str, code: int) -> None:
     if Verbosity.tracebacks:
         traceback.print_exception(error)
-    print_error(f"palaver: {sentence}")
+    print_error(f"palaver: {message}")
     sys.exit(code)

@@ -1,3 +1,5 @@
+"""Command `palaver bench`: a load test against a running node."""
+
 from __future__ import annotations
 
 import os
@@ -107,7 +109,7 @@ def bench(
     from palaver.bench.target import check_reachable, parse_target
     from palaver.cli.native_build import ensure_complete_core
 
-    chosen = with_options(
+    test_scenario = with_options(
         _find_scenario(scenario),
         scenario,
         seconds=None if duration is None else option_seconds("--duration", duration),
@@ -122,7 +124,7 @@ def bench(
         bytes=size,
         replies=replies,
     )
-    _check_options(chosen, config, token_key, plot)
+    _check_options(test_scenario, config, token_key, plot)
     target = check_reachable(parse_target(url, ca))
     ensure_complete_core()
     server: ServerProcess | None
@@ -133,20 +135,20 @@ def bench(
         server = find_listener(target.port, target.host)
     token = token_maker(config, token_key, state_dir)
     with Console(stderr=True, quiet=json).status("preparing clients and their tokens"):
-        plan = build_plan(chosen, target, token, f"bench-{secrets.token_hex(3)}")
-    measured = _run_plan(chosen, plan, server, quiet=json)
-    figures = results_of(scenario, url, chosen, measured, () if server is None else server.pids)
+        plan = build_plan(test_scenario, target, token, f"bench-{secrets.token_hex(3)}")
+    measurement = _run_plan(test_scenario, plan, server, quiet=json)
+    results = results_of(scenario, url, test_scenario, measurement, () if server is None else server.pids)
     if json:
         import msgspec
 
-        print_json(msgspec.to_builtins(figures))
+        print_json(msgspec.to_builtins(results))
     else:
         from palaver.bench.table import show
 
-        show(figures, Console())
+        show(results, Console())
     if plot is not None:
-        plot.write_text(latency_plot(figures), "utf-8")
-    if figures.is_empty:
+        plot.write_text(latency_plot(results), "utf-8")
+    if results.is_empty:
         raise typer.Exit(EXIT_FAILED)
 
 
@@ -159,13 +161,17 @@ def _find_scenario(name: str) -> Scenario:
         return load_scenario(Path(name))
     import difflib
 
-    near = difflib.get_close_matches(name, PRESETS, n=1)
-    hint = f"; did you mean {near[0]}?" if near else f": one of {', '.join(PRESETS)}, or a file that ends in .toml"
+    suggestions = difflib.get_close_matches(name, PRESETS, n=1)
+    hint = (
+        f"; did you mean {suggestions[0]}?"
+        if suggestions
+        else f": one of {', '.join(PRESETS)}, or a file that ends in .toml"
+    )
     raise typer.BadParameter(f"there is no scenario {name!r}{hint}", param_hint="SCENARIO")
 
 
 def _check_options(scenario: Scenario, config: Path | None, key: str | None, plot: Path | None) -> None:
-    """Raise BadParameter for useless combinations of options before the test starts."""
+    """Raise BadParameter for options that contradict each other or the scenario, before the test starts."""
     from palaver.bench.scenario import IdleStage, JoinsStage, JoinStormStage
 
     if key is not None and config is None:

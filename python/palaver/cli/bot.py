@@ -1,3 +1,5 @@
+"""Command `palaver bot`: an automated participant that sends, receives and records media."""
+
 from __future__ import annotations
 
 from collections.abc import Mapping
@@ -81,7 +83,7 @@ def bot(
         raise typer.BadParameter("a token is for one participant only", param_hint="--count")
     url = find_gateway(url, state_dir)
     names = [identity] if count == 1 else [f"{identity}-{n}" for n in range(1, count + 1)]
-    files = _files(record, count)
+    files = _recording_paths(record, count)
     try:
         for path in files:
             if path is not None:
@@ -98,65 +100,65 @@ def bot(
             bots.append(Bot(client, room=room, mode=mode, file=file, record=path, report=reporter.report))
 
         def stop() -> None:
-            for one in bots:
-                one.stop()
+            for running_bot in bots:
+                running_bot.stop()
 
         handle_signals(stop)
         async with asyncio.TaskGroup() as group:
-            for one in bots:
-                group.create_task(one.run(seconds), name="bot")
+            for running_bot in bots:
+                group.create_task(running_bot.run(seconds), name="bot")
 
-    run_participant(live(), url, is_ours=token is None)
+    run_participant(live(), url, is_dev_token=token is None)
 
 
 class BotEventPrinter:
-    """Output of a bot's events as sentences, or as lines of JSON."""
+    """Printer of a bot's events, as sentences or as lines of JSON."""
 
     def __init__(self, name: str, count: int, json: bool) -> None:
         self._name = name
         self._prefix = f"{name}: " if count > 1 else ""
         self._json = json
 
-    def report(self, what: str, facts: Mapping[str, Any]) -> None:
+    def report(self, event: str, details: Mapping[str, Any]) -> None:
         if self._json:
-            print_json({"event": what, "bot": self._name, **facts})
+            print_json({"event": event, "bot": self._name, **details})
         else:
-            print_text(printable(self._prefix + _sentence(what, facts)))
+            print_text(printable(self._prefix + _describe_event(event, details)))
 
 
-def _sentence(what: str, facts: Mapping[str, Any]) -> str:
-    match what:
+def _describe_event(event: str, details: Mapping[str, Any]) -> str:
+    match event:
         case "joined":
-            others = ", ".join(facts["peers"]) or "nobody else yet"
-            return f"joined {facts['room']} as {facts['identity']}; here: {others}"
+            others = ", ".join(details["peers"]) or "nobody else yet"
+            return f"joined {details['room']} as {details['identity']}; here: {others}"
         case "sending":
-            return f"sending {' and '.join(facts['kinds'])}"
+            return f"sending {' and '.join(details['kinds'])}"
         case "watching":
-            return f"receiving {facts['what']}"
+            return f"receiving {details['what']}"
         case "unwatched":
-            return f"no longer receiving {facts['what']} ({facts['frames']} frames)"
+            return f"no longer receiving {details['what']} ({details['frames']} frames)"
         case "recording":
-            return f"recording to {facts['file']}"
+            return f"recording to {details['file']}"
         case "peerJoined":
-            return f"{facts['identity']} joined"
+            return f"{details['identity']} joined"
         case "peerLeft":
-            return f"{facts['peer']} left ({facts.get('reason', 'left')})"
+            return f"{details['peer']} left ({details.get('reason', 'left')})"
         case "connection":
-            return f"connection with {facts['peer']}: {facts['state']}"
+            return f"connection with {details['peer']}: {details['state']}"
         case "reconnecting":
-            return f"connection lost ({facts['reason']}); attempt {facts['attempt']}"
+            return f"connection lost ({details['reason']}); attempt {details['attempt']}"
         case "problem":
-            return f"problem: {facts['message']}"
+            return f"problem: {details['message']}"
         case "progress" | "left":
-            sent = ", ".join(f"{count} {kind}" for kind, count in facts["sent"].items() if count)
-            received = ", ".join(f"{count} of {who}" for who, count in facts["received"].items())
-            words = f"frames sent: {sent or 'none'}; received: {received or 'none'}"
-            return words if what == "progress" else f"left; {words}"
+            sent = ", ".join(f"{count} {kind}" for kind, count in details["sent"].items() if count)
+            received = ", ".join(f"{count} of {track}" for track, count in details["received"].items())
+            summary = f"frames sent: {sent or 'none'}; received: {received or 'none'}"
+            return summary if event == "progress" else f"left; {summary}"
         case _:
-            return what
+            return event
 
 
-def _files(record: Path | None, count: int) -> list[Path | None]:
+def _recording_paths(record: Path | None, count: int) -> list[Path | None]:
     if record is None or count == 1:
         return [record] * count
     return [record.with_stem(f"{record.stem}-bot{n}") for n in range(1, count + 1)]

@@ -45,13 +45,13 @@ def check_config(
     warnings: list[str] = []
     if settings is not None:
         warnings += [*remarks(settings), *_expiry_warnings(settings)]
-        refused = [*_invitation_errors(settings, state_dir, environ), *_key_set_errors(settings.auth, warnings)]
-        problems = [Problem(str(file), None, each) for each in refused]
+        errors = [*_invitation_errors(settings, state_dir, environ), *_key_set_errors(settings.auth, warnings)]
+        problems = [Problem(str(file), None, message) for message in errors]
     if problems:
         settings, warnings = None, []
     if json:
-        told = {"ok": settings is not None, "file": str(file), "problems": problems, "warnings": warnings}
-        print_json(msgspec.to_builtins(told))
+        result = {"ok": settings is not None, "file": str(file), "problems": problems, "warnings": warnings}
+        print_json(msgspec.to_builtins(result))
     else:
         for text in (*map(str, problems), *(f"{file}: warning: {warning}" for warning in warnings)):
             print_error(text)
@@ -72,7 +72,7 @@ def _expiry_warnings(settings: Settings) -> Iterator[str]:
 
 
 def _invitation_errors(settings: Settings, state_dir: Path | None, environ: Mapping[str, str]) -> Iterator[str]:
-    """Yield the reason for which a start would reject the invitation."""
+    """Yield the error that cluster.invitation would cause when the node starts, if any."""
     if not settings.cluster.enabled or not settings.cluster.invitation:
         return
     from palaver import settings as sources
@@ -86,8 +86,8 @@ def _invitation_errors(settings: Settings, state_dir: Path | None, environ: Mapp
 
 
 def _key_set_errors(auth: AuthSettings, warnings: list[str]) -> Iterator[str]:
-    """Yield the reason for which a start would reject key set files. Problems that a start only logs are added to `warnings`."""
-    files = tuple(each for each in auth.jwks if "://" not in each)
+    """Yield the error that the files in auth.jwks would cause when the node starts. Append lesser problems to `warnings`."""
+    files = tuple(source for source in auth.jwks if "://" not in source)
     if not files:
         return
     import asyncio

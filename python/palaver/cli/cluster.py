@@ -33,16 +33,16 @@ AuthorityDir = Annotated[
 ]
 
 
-def _directory(authority: Path | None, state_dir: Path | None) -> Path:
+def _authority_directory(authority: Path | None, state_dir: Path | None) -> Path:
     from palaver import settings
 
     return authority or settings.state_dir(state_dir, environ=os.environ) / "authority"
 
 
-def _open(authority: Path | None, state_dir: Path | None) -> Authority:
+def _open_authority(authority: Path | None, state_dir: Path | None) -> Authority:
     from palaver.cluster import Authority
 
-    return Authority.open(_directory(authority, state_dir))
+    return Authority.open(_authority_directory(authority, state_dir))
 
 
 @cluster.command()
@@ -62,12 +62,12 @@ def init(
     """
     from palaver.cluster import Authority
 
-    made = Authority.create(_directory(authority, state_dir), name)
-    public = made.trusted[0].hex()
+    created = Authority.create(_authority_directory(authority, state_dir), name)
+    public = created.trusted[0].hex()
     if json:
-        print_json({"cluster": name, "directory": str(made.directory), "publicKey": public})
+        print_json({"cluster": name, "directory": str(created.directory), "publicKey": public})
     else:
-        print_text(f"{made.directory}: authority of the cluster {name}, with the public key {public}")
+        print_text(f"{created.directory}: authority of the cluster {name}, with the public key {public}")
         print_text("next: palaver cluster invite --name NODE --seed HOST:PORT")
 
 
@@ -109,23 +109,23 @@ def invite(
     ttl_seconds = int(option_seconds("--ttl", ttl))
     if not ttl_seconds:
         raise typer.BadParameter("must be above 0", param_hint="--ttl")
-    for one in seed or ():
+    for address in seed or ():
         try:
-            parse_seed(one)
+            parse_seed(address)
         except ValueError as error:
             raise typer.BadParameter(str(error), param_hint="--seed") from None
     public_key = None if key is None else _parse_key(key)
-    invitation = _open(authority, state_dir).invite(
+    invitation = _open_authority(authority, state_dir).invite(
         name=name, ttl_seconds=ttl_seconds, seeds=seed or (), public_key=public_key
     )
-    told = {
+    result = {
         "token": invitation.token(),
         "nodeId": node_id_of(invitation.public_key),
         "cluster": invitation.cluster,
         "notAfter": invitation.not_after,
         "holdsKey": bool(invitation.private_key),
     }
-    print_result(told, invitation.token(), json=json)
+    print_result(result, invitation.token(), json=json)
 
 
 @cluster.command("id")
@@ -140,9 +140,9 @@ def show_id(state_dir: StateDir = None, json: Json = False, verbose: Verbose = F
     from palaver.cluster import IdentityStore
 
     directory = settings.state_dir(state_dir, environ=os.environ) / "cluster"
-    mine = IdentityStore(directory).keys()
-    public = mine.public_key.hex()
-    print_result({"publicKey": public, "nodeId": mine.node_id}, public, json=json)
+    node_keys = IdentityStore(directory).keys()
+    public = node_keys.public_key.hex()
+    print_result({"publicKey": public, "nodeId": node_keys.node_id}, public, json=json)
 
 
 @cluster.command("try")
@@ -174,7 +174,7 @@ def list_keys(
 
     import msgspec
 
-    ledger = _open(authority, state_dir).ledger
+    ledger = _open_authority(authority, state_dir).ledger
     if json:
         print_json(msgspec.to_builtins(ledger))
         return
@@ -204,14 +204,14 @@ def rotate(
 
     Example: palaver cluster keys rotate
     """
-    opened = _open(authority, state_dir)
+    opened = _open_authority(authority, state_dir)
     notices = opened.rotate()
     active = opened.ledger.keys[0]
     if not json:
         print_text(f"{active.id} is the new signing key: {active.public_key}")
-    told = _distribute(notices, url, admin_token, state_dir) if tell else 0
+    accepted = _distribute(notices, url, admin_token, state_dir) if tell else 0
     if json:
-        print_json({"key": active.id, "publicKey": active.public_key, "serial": opened.ledger.serial, "told": told})
+        print_json({"key": active.id, "publicKey": active.public_key, "serial": opened.ledger.serial, "told": accepted})
 
 
 @keys.command()
@@ -235,13 +235,13 @@ def revoke(
     """
     import base64
 
-    opened = _open(authority, state_dir)
+    opened = _open_authority(authority, state_dir)
     # Checked first, because a ban has no effect unless the cluster gets it.
     node = find_node(url, admin_token, state_dir)
     if len(what) == 32:
         ban = opened.ban(what)
         try:
-            told = node.post("/v1/cluster/credentials", {"ban": base64.b64encode(ban).decode()})["taken"]
+            accepted = node.post("/v1/cluster/credentials", {"ban": base64.b64encode(ban).decode()})["taken"]
         except NodeError as error:
             raise NodeError(
                 f"{what} is still a member: {error}; send the current keys to the cluster "
@@ -249,8 +249,8 @@ def revoke(
             ) from None
     else:
         _send_notices(node, opened.notices())  # nodes that only know the revoked key could not verify later notices
-        told = _send_notices(node, opened.revoke_key(what))
-    print_result({"revoked": what, "told": told}, f"{what} is revoked", json=json)
+        accepted = _send_notices(node, opened.revoke_key(what))
+    print_result({"revoked": what, "told": accepted}, f"{what} is revoked", json=json)
 
 
 @keys.command("tell")
@@ -268,9 +268,9 @@ def tell_again(
 
     Example: palaver cluster keys tell
     """
-    told = _distribute(_open(authority, state_dir).notices(), url, admin_token, state_dir)
+    accepted = _distribute(_open_authority(authority, state_dir).notices(), url, admin_token, state_dir)
     if json:
-        print_json({"told": told})
+        print_json({"told": accepted})
 
 
 def _distribute(notices: list[bytes], url: str | None, token: str | None, state_dir: Path | None) -> int:
@@ -285,11 +285,11 @@ def _send_notices(node: Any, notices: list[bytes]) -> int:
     import base64
 
     encoded = [base64.b64encode(notice).decode() for notice in notices]
-    taken = 0
+    accepted = 0
     for start in range(0, len(encoded), 100):
         body = {"notices": encoded[start : start + 100]}
-        taken += node.post("/v1/cluster/credentials", body)["taken"]
-    return taken
+        accepted += node.post("/v1/cluster/credentials", body)["taken"]
+    return accepted
 
 
 def _parse_key(text: str) -> bytes:

@@ -18,7 +18,7 @@ Row = Sequence[str]
 
 
 class TableLayout(NamedTuple):
-    """Layout of a table. Control characters in cells are escaped, because names come from other people."""
+    """Columns of a text table, and its rendering. Escapes control characters in cells, which can hold untrusted names."""
 
     headings: tuple[str, ...]
     right: frozenset[str]
@@ -31,17 +31,17 @@ class TableLayout(NamedTuple):
 
     def plain(self, rows: Sequence[Row]) -> str:
         """Return the table as text without colours, for pipes."""
-        shown = [self.headings, *([printable(cell) for cell in row] for row in rows)]
+        lines = [self.headings, *([printable(cell) for cell in row] for row in rows)]
         size: Callable[[str], int] = len
-        if not all(cell.isascii() for row in shown for cell in row):
+        if not all(cell.isascii() for row in lines for cell in row):
             from rich.cells import cell_len as size  # some characters take two columns or none
 
-        widths = [max(map(size, column)) for column in zip(*shown, strict=True)]
+        widths = [max(map(size, column)) for column in zip(*lines, strict=True)]
         return "\n".join(
             (" " * GAP)
             .join(cell + " " * (width - size(cell)) for cell, width in zip(row, widths, strict=True))
             .rstrip()
-            for row in shown
+            for row in lines
         )
 
     def table(self, rows: Sequence[Row], width: int, lines: int | None = None, title: str = "") -> Table:
@@ -49,18 +49,18 @@ class TableLayout(NamedTuple):
         from rich.table import Table
         from rich.text import Text
 
-        found = [[printable(cell) for cell in row] for row in rows]
+        escaped_rows = [[printable(cell) for cell in row] for row in rows]
         if self.truncated:
-            found = [self._truncate(row, (width - MARGIN) // 2) for row in found]
-        columns = self._fitting_columns(found, width - MARGIN)
-        room = len(found) if lines is None else max(1, lines - 1 - bool(title))
-        if len(found) > room:
-            room = max(1, room - 1)
-        more = len(found) - room
+            escaped_rows = [self._truncate(row, (width - MARGIN) // 2) for row in escaped_rows]
+        columns = self._fitting_columns(escaped_rows, width - MARGIN)
+        max_rows = len(escaped_rows) if lines is None else max(1, lines - 1 - bool(title))
+        if len(escaped_rows) > max_rows:
+            max_rows = max(1, max_rows - 1)
+        omitted = len(escaped_rows) - max_rows
         result = Table(
             title=Text(printable(title)) if title else None,
             title_justify="left",
-            caption=f"and {more} more" if more > 0 else None,
+            caption=f"and {omitted} more" if omitted > 0 else None,
             caption_justify="left",
             box=None,
             pad_edge=False,
@@ -69,29 +69,29 @@ class TableLayout(NamedTuple):
         for column in columns:
             heading = self.headings[column]
             result.add_column(heading, justify="right" if heading in self.right else "left", no_wrap=True)
-        for row in found[:room]:
+        for row in escaped_rows[:max_rows]:
             # Use Text, because brackets in a name would be interpreted as markup.
             result.add_row(*(Text(row[column], self.colour(self.headings[column], row[column])) for column in columns))
         return result
 
-    def _truncate(self, row: Row, most: int) -> list[str]:
+    def _truncate(self, row: Row, max_width: int) -> list[str]:
         from rich.cells import cell_len, set_cell_size
 
         return [
-            set_cell_size(cell, most - 1).rstrip() + "…"
-            if heading in self.truncated and cell_len(cell) > most
+            set_cell_size(cell, max_width - 1).rstrip() + "…"
+            if heading in self.truncated and cell_len(cell) > max_width
             else cell
             for heading, cell in zip(self.headings, row, strict=True)
         ]
 
-    def _fitting_columns(self, found: Sequence[Row], width: int) -> list[int]:
-        """Return the indexes of the columns that fit."""
+    def _fitting_columns(self, escaped_rows: Sequence[Row], width: int) -> list[int]:
+        """Return the indexes of the columns to show, after dropping optional columns until the table fits `width`."""
         from rich.cells import cell_len
 
-        widths = [max(map(cell_len, column)) for column in zip(self.headings, *found, strict=True)]
-        shown = list(range(len(self.headings)))
+        widths = [max(map(cell_len, column)) for column in zip(self.headings, *escaped_rows, strict=True)]
+        columns = list(range(len(self.headings)))
         for heading in self.optional:
-            if sum(widths[column] + GAP for column in shown) - GAP <= width:
+            if sum(widths[column] + GAP for column in columns) - GAP <= width:
                 break
-            shown.remove(self.headings.index(heading))
-        return shown
+            columns.remove(self.headings.index(heading))
+        return columns

@@ -1,3 +1,5 @@
+"""Command `palaver dev`: a development node that needs no configuration and prints links for a first call."""
+
 from __future__ import annotations
 
 import contextlib
@@ -92,39 +94,39 @@ def dev(
     if http_port == 0 and not lan:
         settings = replace(settings, http=replace(settings.http, port=0))
     directory = Path(settings.node.state_dir)
-    slot = claim_state_dir(directory)
-    settings = replace(settings, node=with_node_number(settings.node, slot))
-    builds = can_be_built(settings.media)
-    if builds:
+    node_directory = claim_state_dir(directory)
+    settings = replace(settings, node=with_node_number(settings.node, node_directory))
+    builds_engine = can_be_built(settings.media)
+    if builds_engine:
         settings = replace(settings, media=replace(settings.media, engine="aiortc"))
 
     def announce(node: SignalingNode) -> None:
         host, http_port = node.http_address
         http = (lan_host(settings.http) if lan else host, http_port)
-        welcome = node_information(settings, room, node.gateway_address, http) | gossip_information(node)
+        info = node_information(settings, room, node.gateway_address, http) | gossip_information(node)
         code = guest_code(node.plane.administration, room)
-        welcome["guests"] = f"{welcome['http']}/#{code}"
+        info["guests"] = f"{info['http']}/#{code}"
         if settings.doors.whip:
-            welcome["whip"] = whip_url(settings, node.gateway_address, code)
+            info["whip"] = whip_url(settings, node.gateway_address, code)
         if settings.doors.livekit:
-            welcome["livekit"] = livekit_variables(settings, node.gateway_address)
+            info["livekit"] = livekit_variables(settings, node.gateway_address)
         if lan:
-            add_short_links(welcome, node.side_port.short_links)
+            add_short_links(info, node.side_port.short_links)
         if json:
-            print_json(welcome)
+            print_json(info)
         elif sys.stdout.isatty():
-            _print_panel(welcome)
+            _print_panel(info)
         else:
-            print_text(information_text(welcome, own_command()))
-        if builds:
+            print_text(information_text(info, own_command()))
+        if builds_engine:
             build_in_background()
             print_error(ENGINE_BUILD_NOTICE)
 
     try:
         run_node(settings, announce)
     except StartError as error:
-        taken = isinstance(error.__cause__, OSError) and error.__cause__.errno == errno.EADDRINUSE
-        if not taken or slot == directory or settings.cluster.seeds:
+        is_port_in_use = isinstance(error.__cause__, OSError) and error.__cause__.errno == errno.EADDRINUSE
+        if not is_port_in_use or node_directory == directory or settings.cluster.seeds:
             raise
         raise StartError(f"{error}; {SECOND_NODE_HINT}") from error
 
@@ -134,34 +136,34 @@ MAX_DEV_NODES: Final = 64
 
 
 def claim_state_dir(directory: Path) -> Path:
-    """Return the first directory that no other node uses: `directory`, then `directory/node-2`, and so on.
+    """Lock and return the first state directory that no other node uses: `directory`, `directory/node-2`, and so on.
 
     The directory remains locked until this process ends. Raises StartError if all are in use.
     """
     from palaver.node.state_lock import StateDirectoryInUse, StateLock
 
     for number in range(1, MAX_DEV_NODES + 1):
-        slot = directory if number == 1 else directory / f"node-{number}"
-        lock = StateLock.of(slot)
+        node_directory = directory if number == 1 else directory / f"node-{number}"
+        lock = StateLock.of(node_directory)
         if not lock.is_held:
             with contextlib.suppress(StateDirectoryInUse):
                 lock.acquire()
-                return slot
+                return node_directory
     raise StartError(
         f"{directory}: {MAX_DEV_NODES} nodes already use this state directory; choose another one with --state-dir"
     )
 
 
-def with_node_number(node: NodeSettings, slot: Path) -> NodeSettings:
-    """Return the settings with this state directory, and with its number as a suffix of the node's name."""
+def with_node_number(node: NodeSettings, node_directory: Path) -> NodeSettings:
+    """Return the node settings with the claimed state directory. The node in `node-2` gets the name suffix "-2", and so on."""
     from msgspec.structs import replace
 
-    number = slot.name.removeprefix("node-") if slot != Path(node.state_dir) else ""
-    return replace(node, state_dir=str(slot), name=f"{node.name}-{number}" if number else node.name)
+    number = node_directory.name.removeprefix("node-") if node_directory != Path(node.state_dir) else ""
+    return replace(node, state_dir=str(node_directory), name=f"{node.name}-{number}" if number else node.name)
 
 
 def node_information(settings: Settings, room: str, gateway: tuple[str, int], http: tuple[str, int]) -> dict[str, Any]:
-    """Return the information about the node that --json prints."""
+    """Return the URLs, admin token and join links of a development node, in the format of --json."""
     import time
     from urllib.parse import quote
 
@@ -199,23 +201,29 @@ def node_information(settings: Settings, room: str, gateway: tuple[str, int], ht
 
 
 def guest_code(administration: Administration, room: str) -> str:
-    """Return the code of a permanent invitation for everybody. It stays the same after restarts until it is revoked."""
+    """Return the code of the room's permanent guest invitation. Creates the invitation unless an earlier run has stored one."""
     from palaver.protocol.methods.invitation import CreateInvitation
     from palaver.signaling.administration import OPERATOR
 
-    wish = CreateInvitation(ttl_s=None)
-    for known in administration.invitations.of_room(room, OPERATOR.rank):
-        found = known.role, known.until, known.uses, known.knock, known.name
-        if known.by == OPERATOR.identity and found == (wish.role, None, wish.uses, wish.knock, wish.name):
+    request = CreateInvitation(ttl_s=None)
+    for invitation in administration.invitations.of_room(room, OPERATOR.rank):
+        terms = invitation.role, invitation.until, invitation.uses, invitation.knock, invitation.name
+        if invitation.by == OPERATOR.identity and terms == (
+            request.role,
+            None,
+            request.uses,
+            request.knock,
+            request.name,
+        ):
             break
     else:
-        known = administration.invite(room, wish, OPERATOR)
-    assert known.code is not None, "the operator sees every code"
-    return known.code
+        invitation = administration.invite(room, request, OPERATOR)
+    assert invitation.code is not None, "the operator sees every code"
+    return invitation.code
 
 
 def whip_url(settings: Settings, gateway: tuple[str, int], code: str) -> str:
-    """Return the URL at which encoders publish with an invitation."""
+    """Return the WHIP URL at which encoders such as OBS publish with this invitation code."""
     from palaver.cli.node_process import local_address
 
     return f"{'https' if settings.gateway.tls_certificate else 'http'}://{local_address(gateway)}/whip/{code}"
@@ -233,40 +241,43 @@ def livekit_variables(settings: Settings, gateway: tuple[str, int]) -> dict[str,
     }
 
 
-def add_short_links(welcome: dict[str, Any], links: ShortLinks) -> None:
+def add_short_links(info: dict[str, Any], links: ShortLinks) -> None:
     """Add a short link for each participant, which fits into a QR code and can be typed on a phone."""
-    page = welcome["http"]
-    for one in welcome["participants"]:
-        one["short"] = page + links.add(one["link"].removeprefix(page))
+    page = info["http"]
+    for participant in info["participants"]:
+        participant["short"] = page + links.add(participant["link"].removeprefix(page))
 
 
-def information_text(welcome: dict[str, Any], command: str = "palaver") -> str:
-    """Return the information about the node as text. `command` is the name under which the user can call palaver."""
+def information_text(info: dict[str, Any], command: str = "palaver") -> str:
+    """Format the result of `node_information` for the terminal. `command` is how the user invokes palaver."""
     from urllib.parse import urlsplit
 
     from palaver.settings.addresses import LOCAL_HOSTS
 
     lines = [
-        f"gateway    {welcome['gateway']}",
-        f"side port  {welcome['http']}  (/livez, /readyz, /metrics)",
-        f"state      {welcome['stateDir']}",
-        f"room       {welcome['room']}",
+        f"gateway    {info['gateway']}",
+        f"side port  {info['http']}  (/livez, /readyz, /metrics)",
+        f"state      {info['stateDir']}",
+        f"room       {info['room']}",
     ]
-    guest = welcome["participants"][-1]
-    if "gossip" in welcome:
+    guest = info["participants"][-1]
+    if "gossip" in info:
         lan = " --lan" if "short" in guest else ""
-        lines += [f"to join    {command} dev{lan} --join {welcome['gossip']}"]
-    lines += ["", f"Open both links; they are good for {welcome['hours']:g} hours:"]
-    lines += [f"{one['identity']} ({one['role']}): {one['link']}" for one in welcome["participants"]]
-    if "guests" in welcome:
-        lines += ["", f"Others can join as guests and choose their name: {welcome['guests']}"]
-    if "whip" in welcome:
-        lines += [f"OBS and FFmpeg publish here, and players watch with /whep instead of /whip: {welcome['whip']}"]
-    if "livekit" in welcome:
-        variables = " ".join(f"{name}={shlex.quote(value)}" for name, value in welcome["livekit"].items())
+        lines += [f"to join    {command} dev{lan} --join {info['gossip']}"]
+    lines += ["", f"Open both links; they are good for {info['hours']:g} hours:"]
+    lines += [
+        f"{participant['identity']} ({participant['role']}): {participant['link']}"
+        for participant in info["participants"]
+    ]
+    if "guests" in info:
+        lines += ["", f"Others can join as guests and choose their name: {info['guests']}"]
+    if "whip" in info:
+        lines += [f"OBS and FFmpeg publish here, and players watch with /whep instead of /whip: {info['whip']}"]
+    if "livekit" in info:
+        variables = " ".join(f"{name}={shlex.quote(value)}" for name, value in info["livekit"].items())
         lines += [f"Applications made for LiveKit need: {variables}"]
-    lines += ["", f"To manage the node, open {welcome['console']} with the admin token {welcome['adminToken']}"]
-    page = urlsplit(welcome["http"])
+    lines += ["", f"To manage the node, open {info['console']} with the admin token {info['adminToken']}"]
+    page = urlsplit(info["http"])
     if page.scheme == "http" and page.hostname not in LOCAL_HOSTS:
         lines += ["", f"Browsers block the camera on a page from {page.hostname} without HTTPS: add --lan"]
     if "short" in guest:
@@ -280,24 +291,24 @@ def own_command() -> str:
     return run if Path(run).name == "palaver" and shutil.which("palaver") is None else "palaver"
 
 
-def _print_panel(welcome: dict[str, Any]) -> None:
+def _print_panel(info: dict[str, Any]) -> None:
     from rich.console import Console
     from rich.panel import Panel
     from rich.text import Text
 
-    facts, _, links = information_text(welcome, own_command()).partition("\n\n")
+    summary, _, links = information_text(info, own_command()).partition("\n\n")
     console = Console(highlight=False)
-    console.print(Panel(Text(facts), title="palaver dev", title_align="left", expand=False))
+    console.print(Panel(Text(summary), title="palaver dev", title_align="left", expand=False))
     # Links are printed outside of the panel and without line breaks, so that they can be clicked and copied.
     console.print(Text(links), soft_wrap=True)
-    if "short" in welcome["participants"][-1]:
+    if "short" in info["participants"][-1]:
         console.print("For phones on this network:")
-        console.print(Text(qr_code(welcome["guests"]), style="#ffffff on #000000"), soft_wrap=True)
+        console.print(Text(qr_code(info["guests"]), style="#ffffff on #000000"), soft_wrap=True)
     console.print(Text("Ctrl-C stops the node.", style="dim"))
 
 
 BORDER = 2
-"""Width of the border, in modules. The standard requires 4, but phones recognize 2, which saves two lines."""
+"""Width of a QR code's quiet zone, in modules. The standard requires 4, but phones accept 2, which saves two lines."""
 
 
 def qr_code(text: str) -> str:

@@ -1,3 +1,5 @@
+"""Command `palaver doctor`: runs the checks of `palaver.doctor` and prints their findings."""
+
 from __future__ import annotations
 
 import os
@@ -46,22 +48,22 @@ def doctor(
 
     # Suppresses log messages, because problems are printed anyway.
     logging.getLogger("palaver").addHandler(logging.NullHandler())
-    what, subject, findings = (
+    title, target, findings = (
         _running_node(state_dir, timeout) if not (config or assign) else _settings_to_check(config, state_dir, assign)
     )
-    looked = ["settings"]
-    if subject is not None:
-        subject = replace(subject, timeout=timeout)
-        findings = worst_first([*findings, *asyncio.run(run_checks(subject, _print_pending_checks))])
-        looked += CHECKS
-    is_wrong = any(each.is_wrong for each in findings)
+    checked = ["settings"]
+    if target is not None:
+        target = replace(target, timeout=timeout)
+        findings = worst_first([*findings, *asyncio.run(run_checks(target, _print_pending_checks))])
+        checked += CHECKS
+    is_wrong = any(finding.is_wrong for finding in findings)
     if json:
-        told = [{"wrong": each.is_wrong, "message": each.message} for each in findings]
-        print_json({"ok": not is_wrong, "what": what, "looked": looked, "findings": told})
+        entries = [{"wrong": finding.is_wrong, "message": finding.message} for finding in findings]
+        print_json({"ok": not is_wrong, "what": title, "looked": checked, "findings": entries})
     else:
-        print_text(f"{what}: looked at {', '.join(looked)}")
-        for each in findings:
-            print_text(f"{'wrong' if each.is_wrong else 'mind '}  {each.message}")
+        print_text(f"{title}: looked at {', '.join(checked)}")
+        for finding in findings:
+            print_text(f"{'wrong' if finding.is_wrong else 'mind '}  {finding.message}")
         if not findings:
             print_text("all is well")
     if is_wrong:
@@ -75,7 +77,7 @@ def _print_pending_checks(checks: Sequence[str]) -> None:
 def _settings_to_check(
     config: Path | None, state_dir: Path | None, assign: list[str] | None
 ) -> tuple[str, CheckTarget | None, list[Finding]]:
-    """Return the subject of a check before a start. It is None if the settings are unreadable."""
+    """Load the settings of a node that is not running. Return a title, the check target (None if invalid) and findings."""
     from palaver import settings as sources
     from palaver.doctor import CheckTarget, Finding
 
@@ -83,19 +85,19 @@ def _settings_to_check(
         return sources.read(config, environ=os.environ, overrides=overrides(assign), files=files, state=state_dir)
 
     settings, problems = read(files=True)
-    findings = [Finding(str(each)) for each in problems]
+    findings = [Finding(str(problem)) for problem in problems]
     if settings is None:
         settings, _ = read(files=False)  # continue without the certificates if they are the only problem
-    what = str(config or "settings")
+    title = str(config or "settings")
     if settings is None:
-        return what, None, findings
-    findings += [Finding(each) for each in sources.remarks(settings)]
+        return title, None, findings
+    findings += [Finding(remark) for remark in sources.remarks(settings)]
     directory = sources.state_dir(state_dir, environ=os.environ, settings=settings)
-    return what, CheckTarget(settings, directory), findings
+    return title, CheckTarget(settings, directory), findings
 
 
 def _running_node(state_dir: Path | None, timeout: float) -> tuple[str, CheckTarget, list[Finding]]:
-    """Return the running node of this state directory. Raises NodeError if there is none."""
+    """Query the running node of a state directory. Return a title, the check target and findings. Raises NodeError."""
     import msgspec
 
     from palaver import settings as sources
@@ -113,9 +115,9 @@ def _running_node(state_dir: Path | None, timeout: float) -> tuple[str, CheckTar
     except msgspec.ValidationError as error:
         raise NodeError(f"{node.url}: {OLDER_RELEASE} ({error})") from None
     settings = settings_of_node(report.settings)
-    findings = [Finding(each) for each in report.remarks]
+    findings = [Finding(remark) for remark in report.remarks]
     # Earlier releases do not report health issues.
     if report.not_ready is not None and report.attention is None:
         findings.append(Finding(f"the node is not ready for clients: {report.not_ready} (/readyz)"))
-    subject = CheckTarget(settings, Path(settings.node.state_dir), RunningNode(report, node.get, node.url))
-    return f"node {report.pid} at {report.gateway}", subject, findings
+    target = CheckTarget(settings, Path(settings.node.state_dir), RunningNode(report, node.get, node.url))
+    return f"node {report.pid} at {report.gateway}", target, findings

@@ -1,4 +1,4 @@
-"""Durations in a readable format."""
+"""Parsing of durations in command-line options, such as 90s or 1h30m."""
 
 from __future__ import annotations
 
@@ -21,7 +21,7 @@ def seconds(text: str) -> float:
 
 
 def option_seconds(option: str, text: str) -> float:
-    """Return the seconds of a duration in an option. Raises BadParameter."""
+    """Parse the duration given for a command-line option, and return seconds. Raises BadParameter that names `option`."""
     try:
         return seconds(text)
     except ValueError as error:

@@ -11,11 +11,11 @@ from palaver.cli.stop_signals import process_stop
 
 def main(arguments: Sequence[str] | None = None) -> None:
     """Run the command line and exit with 0 (success), 1 (failure), or 2 (invalid arguments or settings)."""
-    told = sys.argv[1:] if arguments is None else arguments
-    if told and told[0] in ("dev", "serve"):
+    command_line = sys.argv[1:] if arguments is None else arguments
+    if command_line and command_line[0] in ("dev", "serve"):
         process_stop.install_handlers()  # a process with id 1 ignores these signals without a handler
         process_stop.ends_process = True
-    if told and told[0] == "serve":  # SIGHUP remains pending until the node can reload its settings
+    if command_line and command_line[0] == "serve":  # SIGHUP remains pending until the node can reload its settings
         signal.pthread_sigmask(signal.SIG_BLOCK, {signal.SIGHUP})
 
     try:

@@ -25,7 +25,7 @@ def force_leave(
     Example: palaver force-leave node-b
     """
     node = find_node(url, admin_token, state_dir)
-    found = node.post(member_path(member, "/force-leave"))
-    print_result(found, f"{member} is {found['status']}", json=json)
-    if found["status"] in ("alive", "unreachable"):
+    result = node.post(member_path(member, "/force-leave"))
+    print_result(result, f"{member} is {result['status']}", json=json)
+    if result["status"] in ("alive", "unreachable"):
         raise typer.Exit(EXIT_FAILED)

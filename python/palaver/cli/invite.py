@@ -75,23 +75,23 @@ def invite(
         return
     page = page or find_meeting_page(node)
     if listing:
-        found = [_with_link(each, page) for each in node.get(path)["invitations"]]
+        invitations = [_with_link(invitation, page) for invitation in node.get(path)["invitations"]]
         show(
             TableView(
-                found,
+                invitations,
                 INVITATION_COLUMNS,
-                [_row(each) for each in found],
-                remark="" if found else f"{room} has no invitation",
+                [_row(invitation) for invitation in invitations],
+                remark="" if invitations else f"{room} has no invitation",
             ),
             json=json,
         )
         return
-    wish = {"role": role, "ttlS": _parse_ttl(ttl), "uses": uses, "knock": knock, "name": name}
-    made = _with_link(node.post(path, wish), page)
+    request = {"role": role, "ttlS": _parse_ttl(ttl), "uses": uses, "knock": knock, "name": name}
+    created = _with_link(node.post(path, request), page)
     if json:
-        print_json(made)
+        print_json(created)
         return
-    print_text(made.get("link") or made["code"])
+    print_text(created.get("link") or created["code"])
     if page is None:
         print_error(
             "this node serves no meeting page: add the URL of your page with --page, or pass the code to a client "

@@ -5,7 +5,7 @@ from palaver.cli.options import Json, StateDir, Verbose
 from palaver.cli.output import print_result
 
 SECONDS = 310.0
-"""Timeout in seconds. cluster.leave_seconds is limited to 300."""
+"""Timeout for the leave request, in seconds: above the maximum of cluster.leave_seconds (300)."""
 
 
 def leave(
@@ -23,5 +23,5 @@ def leave(
     """
     node = find_node(url, admin_token, state_dir)
     node.timeout = SECONDS
-    found = node.post("/v1/cluster/leave")
-    print_result(found, f"left the cluster; members that confirmed the departure: {found['acknowledged']}", json=json)
+    result = node.post("/v1/cluster/leave")
+    print_result(result, f"left the cluster; members that confirmed the departure: {result['acknowledged']}", json=json)

@@ -36,32 +36,32 @@ def run_local_cluster(nodes: int) -> None:
         root = Path(stack.enter_context(tempfile.TemporaryDirectory(prefix="palaver-cluster-")))
         processes: list[subprocess.Popen[str]] = []
         stack.callback(_stop_nodes, processes)
-        _start_nodes(processes, root)
+        _start_node(processes, root)
         first = _read_announcement(processes[0])
         # The other nodes start in parallel, because each takes a second for its imports.
         for _ in range(nodes - 1):
-            _start_nodes(processes, root, "--join", first["gossip"])
-        welcomes = [first, *(_read_announcement(process) for process in processes[1:])]
+            _start_node(processes, root, "--join", first["gossip"])
+        infos = [first, *(_read_announcement(process) for process in processes[1:])]
         for process in processes:
             print_error(f"node {process.pid} runs")
         print_error(f"to join: palaver dev --join {first['gossip']}")
         if nodes > 1:
             print_error("a call across two nodes, which continues when you kill one of them:")
-            for welcome, participant in zip(welcomes, first["participants"], strict=False):
-                page = participant["link"].replace(first["http"], welcome["http"])
+            for info, participant in zip(infos, first["participants"], strict=False):
+                page = participant["link"].replace(first["http"], info["http"])
                 print_error(f"{participant['identity']}: {page}")
-            print_error(f"guests: {first['guests'].replace(first['http'], welcomes[-1]['http'])}")
+            print_error(f"guests: {first['guests'].replace(first['http'], infos[-1]['http'])}")
         node = find_node(None, None, root / "1")
         watch(lambda: members_view(node), 1.0, json=False)
 
 
 def _interrupt(number: int, frame: FrameType | None) -> NoReturn:
-    for each in (signal.SIGTERM, signal.SIGHUP):
-        signal.signal(each, signal.SIG_IGN)  # a second signal must not interrupt the cleanup
+    for signal_number in (signal.SIGTERM, signal.SIGHUP):
+        signal.signal(signal_number, signal.SIG_IGN)  # a second signal must not interrupt the cleanup
     raise KeyboardInterrupt
 
 
-def _start_nodes(processes: list[subprocess.Popen[str]], root: Path, *flags: str) -> None:
+def _start_node(processes: list[subprocess.Popen[str]], root: Path, *flags: str) -> None:
     number = len(processes) + 1
     directory = root / str(number)
     if number > 1:  # all nodes share the development key, so tokens are valid at each of them
@@ -80,12 +80,12 @@ def _start_nodes(processes: list[subprocess.Popen[str]], root: Path, *flags: str
 
 
 def _read_announcement(process: subprocess.Popen[str]) -> dict[str, Any]:
-    assert process.stdout is not None, "it was asked for"
+    assert process.stdout is not None, "stdout is a pipe"
     line = process.stdout.readline()
     if not line:
         raise StartError(f"node {process.pid} does not start; see above")
-    where: dict[str, Any] = json.loads(line)
-    return where
+    info: dict[str, Any] = json.loads(line)
+    return info
 
 
 def _stop_nodes(processes: list[subprocess.Popen[str]]) -> None:

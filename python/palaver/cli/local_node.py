@@ -1,7 +1,7 @@
-"""Connection to the node that a command queries: side port, admin token and timeout.
+"""Discovery of the node that a command queries, and a client for that node's admin API.
 
-A running node stores this information in its state directory, readable only by its owner, and removes it at the end. Commands of
-the same user on the same machine therefore need no options.
+A running node stores its side port's URL and its admin token in a private file of its state directory. Commands of the same user
+on the same machine therefore need no options.
 """
 
 from __future__ import annotations
@@ -29,15 +29,15 @@ log = logging.getLogger(__name__)
 
 CONNECTION_FILE: Final = "running.json"
 TIMEOUT_SECONDS: Final = 10.0
-"""Timeout for an answer, in seconds. Leaving the cluster can take longer, by up to cluster.leave_seconds."""
+"""Default timeout for a request to the admin API, in seconds."""
 NO_CLUSTER: Final = "the node is not in a cluster: start it with --join or cluster.enabled"
 OLDER_RELEASE: Final = (
     "the release of the node is too old for this command: update the node, or use the `palaver` of its release"
 )
 NO_SUCH_PATH: Final = "there is no such thing"
-"""Start of the error message for an unknown path of the admin API."""
+"""Start of the message with which the admin API answers an unknown path."""
 UNKNOWN_FIELD: Final = "unknown field"
-"""Part of the error message for an unknown parameter."""
+"""Text in the message with which the admin API rejects an unknown parameter."""
 _NO_CHECK_TIME: Final = ssl.VerifyFlags(0x200000)
 """X509_V_FLAG_NO_CHECK_TIME in OpenSSL's x509_vfy.h."""
 
@@ -62,14 +62,14 @@ AdminToken = Annotated[
 
 
 class NodeError(PalaverError):
-    """Error for a node that is unreachable or refuses a request."""
+    """A command cannot find or reach its node, or the node refuses the request."""
 
 
 @contextmanager
 def store_connection_info(
     directory: str, http: str, token: str, certificate: str = "", gateway: str = ""
 ) -> Iterator[Callable[[str, str], None]]:
-    """Store the connection information while the context is active. `token` is empty for a node without an admin API.
+    """Keep running.json in the state directory while the context is active. `token` is empty without an admin API.
 
     `gateway` is the URL for clients, and `certificate` the PEM certificate of the side port, or empty. The context provides a
     function that must be called with the new certificate and token after each reload.
@@ -78,19 +78,19 @@ def store_connection_info(
 
     path = Path(directory) / CONNECTION_FILE
 
-    def leave(certificate: str, token: str) -> None:
-        note = {"pid": os.getpid(), "http": http, "adminToken": token, "certificate": certificate}
-        write_private(path, json.dumps(note | {"gateway": gateway}).encode())
+    def write_info(certificate: str, token: str) -> None:
+        info = {"pid": os.getpid(), "http": http, "adminToken": token, "certificate": certificate}
+        write_private(path, json.dumps(info | {"gateway": gateway}).encode())
 
     def renew(certificate: str, token: str) -> None:
         try:
-            leave(certificate, token)
+            write_info(certificate, token)
         except SettingsError as error:
             log.warning(
                 "commands on this machine may not know the new certificate or admin token of the side port: %s", error
             )
 
-    leave(certificate, token)
+    write_info(certificate, token)
     try:
         yield renew
     finally:
@@ -99,14 +99,14 @@ def store_connection_info(
 
 
 def find_node(url: str | None, token: str | None, state_dir: Path | None) -> LocalNode:
-    """Return the node to query. Raises NodeError, SettingsError."""
+    """Return a client for the node given by --url and --admin-token, or else by the state directory. Raises NodeError."""
     from palaver import settings
 
     if url is not None and token is not None:
         return LocalNode(url, token)
     directory = settings.state_dir(state_dir, environ=os.environ)
-    if (noted := find_admin_node(directory, url, token)) is not None:
-        return noted
+    if (node := find_admin_node(directory, url, token)) is not None:
+        return node
     if url is not None:
         raise NodeError(f"{url} requires an admin token (--admin-token or PALAVER_ADMIN_TOKEN)")
     raise missing_node_error(
@@ -115,20 +115,20 @@ def find_node(url: str | None, token: str | None, state_dir: Path | None) -> Loc
 
 
 def missing_node_error(directory: Path, advice: str) -> NodeError:
-    """Return the error for a state directory without connection information. `advice` applies if no node is running there."""
+    """Return the error for a state directory without running.json. Includes `advice` if no node has locked the directory."""
     from palaver.doctor.system_processes import locker_of
     from palaver.node.state_lock import LOCK_FILE
 
-    if (keeper := locker_of(directory / LOCK_FILE)) is not None:
+    if (lock_holder := locker_of(directory / LOCK_FILE)) is not None:
         return NodeError(
-            f"the node with the state directory {directory}, {keeper}, is still starting or has no admin API: set "
+            f"the node with the state directory {directory}, {lock_holder}, is still starting or has no admin API: set "
             "http.admin_token, and restart the node"
         )
     return NodeError(f"no node runs with the state directory {directory}: {advice}")
 
 
 def find_admin_node(directory: Path, url: str | None = None, token: str | None = None) -> LocalNode | None:
-    """Return the first of the `running_nodes` with an admin API, or the one with this URL."""
+    """Return the first running node of a state directory that has an admin API and, if given, the side port `url`."""
     for node in running_nodes(directory, token):
         if node.has_token and (url is None or side_port(url) == node.url):
             return node
@@ -141,7 +141,7 @@ def find_gateway_url(directory: Path) -> str | None:
 
 
 def running_nodes(directory: Path, token: str | None = None) -> Iterator[LocalNode]:
-    """Yield the running nodes of a state directory: one, or each of its workers. Raises NodeError if it is not accessible."""
+    """Yield a client for each running node or worker of a state directory. Raises NodeError if permissions are missing."""
     for info in _running_connection_infos(directory):
         yield LocalNode(info["http"], token or info["adminToken"], info.get("certificate", ""))
 
@@ -154,13 +154,13 @@ def _running_connection_infos(directory: Path) -> Iterator[dict[str, Any]]:
 
 
 class LocalNode:
-    """Client for the side port of one node."""
+    """Blocking HTTP client for the admin API and the health checks of one node."""
 
     def __init__(self, url: str, token: str, certificate: str = "") -> None:
-        """`certificate` is the known PEM certificate of the node, or empty."""
+        """`certificate` is the PEM certificate to pin for the side port. Empty: verify with the system's authorities."""
         self.url = side_port(url)
         self.timeout = TIMEOUT_SECONDS
-        """Timeout for an answer, in seconds."""
+        """Timeout of each request, in seconds."""
         self._token = token
         self._certificate = certificate
 
@@ -188,7 +188,7 @@ class LocalNode:
         return self._call("DELETE", path)
 
     def pages(self, path: str, **query: object) -> Iterator[Any]:
-        """Yield all pages of a list."""
+        """Request a paginated list of the admin API, and yield its pages."""
         cursor = ""
         while True:
             page = self.get(path, limit=1000, cursor=cursor, **query)
@@ -197,17 +197,17 @@ class LocalNode:
                 return
 
     def members(self, with_rooms: bool = False) -> list[dict[str, Any]]:
-        """Return all members. `with_rooms` adds the number of rooms that each of them owns, if it answers."""
-        found = [member for page in self.pages("/v1/cluster/members") for member in page["members"]]
+        """Return all cluster members. `with_rooms` adds the number of rooms that each member owns (None without a response)."""
+        members = [member for page in self.pages("/v1/cluster/members") for member in page["members"]]
         if with_rooms:
-            rooms = {each["id"]: each["total"] for each in self._room_counts()}
-            return [{**each, "rooms": rooms.get(each["nodeId"])} for each in found]
-        return found
+            rooms = {node["id"]: node["total"] for node in self._room_counts()}
+            return [{**member, "rooms": rooms.get(member["nodeId"])} for member in members]
+        return members
 
     def _room_counts(self) -> list[dict[str, Any]]:
         try:
-            found: list[dict[str, Any]] = self.get("/v1/rooms", cluster="true", limit=1).get("nodes", [])
-            return found
+            counts: list[dict[str, Any]] = self.get("/v1/rooms", cluster="true", limit=1).get("nodes", [])
+            return counts
         except NodeError:  # earlier releases only list their own rooms
             return []
 
@@ -217,8 +217,8 @@ class LocalNode:
         admin = Admin(self.url, self._token, self.timeout, self._tls_context())
         try:
             return admin.call(method, path.removeprefix("/v1/"), body)
-        except AdminUnreachable as silent:
-            raise NodeError(f"{self.url} does not answer: {_no_answer_reason(silent.cause)}") from None
+        except AdminUnreachable as unreachable:
+            raise NodeError(f"{self.url} does not answer: {_no_answer_reason(unreachable.cause)}") from None
         except AdminError as refused:
             raise NodeError(f"{self.url}: {self._refusal_reason(refused, path)}") from None
         except ValueError as error:
@@ -265,7 +265,7 @@ def member_path(member: str, rest: str = "") -> str:
 
 
 def _no_answer_reason(error: Exception) -> str:
-    """Return the reason why there was no valid answer."""
+    """Describe a connection error for the user, with advice for common TLS mistakes."""
     match reason := getattr(error, "reason", None) or error:
         case ssl.SSLCertVerificationError():
             return (
@@ -281,12 +281,12 @@ def _no_answer_reason(error: Exception) -> str:
 
 def _read_connection_info(path: Path) -> dict[str, Any]:
     try:
-        note = json.loads(path.read_bytes())
+        info = json.loads(path.read_bytes())
     except PermissionError as error:
         raise NodeError(f"{path}: {error.strerror}; run the command as the user of the node (sudo -u …)") from None
     except (OSError, ValueError):
         return {}
-    return note if isinstance(note, dict) and {"pid", "http", "adminToken"} <= note.keys() else {}
+    return info if isinstance(info, dict) and {"pid", "http", "adminToken"} <= info.keys() else {}
 
 
 def _is_running(pid: int) -> bool:

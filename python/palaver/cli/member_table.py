@@ -15,31 +15,31 @@ OPTIONAL_COLUMNS = ("id", "zone", "rooms", "heard", "address", "sessions", "rtt"
 
 def sorted_by_name(members: Iterable[Mapping[str, Any]]) -> list[Mapping[str, Any]]:
     """Return the members sorted by name, with the queried node first."""
-    return sorted(members, key=lambda one: (not one["self"], one["name"], one["nodeId"]))
+    return sorted(members, key=lambda member: (not member["self"], member["name"], member["nodeId"]))
 
 
 def member_rows(members: Iterable[Mapping[str, Any]]) -> list[tuple[str, ...]]:
     """Return a table row for each member, in the same order."""
-    return [_row(one) for one in members]
+    return [_row(member) for member in members]
 
 
-def _row(one: Mapping[str, Any]) -> tuple[str, ...]:
-    status = one["status"]
-    if one["status"] == "alive" and one["suspected"]:
+def _row(member: Mapping[str, Any]) -> tuple[str, ...]:
+    status = member["status"]
+    if member["status"] == "alive" and member["suspected"]:
         status = "alive?"  # only the queried node misses answers of this member
-    if one["draining"]:
+    if member["draining"]:
         status += ", draining"
-    heard, rtt, rooms = one.get("heardS"), one.get("rttMs"), one.get("rooms")
+    silence, rtt, rooms = member.get("heardS"), member.get("rttMs"), member.get("rooms")
     return (
-        (one["name"] or "-") + (" (this)" if one["self"] else ""),
+        (member["name"] or "-") + (" (this)" if member["self"] else ""),
         status,
-        one.get("address") or "-",
-        "/".join(filter(None, (one["region"], one["zone"]))) or "-",
-        f"{one['load'] / 10:.1f} %",
-        str(one["sessions"]),
+        member.get("address") or "-",
+        "/".join(filter(None, (member["region"], member["zone"]))) or "-",
+        f"{member['load'] / 10:.1f} %",
+        str(member["sessions"]),
         "-" if rtt is None else f"{rtt:.1f} ms",
-        "-" if heard is None else f"{heard:.1f} s ago",
-        one["nodeId"],
+        "-" if silence is None else f"{silence:.1f} s ago",
+        member["nodeId"],
         "-" if rooms is None else str(rooms),
     )
 

@@ -34,9 +34,9 @@ def members(
 
 
 def members_view(node: LocalNode) -> TableView:
-    """Return the members in the view of a node."""
-    view, found = node.get("/v1/cluster"), sorted_by_name(node.members(with_rooms=True))
+    """Query a node for the cluster's members, and return them as a table."""
+    view, member_list = node.get("/v1/cluster"), sorted_by_name(node.members(with_rooms=True))
     title = f"{view['cluster']}, as {view['name']} sees it: {view['members']} take part"
-    end = "is banned from" if view["state"] == "banned" else "has left"
-    remark = "" if found else f"this node {end} its cluster, and has no members to show"
-    return TableView(found, MEMBER_COLUMNS, member_rows(found), title, remark=remark)
+    verb = "is banned from" if view["state"] == "banned" else "has left"
+    remark = "" if member_list else f"this node {verb} its cluster, and has no members to show"
+    return TableView(member_list, MEMBER_COLUMNS, member_rows(member_list), title, remark=remark)

@@ -45,5 +45,5 @@ def monitor(
 
 def _format_event(event: dict[str, Any]) -> str:
     clock = time.strftime("%H:%M:%S", time.localtime(event["time"]))
-    facts = " ".join(f"{name}={value}" for name, value in event["facts"].items() if value is not None)
-    return f"{clock}  {event['kind']:<18} {facts}".rstrip()
+    details = " ".join(f"{name}={value}" for name, value in event["facts"].items() if value is not None)
+    return f"{clock}  {event['kind']:<18} {details}".rstrip()

@@ -26,6 +26,7 @@ INSTALL: Final = Path(palaver.__file__).parents[2] / "tools/install.py"
 
 
 def is_core_complete() -> bool:
+    """Return whether the native core was built with the load generator and the simulator."""
     from palaver.core import CoreError, simulation_scenarios
 
     try:
@@ -36,9 +37,9 @@ def is_core_complete() -> bool:
 
 
 def ensure_complete_core() -> None:
-    """Ensure that the core is complete. A build takes some minutes, and then this process restarts itself.
+    """Build the load generator and the simulator if the native core lacks them, and then restart this process.
 
-    Without a source tree, the core itself reports at its first use what to do.
+    Does nothing outside of a source tree, where the core raises an explanatory error on first use.
     """
     if is_core_complete() or not INSTALL.exists():
         return
@@ -53,7 +54,7 @@ def ensure_complete_core() -> None:
 
 
 def can_be_built(media: MediaSettings) -> bool:
-    """Return whether this source tree lacks the native engine, and could build it for a node that wants it."""
+    """Return whether the settings prefer the native media engine, the engine is missing, and this source tree can build it."""
     if not media.embedded or media.engine != "auto" or not INSTALL.exists() or shutil.which("cargo") is None:
         return False
     try:
@@ -64,7 +65,7 @@ def can_be_built(media: MediaSettings) -> bool:
 
 
 def build_in_background() -> None:
-    """Build the engine with low priority until this process ends. The next process continues the build."""
+    """Start a low-priority build of the native media engine. The build stops with this process, and resumes on the next call."""
     build = subprocess.Popen(
         [sys.executable, INSTALL, sys.prefix, "--core", "engine", "--behind"],
         stdin=subprocess.PIPE,  # the end of this pipe tells the build that this process has ended

@@ -21,9 +21,9 @@ if TYPE_CHECKING:
 GARBAGE_THRESHOLDS: Final = (10_000, 10, 20)
 """Number of new objects before a collection of the youngest generation, and ratios for the older ones (gc.set_threshold)."""
 LARGE_BYTES: Final = 64 * 1024
-"""Size from which freed memory blocks are returned to the system, in bytes. The largest blocks are parts of the rooms' logs."""
+"""Size from which malloc uses mmap, so that freed blocks return to the system, in bytes. Matters for rooms' event logs."""
 M_MMAP_THRESHOLD: Final = -3
-"""Parameter of mallopt(3)."""
+"""Number of the mallopt(3) parameter that sets the mmap threshold."""
 
 
 def run_node(
@@ -59,13 +59,13 @@ def run_node(
     raise_file_limit()
     release_free_memory()
 
-    async def live() -> None:
-        loop, life = asyncio.get_running_loop(), asyncio.current_task()
-        assert life is not None, "this runs in one"
-        process_stop.set_listener(lambda _: loop.call_soon_threadsafe(life.cancel))
+    async def run() -> None:
+        loop, main_task = asyncio.get_running_loop(), asyncio.current_task()
+        assert main_task is not None, "a coroutine of the runner has a task"
+        process_stop.set_listener(lambda _: loop.call_soon_threadsafe(main_task.cancel))
         await StateLock.of(Path(settings.node.state_dir)).wait_and_acquire()
         node = SignalingNode(settings, source, worker)
-        beats = asyncio.create_task(manager.send_heartbeat(lambda: status_line(node)), name="service manager")
+        heartbeat_task = asyncio.create_task(manager.send_heartbeat(lambda: status_line(node)), name="service manager")
         collect_garbage_rarely()
         try:
             try:
@@ -101,12 +101,12 @@ def run_node(
         finally:
             process_stop.set_listener(None)
             await node.close()
-            beats.cancel()
+            heartbeat_task.cancel()
 
     process_stop.install_handlers()
     with asyncio.Runner(loop_factory=uvloop.new_event_loop) as runner:
         try:
-            runner.run(live())
+            runner.run(run())
         except asyncio.CancelledError:  # the node was stopped during its start
             if not process_stop.urgency:
                 raise
@@ -141,26 +141,26 @@ def raise_file_limit() -> None:
     """Raise the limit for open files to the hard limit, because each client needs a file descriptor."""
     import resource
 
-    _, most = resource.getrlimit(resource.RLIMIT_NOFILE)
-    resource.setrlimit(resource.RLIMIT_NOFILE, (most, most))
+    _, hard_limit = resource.getrlimit(resource.RLIMIT_NOFILE)
+    resource.setrlimit(resource.RLIMIT_NOFILE, (hard_limit, hard_limit))
 
 
 def gossip_information(node: SignalingNode) -> dict[str, str]:
     """Return the node's cluster address for --json, or an empty dict without a cluster."""
     if node.cluster is None:
         return {}
-    way = "nats" if node.settings.cluster.nats else "gossip"
-    return {way: node.cluster.address, "nodeId": node.cluster.node_id}
+    transport = "nats" if node.settings.cluster.nats else "gossip"
+    return {transport: node.cluster.address, "nodeId": node.cluster.node_id}
 
 
 def gateway_url(settings: Settings, address: tuple[str, int]) -> str:
-    """Return the URL of a gateway with this bound address."""
+    """Return the URL at which local clients reach a gateway that is bound to `address`."""
     scheme = "wss" if settings.gateway.tls_certificate else "ws"
     return f"{scheme}://{local_address(address)}{settings.gateway.path}"
 
 
 def side_port_url(settings: Settings, address: tuple[str, int]) -> str:
-    """Return the URL of a side port with this bound address."""
+    """Return the URL at which local clients reach a side port that is bound to `address`."""
     return f"{'https' if settings.http.tls_certificate else 'http'}://{local_address(address)}"
 
 

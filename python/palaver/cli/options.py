@@ -13,12 +13,12 @@ if TYPE_CHECKING:
 
 
 class Verbosity:
-    """State of --verbose, for the error handling in palaver.cli.app."""
+    """Process-wide flag that --verbose sets, so that `palaver.cli.app` prints tracebacks of errors."""
 
     tracebacks = False
 
 
-def _remember(value: bool) -> bool:
+def _enable_tracebacks(value: bool) -> bool:
     Verbosity.tracebacks = Verbosity.tracebacks or value
     return value
 
@@ -31,7 +31,10 @@ def without_surplus(value: str | None) -> str | None:
 
 
 Verbose = Annotated[
-    bool, typer.Option("--verbose", "-v", help="Show tracebacks; for a node, log at debug level.", callback=_remember)
+    bool,
+    typer.Option(
+        "--verbose", "-v", help="Show tracebacks; for a node, log at debug level.", callback=_enable_tracebacks
+    ),
 ]
 Json = Annotated[bool, typer.Option("--json", help="Print one line of JSON instead of text.")]
 Watch = Annotated[bool, typer.Option("--watch", "-w", help="Refresh the output continuously until Ctrl-C.")]
@@ -84,11 +87,11 @@ def overrides(
 
     result = []
     for assignment in assignments or ():
-        path, found, value = assignment.partition("=")
-        if not found:
+        path, has_value, value = assignment.partition("=")
+        if not has_value:
             raise typer.BadParameter(f"{assignment!r} is not GROUP.NAME=VALUE", param_hint="--set")
         result.append(Override("--set", path.strip(), value))
-    named: tuple[tuple[str, str, object], ...] = (
+    flags: tuple[tuple[str, str, object], ...] = (
         ("--host", "gateway.host", host),
         ("--host", "http.host", host),
         ("--port", "gateway.port", port),
@@ -99,5 +102,5 @@ def overrides(
         ("--join", "cluster.seeds", list(join) if join else None),
         ("--verbose", "log.level", "debug" if verbose else None),
     )
-    result += [Override(flag, path, value) for flag, path, value in named if value is not None]
+    result += [Override(flag, path, value) for flag, path, value in flags if value is not None]
     return result

@@ -44,7 +44,7 @@ def pause_output(seconds: float) -> None:
 
 
 def is_drawable() -> bool:
-    """Return whether stdout is a terminal that can overwrite text."""
+    """Return whether stdout is a terminal with cursor control, which a live table needs."""
     return sys.stdout.isatty() and os.environ.get("TERM", "").lower() not in ("dumb", "unknown")
 
 

@@ -12,7 +12,7 @@ import typer
 from palaver.cli.local_node import NodeError, find_gateway_url
 
 
-def _address(text: str) -> str:
+def _parse_ip_address(text: str) -> str:
     try:
         return str(ip_address(text))
     except ValueError:
@@ -24,7 +24,7 @@ Addresses = Annotated[
     typer.Option(
         "--address",
         metavar="IP",
-        parser=_address,
+        parser=_parse_ip_address,
         help="Local IP address for media. Repeatable. Default: all suitable addresses.",
     ),
 ]
@@ -40,7 +40,7 @@ GatewayUrl = Annotated[
 
 
 def find_gateway(url: str | None, state_dir: Path | None) -> str:
-    """Return the URL of the gateway to join."""
+    """Return the gateway URL: `url` if given, else that of the node running with the state directory, else the default."""
     import os
 
     from palaver import settings
@@ -63,10 +63,10 @@ def development_token(room: str, identity: str, state_dir: Path | None, **grants
     return mint(key_id, secret, identity=identity, room=room, ttl_seconds=86_400, grants=grants, now=time.time())
 
 
-def run_participant(work: Coroutine[Any, Any, None], url: str, is_ours: bool) -> None:
-    """Run a coroutine to its end. Raises NodeError with advice for common errors.
+def run_participant(work: Coroutine[Any, Any, None], url: str, is_dev_token: bool) -> None:
+    """Run the coroutine of a participant on uvloop. Raises NodeError with advice for common connection errors.
 
-    `is_ours` says that the token was signed with the development key (`development_token`).
+    `is_dev_token` means that the token was signed with the development key (`development_token`).
     """
     import asyncio
 
@@ -78,7 +78,7 @@ def run_participant(work: Coroutine[Any, Any, None], url: str, is_ours: bool) ->
         except Exception as error:
             # If there are several errors, report only the first one.
             first = error.exceptions[0] if isinstance(error, ExceptionGroup) else error
-            if (advice := _advice(first, url, is_ours)) is not None:
+            if (advice := _advice(first, url, is_dev_token)) is not None:
                 raise NodeError(advice) from first
             raise first from first.__cause__
 
@@ -93,13 +93,13 @@ def handle_signals(stop: Callable[[], object], terminate: Callable[[], object] |
     loop.add_signal_handler(signal.SIGTERM, terminate or stop)
 
 
-def _advice(error: Exception, url: str, is_ours: bool) -> str | None:
-    """Return advice for the two most common errors of a first attempt, or None."""
+def _advice(error: Exception, url: str, is_dev_token: bool) -> str | None:
+    """Return advice for a refused connection or a rejected development token, or None for other errors."""
     from palaver.client import ClientError, RequestRefused
 
     if isinstance(error, ClientError) and isinstance(error.__cause__, ConnectionRefusedError):
         return f"no server listens at {url}: start a node with `palaver dev`, or select one with --url"
-    if is_ours and isinstance(error, RequestRefused) and error.reason == "token_invalid":
+    if is_dev_token and isinstance(error, RequestRefused) and error.reason == "token_invalid":
         return (
             f"{url} rejects the development key of this state directory, which only `palaver dev` accepts: for "
             "other nodes, pass a token from `palaver token --config` with --token"

@@ -1,4 +1,4 @@
-"""Names in the form that the protocol requires (protocol.md § 1)."""
+"""Validation of room names and identities from the command line (docs/protocol.md § 1)."""
 
 from __future__ import annotations
 
@@ -10,7 +10,7 @@ from palaver.protocol.types import Name
 
 
 def protocol_name(option: str, text: str) -> str:
-    """Return the text in NFC, because a terminal may send NFD. Raises BadParameter for an invalid name."""
+    """Return a room name or identity in Unicode NFC, as a terminal may send NFD. Raises BadParameter if it is invalid."""
     message = "must be 1 to 128 characters, without control characters"
     text = in_nfc(text)
     if broken_rule(text) is not None:

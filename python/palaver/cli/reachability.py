@@ -21,16 +21,16 @@ def reachability(
     Example: palaver reachability
     """
     node = find_node(url, admin_token, state_dir)
-    found = node.get("/v1/cluster/reachability")
+    report = node.get("/v1/cluster/reachability")
     if json:
-        print_json(found)
+        print_json(report)
     else:
-        names = {one["nodeId"]: one["name"] for one in node.members()}
-        for finding in found["findings"]:
+        names = {entry["nodeId"]: entry["name"] for entry in node.members()}
+        for finding in report["findings"]:
             print_text(finding)
         for kind in ("suspected", "unreachable", "dead"):
-            for member in found[kind]:
+            for member in report[kind]:
                 print_text(f"  {kind:<12} {names.get(member) or '-'}  {member}")
-    alone = found["members"] == 1 and found["seeds"] in ("asking", "silent")
-    if found["unreachable"] or found["suspected"] or found["partitionSuspected"] or alone:
+    alone = report["members"] == 1 and report["seeds"] in ("asking", "silent")
+    if report["unreachable"] or report["suspected"] or report["partitionSuspected"] or alone:
         raise typer.Exit(EXIT_FAILED)

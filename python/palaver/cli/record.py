@@ -93,7 +93,7 @@ def record(
         handle_signals(recorder.stop, partial(recorder.stop, goes_on_elsewhere=for_node))
         await recorder.run(room, seconds)
 
-    run_participant(live(), url, is_ours=token is None)
+    run_participant(live(), url, is_dev_token=token is None)
 
 
 class Reporter:

@@ -1,3 +1,5 @@
+"""Command `palaver rooms`: tables of the cluster's rooms and of one room's participants."""
+
 from __future__ import annotations
 
 import time
@@ -41,34 +43,34 @@ def rooms(
         raise typer.BadParameter("a room's name has 1 to 128 characters", param_hint="NAME")
     node = find_node(url, admin_token, state_dir)
 
-    def look() -> TableView:
+    def query() -> TableView:
         return _all_rooms(node) if name is None else _one_room(node, name)
 
     if watch:
-        show_live(look, every, json=json)
+        show_live(query, every, json=json)
     else:
-        show(look(), json=json)
+        show(query(), json=json)
 
 
 def _all_rooms(node: LocalNode) -> TableView:
     pages = list(node.pages("/v1/rooms", cluster="true"))
-    found = [room for page in pages for room in page["rooms"]]
+    room_list = [room for page in pages for room in page["rooms"]]
     nodes = pages[-1].get("nodes", ())
-    silent = {each["id"]: each["name"] or each["id"] for page in pages for each in page.get("silent", ())}
+    unresponsive = {member["id"]: member["name"] or member["id"] for page in pages for member in page.get("silent", ())}
     remarks = []
-    if silent:
+    if unresponsive:
         remarks.append(
-            f"{', '.join(silent.values())} did not answer: rooms that no other node has taken over are not shown"
+            f"{', '.join(unresponsive.values())} did not answer: rooms that no other node has taken over are not shown"
         )
-    if not found:
+    if not room_list:
         remarks.append("no room is open")
     if not nodes:
         remarks.append("this node is not in a cluster, so only its own rooms are shown")
     return TableView(
-        found,
+        room_list,
         ROOM_COLUMNS,
-        [room_row(room) for room in found],
-        title=f"{len(found)} rooms at {len(nodes) or 1} nodes",
+        [room_row(room) for room in room_list],
+        title=f"{len(room_list)} rooms at {len(nodes) or 1} nodes",
         remark="; ".join(remarks),
     )
 
@@ -76,9 +78,12 @@ def _all_rooms(node: LocalNode) -> TableView:
 def _one_room(node: LocalNode, name: str) -> TableView:
     path = f"/v1/rooms/{quote(name, safe='')}"
     room = node.get(path)
-    people = [each for page in node.pages(f"{path}/participants") for each in page["participants"]]
+    participants = [participant for page in node.pages(f"{path}/participants") for participant in page["participants"]]
     return TableView(
-        {**room, "people": people}, PARTICIPANT_COLUMNS, [participant_row(each) for each in people], head=headline(room)
+        {**room, "people": participants},
+        PARTICIPANT_COLUMNS,
+        [participant_row(participant) for participant in participants],
+        head=headline(room),
     )
 
 
@@ -108,32 +113,33 @@ def room_row(room: Mapping[str, Any]) -> tuple[str, ...]:
     )
 
 
-def participant_row(person: Mapping[str, Any]) -> tuple[str, ...]:
-    is_here = person["state"] == "joined"
+def participant_row(participant: Mapping[str, Any]) -> tuple[str, ...]:
+    is_connected = participant["state"] == "joined"
     return (
-        person["identity"],
-        person["role"] + (", hidden" if person.get("hidden") else ""),
-        _node_name(person.get("node")) if is_here else "none now",
-        person.get("name") or "-",
-        person["peer"],
+        participant["identity"],
+        participant["role"] + (", hidden" if participant.get("hidden") else ""),
+        _node_name(participant.get("node")) if is_connected else "none now",
+        participant.get("name") or "-",
+        participant["peer"],
     )
 
 
 def headline(room: Mapping[str, Any]) -> str:
-    words = (
+    """Return the summary line above a room's participants: occupancy, schedule, owner, successor and lock."""
+    parts = (
         [f"{room['id']}: {_participant_count(room)} in it"]
         if not _is_unopened(room)
         else [f"{room['id']}: not opened yet"]
     )
     if "prepared" in room:
-        words.append(_schedule(room["prepared"]))
+        parts.append(_schedule(room["prepared"]))
     if "node" in room:
-        words.append(f"owned by {_node_name(room['node'])} since {_format_time(room['since'])}, term {room['term']}")
+        parts.append(f"owned by {_node_name(room['node'])} since {_format_time(room['since'])}, term {room['term']}")
         successor = room.get("successor")
-        words.append("copied to nobody" if successor is None else f"copied to {_node_name(successor)}")
+        parts.append("copied to nobody" if successor is None else f"copied to {_node_name(successor)}")
     if room["locked"]:
-        words.append("locked")
-    return "; ".join(words)
+        parts.append("locked")
+    return "; ".join(parts)
 
 
 def _is_unopened(room: Mapping[str, Any]) -> bool:
@@ -142,11 +148,11 @@ def _is_unopened(room: Mapping[str, Any]) -> bool:
 
 def _schedule(prepared: Mapping[str, Any]) -> str:
     """Return the scheduled start and end of a prepared room."""
-    said = ((what, prepared.get(f"{what}At")) for what in ("opens", "ends"))
+    times = ((what, prepared.get(f"{what}At")) for what in ("opens", "ends"))
     return ", ".join(
         [
             "prepared",
-            *(f"{what} {time.strftime('%Y-%m-%d %H:%M', time.localtime(when))}" for what, when in said if when),
+            *(f"{what} {time.strftime('%Y-%m-%d %H:%M', time.localtime(when))}" for what, when in times if when),
         ]
     )
 
@@ -154,8 +160,8 @@ def _schedule(prepared: Mapping[str, Any]) -> str:
 def _participant_count(room: Mapping[str, Any]) -> str:
     if _is_unopened(room):
         return "prepared"
-    away = room.get("suspended", 0)
-    return f"{room['participants']}" + (f" ({away} away)" if away else "")
+    suspended = room.get("suspended", 0)
+    return f"{room['participants']}" + (f" ({suspended} away)" if suspended else "")
 
 
 def _node_name(node: Mapping[str, Any] | None) -> str:

@@ -28,16 +28,16 @@ def rtt(
     """
     node = find_node(url, admin_token, state_dir)
     if member is not None:
-        found = [node.get(member_path(member, "/rtt"))]
+        times = [node.get(member_path(member, "/rtt"))]
     else:
-        found = [
-            {name: one[name] for name in ("nodeId", "name", "rttMs") if name in one}
-            for one in node.members()
-            if not one["self"]
+        times = [
+            {name: entry[name] for name in ("nodeId", "name", "rttMs") if name in entry}
+            for entry in node.members()
+            if not entry["self"]
         ]
     if json:
-        print_json(found[0] if member is not None else found)
+        print_json(times[0] if member is not None else times)
         return
-    for one in found:
-        time = one.get("rttMs")
-        print_text(f"{'-' if time is None else f'{time:.3f} ms':>12}  {one['name'] or '-'}  {one['nodeId']}")
+    for entry in times:
+        time = entry.get("rttMs")
+        print_text(f"{'-' if time is None else f'{time:.3f} ms':>12}  {entry['name'] or '-'}  {entry['nodeId']}")

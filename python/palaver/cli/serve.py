@@ -1,3 +1,5 @@
+"""Command `palaver serve`: a production node, or the supervisor of several workers."""
+
 from __future__ import annotations
 
 import os
@@ -43,7 +45,7 @@ def serve(
     verbose: Verbose = False,
     worker: Annotated[str | None, typer.Option(hidden=True)] = None,
 ) -> None:
-    """Run a node with real settings.
+    """Run a node for production.
 
     Settings come from the file, the environment and the options, in ascending order of priority. SIGTERM or Ctrl-C first moves
     the clients to other nodes; a second signal ends the node immediately. SIGHUP reloads the settings. With --workers, several
@@ -75,10 +77,10 @@ def serve(
         workers=workers,
         verbose=verbose,
     )
-    me = receive_invitation(parse_worker(worker)) if worker is not None else None
-    if me is not None:
+    this_worker = receive_invitation(parse_worker(worker)) if worker is not None else None
+    if this_worker is not None:
         process_stop.handle_supervisor_signals()
-    listeners = inherited_sockets(os.environ) if me is None else open_sockets(me.listeners)
+    listeners = inherited_sockets(os.environ) if this_worker is None else open_sockets(this_worker.listeners)
 
     def source() -> Settings:
         settings = sources.load(config, environ=os.environ, overrides=flags, state=state_dir)
@@ -91,34 +93,36 @@ def serve(
         name = settings.node.name or socket.gethostname()
         settings = replace(settings, node=replace(settings.node, name=name, state_dir=str(directory)))
         settings = with_socket_address(listeners, settings)
-        return settings if me is None else worker_settings(settings, me)
+        return settings if this_worker is None else worker_settings(settings, this_worker)
 
     settings = source()
-    if me is None and settings.gateway.workers > 1:
-        told = [sys.executable, "-m", "palaver.cli", *sys.argv[1:], *([] if json else ["--json"])]
-        sys.exit(supervise(settings, told, lambda nodes: _banner(nodes, json), listeners))
+    if this_worker is None and settings.gateway.workers > 1:
+        command = [sys.executable, "-m", "palaver.cli", *sys.argv[1:], *([] if json else ["--json"])]
+        sys.exit(supervise(settings, command, lambda nodes: _print_workers(nodes, json), listeners))
 
     def announce(node: SignalingNode) -> None:
         gateway = gateway_url(settings, node.gateway_address)
         http = side_port_url(settings, node.http_address)
         if json:
-            own = {}
-            if me is not None:
+            own_gateway = {}
+            if this_worker is not None:
                 host, _ = node.gateway_address
-                own = {"ownGateway": gateway_url(settings, (host, me.own_ports[me.number - 1]))}
-            place = {} if me is not None and me.invitation else gossip_information(node)
-            print_json({"gateway": gateway, **own, "http": http, **place})
-            if me is not None:
+                own_gateway = {
+                    "ownGateway": gateway_url(settings, (host, this_worker.own_ports[this_worker.number - 1]))
+                }
+            cluster_address = {} if this_worker is not None and this_worker.invitation else gossip_information(node)
+            print_json({"gateway": gateway, **own_gateway, "http": http, **cluster_address})
+            if this_worker is not None:
                 end_with_supervisor()
         else:
-            others = "".join(f", {way} {where}" for way, where in gossip_information(node).items() if way != "nodeId")
+            others = "".join(f", {key} {value}" for key, value in gossip_information(node).items() if key != "nodeId")
             print_error(f"palaver: clients {gateway}, side port {http}{others}")
 
-    again = sources.Source(source, () if config is None else (config,))
-    run_node(settings, announce, again, me, listeners)
+    reload_source = sources.Source(source, () if config is None else (config,))
+    run_node(settings, announce, reload_source, this_worker, listeners)
 
 
-def _banner(nodes: list[dict[str, Any]], json: bool) -> None:
+def _print_workers(nodes: list[dict[str, Any]], json: bool) -> None:
     """Print the addresses of all workers."""
     gateway = nodes[0]["gateway"]
     if json:
@@ -127,5 +131,5 @@ def _banner(nodes: list[dict[str, Any]], json: bool) -> None:
     print_error(f"palaver: clients {gateway}, {len(nodes)} workers")
     for node in nodes:
         gossip = f", gossip {node['gossip']}" if "gossip" in node else ""
-        where = f"port of its own {node['ownGateway']}, side port {node['http']}{gossip}"
-        print_error(f"palaver: worker {node['worker']}: process {node['pid']}, {where}")
+        addresses = f"port of its own {node['ownGateway']}, side port {node['http']}{gossip}"
+        print_error(f"palaver: worker {node['worker']}: process {node['pid']}, {addresses}")

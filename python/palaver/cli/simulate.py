@@ -1,3 +1,5 @@
+"""Command `palaver simulate`: runs a fault scenario in the deterministic cluster simulator."""
+
 from __future__ import annotations
 
 import os
@@ -99,43 +101,43 @@ def simulate(
     with Progress(console=Console(stderr=True), transient=True, disable=is_hidden) as bar:
         task = bar.add_task(scenario, total=1.0)
         try:
-            figures = run(text, nodes, seed, rules=rules, progress=lambda share: bar.update(task, completed=share))
+            results = run(text, nodes, seed, rules=rules, progress=lambda share: bar.update(task, completed=share))
         except ArgumentError as error:
             raise typer.BadParameter(str(error)) from None
     if plot is not None:
         from palaver.cli.simulation_plot import simulation_plot
 
         try:
-            plot.write_text(simulation_plot(figures), "utf-8")
+            plot.write_text(simulation_plot(results), "utf-8")
         except OSError as error:
             raise typer.BadParameter(f"{plot} cannot be written: {error}", param_hint="--plot") from None
     if json:
-        print_json(figures)
+        print_json(results)
     else:
-        typer.echo(f"{figures['title']}: {figures['nodes']} nodes, seed {figures['seed']}, rules of {figures['rules']}")
-        Console().print(results_table(figures))
-    if not all(met for *_, met in figures["bars"]) and rules == "palaver":
+        typer.echo(f"{results['title']}: {results['nodes']} nodes, seed {results['seed']}, rules of {results['rules']}")
+        Console().print(results_table(results))
+    if not all(met for *_, met in results["bars"]) and rules == "palaver":
         raise typer.Exit(EXIT_FAILED)
 
 
-def results_table(figures: dict[str, Any]) -> Table:
+def results_table(results: dict[str, Any]) -> Table:
     """Return a table of the results, with their units, meanings, and the limits of the scenario."""
     from rich.table import Table
 
-    shown = Table()
+    table = Table()
     for heading in ("measure", "value", "at most", "met", "meaning"):
         right = heading in ("value", "at most")
-        shown.add_column(heading, justify="right" if right else "left", no_wrap=heading != "meaning")
-    bars = {name: (at_most, met) for name, at_most, _, met in figures["bars"]}
-    for name in sorted({*figures["measures"], *bars}):
-        value = figures["measures"].get(name)
+        table.add_column(heading, justify="right" if right else "left", no_wrap=heading != "meaning")
+    bars = {name: (at_most, met) for name, at_most, _, met in results["bars"]}
+    for name in sorted({*results["measures"], *bars}):
+        value = results["measures"].get(name)
         at_most, met = bars.get(name, (None, None))
         unit, meaning = MEASURES.get(name, ("", ""))
-        shown.add_row(
+        table.add_row(
             name,
             "-" if value is None else f"{value:,.3f}".rstrip("0").rstrip(".") + f" {unit}".rstrip(),
             "" if at_most is None else f"{at_most:g} {unit}".rstrip(),
             "" if met is None else ("yes" if met else "NO"),
             meaning,
         )
-    return shown
+    return table

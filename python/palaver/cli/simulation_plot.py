@@ -1,4 +1,4 @@
-"""Plots of a simulation: spread of information, and number of members that nodes see, over time."""
+"""SVG plots of a cluster simulation: how many members the nodes see, and how fast a rumour spreads."""
 
 from __future__ import annotations
 
@@ -12,7 +12,7 @@ MAX_POINTS: Final = 100
 
 
 def simulation_plot(figures: dict[str, Any]) -> str:
-    """Return an SVG document with two plots."""
+    """Return an SVG document that plots view sizes over time and, if measured, the spread of a rumour."""
     samples = thin_out(figures["samples"])
     spread = thin_out(figures["spread"])
     name = f"{figures['title']}: {figures['nodes']} nodes, seed {figures['seed']}, rules of {figures['rules']}"
@@ -36,6 +36,7 @@ def simulation_plot(figures: dict[str, Any]) -> str:
 
 
 def thin_out(points: Sequence[Any]) -> list[Any]:
+    """Return about MAX_POINTS evenly spaced points of a curve, including the last one."""
     step = max(1, -(-len(points) // MAX_POINTS))
     return [*points[::step], *points[-1:]]
 

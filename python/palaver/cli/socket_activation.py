@@ -19,7 +19,7 @@ FIRST_DESCRIPTOR: Final = 3
 
 
 def inherited_sockets(environ: MutableMapping[str, str]) -> list[socket.socket]:
-    """Return the sockets, and remove their variables from the environment. Raises StartError if one does not listen."""
+    """Return the listening sockets that systemd has passed, and remove LISTEN_* from `environ`. Raises StartError."""
     count, process = environ.pop("LISTEN_FDS", ""), environ.pop("LISTEN_PID", "")
     environ.pop("LISTEN_FDNAMES", None)
     if process != str(os.getpid()) or not count.isdecimal():
@@ -28,27 +28,27 @@ def inherited_sockets(environ: MutableMapping[str, str]) -> list[socket.socket]:
 
 
 def open_sockets(descriptors: Iterable[int]) -> list[socket.socket]:
-    """Return the sockets with these descriptors. Raises StartError for a socket that does not listen."""
+    """Wrap inherited file descriptors in socket objects. Raises StartError if one is not a listening TCP socket."""
     sockets = []
-    for each in descriptors:
+    for descriptor in descriptors:
         try:
-            given = socket.socket(fileno=each)
-            listens = given.family in (socket.AF_INET, socket.AF_INET6)
-            listens = listens and bool(given.getsockopt(socket.SOL_SOCKET, socket.SO_ACCEPTCONN))
+            inherited = socket.socket(fileno=descriptor)
+            listens = inherited.family in (socket.AF_INET, socket.AF_INET6)
+            listens = listens and bool(inherited.getsockopt(socket.SOL_SOCKET, socket.SO_ACCEPTCONN))
         except OSError:
             listens = False
         if not listens:
             raise StartError(
-                f"the inherited file descriptor {each} is not a listening TCP socket: check ListenStream= and "
+                f"the inherited file descriptor {descriptor} is not a listening TCP socket: check ListenStream= and "
                 "Accept= in the unit of the socket"
             )
-        given.set_inheritable(False)
-        sockets.append(given)
+        inherited.set_inheritable(False)
+        sockets.append(inherited)
     return sockets
 
 
 def with_socket_address(sockets: Sequence[socket.socket], settings: Settings) -> Settings:
-    """Return the settings with the address of the sockets as gateway.host."""
+    """Return the settings with gateway.host set to the address of the first inherited socket, if there is one."""
     if not sockets:
         return settings
     return replace(settings, gateway=replace(settings.gateway, host=sockets[0].getsockname()[0]))

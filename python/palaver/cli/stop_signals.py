@@ -19,33 +19,35 @@ SUPERVISOR_SIGNALS: Final = {GRACEFUL: signal.SIGUSR1, IMMEDIATE: signal.SIGUSR2
 """Signals from a supervisor to its workers, by urgency."""
 
 Listener = Callable[[int], object]
-"""Function that is called with the urgency, in the main thread, between any two instructions."""
+"""Callback for a stop request, with its urgency. Runs as a signal handler: in the main thread, between any two bytecodes."""
 
 
 class StopSignals:
+    """Escalation of stop signals: the first requests a graceful shutdown, and each further one raises the urgency."""
+
     def __init__(self) -> None:
         self.ends_process = False
-        """Whether the process exists only to run the node."""
+        """Whether the process only runs a node, so that `exit_process` may end it. Set for `palaver dev` and `serve`."""
         self.urgency = 0
         self._signals = 0
         self._listener: Listener = _end_process
 
     def install_handlers(self) -> None:
-        """Install the handlers. Each further signal is more urgent. The handlers remain until the end of the process."""
-        for each in (signal.SIGTERM, signal.SIGINT):
-            signal.signal(each, lambda *_: self._count_signal())
+        """Handle SIGTERM and SIGINT for the rest of the process's life."""
+        for number in (signal.SIGTERM, signal.SIGINT):
+            signal.signal(number, lambda *_: self._count_signal())
 
     def handle_supervisor_signals(self) -> None:
-        """Handle signals of the supervisor. A signal of the service manager and one of the supervisor count as one stop."""
+        """Accept stop requests from the supervisor. Each has a fixed urgency, which an additional SIGTERM does not raise."""
         signal.signal(SUPERVISOR_SIGNALS[GRACEFUL], lambda *_: self._request_stop(GRACEFUL))
         signal.signal(SUPERVISOR_SIGNALS[IMMEDIATE], lambda *_: self._request_stop(IMMEDIATE))
 
     def set_listener(self, listener: Listener | None) -> None:
-        """Set the function that handles the next signals. None: end the process."""
+        """Set the callback for stop requests. With None, a stop request ends the process immediately."""
         self._listener = listener or _end_process
 
     def exit_process(self) -> None:
-        """End the process if it exists only for the node. A normal exit would wait for threads with unfinished DNS requests."""
+        """Exit at once if `ends_process` is set. A normal exit would wait for threads with unfinished DNS requests."""
         if self.ends_process:
             with suppress(OSError):  # nobody reads stdout any more
                 sys.stdout.flush()
@@ -66,4 +68,4 @@ def _end_process(urgency: int) -> None:
 
 
 process_stop: Final = StopSignals()
-"""Signal handling of this process."""
+"""The only StopSignals instance, because signal handlers are process-wide."""

@@ -17,7 +17,7 @@ if TYPE_CHECKING:
 RoleName = Literal["owner", "moderator", "presenter", "participant", "observer"]
 """Copy of palaver.protocol.types.Role, which is slow to import."""
 GRANT_VALUES: Final = {"true": True, "false": False, "null": None}
-"""Allowed values of a grant. The node silently ignores other values of `chaos` and `diag`."""
+"""Values that --grant accepts for Boolean grants. Checked here, because the node silently ignores other values."""
 
 
 def token(
@@ -67,14 +67,14 @@ def token(
         now=now,
     )
     claims = _verify_token(minted, auth, now)
-    told = {
+    result = {
         "token": minted,
         "identity": claims.identity,
         "room": claims.grants.room,
         "role": claims.role,
         "expiresAt": int(claims.expires_at),
     }
-    print_result(told, minted, json=json)
+    print_result(result, minted, json=json)
 
 
 def signing_settings(
@@ -96,27 +96,29 @@ def signing_settings(
     return auth, *signing_key(auth, key, option)
 
 
-def signing_key(auth: AuthSettings, wanted: str | None, option: str = "--key") -> tuple[str, str]:
+def signing_key(auth: AuthSettings, requested_id: str | None, option: str = "--key") -> tuple[str, str]:
     """Return the id and the secret of the signing key. Raises BadParameter if the choice is ambiguous or invalid."""
     from palaver.settings.keys import is_pem, strip_secret
 
     signing = {key_id: strip_secret(text) for key_id, text in auth.keys.items() if not is_pem(text)}
-    if wanted is None and len(signing) == 1:
+    if requested_id is None and len(signing) == 1:
         return next(iter(signing.items()))
-    if wanted in signing:
-        return wanted, signing[wanted]
-    if wanted in auth.keys:
-        raise typer.BadParameter(f"{wanted} is a public key, which cannot sign", param_hint=option)
+    if requested_id in signing:
+        return requested_id, signing[requested_id]
+    if requested_id in auth.keys:
+        raise typer.BadParameter(f"{requested_id} is a public key, which cannot sign", param_hint=option)
     if not signing:
         raise typer.BadParameter("auth.keys contains no secret that can sign", param_hint="--config")
-    what = f"there is no key {wanted}" if wanted else "there are several keys"
+    what = f"there is no key {requested_id}" if requested_id else "there are several keys"
     raise typer.BadParameter(f"{what}; choose one of {', '.join(signing)}", param_hint=option)
 
 
-def _parse_ttl(text: str, longest: float) -> int:
+def _parse_ttl(text: str, max_seconds: float) -> int:
     ttl = int(option_seconds("--ttl", text))
-    if not 0 < ttl <= longest:
-        raise typer.BadParameter(f"must be above 0 and at most auth.max_ttl_seconds, {longest:g} s", param_hint="--ttl")
+    if not 0 < ttl <= max_seconds:
+        raise typer.BadParameter(
+            f"must be above 0 and at most auth.max_ttl_seconds, {max_seconds:g} s", param_hint="--ttl"
+        )
     return ttl
 
 
@@ -130,14 +132,16 @@ def _parse_grants(texts: Iterable[str]) -> dict[str, Any]:
     known = {field.encode_name for field in fields(Grants)} - {"room"}
     grants: dict[str, Any] = {}
     for text in texts:
-        name, found, value = text.partition("=")
-        if name not in known or not found:
-            near = difflib.get_close_matches(name, known, n=1)
-            hint = f"did you mean {near[0]}?" if near and near[0] != name else "it must be NAME=VALUE"
+        name, has_value, value = text.partition("=")
+        if name not in known or not has_value:
+            suggestions = difflib.get_close_matches(name, known, n=1)
+            hint = (
+                f"did you mean {suggestions[0]}?" if suggestions and suggestions[0] != name else "it must be NAME=VALUE"
+            )
             names = ", ".join(sorted(known))
             raise typer.BadParameter(f"{text!r}: {hint} (names: {names})", param_hint="--grant")
         if name == "canPublishSources":
-            grants[name] = [each.strip() for each in value.split(",")] if value else []
+            grants[name] = [source.strip() for source in value.split(",")] if value else []
             continue
         if value not in GRANT_VALUES:
             raise typer.BadParameter(f"{text!r}: must be true or false", param_hint="--grant")

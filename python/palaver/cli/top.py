@@ -14,7 +14,7 @@ from palaver.cli.view import TableView, show, watch
 
 ALWAYS_SHOWN = ("sent", "received", "sent_bytes", "received_bytes", "probes")
 GAUGES = frozenset({"connections"})
-"""Values among the counters that are levels, for which a rate makes no sense."""
+"""Names in the diagnostics counters that are gauges, for which no rate is shown."""
 
 
 def top(
@@ -36,31 +36,31 @@ def top(
       palaver top --once --json
     """
     node = find_node(url, admin_token, state_dir)
-    before, then = node.get("/v1/cluster/diagnostics")["counters"], time.monotonic()
+    before, measured_at = node.get("/v1/cluster/diagnostics")["counters"], time.monotonic()
 
-    def look() -> TableView:
-        nonlocal before, then
-        pause_output(max(0.0, then + every - time.monotonic()))  # also before the first view
+    def query() -> TableView:
+        nonlocal before, measured_at
+        pause_output(max(0.0, measured_at + every - time.monotonic()))  # also before the first view
         counts, now = node.get("/v1/cluster/diagnostics")["counters"], time.monotonic()
         rates = {
-            name: round((value - before.get(name, 0)) / (now - then), 2)
+            name: round((value - before.get(name, 0)) / (now - measured_at), 2)
             for name, value in counts.items()
             if name not in GAUGES
         }
-        before, then = counts, now
-        members = sorted(node.members(with_rooms=True), key=lambda one: -one["load"])
+        before, measured_at = counts, now
+        members = sorted(node.members(with_rooms=True), key=lambda member: -member["load"])
         return TableView(
             {"perSecond": rates, "members": members}, MEMBER_COLUMNS, member_rows(members), head=headline(rates)
         )
 
     if once:
-        show(look(), json=json)
+        show(query(), json=json)
     else:
-        watch(look, every, json=json)
+        watch(query, every, json=json)
 
 
 def headline(rates: Mapping[str, float]) -> str:
-    """Return the rates in one line. Those that are always shown come first, to keep their position."""
+    """Format the rates per second as one line, with ALWAYS_SHOWN first so that their positions are stable."""
     others = sorted(name for name, rate in rates.items() if rate and name not in ALWAYS_SHOWN)
-    words = [f"{name.replace('_', ' ')} {rates.get(name, 0):g}" for name in (*ALWAYS_SHOWN, *others)]
-    return "per second: " + ", ".join(words)
+    parts = [f"{name.replace('_', ' ')} {rates.get(name, 0):g}" for name in (*ALWAYS_SHOWN, *others)]
+    return "per second: " + ", ".join(parts)

@@ -1,4 +1,4 @@
-"""Output of information about a running node, once or repeatedly."""
+"""Printing of a table from the admin API: as JSON, as plain text, or live on a terminal."""
 
 from __future__ import annotations
 
@@ -17,16 +17,18 @@ if TYPE_CHECKING:
 
 
 class TableView(NamedTuple):
+    """Result of a command that prints a table, with the data for both JSON and text output."""
+
     value: Any
-    """Data for --json."""
+    """Data that --json prints in place of the table."""
     columns: TableLayout
     rows: Sequence[Row]
     title: str = ""
-    """Title of a live table."""
+    """Title above the table on a terminal. Omitted in pipes."""
     head: str = ""
-    """Line above the table in all formats."""
+    """Summary line above the table, both on a terminal and in pipes."""
     remark: str = ""
-    """Sentence about missing information."""
+    """Note for stderr, such as why the table is empty or incomplete."""
 
     def plain(self) -> str:
         """Return text for pipes. Headings are omitted if there are no rows."""
@@ -34,7 +36,7 @@ class TableView(NamedTuple):
         return "\n".join(filter(None, (printable(self.head), table)))
 
     def rich(self, width: int, lines: int | None = None) -> Group:
-        """Return the view for a terminal of this size."""
+        """Return a renderable for a terminal of `width` columns and, if given, `lines` rows."""
         from rich.console import Group
         from rich.text import Text
 
@@ -57,19 +59,19 @@ def show(view: TableView, *, json: bool) -> None:
         print_error(f"palaver: {printable(view.remark)}")
 
 
-def watch(look: Callable[[], TableView], every: float, *, json: bool) -> None:
-    """Show a new view every `every` seconds until Ctrl-C: a live table on a terminal, otherwise one view after the other."""
+def watch(query: Callable[[], TableView], every: float, *, json: bool) -> None:
+    """Call `query` and print the result every `every` seconds until Ctrl-C. On a terminal, the table is redrawn in place."""
     try:
         if json or not is_drawable():
             while True:
-                view = look()
+                view = query()
                 print_result(view.value, view.plain() + "\n", json=json)
                 pause_output(every)
         from rich.live import Live
 
         with Live(auto_refresh=False) as live:
             while True:
-                view = look()
+                view = query()
                 width, lines = live.console.size
                 live.update(view.rich(width, lines - 1), refresh=True)
                 time.sleep(every)

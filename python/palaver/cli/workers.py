@@ -35,7 +35,7 @@ from palaver.settings.workers import GOSSIP_HOST, gossip_port, rulings_file, sid
 log = logging.getLogger(__name__)
 
 MIN_RESTART_SECONDS: Final = 0.5
-"""Delay before a worker is restarted, in seconds. Doubles each time unless the worker has run for CALM seconds."""
+"""Initial delay before a crashed worker is restarted, in seconds. Doubles until a worker runs for STABLE_SECONDS."""
 MAX_RESTART_SECONDS: Final = 30.0
 STABLE_SECONDS: Final = 60.0
 STACK_DUMP_SECONDS: Final = 5.0
@@ -43,7 +43,7 @@ STACK_DUMP_SECONDS: Final = 5.0
 
 
 class WorkerFailed(PalaverError):
-    """Error for a worker that did not start. The worker has already logged the reason."""
+    """A worker exited during its start. The worker has already logged the reason."""
 
     def __init__(self, number: int, code: int) -> None:
         super().__init__(f"worker {number} did not start")
@@ -77,76 +77,81 @@ def supervise(
 
 
 def _workers(settings: Settings, listeners: Sequence[socket.socket], stack: ExitStack) -> list[Worker]:
-    """Return the data for each worker. Ports and sockets remain reserved until the stack is closed."""
+    """Reserve ports and create sockets for all workers, and return each worker's share. `stack` releases them."""
     gateway, http, cluster = settings.gateway, settings.http, settings.cluster
     numbers = range(1, gateway.workers + 1)
-    given = tuple(each.fileno() for each in listeners)
-    shared = listeners[0].getsockname()[1] if given else reserve_port(stack, "gateway", gateway.host, gateway.port)
-    own = tuple(reserve_port(stack, "gateway", gateway.host, worker_port(settings, each)) for each in numbers)
-    side = tuple(reserve_port(stack, "http", http.host, side_port(settings, each)) for each in numbers)
+    descriptors = tuple(listener.fileno() for listener in listeners)
+    shared = (
+        listeners[0].getsockname()[1] if descriptors else reserve_port(stack, "gateway", gateway.host, gateway.port)
+    )
+    own = tuple(reserve_port(stack, "gateway", gateway.host, worker_port(settings, number)) for number in numbers)
+    side = tuple(reserve_port(stack, "http", http.host, side_port(settings, number)) for number in numbers)
     if cluster.enabled:
-        gossip = tuple(reserve_gossip_port(stack, cluster.host, gossip_port(cluster, each)) for each in numbers)
+        gossip = tuple(reserve_gossip_port(stack, cluster.host, gossip_port(cluster, number)) for number in numbers)
         invitations = [""] * gateway.workers
     else:
         gossip = tuple(reserve_gossip_port(stack, GOSSIP_HOST, 0) for _ in numbers)
         addresses = [f"{GOSSIP_HOST}:{port}" for port in gossip]
-        invitations = [each.token() for each in invite_founding_nodes(cluster.name, addresses)]
-    told = zip(numbers, invitations, _worker_inboxes(gateway.workers, stack), strict=True)
-    return [Worker(each, shared, own, side, gossip, invitation, inboxes, given) for each, invitation, inboxes in told]
+        invitations = [invitation.token() for invitation in invite_founding_nodes(cluster.name, addresses)]
+    per_worker = zip(numbers, invitations, _worker_inboxes(gateway.workers, stack), strict=True)
+    return [
+        Worker(number, shared, own, side, gossip, invitation, inboxes, descriptors)
+        for number, invitation, inboxes in per_worker
+    ]
 
 
 MAX_TRIES: Final = 32
-"""Maximum number of ports to try for gossip, because the system does not check that a port is free for both UDP and TCP."""
+"""Maximum number of free TCP ports to try for gossip until one is also free for UDP."""
 
 
 def reserve_port(stack: ExitStack, settings: str, host: str, port: int) -> int:
-    """Reserve a TCP port from these settings for several listeners, and return it. 0 selects a free port.
+    """Bind a TCP port without listening, so that it stays free for restarting workers. Return the port; 0 picks one.
 
-    Raises StartError if another program uses the port.
+    `settings` is the group of settings that an error message names. Raises StartError if another program uses the port.
     """
     try:
-        found = socket.getaddrinfo(host, port, type=socket.SOCK_STREAM, flags=socket.AI_PASSIVE)
-        for family, address in dict.fromkeys((each[0], each[4]) for each in found):
+        addresses = socket.getaddrinfo(host, port, type=socket.SOCK_STREAM, flags=socket.AI_PASSIVE)
+        for family, address in dict.fromkeys((entry[0], entry[4]) for entry in addresses):
             # First bind without SO_REUSEPORT. Otherwise, the workers of another palaver could share the port.
             open_listener(family, (address[0], port, *address[2:])).close()
-            keeper = stack.enter_context(socket.socket(family, socket.SOCK_STREAM))
-            keeper.setsockopt(socket.SOL_SOCKET, socket.SO_REUSEPORT, 1)
+            placeholder = stack.enter_context(socket.socket(family, socket.SOCK_STREAM))
+            placeholder.setsockopt(socket.SOL_SOCKET, socket.SO_REUSEPORT, 1)
             if family == socket.AF_INET6:
-                keeper.setsockopt(socket.IPPROTO_IPV6, socket.IPV6_V6ONLY, not is_dual_stack(family, address))
-            keeper.bind((address[0], port, *address[2:]))
-            port = keeper.getsockname()[1]
+                placeholder.setsockopt(socket.IPPROTO_IPV6, socket.IPV6_V6ONLY, not is_dual_stack(family, address))
+            placeholder.bind((address[0], port, *address[2:]))
+            port = placeholder.getsockname()[1]
     except OSError as error:
         raise StartError(explain_bind_error(settings, host, port, error)) from error
     return port
 
 
 def reserve_gossip_port(stack: ExitStack, host: str, port: int) -> int:
-    """Reserve a port for the gossip of one node at an IP address, and return it. 0 selects a free port.
+    """Reserve the gossip port of one worker at an IP address, and return the port; 0 picks a free one.
 
     The port must be free for TCP and UDP, but only TCP is reserved: a second UDP socket would receive packets of the first.
     """
     family = socket.AF_INET6 if ipaddress.ip_address(host).version == 6 else socket.AF_INET
-    for left in reversed(range(MAX_TRIES)):
+    for remaining_tries in reversed(range(MAX_TRIES)):
         with ExitStack() as attempt:
-            keeper = attempt.enter_context(socket.socket(family, socket.SOCK_STREAM))
+            placeholder = attempt.enter_context(socket.socket(family, socket.SOCK_STREAM))
             # The listener of the gossip uses the same option.
-            keeper.setsockopt(socket.SOL_SOCKET, socket.SO_REUSEADDR, 1)
+            placeholder.setsockopt(socket.SOL_SOCKET, socket.SO_REUSEADDR, 1)
             try:
-                keeper.bind((host, port))
-                found: int = keeper.getsockname()[1]
+                placeholder.bind((host, port))
+                bound_port: int = placeholder.getsockname()[1]
                 with socket.socket(family, socket.SOCK_DGRAM) as datagrams:
-                    datagrams.bind((host, found))
+                    datagrams.bind((host, bound_port))
             except OSError as error:
-                if port or not left or error.errno != errno.EADDRINUSE:
+                if port or not remaining_tries or error.errno != errno.EADDRINUSE:
                     raise StartError(explain_bind_error("cluster", host, port, error)) from error
                 continue
             stack.push(attempt.pop_all())
-            return found
+            return bound_port
     raise AssertionError("the last attempt returns or raises")
 
 
 def _worker_inboxes(count: int, stack: ExitStack) -> Iterator[tuple[int, ...]]:
-    """Yield the sockets for each worker: the receiving end of its own inbox, and the sending ends of the others."""
+    """Yield each worker's sockets for handing over clients: the read end of its own inbox, the write ends of the others."""
     pairs = [socket.socketpair(socket.AF_UNIX, socket.SOCK_SEQPACKET) for _ in range(count)]
     for reads, writes in pairs:
         stack.enter_context(reads)
@@ -156,11 +161,17 @@ def _worker_inboxes(count: int, stack: ExitStack) -> Iterator[tuple[int, ...]]:
 
 
 MESSAGE_SECONDS: Final = 10.0
+"""Interval in which a supervisor expects a watchdog notification from each worker, in seconds."""
 MAX_MISSED_MESSAGES: Final = 3
-"""Number of consecutive missing messages after which a worker counts as hanging. A pause of the machine counts as one."""
+"""Number of consecutive missed watchdog notifications after which a worker counts as stalled. A suspended machine misses one."""
 
 
 class WorkerWatchdog:
+    """Detector of a stalled worker: an sd_notify socket that receives the worker's heartbeats, as systemd would.
+
+    Start the worker with the variables in `environ`, and await `wait_for_stall` once the worker is ready.
+    """
+
     def __init__(self, tick_seconds: float = MESSAGE_SECONDS) -> None:
         self._tick = tick_seconds
         self._socket = socket.socket(socket.AF_UNIX, socket.SOCK_DGRAM)
@@ -174,7 +185,7 @@ class WorkerWatchdog:
         return {"NOTIFY_SOCKET": f"@{address[1:].decode()}", "WATCHDOG_USEC": str(int(self._tick * 1e6))}
 
     async def wait_for_stall(self) -> None:
-        """Wait until the process has sent no message for too long."""
+        """Return when the worker has missed MAX_MISSED_MESSAGES notifications in a row."""
         loop, missed = asyncio.get_running_loop(), 0
         while missed < MAX_MISSED_MESSAGES:
             try:
@@ -204,8 +215,8 @@ class _Supervisor:
         self._announce = announce
         self._processes: dict[int, Process] = {}
         self._starting: dict[int, bool] = {}
-        """Starting workers by number, with a flag whether they must reload the settings afterwards."""
-        self._watches = {worker.number: WorkerWatchdog() for worker in workers}
+        """Numbers of the workers that are still starting, mapped to whether a SIGHUP is pending for the worker."""
+        self._watchdogs = {worker.number: WorkerWatchdog() for worker in workers}
         self._stopping = asyncio.Event()
 
     async def run(self) -> int:
@@ -213,10 +224,10 @@ class _Supervisor:
         process_stop.set_listener(lambda urgency: loop.call_soon_threadsafe(self._stop, urgency))
         loop.add_signal_handler(signal.SIGHUP, self._reload)
         signal.pthread_sigmask(signal.SIG_UNBLOCK, {signal.SIGHUP})
-        beats = asyncio.create_task(self._manager.send_heartbeat(self._status_line), name="service manager")
+        heartbeat_task = asyncio.create_task(self._manager.send_heartbeat(self._status_line), name="service manager")
         try:
             starts = await asyncio.gather(*map(self._start, self._workers), return_exceptions=True)
-            failed = [each for each in starts if isinstance(each, BaseException)]
+            failed = [result for result in starts if isinstance(result, BaseException)]
             if failed and not self._stopping.is_set():
                 self._send_signal(signal.SIGTERM)
                 await asyncio.gather(*(process.wait() for process in self._processes.values()))
@@ -224,13 +235,13 @@ class _Supervisor:
                     return failed[0].code
                 raise failed[0]
             if not failed:
-                self._announce([each for each in starts if isinstance(each, dict)])
+                self._announce([result for result in starts if isinstance(result, dict)])
                 self._manager.ready()
             await asyncio.gather(*map(self._keep_running, self._workers))
             return 0
         finally:
-            beats.cancel()
-            for watch in self._watches.values():
+            heartbeat_task.cancel()
+            for watch in self._watchdogs.values():
                 watch.close()
             process_stop.set_listener(None)
             for process in self._processes.values():
@@ -239,7 +250,7 @@ class _Supervisor:
                     await process.wait()
 
     async def _start(self, worker: Worker) -> dict[str, Any]:
-        """Start a worker and return its output when it is ready. Raises WorkerFailed."""
+        """Start a worker, and return its number, pid and addresses once it is ready. Raises WorkerFailed."""
         self._starting[worker.number] = False
         process = self._processes[worker.number] = await asyncio.create_subprocess_exec(
             *self._command,
@@ -249,20 +260,20 @@ class _Supervisor:
             stdin=asyncio.subprocess.PIPE,
             stdout=asyncio.subprocess.PIPE,
             pass_fds=(*worker.inboxes, *worker.listeners),
-            env=os.environ | self._watches[worker.number].environ,
+            env=os.environ | self._watchdogs[worker.number].environ,
             start_new_session=True,  # Ctrl-C must only reach the supervisor, which notifies the workers
         )
         if self._stopping.is_set():  # the shutdown began during the start
             process.kill()
-        assert process.stdin is not None and process.stdout is not None, "they were asked for"
+        assert process.stdin is not None and process.stdout is not None, "stdin and stdout are pipes"
         process.stdin.write(f"{worker.invitation}\n".encode())
         line = await process.stdout.readline()
         if not line:
             raise WorkerFailed(worker.number, await process.wait())
         if self._starting.pop(worker.number):
             process.send_signal(signal.SIGHUP)
-        where: dict[str, Any] = json.loads(line)
-        return {"worker": worker.number, "pid": process.pid, **where}
+        addresses: dict[str, Any] = json.loads(line)
+        return {"worker": worker.number, "pid": process.pid, **addresses}
 
     async def _keep_running(self, worker: Worker) -> None:
         """Restart a worker whenever it ends, until the shutdown."""
@@ -274,8 +285,8 @@ class _Supervisor:
                 return
             if loop.time() - began >= STABLE_SECONDS:
                 wait = MIN_RESTART_SECONDS
-            facts = {"worker": worker.number, "code": code, "againInSeconds": wait}
-            log.error("a worker has ended; the other workers continue its rooms", extra=facts)
+            fields = {"worker": worker.number, "code": code, "againInSeconds": wait}
+            log.error("a worker has ended; the other workers continue its rooms", extra=fields)
             try:
                 async with asyncio.timeout(wait):
                     await self._stopping.wait()
@@ -284,24 +295,25 @@ class _Supervisor:
                 wait = min(MAX_RESTART_SECONDS, 2 * wait)
             began = loop.time()
             try:
-                where = await self._start(worker)
+                addresses = await self._start(worker)
             except WorkerFailed:
                 continue
             except OSError as error:  # no free process, or the program is missing during an upgrade
                 log.error("a worker cannot be started: %s", error, extra={"worker": worker.number})
                 continue
             log.warning(
-                "a worker has been replaced and accepts clients", extra={"worker": worker.number, "pid": where["pid"]}
+                "a worker has been replaced and accepts clients",
+                extra={"worker": worker.number, "pid": addresses["pid"]},
             )
 
     async def _wait_for_exit(self, worker: Worker) -> int:
         """Wait for the end of a worker and return its exit code. Kill the worker if its event loop hangs."""
         process = self._processes[worker.number]
         ended = asyncio.create_task(process.wait(), name=f"end of worker {worker.number}")
-        hangs = asyncio.create_task(
-            self._watches[worker.number].wait_for_stall(), name=f"watch of worker {worker.number}"
+        stalled = asyncio.create_task(
+            self._watchdogs[worker.number].wait_for_stall(), name=f"watch of worker {worker.number}"
         )
-        await asyncio.wait({ended, hangs}, return_when=asyncio.FIRST_COMPLETED)
+        await asyncio.wait({ended, stalled}, return_when=asyncio.FIRST_COMPLETED)
         if not ended.done():
             log.error(
                 "a worker does not respond, and is terminated", extra={"worker": worker.number, "pid": process.pid}
@@ -310,7 +322,7 @@ class _Supervisor:
             await asyncio.wait({ended}, timeout=STACK_DUMP_SECONDS)
         if not ended.done():
             process.kill()
-        hangs.cancel()
+        stalled.cancel()
         return await ended
 
     def _reload(self) -> None:
@@ -330,9 +342,8 @@ class _Supervisor:
         self._send_signal(SUPERVISOR_SIGNALS.get(urgency, signal.SIGKILL))
 
     def _status_line(self) -> str:
-        """Return the status line for the service manager."""
-        lives = sum(process.returncode is None for process in self._processes.values())
-        return f"workers: {lives} of {len(self._workers)}"
+        running = sum(process.returncode is None for process in self._processes.values())
+        return f"workers: {running} of {len(self._workers)}"
 
     def _send_signal(self, number: signal.Signals) -> None:
         for process in self._processes.values():
@@ -341,26 +352,26 @@ class _Supervisor:
 
 
 def _worker_argument(worker: Worker) -> str:
-    """Return the data of a worker for its command line, without secrets."""
+    """Encode a worker's number, ports and descriptors as the value of --worker. The secret invitation is omitted."""
     lists = (worker.own_ports, worker.side_ports, worker.gossip_ports, worker.inboxes, worker.listeners)
-    return ":".join((str(worker.number), str(worker.port), *(",".join(map(str, each)) for each in lists)))
+    return ":".join((str(worker.number), str(worker.port), *(",".join(map(str, numbers)) for numbers in lists)))
 
 
 def parse_worker(text: str) -> Worker:
-    """Parse the data of a worker from its command line."""
+    """Decode the value of --worker, which `_worker_argument` has encoded."""
     number, port, *lists = text.split(":")
-    own, side, *more = (tuple(map(int, filter(None, each.split(",")))) for each in lists)
+    own, side, *more = (tuple(map(int, filter(None, numbers.split(",")))) for numbers in lists)
     gossip, inboxes, listeners = (*more, (), (), ())[:3]  # supervisors of earlier releases send fewer lists
     return Worker(int(number), int(port), own, side, gossip, inboxes=inboxes, listeners=listeners)
 
 
 def receive_invitation(worker: Worker) -> Worker:
-    """Return the worker with its invitation, which the supervisor sends first."""
+    """Return the worker with its cluster invitation, read from the first line of stdin."""
     return replace(worker, invitation=sys.stdin.readline().strip())
 
 
 def end_with_supervisor() -> None:
-    """Stop this worker as by SIGTERM when the supervisor has ended. Must be called on the event loop."""
+    """Raise SIGTERM in this worker when stdin closes, which means that the supervisor has ended. Needs a running event loop."""
     loop = asyncio.get_running_loop()
 
     def readable() -> None:

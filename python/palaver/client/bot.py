@@ -28,7 +28,7 @@ from palaver.rtc.patterns import TestPicture, TestTone
 
 Mode = Literal["media", "p2p"]
 CALL_KINDS: Final[dict[Mode, Literal["node", "p2p"]]] = {"media": "node", "p2p": "p2p"}
-"""Kinds of calls by their names in the protocol."""
+"""Value of the protocol's `call` parameter for each mode of a bot."""
 Report = Callable[[str, Mapping[str, Any]], None]
 """Function called with the name and details of each reported event; see `Bot`."""
 
@@ -36,15 +36,16 @@ PROGRESS_SECONDS = 10.0
 
 
 class Bot:
-    """Automated participant, which runs once.
+    """Automated participant that sends test media and receives all other participants. `run` can be called once.
 
-    Reports: joined, sending, watching, unwatched, recording, peerJoined, peerLeft, reconnecting, resumed, rejoined,
-    connection, problem, progress, left.
+    `report` receives these events: joined, sending, watching, unwatched, recording, peerJoined, peerLeft,
+    reconnecting, resumed, rejoined, connection, problem, progress, left.
 
     `record` is the file for the first participant. Each further participant gets a separate file beside it, and so does a camera
     that is switched on later. The files of a participant who leaves are complete.
 
-    `mode` selects media node or peer-to-peer, by default as the room does. A room that the bot creates gets its mode.
+    `mode` selects the media node or peer-to-peer calls. The default is the room's kind of call. If the bot opens the room,
+    `mode` becomes the room's kind of call.
     """
 
     def __init__(
@@ -62,7 +63,7 @@ class Bot:
         self.sent: dict[str, int] = {}
         """Number of sent frames by kind, updated with each progress report and at the end of `run`."""
         self.received: dict[str, int] = {}
-        """Number of received frames by identity/source."""
+        """Number of received frames by "identity/source", such as "ada/camera"."""
         self._room, self._name, self._mode = room, name, mode
         self._file = file
         self._report = report
@@ -86,15 +87,15 @@ class Bot:
         self._tracks = pattern_tracks() if self._file is None else file_tracks(self._file)
         for track in self._tracks:
             track.on("ended", self._track_ended)
-        following: asyncio.Task[None] | None = None
+        event_task: asyncio.Task[None] | None = None
         try:
-            wished = None if self._mode is None else CALL_KINDS[self._mode]
-            room = await self.client.join(self._room, name=self._name, call=wished)
+            call_kind = None if self._mode is None else CALL_KINDS[self._mode]
+            room = await self.client.join(self._room, name=self._name, call=call_kind)
             self._mode = self._mode or ("p2p" if room.call == "p2p" else "media")
             peers = [peer.identity for peer in room.peers.values()]
             self._report_event("joined", room=room.id, peer=room.you.id, identity=room.you.identity, peers=peers)
-            following = asyncio.create_task(self._read_events(), name="bot: events")
-            following.add_done_callback(lambda task: self._stopped.set())
+            event_task = asyncio.create_task(self._read_events(), name="bot: events")
+            event_task.add_done_callback(lambda task: self._stopped.set())
             self._spawn(self._report_progress(), "bot: progress")
             if self._mode == "p2p":
                 await self._start_peer_calls()
@@ -103,12 +104,12 @@ class Bot:
             with contextlib.suppress(TimeoutError):
                 async with asyncio.timeout(seconds):
                     await self._stopped.wait()
-            if following.done():
-                following.result()
+            if event_task.done():
+                event_task.result()
             if self._failure is not None:
                 raise self._failure
         finally:
-            await self._shut_down(following)
+            await self._shut_down(event_task)
 
     def _track_ended(self) -> None:
         if all(track.readyState == "ended" for track in self._tracks):
@@ -163,12 +164,12 @@ class Bot:
         return self._tracks
 
     def _receive_call(self, call: PeerCall) -> None:
-        def hear(track: MediaStreamTrack) -> None:
+        def receive_track(track: MediaStreamTrack) -> None:
             self._spawn(self._read_track(track, call.peer, DEFAULT_SOURCES[track.kind]), f"bot: hearing {call.peer}")
 
         for track in call.tracks:
-            hear(track)
-        call.on_track = hear
+            receive_track(track)
+        call.on_track = receive_track
         call.on_state = lambda state: self._report_event("connection", peer=self._identity_of(call.peer), state=state)
 
     # --- both modes ---
@@ -188,7 +189,7 @@ class Bot:
             self._report_event(event.name, **event.params)
 
     async def _read_track(self, track: MediaStreamTrack, peer: str, source: str) -> None:
-        who = f"{self._identity_of(peer)}/{source}"
+        track_name = f"{self._identity_of(peer)}/{source}"
         frames = 0
         recording = None
         kind: Literal["audio", "video"] = "audio" if track.kind == "audio" else "video"
@@ -196,16 +197,16 @@ class Bot:
             while True:
                 frame = await track.recv()
                 if not frames:
-                    self._report_event("watching", what=who)
+                    self._report_event("watching", what=track_name)
                     if self._recorder is not None:
                         recording = await self._recorder.join(peer, kind)
                 frames += 1
-                self.received[who] = self.received.get(who, 0) + 1
+                self.received[track_name] = self.received.get(track_name, 0) + 1
                 if recording is not None:
                     await recording.write(frame)
         except MediaStreamError:
             if frames:
-                self._report_event("unwatched", what=who, frames=frames)
+                self._report_event("unwatched", what=track_name, frames=frames)
         finally:
             if self._recorder is not None and recording is not None:
                 self._recorder.free_file(peer, kind, recording)
@@ -242,10 +243,10 @@ class Bot:
             self._failure = error
             self._stopped.set()
 
-    async def _shut_down(self, following: asyncio.Task[None] | None) -> None:
+    async def _shut_down(self, event_task: asyncio.Task[None] | None) -> None:
         counts = self._frame_counts()
         self._left = True
-        tasks = [*self._tasks, *([following] if following is not None else [])]
+        tasks = [*self._tasks, *([event_task] if event_task is not None else [])]
         for task in tasks:
             task.cancel()
         if tasks:
@@ -255,7 +256,7 @@ class Bot:
         await self.client.leave()
         for track in self._tracks:
             track.stop()
-        if following is not None:
+        if event_task is not None:
             self._report("left", counts)
 
 

@@ -200,7 +200,7 @@ class Client:
             params = {"topic": topic, "data": data, "lossy": True, "id": id}
             if self._session.unreliable_channel.send(params if to is None else params | {"to": to}):
                 return id
-        told = await self.call(
+        result = await self.call(
             "sendMessage",
             topic=topic,
             data=data,
@@ -209,7 +209,7 @@ class Client:
             lossy=lossy or None,
             id=None if lossy else id,  # With an id, a repeated request is delivered once.
         )
-        return str(told["id"])
+        return str(result["id"])
 
     async def ask(self, peer: str, method: str, params: Any = None, *, seconds: float = 10.0) -> Any:
         """Call a method of another participant and return the answer.
@@ -241,7 +241,7 @@ class Client:
         return self._media
 
     def open_data_channel(self, pc: RTCPeerConnection) -> None:
-        """Open the data channel for lossy messages on a new connection with the media node. For `Media`."""
+        """Create the data channel for lossy messages on a new connection to the media node. Internal; only `Media` calls this."""
         self._session.unreliable_channel.open(pc)
 
     carry_lossy = open_data_channel  # name in release 0.2.0

@@ -12,7 +12,7 @@ Encoding = Literal["json", "msgpack"]
 
 
 class Message(msgspec.Struct, frozen=True):
-    """Message from a node: a reply (id, and result or error) or an event (method and params)."""
+    """JSON-RPC message from a node: a reply (id, and result or error) or an event (method and params)."""
 
     id: int | str | None = None
     method: str | None = None
@@ -32,13 +32,13 @@ class Codec:
         request = {"jsonrpc": "2.0", "id": id, "method": method, "params": params}
         if traceparent is not None:
             request["traceparent"] = traceparent
-        return self._written(request)
+        return self._encode_request(request)
 
     def notification(self, method: str, params: dict[str, Any]) -> bytes:
-        """Encode a request without a reply."""
-        return self._written({"jsonrpc": "2.0", "method": method, "params": params})
+        """Encode a JSON-RPC notification, which gets no reply."""
+        return self._encode_request({"jsonrpc": "2.0", "method": method, "params": params})
 
-    def _written(self, request: dict[str, Any]) -> bytes:
+    def _encode_request(self, request: dict[str, Any]) -> bytes:
         try:
             message: bytes = self._encode(request)
         except UnicodeEncodeError:

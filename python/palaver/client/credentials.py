@@ -1,4 +1,4 @@
-"""Tokens and TURN credentials, which both expire."""
+"""Renewal of a client's token and TURN credentials before they expire."""
 
 from __future__ import annotations
 
@@ -38,7 +38,7 @@ class Credentials:
             self._token = token
 
     def handle_renewal(self, token: str | None) -> bool:
-        """Handle `youToken`, sent at half of the token's lifetime.
+        """Handle the event `youToken`, which the node sends at half of the token's lifetime.
 
         Return whether to call `send_token`: the node has issued no new token, but the token function may.
         """
@@ -46,10 +46,10 @@ class Credentials:
         return token is None and not isinstance(self._token, str)
 
     def needs_ice_servers(self, servers: Sequence[Mapping[str, Any]], now: float) -> bool:
-        """Return whether new ICE servers are needed.
+        """Return whether the TURN credentials in `servers` are due for renewal.
 
-        `now` is the clock of the node that issued them, in seconds. True after half of the remaining lifetime, then
-        after half of the rest, and so on.
+        `now` is the Unix time of the node that issued the credentials. Renewal is due after half of the remaining lifetime; if
+        the credentials stay the same, again after half of the rest, and so on.
         """
         next_time = (now + min((_expiry_of(server) for server in servers), default=math.inf)) / 2
         if servers is not self._ice_servers:
@@ -60,7 +60,7 @@ class Credentials:
         return True
 
     async def send_token(self, call: Callable[[str, dict[str, Any], None], Awaitable[Any]]) -> None:
-        """Send the token by `call` to get new ICE servers. Never raise: there is time for another attempt before they expire."""
+        """Send `refreshToken` through `call`, whose reply has new ICE servers. Errors are only logged, as a retry follows."""
         try:
             await call("refreshToken", {"token": await self.token()}, None)
         except Exception as error:  # The caller's token function may raise anything.

@@ -1,4 +1,4 @@
-"""Local tracks. Each is read once, however many connections send it."""
+"""Distribution of the application's tracks to RTP senders. Each track is read once, however many connections send it."""
 
 from __future__ import annotations
 
@@ -11,7 +11,7 @@ from palaver.rtc import FanOut, SenderTrack, Timeline
 
 
 class LocalTracks:
-    """Readers of the local tracks. `on_end` is called with each track that has ended or failed."""
+    """Fan-out from each local track to its RTP senders ("outlets"). `on_end` is called with a track that ends or fails."""
 
     def __init__(self, timeline: Timeline, on_end: Callable[[MediaStreamTrack], None] = lambda track: None) -> None:
         self._timeline = timeline
@@ -21,14 +21,14 @@ class LocalTracks:
 
     @property
     def frames(self) -> dict[str, int]:
-        """Number of frames read, by kind."""
+        """Total number of frames read from all local tracks, by kind (audio, video)."""
         now = dict(self._frames_of_stopped)
         for fanout, _ in self._fanouts.values():
             now[fanout.kind] += fanout.frames
         return now
 
     def plug(self, track: MediaStreamTrack, outlet: SenderTrack) -> FanOut:
-        """Send a track's frames to an outlet. Reading starts with the first outlet."""
+        """Forward a track's frames to `outlet`, the track of an RTP sender. The first outlet starts the reading."""
         if track not in self._fanouts:
             ended = partial(self._on_end, track)
             fanout = FanOut(track, self._timeline, remembers=True, repeats=True, on_end=ended)
@@ -39,14 +39,14 @@ class LocalTracks:
         return fanout
 
     def unplug(self, track: MediaStreamTrack, outlet: SenderTrack) -> None:
-        """Stop sending to an outlet. The track is still read, so a paused camera keeps running."""
+        """Stop forwarding a track to one sender. The track is still read, so a paused camera keeps running."""
         if track in self._fanouts:
             fanout, outlets = self._fanouts[track]
             outlets.discard(outlet)
             fanout.forward_to(frozenset(outlets))
 
     def forget(self, track: MediaStreamTrack, outlet: SenderTrack | None) -> None:
-        """Disconnect an outlet, if there is one, and stop reading the track if no other outlet uses it. The track stays open."""
+        """Stop forwarding a track to `outlet`, and stop reading the track if no other sender uses it. The track stays open."""
         if outlet is not None:
             self.unplug(track, outlet)
         if track in self._fanouts and not self._fanouts[track][1]:

@@ -31,8 +31,9 @@ if TYPE_CHECKING:
 RETRY_SECONDS = (1.0, 2.0, 4.0, 8.0, 15.0)
 """Delays before a failed connection is replaced, in seconds, by the number of failures."""
 MAX_TRACKS_PER_CONNECTION = 32
-"""Maximum number of tracks received over one connection. The connection may need as many
-sections of each kind; a node accepts 64."""
+"""Maximum number of tracks received over one peer connection, which may need this many audio and as many video sections. A node
+accepts 64 sections.
+"""
 KEEP_ENDED_SECONDS = 0.5
 """Time for which a track stays published after its end, in seconds, so that receivers get its last frames."""
 DEFAULT_SOURCES = {"audio": "microphone", "video": "camera"}
@@ -41,7 +42,7 @@ _log = logging.getLogger(__name__)
 
 
 class Media:
-    """All media of a client, created by `Client.media`. The client closes it when it leaves."""
+    """A client's peer connections to the media node, with its publications, subscriptions and peer-to-peer calls."""
 
     def __init__(self, client: Client) -> None:
         self.client = client
@@ -56,17 +57,18 @@ class Media:
         self._send: NodeTransport | None = None
         self._recv: list[NodeTransport] = []
         self._outlets: dict[SenderTrack, str | None] = {}
-        """Outlets of the send transport, with the ids of the producers that use them."""
+        """Track of each RTP sender of the send transport, mapped to the id of the producer that uses it, or None if unused."""
         self._has_data_channel = False
         """Whether one of the connections has a data channel."""
-        self._round = 0
+        self._restart_count = 0
+        """Number of times that all connections were replaced. A task that sees it change across an `await` is obsolete."""
         self._failures = 0
         self._closed = False
         self._tasks: set[asyncio.Task[None]] = set()
         self._remove_listeners = [
             client.on("rejoined", lambda event: self._restart(fresh=True)),
             client.on("resumed", self._on_resumed),
-            client.on("transportState", self._on_node_report),
+            client.on("transportState", self._on_transport_failure),
             client.on("producerClosed", self._on_producer_closed),
             client.on("consumerClosed", self._on_consumer_closed),
         ]
@@ -85,10 +87,10 @@ class Media:
     async def publish(
         self, track: MediaStreamTrack, *, source: str | None = None, label: str | None = None, paused: bool = False
     ) -> Publication:
-        """Implement `Client.publish`."""
+        """Send a track to the room as a new producer. See `Client.publish` for the arguments."""
         if self._closed:
             raise MediaEnded("the client has left")
-        publication = Publication(self, _id(), track, source or DEFAULT_SOURCES[track.kind], label, paused)
+        publication = Publication(self, _new_id(), track, source or DEFAULT_SOURCES[track.kind], label, paused)
         self.publications[publication.id] = publication
         try:
             await self._produce(publication)
@@ -113,14 +115,14 @@ class Media:
                 await publication.close()
 
     async def _produce(self, publication: Publication) -> None:
-        round = self._round
+        restarts = self._restart_count
         transport = self._send = self._send or self._new_transport("send")
         if transport.has_ended:  # the restart will publish the track
             return
         outlet = self._assign_outlet(publication, transport)
         if transport.mid_of(outlet) is None and not await self._negotiate(transport):
             return
-        if round != self._round or publication.closed:
+        if restarts != self._restart_count or publication.closed:
             return
         await self._create_at_node(
             "createProducer",
@@ -132,11 +134,11 @@ class Media:
             label=publication.label,
             paused=publication.paused,
         )
-        if not publication.closed and round == self._round:
+        if not publication.closed and restarts == self._restart_count:
             publication.attach(outlet)
 
     def _assign_outlet(self, publication: Publication, transport: NodeTransport) -> SenderTrack:
-        """Return the publication's outlet, the outlet of an ended publication, or a new one."""
+        """Return the sender track for a publication: its current one, an unused one of the same kind, or a new transceiver's."""
         owned = {owner: outlet for outlet, owner in self._outlets.items() if owner is not None}
         if publication.id in owned:
             return owned[publication.id]
@@ -157,7 +159,7 @@ class Media:
     # --- subscribing ---
 
     async def subscribe(self, producer: str, *, paused: bool = False) -> Subscription:
-        """Implement `Client.subscribe`."""
+        """Receive a producer of the room through a new consumer. Raise MediaEnded if the producer is not audio or video."""
         if self._closed:
             raise MediaEnded("the client has left")
         known = self.client.room.producers.get(producer)
@@ -165,7 +167,7 @@ class Media:
             raise MediaEnded(f"there is no producer {producer} in the room")
         if known.kind not in DEFAULT_SOURCES:
             raise MediaEnded(f"producer {producer} is {known.kind}, which this client does not receive")
-        subscription = Subscription(self, _id(), known, paused)
+        subscription = Subscription(self, _new_id(), known, paused)
         self.subscriptions[subscription.id] = subscription
         try:
             await self._consume(subscription)
@@ -182,12 +184,12 @@ class Media:
         await self._close_at_node("closeConsumer", subscription.id)
 
     async def _consume(self, subscription: Subscription) -> None:
-        round = self._round
+        restarts = self._restart_count
         transport = subscription.transport = subscription.transport or self._receiving_transport()
         reply = await self._create_at_node(
             "createConsumer", subscription, producer=subscription.producer.id, transport=transport.name
         )
-        if round != self._round or transport.has_ended:
+        if restarts != self._restart_count or transport.has_ended:
             return
         mid: str | None = reply.get("mid")
         if mid is None:
@@ -195,7 +197,7 @@ class Media:
             if not await self._negotiate(transport):
                 return
             mid = transport.mids_by_consumer.get(subscription.id)
-        if round != self._round:
+        if restarts != self._restart_count:
             return
         if mid is None or subscription.closed:
             raise MediaEnded(f"producer {subscription.producer.id} was closed in the meantime")
@@ -207,7 +209,7 @@ class Media:
         try:
             await self.client.call("resumeConsumer", id=subscription.id)
         except RequestRefused:
-            if round == self._round:
+            if restarts == self._restart_count:
                 raise
 
     def _receiving_transport(self) -> NodeTransport:
@@ -249,13 +251,13 @@ class Media:
         self.spawn(self._restart_unreachable(), "check of media after a resume")
 
     async def _restart_unreachable(self) -> None:
-        """Replace all connections if one did not survive the event that interrupted the session (RFC 8445 § 9)."""
-        round = self._round
+        """Replace all connections if one fails its connectivity check after a resume, as after a change of networks."""
+        restarts = self._restart_count
         reached = await asyncio.gather(*(transport.reaches_node() for transport in self._transports))
-        if round == self._round and not all(reached):
+        if restarts == self._restart_count and not all(reached):
             self._restart(fresh=False)
 
-    def _on_node_report(self, event: Event) -> None:
+    def _on_transport_failure(self, event: Event) -> None:
         """Handle a connection that the node has lost, for example because the room has moved and its media node is a new one."""
         if event["state"] == "failed" and any(
             transport.name == event["transport"] and transport.is_answered for transport in self._transports
@@ -268,11 +270,11 @@ class Media:
         if is_certain and not self._failures:
             wait = 0.0
         self._failures += 1
-        self.spawn(self._restart_later(self._round, wait), "media after a failure")
+        self.spawn(self._restart_later(self._restart_count, wait), "media after a failure")
 
-    async def _restart_later(self, round: int, seconds: float) -> None:
+    async def _restart_later(self, restarts: int, seconds: float) -> None:
         await asyncio.sleep(seconds)
-        if round == self._round:
+        if restarts == self._restart_count:
             self._restart(fresh=False)
 
     def _restart(self, *, fresh: bool) -> None:
@@ -300,32 +302,32 @@ class Media:
             await asyncio.gather(*(transport.close() for transport in old))
 
     def _replace_send_transport(self, old: NodeTransport, outlets: dict[SenderTrack, str | None]) -> None:
-        """Create a connection with the name and media sections of another one, by which the room identifies its producers."""
+        """Create a send transport with the same name and order of media sections as `old`, so that producers keep their mids."""
         self._send = NodeTransport(self.client, old.name, "send", self._on_transport_state, old.generation)
-        taken = [(outlet.kind, owner) for outlet, owner in outlets.items()]
-        if (place := old.data_section) is not None and place < len(taken):
-            taken.insert(place, ("audio", None))  # The new connection adds its own section for data last.
-        for kind, owner in taken:
-            same = SenderTrack(kind)
-            self._send.pc.addTransceiver(same, "sendonly")
-            self._outlets[same] = owner
+        sections = [(outlet.kind, owner) for outlet, owner in outlets.items()]
+        if (position := old.data_section) is not None and position < len(sections):
+            sections.insert(position, ("audio", None))  # The new connection adds its own section for data last.
+        for kind, owner in sections:
+            replacement = SenderTrack(kind)
+            self._send.pc.addTransceiver(replacement, "sendonly")
+            self._outlets[replacement] = owner
 
     async def _republish(self) -> None:
         for publication in list(self.publications.values()):
             await self._restore_one(partial(self._produce, publication), publication.id)
 
     async def _resubscribe(self, received: list[Subscription], fresh: bool) -> None:
-        round = self._round
+        restarts = self._restart_count
         if not fresh:
             for subscription in received:
                 await self._close_at_node("closeConsumer", subscription.id)
         for subscription in received:
-            if round != self._round:
+            if restarts != self._restart_count:
                 return
             await self._restore_one(partial(self._consume, subscription), subscription.id)
 
     async def _restore_one(self, restore: Callable[[], Coroutine[Any, Any, None]], id: str, tries: int = 0) -> None:
-        """Publish or subscribe again on the current connections, unless closed meanwhile. Retry later if that may help."""
+        """Run `restore` to recreate a producer or consumer that is still wanted. Retry with backoff after a temporary error."""
         if id not in self.publications and id not in self.subscriptions:
             return
         try:
@@ -333,17 +335,17 @@ class Media:
         except ClientError as error:
             _log.info("%s could not be resumed: %s", id, error)
             if error.retry != "never":
-                self.spawn(self._retry_later(self._round, restore, id, tries), f"{id} once more")
+                self.spawn(self._retry_later(self._restart_count, restore, id, tries), f"{id} once more")
 
     async def _retry_later(
-        self, round: int, restore: Callable[[], Coroutine[Any, Any, None]], id: str, tries: int
+        self, restarts: int, restore: Callable[[], Coroutine[Any, Any, None]], id: str, tries: int
     ) -> None:
         await asyncio.sleep(RETRY_SECONDS[min(tries, len(RETRY_SECONDS) - 1)])
-        if round == self._round:
+        if restarts == self._restart_count:
             await self._restore_one(restore, id, tries + 1)
 
     def _detach_all(self) -> list[NodeTransport]:
-        self._round += 1
+        self._restart_count += 1
         for publication in self.publications.values():
             publication.detach()
         for subscription in self.subscriptions.values():
@@ -358,7 +360,7 @@ class Media:
 
     def _new_transport(self, direction: Literal["send", "recv"]) -> NodeTransport:
         name = f"{direction}+{len(self._recv)}" if direction == "recv" and self._recv else direction
-        name += f".{self._round}" if self._round else ""
+        name += f".{self._restart_count}" if self._restart_count else ""
         return NodeTransport(self.client, name, direction, self._on_transport_state)
 
     async def _negotiate(self, transport: NodeTransport) -> bool:
@@ -368,21 +370,21 @@ class Media:
             self.client.open_data_channel(transport.pc)
         return await transport.negotiate()
 
-    async def _create_at_node(self, method: str, made: Publication | Subscription, **params: Any) -> dict[str, Any]:
-        made.is_at_node = True
+    async def _create_at_node(self, method: str, entity: Publication | Subscription, **params: Any) -> dict[str, Any]:
+        entity.is_at_node = True
         try:
-            return await self.client.call(method, id=made.id, **params)
+            return await self.client.call(method, id=entity.id, **params)
         except RequestRefused:
-            made.is_at_node = False
+            entity.is_at_node = False
             raise
 
-    def _undo_creation(self, method: str, made: Publication | Subscription) -> None:
+    def _undo_creation(self, method: str, entity: Publication | Subscription) -> None:
         """Close a producer or consumer whose creation was cancelled.
 
         The node may have created the object although no reply has arrived.
         """
-        if made.is_at_node:
-            self.spawn(self._close_at_node(method, made.id), f"{method} of {made.id}")
+        if entity.is_at_node:
+            self.spawn(self._close_at_node(method, entity.id), f"{method} of {entity.id}")
 
     async def _close_at_node(self, method: str, id: str) -> None:
         """Close a producer or consumer at the node, where it may no longer exist."""
@@ -396,6 +398,7 @@ class Media:
     # --- shutdown ---
 
     def spawn(self, work: Coroutine[Any, Any, None], name: str) -> None:
+        """Run a background task that `close` cancels. Its exception is logged."""
         if self._closed:
             work.close()
             return
@@ -430,6 +433,6 @@ class Media:
             await asyncio.wait(tasks)
 
 
-def _id() -> str:
+def _new_id() -> str:
     """Return an id chosen by the client, which makes a creating request repeatable."""
     return secrets.token_hex(12)

@@ -9,7 +9,7 @@ from palaver.client.errors import ConnectionLost
 from palaver.protocol.close_codes import CloseCode
 
 MAX_URLS = 8
-"""Maximum number of URLs. A close reason has at most 123 bytes (RFC 6455 § 5.5)."""
+"""Maximum number of node URLs accepted from one redirect or announcement."""
 
 
 def redirect_urls(reason: str, home: str) -> list[str]:
@@ -20,13 +20,13 @@ def redirect_urls(reason: str, home: str) -> list[str]:
     return _allowed_urls(reason.split(" "), home)
 
 
-def _allowed_urls(words: Iterable[str], home: str) -> list[str]:
+def _allowed_urls(urls: Iterable[str], home: str) -> list[str]:
     schemes = ("wss://",) if home.startswith("wss://") else ("ws://", "wss://")
-    return [word for word in words if word.startswith(schemes)][:MAX_URLS]
+    return [url for url in urls if url.startswith(schemes)][:MAX_URLS]
 
 
 class NodeSelector:
-    """URLs for reconnecting, starting at `home`. After a loss, call `lost`, and then `next` before each attempt.
+    """Order of URLs for reconnecting. `home` is the URL given to `connect`. Call `lost`, then `next` before each attempt.
 
     If a node shuts down and names others, these come first, then home, then the node itself. After any other loss, the
     node with the session comes first, then home. Other known nodes of the cluster come last. A round ends when `untried` is
@@ -34,7 +34,7 @@ class NodeSelector:
     """
 
     def __init__(self, home: str) -> None:
-        """`home` may also start with http."""
+        """`home` may be an http:// or https:// URL, which is converted to ws:// or wss://."""
         home = re.sub(r"^\w+:", lambda scheme: scheme[0].lower().replace("http", "ws"), home)
         self.home = self.current = home
         self.untried: list[str] = []
@@ -48,16 +48,14 @@ class NodeSelector:
         self._cluster = [self.current, *_allowed_urls(nodes, self.home)]
 
     def lost(self, error: ConnectionLost) -> None:
-        told = redirect_urls(error.reason, self.home) if error.code == CloseCode.SHUTDOWN else []
-        order = [*told, self.home, self.current] if told else [self.current, self.home]
+        """Start a new round of attempts after the connection was lost with this error."""
+        redirects = redirect_urls(error.reason, self.home) if error.code == CloseCode.SHUTDOWN else []
+        order = [*redirects, self.home, self.current] if redirects else [self.current, self.home]
         self._candidates = list(dict.fromkeys([*order, *self._cluster]))
         self.untried = []
 
     def sent(self, error: ConnectionLost) -> bool:
-        """Handle a node that redirects the client before a join.
-
-        Return False, with nothing changed, if the error names no other nodes.
-        """
+        """Follow a redirect (close code 4001 with URLs) that arrives before the join. Return False for any other error."""
         if error.code != CloseCode.SHUTDOWN or not redirect_urls(error.reason, self.home):
             return False
         self.lost(error)
@@ -70,17 +68,16 @@ class NodeSelector:
         return self.current
 
     def refused(self, alone: bool = False) -> bool:
-        """Exclude the current URL after a permanent refusal.
+        """Exclude the current URL after a permanent refusal, and return whether another URL is left to try.
 
-        Return whether another one is left. The whole cluster is excluded, unless the refusal concerns this node
-        `alone`.
+        The other nodes of the same cluster are excluded, too, unless `alone` says that only this node refuses.
         """
-        gone = {self.current}
+        excluded = {self.current}
         if not alone and self.current in self._cluster:
-            gone.update(self._cluster)
-        others = [each for each in self._candidates if each not in gone]
+            excluded.update(self._cluster)
+        others = [url for url in self._candidates if url not in excluded]
         if self.current not in self._candidates or not others:
             return False
         self._candidates = others
-        self.untried = [each for each in self.untried if each not in gone]
+        self.untried = [url for url in self.untried if url not in excluded]
         return True

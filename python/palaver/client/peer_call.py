@@ -21,7 +21,7 @@ if TYPE_CHECKING:
 
 
 _SOURCES_BY_SECTION = {"audio": ("microphone", "screenAudio"), "video": ("camera", "screen")}
-"""Sources of the first and second media section of each kind."""
+"""Source that a peer sends in its first and in its second media section, by kind."""
 
 
 class _Candidate(Struct, frozen=True):
@@ -38,7 +38,7 @@ class _Candidate(Struct, frozen=True):
 
 
 class _PermittedTrack(SenderTrack):
-    """Remote track that discards frames while the peer may not send its source."""
+    """Remote track that discards frames while the sending peer is muted or lacks the grant for this source."""
 
     def __init__(self, kind: str, may_send: Callable[[], bool]) -> None:
         super().__init__(kind, BACKLOG[kind])
@@ -49,7 +49,7 @@ class _PermittedTrack(SenderTrack):
 
 
 class PeerCall:
-    """Call created by `client.media.calls`. Remote tracks are in `tracks` once connected; `on_track` is called with each."""
+    """Peer-to-peer call with one participant. Remote tracks appear in `tracks`, and `on_track` is called with each new one."""
 
     def __init__(self, media: Media, peer: str, drop: Callable[[PeerCall], Awaitable[None]]) -> None:
         self.peer = peer
@@ -60,6 +60,7 @@ class PeerCall:
         self.ended = asyncio.Event()
         self.lock = asyncio.Lock()
         self.yielded = False
+        """Whether the local offer lost a glare, so that the peer's offer must be answered."""
         self.has_peer_offered = False
         """Whether the peer has sent an offer since this call began."""
         self._media = media
@@ -112,19 +113,19 @@ class PeerCall:
     # --- for PeerCalls, which holds the lock ---
 
     async def is_alive(self) -> bool:
-        """Return whether the peer can still be reached, or the call has ended."""
+        """Return False if the call is open but its connection fails an ICE connectivity check."""
         return self.ended.is_set() or await is_alive(self._media.client, self._pc)
 
     async def replace_connection(self) -> None:
-        """Replace the connection, but keep the call and its sent tracks."""
+        """Replace the RTCPeerConnection by a new one, keeping the call and its local tracks."""
         if not self.ended.is_set():
             await self._restart_connection()
 
     async def offer(self) -> dict[str, Any]:
-        """Return the fields of an sdpOffer with both kinds of media, so that a track can be added without another offer."""
-        have = {t.kind for t in self._pc.getTransceivers()}
-        wanted = [track.kind for track, outlet in self._sent if outlet is None]
-        for kind in [*wanted, *({"audio", "video"} - have - set(wanted))]:
+        """Create an offer and return the params for `sdpOffer`. It always has audio and video, so tracks can be added later."""
+        present_kinds = {t.kind for t in self._pc.getTransceivers()}
+        unsent_kinds = [track.kind for track, outlet in self._sent if outlet is None]
+        for kind in [*unsent_kinds, *({"audio", "video"} - present_kinds - set(unsent_kinds))]:
             self._pc.addTransceiver(SenderTrack(kind), "sendrecv")
         self._attach_tracks()
         await self._pc.setLocalDescription(await self._pc.createOffer())
@@ -142,14 +143,14 @@ class PeerCall:
         if not offer.accepted:  # the offer has no usable section left
             await self._restart_connection()
             return {"sdp": reject_all(offer), "generation": generation}
-        anew = self._identity not in ((), offer.transport.identity)
-        if anew or self._pc.signalingState != "stable" or self._pc.connectionState in ("failed", "closed"):
+        is_new_connection = self._identity not in ((), offer.transport.identity)
+        if is_new_connection or self._pc.signalingState != "stable" or self._pc.connectionState in ("failed", "closed"):
             await self._restart_connection()
         agreed = self._agreed.extend(offer)
         if agreed is None:
             await self._restart_connection()
             agreed = self._agreed.extend(offer)
-            assert agreed is not None, "whoever agreed on nothing yet can follow anything"
+            assert agreed is not None, "a new connection accepts any offer"
         description = agreed.description(offer)
         await apply_description(self._pc, description, "offer")
         for transceiver in self._active_transceivers():
@@ -172,6 +173,7 @@ class PeerCall:
             await self._apply_agreement(NegotiatedSections.of(sections), description)
 
     async def trickle(self, candidates: Sequence[Mapping[str, Any] | str | None]) -> None:
+        """Add remote ICE candidates. Up to 64 are buffered until the remote description is set."""
         self._early_candidates += map(_Candidate.from_wire, candidates)
         if self._identity and not self.ended.is_set():
             early, self._early_candidates = self._early_candidates, []
@@ -205,7 +207,7 @@ class PeerCall:
             if pc is not self._pc or self.ended.is_set():
                 # The call was closed while a description was being applied.
                 return
-            earlier = sum(each.kind == track.kind for each in self._incoming)
+            earlier = sum(other.kind == track.kind for other in self._incoming)
             source = _SOURCES_BY_SECTION[track.kind][min(earlier, 1)]
             outlet = _PermittedTrack(track.kind, lambda: self._may_send(source))
             self._incoming[track] = FanOut(track, self._media.timeline)
@@ -254,7 +256,7 @@ class PeerCall:
         return [transceiver for transceiver in self._pc.getTransceivers() if not transceiver.stopped]
 
     def _attach_tracks(self) -> None:
-        """Assign each track without a media section to a free one."""
+        """Connect each local track that has no RTP sender yet to an unused sender of its kind."""
         outlets = [t.sender.track for t in self._active_transceivers() if isinstance(t.sender.track, SenderTrack)]
         for i, (track, outlet) in enumerate(self._sent):
             if outlet is not None and outlet not in outlets:

@@ -21,11 +21,12 @@ if TYPE_CHECKING:
     from palaver.client.media import Media
 
 TRANSPORT = "p2p"
-"""Transport id of calls, equal on both sides. Two peers and a transport id identify a connection."""
+"""Transport id that both sides use for peer-to-peer calls. Two peers and a transport id identify a connection."""
 
 RESTART_SECONDS = 60.0
-"""Timeout for asking a peer to repeat its offer, in seconds. The protocol allows five requests a minute (§ 5),
-so a sixth has to wait that long."""
+"""Timeout of `iceRestart`, which asks a peer to repeat its offer, in seconds. The node allows five such requests a minute, so a
+sixth has to wait that long.
+"""
 
 CallHandler = Callable[[PeerCall], Sequence[MediaStreamTrack]]
 
@@ -72,11 +73,11 @@ class PeerCalls:
     async def close(self) -> None:
         for stop in self._remove_listeners:
             stop()
-        turns = list(self._event_tasks.values())
-        for turn in turns:
-            turn.cancel()
-        if turns:
-            await asyncio.wait(turns)
+        tasks = list(self._event_tasks.values())
+        for task in tasks:
+            task.cancel()
+        if tasks:
+            await asyncio.wait(tasks)
         await asyncio.gather(*(self._end_call(call) for call in list(self.open.values())))
 
     # --- internals ---
@@ -130,11 +131,11 @@ class PeerCalls:
         if event["transport"] != TRANSPORT:
             return
         peer = event["from"]
-        before = self._event_tasks.get(peer)
+        previous = self._event_tasks.get(peer)
 
-        async def turn() -> None:
-            if before is not None:
-                await asyncio.wait([before])
+        async def process() -> None:
+            if previous is not None:
+                await asyncio.wait([previous])
             try:
                 await step(event)
             except Exception as error:
@@ -143,7 +144,7 @@ class PeerCalls:
                 if self._event_tasks.get(peer) is task:
                     del self._event_tasks[peer]
 
-        task = asyncio.create_task(turn(), name=f"{event.name} of {peer}")
+        task = asyncio.create_task(process(), name=f"{event.name} of {peer}")
         self._event_tasks[peer] = task
 
     async def _apply_offer(self, event: Event) -> None:
@@ -184,7 +185,7 @@ class PeerCalls:
             self._media.spawn(self._reconnect_if_dead(call), f"check of the call with {call.peer}")
 
     async def _reconnect_if_dead(self, call: PeerCall) -> None:
-        """Repeat the offer if the connection did not survive the event that interrupted the session."""
+        """Replace a call's connection and offer again if it fails its connectivity check after a resume."""
         if not await call.is_alive():
             async with call.lock:
                 await call.replace_connection()

@@ -1,4 +1,4 @@
-"""Requests between participants: calls of methods at other clients.
+"""Remote procedure calls between participants (`Client.ask` and `Client.answer`).
 
 Request and answer are messages to one peer (protocol § 5). Each is delivered once, even if sockets or nodes fail, so no
 method is executed twice.
@@ -21,7 +21,7 @@ from palaver.client.room import Peer, Room
 
 REQUEST_TOPIC: Final = "palaver.ask"
 ANSWER_TOPIC: Final = "palaver.answer"
-"""Topics of messages that the client handles itself."""
+"""Message topics that carry requests and answers. The client hides such messages from the application."""
 MAX_CONCURRENT_ANSWERS: Final = 100
 """Maximum number of requests that are answered concurrently. Further ones are refused."""
 
@@ -55,11 +55,11 @@ class PeerRequests:
         if room.peers[peer].role == "observer":
             raise PeerRefused("forbidden", f"{method}: observers say nothing, so they cannot answer")
         id = secrets.token_hex(12)
-        question = self._pending[id] = _PendingPeerRequest(peer, method, asyncio.get_running_loop().create_future())
+        request = self._pending[id] = _PendingPeerRequest(peer, method, asyncio.get_running_loop().create_future())
         try:
             async with asyncio.timeout(seconds):
                 await self._send(peer, REQUEST_TOPIC, {"id": id, "method": method, "params": params}, seconds)
-                return await question.answer
+                return await request.answer
         except TimeoutError:
             raise RequestTimeout(f"{method}: no answer in {seconds:.3g} s") from None
         except RequestRefused as error:
@@ -68,9 +68,9 @@ class PeerRequests:
             raise
         finally:
             del self._pending[id]
-            if not question.answer.cancel() and not question.answer.cancelled():
+            if not request.answer.cancel() and not request.answer.cancelled():
                 # Marks the exception as retrieved, because nobody may have awaited the answer yet.
-                question.answer.exception()
+                request.answer.exception()
 
     def handle_event(self, room: Room, event: Event) -> bool:
         """Handle an event. Return whether the event is a request or answer, which the application must not see."""
@@ -79,9 +79,9 @@ class PeerRequests:
         elif event.name == "rejoined":
             self._fail_pending(SessionLost("the session was lost before the answer arrived"))
         elif event.name == "message" and event["topic"] in (REQUEST_TOPIC, ANSWER_TOPIC):
-            peer, said = room.peers.get(event["from"]), event["data"]
-            if peer is not None and isinstance(said, dict):
-                (self._handle_answer if event["topic"] == ANSWER_TOPIC else self._start_answer)(peer, said)
+            peer, payload = room.peers.get(event["from"]), event["data"]
+            if peer is not None and isinstance(payload, dict):
+                (self._handle_answer if event["topic"] == ANSWER_TOPIC else self._start_answer)(peer, payload)
             return True
         return False
 
@@ -94,20 +94,20 @@ class PeerRequests:
 
     def _fail_pending(self, error: ClientError, peer: str | None = None) -> None:
         """Fail all pending requests, or those to one peer."""
-        for question in self._pending.values():
-            if peer in (None, question.peer) and not question.answer.done():
-                question.answer.set_exception(error)
+        for request in self._pending.values():
+            if peer in (None, request.peer) and not request.answer.done():
+                request.answer.set_exception(error)
 
-    def _handle_answer(self, peer: Peer, said: dict[str, Any]) -> None:
-        question = self._pending.get(str(said.get("id")))
-        if question is None or question.peer != peer.id or question.answer.done():
+    def _handle_answer(self, peer: Peer, payload: dict[str, Any]) -> None:
+        request = self._pending.get(str(payload.get("id")))
+        if request is None or request.peer != peer.id or request.answer.done():
             return
-        error = said.get("error")
+        error = payload.get("error")
         if isinstance(error, dict):
-            text = f"{question.method}: {error.get('message') or 'refused'}"
-            question.answer.set_exception(PeerRefused(str(error.get("reason")), text, error.get("data")))
+            text = f"{request.method}: {error.get('message') or 'refused'}"
+            request.answer.set_exception(PeerRefused(str(error.get("reason")), text, error.get("data")))
         else:
-            question.answer.set_result(said.get("result"))
+            request.answer.set_result(payload.get("result"))
 
     async def _send(self, peer: str, topic: str, data: dict[str, Any], seconds: float | None) -> None:
         id = secrets.token_hex(12)  # With an id, a repeated request is delivered once.
@@ -115,14 +115,14 @@ class PeerRequests:
 
     # --- requests of others ---
 
-    def _start_answer(self, peer: Peer, question: dict[str, Any]) -> None:
+    def _start_answer(self, peer: Peer, request: dict[str, Any]) -> None:
         is_busy = len(self.answer_tasks) >= MAX_CONCURRENT_ANSWERS
-        task = asyncio.create_task(self._answer(peer, question, is_busy), name="answer")
+        task = asyncio.create_task(self._answer(peer, request, is_busy), name="answer")
         self.answer_tasks.add(task)
         task.add_done_callback(self.answer_tasks.discard)
 
-    async def _answer(self, peer: Peer, question: dict[str, Any], is_busy: bool) -> None:
-        id, outcome = question.get("id"), await self._call_handler(peer, question, is_busy)
+    async def _answer(self, peer: Peer, request: dict[str, Any], is_busy: bool) -> None:
+        id, outcome = request.get("id"), await self._call_handler(peer, request, is_busy)
         try:
             try:
                 await self._send(peer.id, ANSWER_TOPIC, {"id": id, **outcome}, None)
@@ -133,15 +133,15 @@ class PeerRequests:
         except ClientError as error:
             _log.debug("an answer could not be sent to %s: %s", peer.identity, error)
 
-    async def _call_handler(self, peer: Peer, question: dict[str, Any], is_busy: bool) -> dict[str, Any]:
-        method = question.get("method")
-        answering = self.handlers.get(method) if isinstance(method, str) else None
-        if answering is None:
+    async def _call_handler(self, peer: Peer, request: dict[str, Any], is_busy: bool) -> dict[str, Any]:
+        method = request.get("method")
+        handler = self.handlers.get(method) if isinstance(method, str) else None
+        if handler is None:
             return _error("method_not_found", "nobody answers that here")
         if is_busy:
             return _error("limit", "too many questions at once")
         try:
-            answer = answering(question.get("params"), peer)
+            answer = handler(request.get("params"), peer)
             return {"result": await answer if inspect.isawaitable(answer) else answer}
         except PeerRefused as refused:
             return _error(refused.reason, str(refused), refused.data)
@@ -155,4 +155,4 @@ def _error(reason: str, message: str, data: Any = None) -> dict[str, Any]:
 
 
 INTERNAL_ERROR: Final = _error("internal", "the answer failed")
-"""Answer for unexpected exceptions. Their text may contain confidential data."""
+"""Answer if a handler raises an unexpected exception, whose own text may contain confidential data."""

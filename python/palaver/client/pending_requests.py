@@ -10,7 +10,7 @@ from palaver.client.codec import Codec, Message
 from palaver.client.errors import ClientError, RequestRefused, RequestTimeout
 
 SOCKET_BOUND_METHODS = frozenset({"auth", "join", "heartbeat", "leave"})
-"""Methods that must not be repeated on another socket."""
+"""Methods whose pending requests fail with their socket instead of being sent again after a resume."""
 
 
 TraceParent = Callable[[], str | None]
@@ -26,7 +26,7 @@ class PendingRequest:
         """Encoded request, sent again unchanged after a resume."""
         self.reply: asyncio.Future[dict[str, Any]] = asyncio.get_running_loop().create_future()
         self.on_result: Callable[[dict[str, Any]], None] = lambda result: None
-        """Called before the next message is processed, because an event that refers to the result may follow immediately."""
+        """Callback for the result. Runs before the next message is processed, which may be an event that refers to the result."""
 
 
 class PendingRequests:
@@ -42,12 +42,12 @@ class PendingRequests:
         Raise the codec's exception for params that cannot be encoded; then nothing is registered.
         """
         self._last_id += 1
-        said = {key: value for key, value in params.items() if value is not None}
+        present_params = {key: value for key, value in params.items() if value is not None}
         # A heartbeat does not belong to the trace in which its task was started.
-        asked = None if method == "heartbeat" else self._traceparent
-        traceparent = None if asked is None else asked()
-        message = self._codec.request(self._last_id, method, said, traceparent)
-        call = PendingRequest(self._last_id, method, said, message)
+        get_traceparent = None if method == "heartbeat" else self._traceparent
+        traceparent = None if get_traceparent is None else get_traceparent()
+        message = self._codec.request(self._last_id, method, present_params, traceparent)
+        call = PendingRequest(self._last_id, method, present_params, message)
         self._pending[call.id] = call
         return call
 

@@ -31,7 +31,7 @@ class Publication:
         """Whether this client has paused the producer. A moderator may have paused it, too."""
         self.closed = False
         self.is_at_node = False
-        """Whether the producer exists at the node, or may exist. Otherwise its current state is sent when it is created."""
+        """Whether `createProducer` has been sent. Until then, pause and resume only change the state that it will send."""
         self._media = media
         self._outlet: SenderTrack | None = None
         self._fanout: FanOut | None = None
@@ -49,7 +49,7 @@ class Publication:
         """Stop sending immediately, then notify the room. The track is still read."""
         self._check_open()
         self.paused = True
-        self._disconnect_outlet()
+        self._stop_forwarding()
         if self.is_at_node:
             await self._media.client.call("pauseProducer", id=self.id)
 
@@ -59,7 +59,7 @@ class Publication:
         if self.is_at_node:
             await self._media.client.call("resumeProducer", id=self.id)
         if not self.paused:
-            self._connect_outlet()
+            self._start_forwarding()
 
     async def close(self) -> None:
         """End the publication. The caller keeps the track. Further calls have no effect."""
@@ -70,14 +70,14 @@ class Publication:
     # --- for Media ---
 
     def attach(self, outlet: SenderTrack) -> None:
-        """Send through this outlet from now on."""
+        """Forward the track's frames to `outlet`, the track of an RTP sender, unless the publication is paused."""
         self.detach()
         self._outlet = outlet
         if not self.paused:
-            self._connect_outlet()
+            self._start_forwarding()
 
     def detach(self) -> None:
-        self._disconnect_outlet()
+        self._stop_forwarding()
         self._outlet = None
 
     def drop(self) -> None:
@@ -86,11 +86,11 @@ class Publication:
         self._media.local_tracks.forget(self.track, self._outlet)
         self._outlet = None
 
-    def _connect_outlet(self) -> None:
+    def _start_forwarding(self) -> None:
         if self._outlet is not None:
             self._fanout = self._media.local_tracks.plug(self.track, self._outlet)
 
-    def _disconnect_outlet(self) -> None:
+    def _stop_forwarding(self) -> None:
         if self._outlet is not None:
             self._media.local_tracks.unplug(self.track, self._outlet)
 

@@ -1,4 +1,4 @@
-"""Reconnection after a lost socket."""
+"""Reconnection after a lost socket: backoff with jitter, and staggered attempts at several nodes (RFC 8305 § 5)."""
 
 from __future__ import annotations
 
@@ -16,12 +16,13 @@ FIRST_ATTEMPT_JITTER_SECONDS = 0.1
 """Maximum random delay of the first attempt, in seconds, because many clients may have lost the same node."""
 BACKOFF_SECONDS = 0.5
 BACKOFF_LIMIT_SECONDS = 10.0
-"""Maximum of the backoff, in seconds. The delay before the n-th repetition of a round is random between 0 and min(limit, 0.5 ·
-2ⁿ⁻¹). Full jitter spreads the clients of a restarted node."""
+"""Upper limit of the exponential backoff between rounds, in seconds. The actual delay is random between 0 and the backoff (full
+jitter), which spreads the clients of a restarted node.
+"""
 
 
 class Reconnector:
-    """Attempts to reconnect after one loss.
+    """Series of connection attempts after one lost socket.
 
     The owner must call `open` until the session continues. `open` waits only after all URLs of a round have been tried.
     """
@@ -34,8 +35,8 @@ class Reconnector:
         on_attempt: Callable[[Event], None],
         rng: random.Random,
     ) -> None:
-        """`on_attempt` is called with an event before each attempt."""
-        self._route = route
+        """`on_attempt` receives a `reconnecting` event before each attempt."""
+        self._nodes = route
         self._connect = connect
         self._on_attempt = on_attempt
         self._rng = rng
@@ -46,7 +47,7 @@ class Reconnector:
     async def open(self, cause: ClientError) -> SessionSocket:
         """Return a socket to the first node that answers. `cause` is the previous error. Raise ConnectionLost."""
         wait = 0.0
-        if not self._route.untried:
+        if not self._nodes.untried:
             wait = self._backoff(cause)
             self._rounds += 1
         url = self._next_url(cause, wait)
@@ -55,11 +56,11 @@ class Reconnector:
 
     def _connection_attempts(self, url: str, cause: ClientError) -> Iterator[Coroutine[Any, Any, SessionSocket]]:
         yield self._connect(url)
-        while self._route.untried:
+        while self._nodes.untried:
             yield self._connect(self._next_url(cause, 0.0))
 
     def _next_url(self, cause: ClientError, wait: float) -> str:
-        url = self._route.next()
+        url = self._nodes.next()
         self._attempts += 1
         params = {"attempt": self._attempts, "waitSeconds": round(wait, 3), "reason": str(cause), "url": url}
         self._on_attempt(Event("reconnecting", params))
@@ -67,38 +68,38 @@ class Reconnector:
 
     def _backoff(self, cause: ClientError) -> float:
         """Return the delay before a round, in seconds."""
-        longest = FIRST_ATTEMPT_JITTER_SECONDS
+        max_jitter = FIRST_ATTEMPT_JITTER_SECONDS
         if self._rounds:
-            longest = min(BACKOFF_LIMIT_SECONDS, BACKOFF_SECONDS * 2 ** (self._rounds - 1))
-        asked = float(cause.data.get("afterMs") or 0) / 1000 if isinstance(cause, RequestRefused) else 0.0
-        return asked + self._rng.uniform(0, longest)
+            max_jitter = min(BACKOFF_LIMIT_SECONDS, BACKOFF_SECONDS * 2 ** (self._rounds - 1))
+        requested_delay = float(cause.data.get("afterMs") or 0) / 1000 if isinstance(cause, RequestRefused) else 0.0
+        return requested_delay + self._rng.uniform(0, max_jitter)
 
 
 T = TypeVar("T")
 
 STAGGER_SECONDS = 0.3
-"""Delay before the next attempt starts, in seconds. A failed machine never answers, and others usually have by then."""
+"""Delay before the next node is tried in parallel, in seconds. A healthy node has usually answered by then."""
 
 
 async def first_success(attempts: Iterator[Coroutine[Any, Any, T]], discard: Callable[[T], None]) -> T:
-    """Start the attempts one after another, when the previous one has failed or takes too long. Return the first result.
+    """Race connection attempts as in Happy Eyeballs: start the next when one fails or is slow. Return the first result.
 
     The other attempts are cancelled, and results that they still produce are passed to `discard`. If all fail, raise the last
     exception. `attempts` must not be empty.
     """
     running: set[asyncio.Task[T]] = set()
     failure: Exception | None = None
-    more = True
+    has_more = True
     try:
         while True:
-            attempt = next(attempts, None) if more else None
-            more = attempt is not None
+            attempt = next(attempts, None) if has_more else None
+            has_more = attempt is not None
             if attempt is not None:
                 running.add(asyncio.create_task(attempt))
             elif not running:
-                assert failure is not None, "there is an attempt"
+                assert failure is not None, "at least one attempt has run"
                 raise failure
-            for task in await _wait_for_first(running, STAGGER_SECONDS if more else None):
+            for task in await _wait_for_first(running, STAGGER_SECONDS if has_more else None):
                 running.remove(task)
                 error = task.exception()
                 if error is None:

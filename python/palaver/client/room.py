@@ -15,7 +15,7 @@ MAX_MESSAGE_IDS: Final = 1000
 OWN_PEER: Final = "you"
 """Placeholder for the client's own peer id, which changes with a new session."""
 UNANNOUNCED_SOURCES: Final = ("microphone", "camera")
-"""Sources of a peer-to-peer participant that has announced no producers."""
+"""Sources that a peer-to-peer participant is assumed to send if it has created no producers."""
 
 
 class Peer(Struct):
@@ -28,7 +28,7 @@ class Peer(Struct):
     suspended: bool = False
     """Whether the peer has lost its socket and may return within the grace period."""
     muted: list[str] = field(default_factory=list)
-    """Unannounced sources that a moderator has muted. Announced sources have a producer, which shows this."""
+    """Sources without a producer that a moderator has muted. For sources with a producer, see `Producer.paused`."""
 
     @classmethod
     def from_wire(cls, wire: Mapping[str, Any]) -> Peer:
@@ -52,22 +52,26 @@ class Producer(Struct):
 
 
 class Lease(Struct, frozen=True):
+    """Named lock of a room, which one participant holds at a time."""
+
     peer: str
     """Peer id of the holder."""
     number: int
-    """Fencing number, greater than that of every earlier holder."""
+    """Fencing token, greater than that of every earlier holder of the lease."""
 
 
 class Leases(dict[str, Lease]):
+    """Current leases of a room by name."""
+
     _newest = 0
-    """Highest number that this client has seen."""
+    """Highest fencing token that this client has seen for any lease."""
 
     def set_holder(self, name: str, peer: str, number: int) -> None:
         self._newest = max(self._newest, number)
         self[name] = Lease(peer, number)
 
     def holds(self, name: str, number: int) -> bool:
-        """Return whether a command with this number comes from the current holder, not from an earlier one.
+        """Return whether the fencing token `number` belongs to the current holder of a lease, not to an earlier one.
 
         An unknown higher number is accepted, because the command may have arrived before the event about the lease.
         """
@@ -86,15 +90,15 @@ class Leases(dict[str, Lease]):
             self.set_holder(name, lease["peer"], lease["number"])
         return [
             *(
-                Event("leaseEnded", {"name": name, **asdict(each), "reason": "disconnected"})
-                for name, each in ended.items()
+                Event("leaseEnded", {"name": name, **asdict(lease), "reason": "disconnected"})
+                for name, lease in ended.items()
             ),
-            *(Event("leaseTaken", {"name": name, **each}) for name, each in taken.items()),
+            *(Event("leaseTaken", {"name": name, **lease}) for name, lease in taken.items()),
         ]
 
 
 class Room:
-    """State of the room. `peers` and `producers` do not contain the client's own."""
+    """Client-side state of the joined room. `peers` and `producers` contain only the other participants and their producers."""
 
     def __init__(self, reply: Mapping[str, Any]) -> None:
         self.peers: dict[str, Peer] = {}
@@ -102,14 +106,14 @@ class Room:
         self.own: set[str] = _own_producers(reply)
         """Ids of the client's own producers."""
         self._announced: set[tuple[str, str]] = set()
-        """(peer, source) of all producers so far."""
+        """Pairs of a peer id and a source for which that peer has ever created a producer."""
         self._message_ids: dict[str, None] = {}
         """Ids of the last messages, used as an ordered set."""
         self.leases = Leases()
         """Leases by name."""
         self._set_room_state(reply)
         self._set_members(reply)
-        self.leases.replace(_leases(reply))
+        self.leases.replace(reply["room"].get("leases", {}))
 
     def _set_room_state(self, reply: Mapping[str, Any]) -> None:
         self.you = Peer.from_wire(reply["you"])
@@ -134,10 +138,10 @@ class Room:
         me = self.you.id
         self.peers = {peer["peer"]: Peer.from_wire(peer) for peer in reply["peers"] if peer["peer"] != me}
         self.producers = {p["id"]: Producer.from_wire(p) for p in reply["producers"] if p["peer"] != me}
-        self._announced |= {(each.peer, each.source) for each in self.producers.values()}
+        self._announced |= {(producer.peer, producer.source) for producer in self.producers.values()}
 
     def resumed(self, reply: Mapping[str, Any]) -> None:
-        """Apply a join reply that contains the missed events. Its lists are ignored, because the events describe all changes."""
+        """Apply the reply to a resume that lists the missed events. Peers and producers are left for those events to update."""
         self._set_room_state(reply)
 
     def replace(self, reply: Mapping[str, Any]) -> list[Event]:
@@ -151,14 +155,16 @@ class Room:
         return [
             *(Event("producerClosed", {"id": id, "peer": self.you.id, "reason": "missed"}) for id in closed),
             *self._member_changes(peers, producers),
-            *self.leases.replace(_leases(reply)),
+            *self.leases.replace(reply["room"].get("leases", {})),
             *self._state_changes(before),
             *self.news(reply),
         ]
 
     def news(self, reply: Mapping[str, Any]) -> Iterator[Event]:
-        """Yield stored messages of a join reply that the client has not seen."""
-        return (Event("message", each) for each in reply.get("messages", ()) if self._remember_message(each["id"]))
+        """Yield a `message` event for each stored message in a join reply that this client has not received yet."""
+        return (
+            Event("message", message) for message in reply.get("messages", ()) if self._remember_message(message["id"])
+        )
 
     def _state_as_events(self) -> dict[tuple[str, str], dict[str, Any]]:
         """Return the params of the events that would announce the current state, by (event name, peer)."""
@@ -166,26 +172,26 @@ class Room:
         if self.max_peers is not None:
             room["maxPeers"] = self.max_peers
         lock = ("roomLocked", {"mode": self.mode}) if self.locked else ("roomUnlocked", {})
-        shown = {
+        events = {
             ("youRole", OWN_PEER): {"role": self.you.role, "grants": self.grants},
             ("roomUpdated", ""): room,
             (lock[0], ""): lock[1],
             ("recordingStarted" if self.recorded else "recordingEnded", ""): {},
         }
-        for id, each in ((OWN_PEER, self.you), *self.peers.items()):
-            shown["peerUpdated", id] = {"name": each.name, "attributes": each.attributes}
+        for id, peer in ((OWN_PEER, self.you), *self.peers.items()):
+            events["peerUpdated", id] = {"name": peer.name, "attributes": peer.attributes}
             if id != OWN_PEER:
-                shown["peerRole", id] = {"role": each.role}
-        return shown
+                events["peerRole", id] = {"role": peer.role}
+        return events
 
     def _state_changes(self, before: dict[tuple[str, str], dict[str, Any]]) -> Iterator[Event]:
         """Yield events for state that differs from before. New peers are excluded, because `peerJoined` describes them."""
         peers = {peer for _, peer in before}
         for (name, peer), params in self._state_as_events().items():
             if peer in peers and before.get((name, peer)) != params:
-                who = {"peer": self.you.id if peer == OWN_PEER else peer} if name.startswith("peer") else {}
+                peer_param = {"peer": self.you.id if peer == OWN_PEER else peer} if name.startswith("peer") else {}
                 # A snapshot does not say who made the change.
-                yield Event(name, {**who, **params, "by": "hidden"})
+                yield Event(name, {**peer_param, **params, "by": "hidden"})
 
     def _remember_message(self, id: str) -> bool:
         """Remember a message. Return False for a duplicate."""
@@ -197,12 +203,12 @@ class Room:
         return True
 
     def _member_changes(self, peers: dict[str, Peer], producers: dict[str, Producer]) -> Iterator[Event]:
-        stayed = {
+        unchanged = {
             id
             for id in producers.keys() & self.producers.keys()
             if _is_same_producer(producers[id], self.producers[id])
         }
-        for id in producers.keys() - stayed:
+        for id in producers.keys() - unchanged:
             yield Event("producerClosed", {"id": id, "peer": producers[id].peer, "reason": "missed"})
         for id in peers.keys() - self.peers.keys():
             yield Event("peerLeft", {"peer": id, "reason": "missed"})
@@ -212,7 +218,7 @@ class Room:
             if peer.suspended != (id in peers and peers[id].suspended):
                 yield Event("peerSuspended" if peer.suspended else "peerResumed", {"peer": id})
         for id, producer in self.producers.items():
-            if id not in stayed:
+            if id not in unchanged:
                 yield Event("producerAdded", _to_wire(producer) | {"id": id})
             elif producer.paused != producers[id].paused:
                 name = "producerPaused" if producer.paused else "producerResumed"
@@ -252,22 +258,22 @@ class Room:
             self.ice_servers = list(result["iceServers"])
 
     def _apply_mute(self, target: Mapping[str, Any], what: str) -> None:
-        """Apply the client's own mute or unmute of others. Producers opened by an unmute are announced by their owners."""
-        named = self.producers.get(target.get("producer") or "")
-        if target.get("producer") and named is None:
+        """Apply the result of this client's mute or unmute of others. Paused producers stay paused until their owners resume."""
+        target_producer = self.producers.get(target.get("producer") or "")
+        if target.get("producer") and target_producer is None:
             return
         to, only = target.get("peer"), target.get("source")
-        if named is not None:
-            to, only = named.peer, named.source
-        spared = target.get("allExcept") or ()
+        if target_producer is not None:
+            to, only = target_producer.peer, target_producer.source
+        exempt = target.get("allExcept") or ()
         for peer in self.peers.values():
-            if peer.id != to if to else peer.id in spared or peer.identity in spared:
+            if peer.id != to if to else peer.id in exempt or peer.identity in exempt:
                 continue
-            sources = [each for each in UNANNOUNCED_SOURCES if only in (None, each)]
+            sources = [source for source in UNANNOUNCED_SOURCES if only in (None, source)]
             self.apply(Event(what, {"peer": peer.id, "sources": sources}))
-            for each in self.producers.values() if what == "mediaMuted" else ():
-                if each.peer == peer.id and only in (None, each.source) and named in (None, each):
-                    each.paused = True
+            for producer in self.producers.values() if what == "mediaMuted" else ():
+                if producer.peer == peer.id and only in (None, producer.source) and target_producer in (None, producer):
+                    producer.paused = True
 
     def takes_message(self, to: Sequence[str] | None) -> bool:
         """Return whether the node will accept a message to these peers, to "moderators" or (None) to everybody.
@@ -288,8 +294,10 @@ class Room:
 
     def has_unpaused(self, peer: str, source: str) -> bool:
         """Return whether a peer has a producer of this source that is not paused."""
-        theirs = [each for each in self.producers.values() if each.peer == peer and each.source == source]
-        return any(not each.paused for each in theirs)
+        matching = [
+            producer for producer in self.producers.values() if producer.peer == peer and producer.source == source
+        ]
+        return any(not producer.paused for producer in matching)
 
     has_open = has_unpaused  # name in release 0.2.0
 
@@ -306,7 +314,7 @@ class Room:
                 self.peers[event["peer"]] = Peer.from_wire(event.params)
             case "peerLeft":
                 self.peers.pop(event["peer"], None)
-                self._announced = {each for each in self._announced if each[0] != event["peer"]}
+                self._announced = {entry for entry in self._announced if entry[0] != event["peer"]}
                 self.producers = {id: p for id, p in self.producers.items() if p.peer != event["peer"]}
             case "peerSuspended" | "peerResumed" if peer is not None:
                 peer.suspended = event.name == "peerSuspended"
@@ -317,7 +325,7 @@ class Room:
             case "mediaMuted" if peer is not None:
                 peer.muted = [*dict.fromkeys([*peer.muted, *event.get("sources", ())])]
             case "mediaUnmuted" if peer is not None:
-                peer.muted = [each for each in peer.muted if each not in event.get("sources", ())]
+                peer.muted = [source for source in peer.muted if source not in event.get("sources", ())]
             case "transportOffer" | "transportAnswer" if event["from"] in self.peers:
                 self.peers[event["from"]].muted = list(event.get("muted", ()))
             case "message":
@@ -345,11 +353,6 @@ class Room:
         return True
 
 
-def _leases(reply: Mapping[str, Any]) -> Mapping[str, Mapping[str, Any]]:
-    found: Mapping[str, Mapping[str, Any]] = reply["room"].get("leases", {})
-    return found
-
-
 def _own_producers(reply: Mapping[str, Any]) -> set[str]:
     """Return the ids of the client's own producers in a join reply."""
     return {producer["id"] for producer in reply["you"].get("producers", ())}
@@ -360,5 +363,5 @@ def _is_same_producer(old: Producer, new: Producer) -> bool:
     return (old.peer, old.kind, old.source) == (new.peer, new.kind, new.source)
 
 
-def _to_wire(thing: Peer | Producer) -> dict[str, Any]:
-    return {name: getattr(thing, name) for name in thing.__struct_fields__ if name != "id"}
+def _to_wire(entity: Peer | Producer) -> dict[str, Any]:
+    return {name: getattr(entity, name) for name in entity.__struct_fields__ if name != "id"}

@@ -33,12 +33,13 @@ from palaver.protocol.close_codes import CloseCode
 State = Literal["new", "open", "joined", "reconnecting", "closed"]
 
 MAX_REDIRECTS = 4
-"""Maximum number of redirects of the first attempt. More indicate a loop."""
+"""Maximum number of redirects that the first join follows. More indicate a loop."""
 PROBE_AFTER_SECONDS = 2.5
-"""Seconds without a message after which the node is probed. A frozen machine still
-acknowledges TCP packets, so no error occurs."""
+"""Idle time after which the client sends an extra heartbeat, in seconds. TCP alone does not detect a stalled node, whose kernel
+still acknowledges packets.
+"""
 MIN_HEARTBEAT_TIMEOUT_SECONDS = 1.5
-"""Minimum timeout of a heartbeat, in seconds. On a slow network, four times the last round-trip time."""
+"""Minimum timeout of a heartbeat, in seconds. The timeout is four round-trip times if that is longer."""
 READ_AFTER_STALL_SECONDS = 0.1
 """Time to read messages that arrived during a stall of the event loop, in seconds, before the node is considered silent."""
 
@@ -46,7 +47,7 @@ _log = logging.getLogger(__name__)
 
 
 class Session:
-    """Session behind `Client`. After `open`, the owner must call `end` and then `await closed()`."""
+    """Signaling state machine of a `Client`, across reconnects. After `open`, call `end` and then `await closed()`."""
 
     def __init__(
         self,
@@ -103,41 +104,41 @@ class Session:
             self._use_socket(await self._connect(self.url))
 
     async def _connect(self, url: str) -> SessionSocket:
-        line = SessionSocket(url, self._on_message, self._on_socket_closed)
-        await line.open(min(10.0, self._timeout), self._tls, self._headers)
-        self._sockets.add(line)
-        return line
+        connection = SessionSocket(url, self._on_message, self._on_socket_closed)
+        await connection.open(min(10.0, self._timeout), self._tls, self._headers)
+        self._sockets.add(connection)
+        return connection
 
-    def _use_socket(self, line: SessionSocket) -> None:
+    def _use_socket(self, connection: SessionSocket) -> None:
         if self._ended:
-            line.socket.close()
+            connection.socket.close()
             raise ClientError("the client was closed in the meantime")
-        if line.close_error is not None:
-            raise line.close_error
-        self._socket, self._nodes.current = line, line.url
+        if connection.close_error is not None:
+            raise connection.close_error
+        self._socket, self._nodes.current = connection, connection.url
         if self.state == "new":
             self.state = "open"
 
     async def enter(self) -> None:
         """Join for the first time. Follow redirects to other nodes, and wait for a node that is not ready yet."""
-        now, sent = asyncio.get_running_loop().time, 0
-        ends = now() + self._timeout
+        now, redirects = asyncio.get_running_loop().time, 0
+        deadline = now() + self._timeout
         while True:
             try:
                 await self.attempt()
                 return
             except ConnectionLost as error:
-                if sent == MAX_REDIRECTS or not self._nodes.sent(error):
+                if redirects == MAX_REDIRECTS or not self._nodes.sent(error):
                     raise
-                sent += 1
+                redirects += 1
                 self._nodes.next()
             except RequestRefused as error:
-                if error.reason != "unavailable" or error.wait is None or now() + error.wait > ends:
+                if error.reason != "unavailable" or error.wait is None or now() + error.wait > deadline:
                     raise
                 await asyncio.sleep(error.wait)
 
     async def attempt(self) -> None:
-        """Connect and join, resuming the old session if possible."""
+        """Make one attempt to connect and join, resuming the previous session if possible."""
         await self.open()
         params = self.join_params | {"token": await self.token()}
         if self.room is not None:  # A room that has to be created again keeps its kind of call.
@@ -174,9 +175,9 @@ class Session:
             call.on_result = partial(self._apply_result, call)
             if self.state != "reconnecting":
                 self._send(call)
-            left = deadline - asyncio.get_running_loop().time()
+            remaining = deadline - asyncio.get_running_loop().time()
             try:
-                return await self._requests.wait(call, left)
+                return await self._requests.wait(call, remaining)
             except RequestRefused as error:
                 if error.wait is None or error.wait > deadline - asyncio.get_running_loop().time():
                     raise
@@ -226,8 +227,8 @@ class Session:
         tasks = {*self._tasks.values(), *self.peer_requests.answer_tasks} - {asyncio.current_task()}
         if tasks:
             await asyncio.wait(tasks)
-        for line in list(self._sockets):
-            await line.closed.wait()
+        for connection in list(self._sockets):
+            await connection.closed.wait()
 
     # --- joining ---
 
@@ -236,7 +237,7 @@ class Session:
         self._nodes.set_cluster_urls(reply.get("nodes") or ())
         missed = reply.get("missed")
         resumed = self.room is not None and bool(reply.get("resumed"))
-        again = self.room is not None
+        is_rejoin = self.room is not None
         changes: list[Event] = []
         waiting = list(self._requests)
         if self.room is None:
@@ -244,7 +245,9 @@ class Session:
             changes = [*self.room.news(reply)]
         elif resumed and isinstance(missed, list):
             self.room.resumed(reply)
-            changes = [Event.from_wire(one["method"], one.get("params", {})) for one in missed]
+            changes = [
+                Event.from_wire(notification["method"], notification.get("params", {})) for notification in missed
+            ]
         else:
             if not resumed:
                 self._requests.fail(SessionLost("the session was lost, and the client joined the room again"))
@@ -253,7 +256,7 @@ class Session:
         self._seq = reply["seq"]
         for event in changes:
             self._emit(event, applied=not isinstance(missed, list))
-        if again:
+        if is_rejoin:
             self._emit(Event("resumed" if resumed else "rejoined", {}))
         if resumed:
             for call in waiting:
@@ -276,18 +279,21 @@ class Session:
         Close the socket if no answer comes.
         """
         now = time.monotonic
-        asked = now()
+        heartbeat_sent_at = now()
         while True:
-            due = min(max(self._last_message_at, asked) + min(PROBE_AFTER_SECONDS, interval), asked + interval)
+            due = min(
+                max(self._last_message_at, heartbeat_sent_at) + min(PROBE_AFTER_SECONDS, interval),
+                heartbeat_sent_at + interval,
+            )
             if due > now():
                 await asyncio.sleep(due - now())
                 continue
-            asked = now()
+            heartbeat_sent_at = now()
             try:
                 await self._heartbeat(max(MIN_HEARTBEAT_TIMEOUT_SECONDS, 4 * (self.rtt_seconds or 0.0)))
             except RequestTimeout:
                 await asyncio.sleep(READ_AFTER_STALL_SECONDS)
-                if self._last_message_at < asked:
+                if self._last_message_at < heartbeat_sent_at:
                     self._abandon_socket(CloseCode.NO_PONG, "the node does not respond")
                     return
             except ClientError as error:
@@ -315,16 +321,16 @@ class Session:
         if self._socket is not None:
             self._socket.socket.send(call.message, self._codec.binary)
 
-    def _on_message(self, line: SessionSocket, data: bytes) -> None:
+    def _on_message(self, connection: SessionSocket, data: bytes) -> None:
         self._last_message_at = time.monotonic()
         try:
             for message in self._codec.decode(data):
-                if line is not self._socket:
+                if connection is not self._socket:
                     return
                 self._handle_message(message)
         except (ValueError, KeyError, TypeError, AttributeError) as error:
             _log.warning("%s sent a message that breaks the protocol: %r", self.url, error)
-            line.socket.close(CloseCode.PROTOCOL_ERROR, "not a message of this protocol")
+            connection.socket.close(CloseCode.PROTOCOL_ERROR, "not a message of this protocol")
 
     def _handle_message(self, message: Message) -> None:
         if message.method is None:
@@ -361,15 +367,15 @@ class Session:
     # --- reconnecting ---
 
     def _abandon_socket(self, code: int, reason: str) -> None:
-        """Give up the current socket, whether or not the other side has noticed."""
-        line, self._socket = self._socket, None
-        if line is not None:
-            line.socket.close(code, reason)
+        """Close the current socket and handle the loss at once, without waiting for the close handshake."""
+        connection, self._socket = self._socket, None
+        if connection is not None:
+            connection.socket.close(code, reason)
             self._on_connection_lost(ConnectionLost(code, reason))
 
-    def _on_socket_closed(self, line: SessionSocket, error: ConnectionLost) -> None:
-        self._sockets.discard(line)
-        if line is self._socket:
+    def _on_socket_closed(self, connection: SessionSocket, error: ConnectionLost) -> None:
+        self._sockets.discard(connection)
+        if connection is self._socket:
             self._socket = None
             self._on_connection_lost(error)
 
@@ -389,10 +395,10 @@ class Session:
 
     async def _reconnect(self, loss: ConnectionLost) -> None:
         cause: ClientError = loss
-        way = Reconnector(loss, self._nodes, self._connect, self._emit, self._rng)
+        reconnector = Reconnector(loss, self._nodes, self._connect, self._emit, self._rng)
         while True:
             try:
-                self._use_socket(await way.open(cause))
+                self._use_socket(await reconnector.open(cause))
                 await self.attempt()
                 return
             except ConnectionLost as error:
@@ -411,6 +417,6 @@ class Session:
             if final:
                 self.end(cause)
                 return
-            line, self._socket = self._socket, None
-            if line is not None:
-                line.socket.close()
+            connection, self._socket = self._socket, None
+            if connection is not None:
+                connection.socket.close()

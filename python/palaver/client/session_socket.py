@@ -11,7 +11,7 @@ from palaver.client.websocket import WebSocket
 
 
 class SessionSocket:
-    """WebSocket that passes itself to its callbacks `handle_message` and `handle_close`.
+    """One WebSocket of a session. Passes itself to the callbacks, so that the session can ignore replaced sockets.
 
     After `open`, the owner must close `socket`.
     """
@@ -31,7 +31,7 @@ class SessionSocket:
         self._handle_close = handle_close
 
     async def open(self, seconds: float, tls: ssl.SSLContext | None, headers: dict[str, str] | None) -> None:
-        """Raise ConnectionLost."""
+        """Connect within `seconds`. Raise ConnectionLost."""
         self.socket = await WebSocket.connect(self.url, self, seconds=seconds, tls=tls, headers=headers)
         if self.close_error is not None:  # The socket was closed before `connect` returned.
             raise self.close_error

@@ -22,7 +22,7 @@ ENCODED_BACKLOG = 1000
 
 
 class Subscription:
-    """Subscription created by `Client.subscribe`. `track` ends (MediaStreamError) when the subscription does."""
+    """Received track of one remote producer. `track` raises MediaStreamError after the subscription has ended."""
 
     def __init__(self, media: Media, id: str, producer: Producer, paused: bool) -> None:
         self.id = id
@@ -32,18 +32,18 @@ class Subscription:
         """Whether this client has paused the subscription. The producer may be paused, too (`producer.paused`)."""
         self.ended = asyncio.Event()
         self.is_at_node = False
-        """Whether the consumer exists at the node, or may exist. Otherwise its current state is sent when it is created."""
+        """Whether `createConsumer` has been sent. Until then, pause, resume and `prefer` only change local state."""
         self.transport: NodeTransport | None = None
-        """Connection that carries the media."""
+        """Peer connection over which the track is received; None while connections are replaced."""
         self.size: tuple[int, int] | None = None
-        """Sufficient width and height, set by `prefer`."""
+        """Width and height in pixels that the application needs, set by `prefer`."""
         self._media = media
-        self._outlet = SenderTrack(producer.kind, BACKLOG[producer.kind] if media.client.decode else ENCODED_BACKLOG)
+        self._track = SenderTrack(producer.kind, BACKLOG[producer.kind] if media.client.decode else ENCODED_BACKLOG)
         self._section: FanOut | None = None
 
     @property
     def track(self) -> MediaStreamTrack:
-        return self._outlet
+        return self._track
 
     @property
     def closed(self) -> bool:
@@ -63,7 +63,7 @@ class Subscription:
             await self._media.client.call("resumeConsumer", id=self.id)
 
     async def prefer(self, width: int, height: int) -> None:
-        """Set the sufficient size. With simulcast, the node then sends the smallest layer that is large enough."""
+        """Set the video size that the application needs. With simulcast, the node sends the smallest layer that covers it."""
         self._check_open()
         self.size = width, height
         if self.is_at_node:
@@ -81,7 +81,7 @@ class Subscription:
         """Receive frames from this media section from now on."""
         self.detach()
         self._section = section
-        section.forward_to(frozenset([self._outlet]))
+        section.forward_to(frozenset([self._track]))
 
     def detach(self) -> None:
         if self._section is not None:
@@ -90,7 +90,7 @@ class Subscription:
 
     def end(self) -> None:
         self.detach()
-        self._outlet.stop()
+        self._track.stop()
         self.ended.set()
 
     def _check_open(self) -> None:

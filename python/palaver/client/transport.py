@@ -42,7 +42,7 @@ def new_connection(client: Client) -> RTCPeerConnection:
 
 
 async def is_alive(client: Client, pc: RTCPeerConnection) -> bool:
-    """Return whether the other side answers, or ICE may still find it."""
+    """Return whether a peer connection passes an ICE connectivity check, or is still connecting."""
     return await reaches_peer(pc, max(CHECK_SECONDS, 4 * (client.rtt_seconds or 0.0)))
 
 
@@ -55,7 +55,7 @@ def _on_loopback(url: str) -> bool:
 
 
 class NodeTransport:
-    """Peer connection for sending or receiving. `on_state` is called with each new state. The owner must `close` it."""
+    """Peer connection to the media node, for sending or for receiving. `on_state` gets each new connection state."""
 
     def __init__(
         self,
@@ -74,7 +74,7 @@ class NodeTransport:
         self.mids_by_consumer: dict[str, str] = {}
         """Mids by consumer id, from the last answer."""
         self._sections: dict[str, FanOut] = {}
-        """Received media by mid."""
+        """Reader of each received track, by mid."""
         self.closed = False
         self.generation = generation
         self._client = client
@@ -103,11 +103,11 @@ class NodeTransport:
     @property
     def has_ended(self) -> bool:
         """Whether further negotiation is impossible."""
-        below = {transceiver.receiver.transport.state for transceiver in self.pc.getTransceivers()}
-        return self.closed or self.pc.signalingState == "closed" or "closed" in below
+        dtls_states = {transceiver.receiver.transport.state for transceiver in self.pc.getTransceivers()}
+        return self.closed or self.pc.signalingState == "closed" or "closed" in dtls_states
 
     def mid_of(self, outlet: SenderTrack) -> str | None:
-        """Return the mid of the media section that sends an outlet, or None before negotiation."""
+        """Return the mid of the transceiver whose sender has the track `outlet`, or None before negotiation."""
         sending = (t for t in self.pc.getTransceivers() if t.sender.track is outlet)
         return next((t.mid for t in sending if t.currentDirection), None)
 
@@ -121,7 +121,7 @@ class NodeTransport:
         return next((t for t in self.pc.getTransceivers() if t.mid == mid), None)
 
     def section(self, mid: str, timeline: Timeline) -> FanOut:
-        """Return the received media of a section. Raise MediaEnded."""
+        """Return the reader of the track that is received under this mid. Raise MediaEnded for an unknown mid."""
         if mid not in self._sections:
             transceiver = self.transceiver(mid)
             if transceiver is None or transceiver.receiver.track is None:
@@ -130,17 +130,16 @@ class NodeTransport:
         return self._sections[mid]
 
     async def negotiate(self) -> bool:
-        """Negotiate the current state of the connection.
+        """Run an offer/answer exchange that covers all changes so far. Return False if the connection has ended on either side.
 
-        Calls during an exchange share the next one. Return False if the connection has ended, here or at the node.
-        Raise what `Client.call` raises, or MediaEnded.
+        Calls during an exchange share the next one. Raise what `Client.call` raises, or MediaEnded.
         """
         self._requested += 1
-        mine = self._requested
+        request_number = self._requested
         async with self._lock:
-            if self._completed >= mine:
+            if self._completed >= request_number:
                 return True
-            covers = self._requested
+            last_covered = self._requested
             try:
                 await self._offer()
             except (ClientError, InvalidStateError) as error:
@@ -148,7 +147,7 @@ class NodeTransport:
                 if self.has_ended or (self.is_answered and refused == "media_unavailable"):
                     return False
                 raise
-            self._completed = covers
+            self._completed = last_covered
             return True
 
     async def _offer(self) -> None:

@@ -1,4 +1,4 @@
-"""Data channel to the media node for messages that may get lost. No message waits for an earlier one."""
+"""Unordered data channel without retransmissions to the media node, for lossy messages."""
 
 from __future__ import annotations
 
@@ -15,7 +15,7 @@ LABEL = "lossy"
 MAX_MESSAGE_BYTES = 16 * 1024
 """Maximum size of a message, in bytes. Larger ones use the WebSocket, where the node can reply with an error."""
 MAX_BUFFERED_BYTES = 64 * 1024
-"""Maximum number of buffered bytes. Beyond that, messages are dropped."""
+"""Size of the channel's send buffer above which new messages are dropped, in bytes."""
 
 
 class UnreliableChannel:

@@ -23,7 +23,7 @@ from palaver.protocol.close_codes import CloseCode
 from palaver.settings.addresses import can_bind
 
 MAX_MESSAGE_BYTES = 64 * 1024 * 1024
-"""Maximum size of a message. The snapshot of a room with a thousand participants and the largest attributes fits."""
+"""Maximum size of a received message, in bytes. Fits the snapshot of a thousand participants with maximal attributes."""
 _KEEPALIVE_OPTIONS = {"TCP_KEEPIDLE": 2, "TCP_KEEPINTVL": 1, "TCP_KEEPCNT": 3, "TCP_USER_TIMEOUT": 5000}
 """TCP options, where the system supports them, that close a connection after five seconds without a sign of the other machine.
 The default timeouts are a quarter of an hour, but a session survives only for ten seconds."""
@@ -40,16 +40,16 @@ _CAUSES: Final = {
     503: "the node is full or shuts down, or a proxy does not reach it",
     504: "a proxy does not reach the node",
 }
-"""Causes by the HTTP status of a failed handshake, as in clients/js/src/palaver-errors.ts."""
+"""Likely cause of a failed WebSocket handshake by HTTP status, as in clients/js/src/palaver-errors.ts."""
 
 
-def _explain_refusal(url: str, answer: WSUpgradeResponse | None) -> str:
+def _explain_refusal(url: str, response: WSUpgradeResponse | None) -> str:
     """Return an explanation of why a server has refused the WebSocket handshake."""
-    if answer is None:
+    if response is None:
         return f"{url} opens no WebSocket: what answers is no HTTP server"
-    server, target = answer.headers.get("Server", "the server"), answer.headers.get("Location")
-    cause = f"it redirects to {target}" if target else _CAUSES.get(answer.status, "it is no gateway")
-    return f"{url} opens no WebSocket: {server} answers with HTTP {answer.status.value} ({cause})"
+    server, target = response.headers.get("Server", "the server"), response.headers.get("Location")
+    cause = f"it redirects to {target}" if target else _CAUSES.get(response.status, "it is no gateway")
+    return f"{url} opens no WebSocket: {server} answers with HTTP {response.status.value} ({cause})"
 
 
 def _explain_error(error: Exception) -> str:
@@ -74,7 +74,7 @@ class WebSocketListener(Protocol):
 
 
 class WebSocket(WSListener):
-    """Socket whose `send` and `close` never raise and never block. After `close`, only `on_close` is called."""
+    """Client WebSocket whose `send` and `close` never raise or block. After `close`, the listener only gets `on_close`."""
 
     def __init__(self, listener: WebSocketListener) -> None:
         self._listener = listener
@@ -83,7 +83,7 @@ class WebSocket(WSListener):
         self._fragments: list[bytes] = []
         self._size = 0
         self._binary = False
-        self._ending: ConnectionLost | None = None
+        self._close_error: ConnectionLost | None = None
         self._close_timer: asyncio.TimerHandle | None = None
         self._address_monitor: AddressMonitor | None = None
         self._ended = False
@@ -99,11 +99,11 @@ class WebSocket(WSListener):
         headers: dict[str, str] | None = None,
     ) -> WebSocket:
         """Open a connection. Raise ConnectionLost."""
-        made = cls(listener)
+        websocket = cls(listener)
         try:
             async with asyncio.timeout(seconds):
                 _, opened = await ws_connect(
-                    lambda: made,
+                    lambda: websocket,
                     url,
                     ssl_context=tls,
                     websocket_handshake_timeout=seconds,
@@ -115,24 +115,24 @@ class WebSocket(WSListener):
         except WSHandshakeError as error:
             raise ConnectionLost(1006, _explain_refusal(url, error.response)) from error
         except (OSError, WSError, TimeoutError, ValueError) as error:
-            made.close()
+            websocket.close()
             raise ConnectionLost(1006, f"cannot connect to {url}: {_explain_error(error)}") from error
         except asyncio.CancelledError:
-            made.close()
+            websocket.close()
             raise
         if opened is None:
             raise ConnectionLost(1006, f"cannot connect to {url}: it hung up before it answered")
-        return made
+        return websocket
 
     def send(self, message: bytes, binary: bool) -> None:
-        if self._transport is not None and self._ending is None:
+        if self._transport is not None and self._close_error is None:
             self._transport.send(WSMsgType.BINARY if binary else WSMsgType.TEXT, message)
 
     def close(self, code: int = CloseCode.NORMAL, reason: str = "") -> None:
         """Start the close handshake. `on_close` reports this code."""
-        if self._ending is not None:
+        if self._close_error is not None:
             return
-        self._ending = ConnectionLost(code, reason)
+        self._close_error = ConnectionLost(code, reason)
         if self._transport is None:  # the handshake may still succeed
             return
         self._send_close(code, reason)
@@ -142,7 +142,7 @@ class WebSocket(WSListener):
 
     def on_ws_connected(self, transport: WSTransport) -> None:
         self._transport = transport
-        if self._ending is not None:
+        if self._close_error is not None:
             transport.disconnect(False)
         with suppress(OSError):  # the connection may have closed already
             connection = transport.underlying_transport.get_extra_info("socket")
@@ -153,7 +153,7 @@ class WebSocket(WSListener):
         kind = frame.msg_type
         if kind == WSMsgType.CLOSE:
             self._closed_by_server(frame)
-        elif self._ending is not None:
+        elif self._close_error is not None:
             return
         elif frame.rsv1 or frame.rsv2 or frame.rsv3:
             self.close(CloseCode.PROTOCOL_ERROR, "reserved bits are set")
@@ -167,13 +167,13 @@ class WebSocket(WSListener):
             self._address_monitor.close()
         if not self._ended:
             self._ended = True
-            self._listener.on_close(self._ending or ConnectionLost(1006))
+            self._listener.on_close(self._close_error or ConnectionLost(1006))
 
     # --- internals ---
 
     def _on_address_lost(self) -> None:
-        if self._ending is None:
-            self._ending = ConnectionLost(1006, "this host has changed networks")
+        if self._close_error is None:
+            self._close_error = ConnectionLost(1006, "this host has changed networks")
         if self._transport is not None:
             self._transport.disconnect(False)
 
@@ -199,8 +199,8 @@ class WebSocket(WSListener):
     def _closed_by_server(self, frame: WSFrame) -> None:
         payload = frame.get_payload_as_bytes()
         code = int.from_bytes(payload[:2], "big") if len(payload) >= 2 else 1005
-        if self._ending is None:
-            self._ending = ConnectionLost(code, payload[2:].decode("utf-8", "replace"))
+        if self._close_error is None:
+            self._close_error = ConnectionLost(code, payload[2:].decode("utf-8", "replace"))
             self._send_close(code if code != 1005 else CloseCode.NORMAL, "")
         if self._transport is not None:
             self._transport.disconnect()
@@ -218,7 +218,10 @@ MESSAGE_BYTES: Final = 8192
 
 
 class AddressMonitor:
-    """Watch that calls `on_lost` once if the host loses `address`. The owner must `close` the watch."""
+    """Detector of a lost local IP address, as when a laptop changes networks. Calls `on_lost` once; call `close` at the end.
+
+    TCP takes seconds to notice the loss, while Linux announces it over rtnetlink(7). Does nothing on other systems.
+    """
 
     def __init__(self, address: str, on_lost: Callable[[], None]) -> None:
         self._address = address
@@ -230,7 +233,7 @@ class AddressMonitor:
         with suppress(OSError):  # sandboxes may not allow netlink sockets
             self._socket = socket.socket(family, socket.SOCK_RAW | socket.SOCK_NONBLOCK, socket.NETLINK_ROUTE)
             self._socket.bind((0, ADDRESS_CHANGE_GROUPS))
-            asyncio.get_running_loop().add_reader(self._socket, self._changed)
+            asyncio.get_running_loop().add_reader(self._socket, self._on_address_change)
 
     def close(self) -> None:
         if self._socket is not None:
@@ -238,8 +241,8 @@ class AddressMonitor:
             self._socket.close()
             self._socket = None
 
-    def _changed(self) -> None:
-        assert self._socket is not None, "it is read"
+    def _on_address_change(self) -> None:
+        assert self._socket is not None, "only an open socket becomes readable"
         with suppress(OSError):  # The kernel reports dropped messages. The address is checked anyway.
             self._socket.recv(MESSAGE_BYTES)
         if not can_bind(self._address):

@@ -19,20 +19,20 @@ from palaver.settings import GatewaySettings, HttpSettings
 from palaver.settings.tls import read_pem
 
 
-async def check(subject: CheckTarget) -> list[Finding]:
-    return await run_in_daemon_thread(lambda: list(_findings(subject)))
+async def check(target: CheckTarget) -> list[Finding]:
+    return await run_in_daemon_thread(lambda: list(_findings(target)))
 
 
-def _findings(subject: CheckTarget) -> Iterator[Finding]:
-    gateway, http, running = subject.settings.gateway, subject.settings.http, subject.running
-    yield from _check_certificate(subject, "gateway", gateway, running.report.gateway if running else "")
-    yield from _check_certificate(subject, "http", http, running.side_port if running else "")
+def _findings(target: CheckTarget) -> Iterator[Finding]:
+    gateway, http, running = target.settings.gateway, target.settings.http, target.running
+    yield from _check_certificate(target, "gateway", gateway, running.report.gateway if running else "")
+    yield from _check_certificate(target, "http", http, running.side_port if running else "")
 
 
 def _check_certificate(
-    subject: CheckTarget, group: str, settings: GatewaySettings | HttpSettings, url: str
+    target: CheckTarget, group: str, settings: GatewaySettings | HttpSettings, url: str
 ) -> Iterator[Finding]:
-    """Check one certificate. `url` is the address at which a running node uses it.
+    """Check the TLS certificate of the gateway or the side port. `url` is where a running node serves it.
 
     The certificate of the side port is not checked for its name and issuer, because only operators need to trust it.
     """
@@ -42,7 +42,7 @@ def _check_certificate(
     from cryptography.hazmat.primitives.serialization import Encoding
     from cryptography.x509 import load_pem_x509_certificate
 
-    host = urlsplit(subject.settings.gateway.url).hostname or ""
+    host = urlsplit(target.settings.gateway.url).hostname or ""
     try:
         first = load_pem_x509_certificate(read_pem(file))
         error = verification_error(file, settings.tls_key, host) if group == "gateway" else None
@@ -50,10 +50,10 @@ def _check_certificate(
         return
     if error is not None and error.verify_code != CERTIFICATE_EXPIRED:
         yield Finding(explain_error(error.verify_code, error.verify_message, what=what, file=file, host=host))
-    elif subject.running is None or not subject.running.reports_issues:
+    elif target.running is None or not target.running.reports_issues:
         yield from check_expiry(first.not_valid_after_utc, datetime.now(UTC), what)
-    if subject.running is not None:
-        yield from _check_served_certificate(url, first.public_bytes(Encoding.DER), _reloading_process(subject), what)
+    if target.running is not None:
+        yield from _check_served_certificate(url, first.public_bytes(Encoding.DER), _reloading_process(target), what)
 
 
 def check_expiry(end: datetime, now: datetime, what: str) -> Iterator[Finding]:
@@ -67,11 +67,11 @@ def check_expiry(end: datetime, now: datetime, what: str) -> Iterator[Finding]:
         )
 
 
-def _reloading_process(subject: CheckTarget) -> int:
+def _reloading_process(target: CheckTarget) -> int:
     """Return the process that reloads certificates on SIGHUP: the node, or the supervisor of several workers."""
-    assert subject.running is not None, "else nobody shows one"
-    own, above = subject.running.report.pid, locker_of(subject.state_dir.parent / LOCK_FILE)
-    return above.pid if above is not None and belongs_to(own, above.pid) else own
+    assert target.running is not None, "only a running node serves a certificate"
+    own, supervisor = target.running.report.pid, locker_of(target.state_dir.parent / LOCK_FILE)
+    return supervisor.pid if supervisor is not None and belongs_to(own, supervisor.pid) else own
 
 
 def _check_served_certificate(url: str, on_disk: bytes, pid: int, what: str) -> Iterator[Finding]:

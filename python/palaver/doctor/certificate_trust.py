@@ -9,7 +9,7 @@ from typing import Final
 from palaver.settings.tls import load_chain
 
 CERTIFICATE_EXPIRED: Final = 10
-"""X509_V_ERR_CERT_HAS_EXPIRED of OpenSSL."""
+"""OpenSSL's verification error code X509_V_ERR_CERT_HAS_EXPIRED."""
 # Explanation and advice for each X509_V_ERR_… code in OpenSSL's x509_vfy.h.
 _CHAIN: Final = (
     "clients with the same certificate authorities as this machine do not trust it: intermediate certificates are "
@@ -33,28 +33,31 @@ _EXPLANATIONS: Final[dict[int, tuple[str, str]]] = {
 }
 
 
-def explain_error(code: int, words: str, *, what: str, file: str, host: str) -> str:
-    """Return a message for an error code of OpenSSL. `words` is OpenSSL's own description, for codes without an explanation."""
-    cause, cure = _EXPLANATIONS.get(code, (f"clients refuse it: {words}", "get another one"))
-    return f"{what}: {cause}; {cure}".format(file=file, host=host)
+def explain_error(code: int, description: str, *, what: str, file: str, host: str) -> str:
+    """Return cause and advice for an OpenSSL verification error. Unknown codes use OpenSSL's own `description`."""
+    cause, advice = _EXPLANATIONS.get(code, (f"clients refuse it: {description}", "get another one"))
+    return f"{what}: {cause}; {advice}".format(file=file, host=host)
 
 
 def verification_error(certificate: str, key: str, host: str) -> ssl.SSLCertVerificationError | None:
-    """Return the error of a client that connects to `host` (empty: any name), or None. Raises OSError, SSLError."""
+    """Return the error with which a client for `host` would reject the certificate, or None. Raises OSError, SSLError.
+
+    The handshake runs in memory. An empty `host` skips the check of the name.
+    """
     server = ssl.SSLContext(ssl.PROTOCOL_TLS_SERVER)
     load_chain(server, certificate, key)
     client = ssl.create_default_context()
     client.check_hostname = bool(host)
     up, down = ssl.MemoryBIO(), ssl.MemoryBIO()
-    asks = client.wrap_bio(down, up, server_hostname=host or None)
-    answers = server.wrap_bio(up, down, server_side=True)
+    client_side = client.wrap_bio(down, up, server_hostname=host or None)
+    server_side = server.wrap_bio(up, down, server_side=True)
     while True:
         try:
-            asks.do_handshake()
+            client_side.do_handshake()
             return None
         except ssl.SSLWantReadError:
             pass
         except ssl.SSLCertVerificationError as error:
             return error
         with suppress(ssl.SSLWantReadError):
-            answers.do_handshake()
+            server_side.do_handshake()

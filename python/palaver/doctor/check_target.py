@@ -1,4 +1,4 @@
-"""Subject of a diagnosis: settings, and possibly a running node."""
+"""Input of every check of `palaver doctor`: the settings, and the running node if there is one."""
 
 from __future__ import annotations
 
@@ -18,7 +18,7 @@ AdminQuery = Callable[..., Any]
 
 
 class RunningNode(Struct, frozen=True):
-    """Running node on this machine."""
+    """Status report and admin API of the running node that `palaver doctor` checks."""
 
     report: NodeReport
     ask: AdminQuery
@@ -32,10 +32,10 @@ class RunningNode(Struct, frozen=True):
 
 
 class CheckTarget(Struct, frozen=True):
-    """Settings to check, with the node that uses them. Without a node, the checks are those before a start."""
+    """Settings and state directory to check. `running` is None if the node has not been started."""
 
     settings: Settings
     state_dir: Path
     running: RunningNode | None = None
     timeout: float = 2.5
-    """Timeout for each answer of a server, in seconds."""
+    """Timeout for each request of a check to a server, in seconds."""

@@ -52,7 +52,7 @@ LOCAL_CHECKS: Final = frozenset(
 )
 """Checks that only use this machine and have no timeout."""
 MAX_SEQUENTIAL_REQUESTS: Final = 3
-"""Maximum number of consecutive server requests in a check. Determines the timeout of the whole check."""
+"""Maximum number of requests that a check makes one after another. Times --timeout, this is the timeout of a check."""
 PROGRESS_SECONDS: Final = 3.0
 """Interval of messages about checks that are still running, in seconds."""
 CHECK_BY_ISSUE: Final = {
@@ -66,41 +66,46 @@ CHECK_BY_ISSUE: Final = {
     "links": "members",
     "clock": "members",
 }
-"""Kinds of health issues that a running node reports, and the check that provides more details."""
+"""Name of the check that examines a health issue in more detail, by the issue's kind."""
 
 
 async def run_checks(
-    subject: CheckTarget, waits: Callable[[Sequence[str]], None] = lambda checks: None
+    target: CheckTarget, on_pending: Callable[[Sequence[str]], None] = lambda checks: None
 ) -> list[Finding]:
-    """Return all findings, most serious first. `waits` is called with the names of slow checks."""
-    tasks = {name: asyncio.create_task(_run_check(name, check, subject), name=name) for name, check in CHECKS.items()}
+    """Run all checks concurrently, and return their findings, errors first. `on_pending` gets the names of slow checks."""
+    tasks = {name: asyncio.create_task(_run_check(name, check, target), name=name) for name, check in CHECKS.items()}
     pending = set(tasks.values())
     while pending:
         _, pending = await asyncio.wait(pending, timeout=PROGRESS_SECONDS)
         if pending:
-            waits([name for name, task in tasks.items() if task in pending])
-    found = {name: task.result() for name, task in tasks.items()}
-    return worst_first([*reported_issues(subject, found), *(each for one in found.values() for each in one)])
+            on_pending([name for name, task in tasks.items() if task in pending])
+    findings_by_check = {name: task.result() for name, task in tasks.items()}
+    return worst_first(
+        [
+            *reported_issues(target, findings_by_check),
+            *(finding for findings in findings_by_check.values() for finding in findings),
+        ]
+    )
 
 
-def reported_issues(subject: CheckTarget, found: Mapping[str, Sequence[Finding]]) -> Iterator[Finding]:
+def reported_issues(target: CheckTarget, findings_by_check: Mapping[str, Sequence[Finding]]) -> Iterator[Finding]:
     """Yield the health issues that a running node reports, unless a check has found details about them."""
-    report = None if subject.running is None else subject.running.report
-    for each in (report and report.attention) or ():
-        if not found.get(CHECK_BY_ISSUE.get(each.kind, "")):
-            yield Finding(each.message, is_wrong=not each.may_wait)
+    report = None if target.running is None else target.running.report
+    for issue in (report and report.attention) or ():
+        if not findings_by_check.get(CHECK_BY_ISSUE.get(issue.kind, "")):
+            yield Finding(issue.message, is_wrong=not issue.may_wait)
 
 
 def worst_first(findings: Iterable[Finding]) -> list[Finding]:
     """Return the findings without duplicates, errors before warnings."""
-    return sorted(dict.fromkeys(findings), key=lambda each: not each.is_wrong)
+    return sorted(dict.fromkeys(findings), key=lambda finding: not finding.is_wrong)
 
 
-async def _run_check(name: str, check: Check, subject: CheckTarget) -> list[Finding]:
-    seconds = None if name in LOCAL_CHECKS else MAX_SEQUENTIAL_REQUESTS * subject.timeout
+async def _run_check(name: str, check: Check, target: CheckTarget) -> list[Finding]:
+    seconds = None if name in LOCAL_CHECKS else MAX_SEQUENTIAL_REQUESTS * target.timeout
     try:
         async with asyncio.timeout(seconds):
-            return [*await check(subject)]
+            return [*await check(target)]
     except TimeoutError:
         return [
             warning(

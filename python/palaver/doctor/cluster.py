@@ -22,27 +22,29 @@ from palaver.settings.addresses import host_addresses
 from palaver.settings.cluster_rules import parse_advertised
 
 
-async def check(subject: CheckTarget) -> list[Finding]:
-    cluster = subject.settings.cluster
-    if subject.running is not None or not cluster.enabled:
+async def check(target: CheckTarget) -> list[Finding]:
+    cluster = target.settings.cluster
+    if target.running is not None or not cluster.enabled:
         return []
-    findings = await run_in_daemon_thread(lambda: list(_check_credentials(subject)))
-    held = await run_in_daemon_thread(_usable_credentials, subject)
+    findings = await run_in_daemon_thread(lambda: list(_check_credentials(target)))
+    credentials = await run_in_daemon_thread(_usable_credentials, target)
     if cluster.nats:
         return [
             *findings,
-            *await nats_cluster.check(cluster, cluster.name if held is None else held.cluster, subject.timeout),
+            *await nats_cluster.check(
+                cluster, cluster.name if credentials is None else credentials.cluster, target.timeout
+            ),
         ]
     return [
         *findings,
         *check_announced_address(cluster, await run_in_daemon_thread(host_addresses)),
-        *await _check_seeds((*cluster.seeds, *(held.seeds if held is not None else ())), subject.timeout),
+        *await _check_seeds((*cluster.seeds, *(credentials.seeds if credentials is not None else ())), target.timeout),
     ]
 
 
-def _usable_credentials(subject: CheckTarget) -> Credentials | None:
-    """Return the credentials that a start would use, or None. Errors are reported by `_check_credentials`."""
-    cluster, store = subject.settings.cluster, IdentityStore(subject.state_dir / "cluster")
+def _usable_credentials(target: CheckTarget) -> Credentials | None:
+    """Return the cluster credentials that the node would start with, or None if they are missing or invalid."""
+    cluster, store = target.settings.cluster, IdentityStore(target.state_dir / "cluster")
     with suppress(SettingsError):
         if cluster.invitation and (invitation := store.invitation(cluster.invitation)) is not None:
             return Credentials.of(invitation)
@@ -51,9 +53,9 @@ def _usable_credentials(subject: CheckTarget) -> Credentials | None:
     return None
 
 
-def _check_credentials(subject: CheckTarget) -> Iterator[Finding]:
-    """Check the stored credentials without creating missing files, unlike a start."""
-    cluster, directory = subject.settings.cluster, subject.state_dir / "cluster"
+def _check_credentials(target: CheckTarget) -> Iterator[Finding]:
+    """Check the node's invitation, or its stored key and ticket, without creating any file."""
+    cluster, directory = target.settings.cluster, target.state_dir / "cluster"
     if cluster.invitation:
         yield from _check_invitation(cluster.invitation, directory)
         return
@@ -77,7 +79,7 @@ def _check_credentials(subject: CheckTarget) -> Iterator[Finding]:
 
 
 def _check_invitation(text: str, directory: Path) -> Iterator[Finding]:
-    """Report reasons for which a start would reject the invitation."""
+    """Report why the node would reject cluster.invitation at its start, or that its ticket expires soon."""
     store = IdentityStore(directory)
     try:
         invitation = store.invitation(text)
@@ -86,8 +88,8 @@ def _check_invitation(text: str, directory: Path) -> Iterator[Finding]:
         yield Finding(f"cluster.invitation: {error}")
         return
     if invitation is None or (invitation.public_key == own and store.has_newer_credentials(invitation)):
-        held = store.credentials()  # the credentials from this invitation, or newer ones
-        yield from check_ticket(held.not_after if held is not None else None, time.time())
+        credentials = store.credentials()  # the credentials from this invitation, or newer ones
+        yield from check_ticket(credentials.not_after if credentials is not None else None, time.time())
     elif invitation.not_after < time.time():
         yield Finding("cluster.invitation has expired: request a new one (`palaver cluster invite`)")
     elif invitation.public_key != own and (own or not invitation.private_key):
@@ -101,7 +103,7 @@ def _check_invitation(text: str, directory: Path) -> Iterator[Finding]:
 
 
 def check_ticket(end: float | None, now: float) -> Iterator[Finding]:
-    """Report a ticket that expires soon. `end` is None if the node needs no ticket."""
+    """Warn if the node's admission ticket expires soon. `end` is the expiry as Unix time, or None without a ticket."""
     if end is not None and end - now < WARNING_SECONDS:
         yield warning(
             f"the ticket of this node for its cluster expires in {max(0.0, end - now) / 86_400:.0f} days: renew it "
@@ -119,9 +121,9 @@ def check_own_key(listed: Sequence[str], own: str) -> Iterator[Finding]:
 
 
 def check_announced_address(cluster: ClusterSettings, own: tuple[str, ...]) -> Iterator[Finding]:
-    """Report an announced address that does not belong to this machine. `own` contains its addresses except loopback."""
-    told = parse_advertised(cluster.advertise) if cluster.advertise else None
-    if told is not None and told[0] not in (*own, cluster.host) and not told[0].startswith("127."):
+    """Warn if cluster.advertise is not among `own`, the addresses of this machine's network interfaces."""
+    advertised = parse_advertised(cluster.advertise) if cluster.advertise else None
+    if advertised is not None and advertised[0] not in (*own, cluster.host) and not advertised[0].startswith("127."):
         yield warning(
             f"cluster.advertise is {cluster.advertise}, which is not an address of this machine "
             f"({', '.join(own) or 'it has none'}): other nodes can only reach this one if that address forwards UDP "
@@ -130,10 +132,10 @@ def check_announced_address(cluster: ClusterSettings, own: tuple[str, ...]) -> I
 
 
 async def _check_seeds(names: Sequence[str], seconds: float) -> list[Finding]:
-    """Report invalid seeds, and if no seed is reachable. A single reachable one is enough."""
+    """Report seeds that cannot be resolved, and an error if none of the seeds accepts a TCP connection."""
     config = BootstrapConfig(names)
     seeds = await run_in_daemon_thread(config.get_seed_nodes)
-    findings = [Finding(f"cluster.seeds: {each}; correct or remove the seed") for each in config.problems]
+    findings = [Finding(f"cluster.seeds: {problem}; correct or remove the seed") for problem in config.problems]
     if seeds and not await reachable_seeds(seeds, seconds):
         findings.append(
             Finding(
@@ -146,8 +148,8 @@ async def _check_seeds(names: Sequence[str], seconds: float) -> list[Finding]:
 
 async def reachable_seeds(seeds: Sequence[Address], seconds: float) -> list[Address]:
     """Return the seeds that accept TCP connections."""
-    answered = await asyncio.gather(*(accepts_connection(*each, seconds) for each in seeds))
-    return [seed for seed, is_there in zip(seeds, answered, strict=True) if is_there]
+    answered = await asyncio.gather(*(accepts_connection(*seed, seconds) for seed in seeds))
+    return [seed for seed, is_reachable in zip(seeds, answered, strict=True) if is_reachable]
 
 
 async def accepts_connection(host: str, port: int, seconds: float) -> bool:

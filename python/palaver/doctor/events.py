@@ -17,29 +17,29 @@ if TYPE_CHECKING:
 SETTING: Final = "events.nats"
 
 
-async def check(subject: CheckTarget) -> list[Finding]:
-    events, running = subject.settings.events, subject.running
+async def check(target: CheckTarget) -> list[Finding]:
+    events, running = target.settings.events, target.running
     if not events.nats:
         return []
     if running is not None:  # the report of a running node does not contain its NATS credentials
         why = running.report.away.get(SETTING)
         return [undelivered_events(why, events.nats_subject)] if why else []
-    streams = partial(_check_stream, events.nats_subject, subject.timeout / 2)
+    streams = partial(_check_stream, events.nats_subject, target.timeout / 2)
     return await check_servers(
-        "events", events, streams, "events are waiting, and other services receive none", subject.timeout
+        "events", events, streams, "events are waiting, and other services receive none", target.timeout
     )
 
 
 def undelivered_events(why: str, subject: str) -> Finding:
-    """Return a finding for the reason `why` from a running node."""
+    """Return the finding for a running node that cannot publish its events to NATS for the reason `why`."""
     return Finding(
         f"{SETTING}: events are waiting, and other services receive none ({why}): check that a server runs, accepts "
         f"this node, and has a stream for {subject}.>"
     )
 
 
-async def _check_stream(subject: str, seconds: float, client: Client, over: ConnectionEnd) -> list[Finding]:
-    """Look for a stream without publishing anything."""
+async def _check_stream(subject: str, seconds: float, client: Client, connection_end: ConnectionEnd) -> list[Finding]:
+    """Check that JetStream is enabled and has a stream for the events' subjects, without publishing anything."""
     from nats.errors import Error
     from nats.js.errors import NotFoundError, ServiceUnavailableError
 

@@ -10,19 +10,19 @@ from palaver.doctor.check_target import CheckTarget
 from palaver.doctor.finding import Finding, warning
 
 
-async def check(subject: CheckTarget) -> Iterable[Finding]:
-    running = subject.running
+async def check(target: CheckTarget) -> Iterable[Finding]:
+    running = target.running
     # A node raises its limit to the hard limit when it starts.
     limit = running.report.descriptors if running else resource.getrlimit(resource.RLIMIT_NOFILE)[1]
-    return check_limit(limit, subject.settings.gateway.max_connections)
+    return check_limit(limit, target.settings.gateway.max_connections)
 
 
 def check_limit(limit: int, connections: int) -> Iterator[Finding]:
     """Report if `limit`, the maximum number of open files, is too low for the number of connections. Accepts RLIM_INFINITY."""
-    room = limit - RESERVED_DESCRIPTORS
-    if limit != resource.RLIM_INFINITY and room < connections:
+    available = limit - RESERVED_DESCRIPTORS
+    if limit != resource.RLIM_INFINITY and available < connections:
         yield warning(
-            f"a node can open at most {limit} files here, which is enough for {max(room, 0)} clients instead of the "
+            f"a node can open at most {limit} files here, which is enough for {max(available, 0)} clients instead of the "
             f"{connections} of gateway.max_connections: raise the hard limit (systemd: LimitNOFILE, Docker: "
             "--ulimit nofile, a shell: ulimit -Hn), or lower the setting"
         )

@@ -1,4 +1,4 @@
-"""Finding of a check."""
+"""Result type of the checks of `palaver doctor`."""
 
 from __future__ import annotations
 
@@ -6,12 +6,14 @@ from msgspec import Struct
 
 
 class Finding(Struct, frozen=True):
+    """Error or warning that `palaver doctor` prints."""
+
     message: str
     """Cause and solution in one sentence, without secrets."""
     is_wrong: bool = True
-    """Whether the problem affects or will affect clients. Otherwise, the message is a warning that can be ignored."""
+    """True for an error, which affects clients now or later. False for a warning."""
 
 
 def warning(message: str) -> Finding:
-    """Return a warning, about something that may be intended."""
+    """Return a finding that does not make `palaver doctor` fail, because the condition may be intended."""
     return Finding(message, is_wrong=False)

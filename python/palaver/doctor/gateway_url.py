@@ -16,7 +16,7 @@ from palaver.doctor.check_target import CheckTarget
 from palaver.doctor.daemon_thread import resolve_host
 from palaver.doctor.finding import Finding
 from palaver.gateway.handshake_advice import FORWARD_UPGRADE_HEADERS
-from palaver.settings.tls import CERTIFICATE_FILE as OWN
+from palaver.settings.tls import CERTIFICATE_FILE as SELF_SIGNED_FILE
 
 _ADVICE_BY_STATUS: Final = {
     404: "configure the proxy to forward this path unchanged, and set gateway.path to the same path",
@@ -28,21 +28,21 @@ _ADVICE_BY_STATUS: Final = {
 }
 
 
-async def check(subject: CheckTarget) -> Iterable[Finding]:
-    """Check the URL. Before a start, only its host name can be checked."""
-    url = subject.settings.gateway.url
+async def check(target: CheckTarget) -> Iterable[Finding]:
+    """Try a WebSocket handshake at gateway.url. If no node is running, only check that the host name resolves."""
+    url = target.settings.gateway.url
     if not url:
         return []
     parts = urlsplit(url)
     port = parts.port or (443 if parts.scheme == "wss" else 80)
     try:
-        async with asyncio.timeout(subject.timeout):
+        async with asyncio.timeout(target.timeout):
             address = await resolve_host(parts.hostname or "", port)
-            if subject.running is None:
+            if target.running is None:
                 return []
             status = await _handshake_status(parts, address)
     except ssl.SSLCertVerificationError as error:
-        if Path(subject.settings.http.tls_certificate).name == OWN:
+        if Path(target.settings.http.tls_certificate).name == SELF_SIGNED_FILE:
             return []  # certificate of `palaver dev --lan`, which users accept in their browsers
         what, host = f"the certificate that clients see at gateway.url ({url})", parts.hostname or ""
         file = "the proxy's or the gateway's certificate file"
@@ -55,14 +55,14 @@ async def check(subject: CheckTarget) -> Iterable[Finding]:
                 "correct the setting"
             )
         ]
-    return check_handshake_status(status, url, subject.running.report.gateway)
+    return check_handshake_status(status, url, target.running.report.gateway)
 
 
 def check_handshake_status(status: int, url: str, inside: str) -> Iterator[Finding]:
     """Report a failed handshake. `status` is the HTTP status of the response, and `inside` the URL of the node itself."""
     if status != 101:
-        cure = _ADVICE_BY_STATUS.get(status, "forward requests to {inside}").format(inside=inside)
-        yield Finding(f"gateway.url ({url}) answers {status} to clients instead of opening a WebSocket: {cure}")
+        advice = _ADVICE_BY_STATUS.get(status, "forward requests to {inside}").format(inside=inside)
+        yield Finding(f"gateway.url ({url}) answers {status} to clients instead of opening a WebSocket: {advice}")
 
 
 async def _handshake_status(url: SplitResult, address: tuple[str, int]) -> int:
@@ -77,9 +77,9 @@ async def _handshake_status(url: SplitResult, address: tuple[str, int]) -> int:
             f"GET {url.path or '/'} HTTP/1.1\r\nHost: {url.netloc}\r\nUpgrade: websocket\r\nConnection: Upgrade\r\n"
             f"Sec-WebSocket-Key: {key}\r\nSec-WebSocket-Version: 13\r\n\r\n".encode()
         )
-        words = (await reader.readline()).split()
-        if len(words) < 2 or not words[0].startswith(b"HTTP/"):
+        status_line = (await reader.readline()).split()
+        if len(status_line) < 2 or not status_line[0].startswith(b"HTTP/"):
             raise ValueError("the server does not speak HTTP")
-        return int(words[1])
+        return int(status_line[1])
     finally:
         writer.close()

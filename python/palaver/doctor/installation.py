@@ -7,6 +7,6 @@ from palaver.doctor.finding import Finding, warning
 from palaver.version import installed_twice
 
 
-async def check(subject: CheckTarget) -> list[Finding]:
+async def check(target: CheckTarget) -> list[Finding]:
     why = installed_twice()
     return [] if why is None else [warning(why)]

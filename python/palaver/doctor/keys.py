@@ -14,12 +14,12 @@ from palaver.settings import AuthSettings
 from palaver.settings.addresses import redacted_source
 
 
-async def check(subject: CheckTarget) -> list[Finding]:
-    auth, running = subject.settings.auth, subject.running
+async def check(target: CheckTarget) -> list[Finding]:
+    auth, running = target.settings.auth, target.running
     if running is not None and running.reports_issues:
         return []
     reasons = await asyncio.gather(
-        *(_key_set_error(replace(auth, jwks=(each,)), subject.timeout) for each in auth.jwks)
+        *(_key_set_error(replace(auth, jwks=(source,)), target.timeout) for source in auth.jwks)
     )
     return [
         Finding(

@@ -29,24 +29,24 @@ PRIVATE_NETWORKS: Final = tuple(
 """Networks whose addresses are not reachable from outside (RFC 1918, RFC 6598, RFC 4193 and others)."""
 
 NO_EVENT_HANDLER: Final = cast("MediaEvents", None)
-"""Placeholder for the event handler. Without transports there are no events."""
+"""Event handler for the trial media node, which never has a transport and so reports no events."""
 
 
-async def check(subject: CheckTarget) -> Iterable[Finding]:
+async def check(target: CheckTarget) -> Iterable[Finding]:
     """Check the media settings. A running node reports its own problems, so only its addresses are checked."""
-    media = subject.settings.media
+    media = target.settings.media
     if not media.embedded:
         return []
     findings: Iterable[Finding] = ()
-    if subject.running is None and locker_of(subject.state_dir / LOCK_FILE) is None:
+    if target.running is None and locker_of(target.state_dir / LOCK_FILE) is None:
         findings = await _try_media_node(media)
     if not findings and media.engine != "aiortc":
-        findings = await _check_addresses(subject)
+        findings = await _check_addresses(target)
     return findings
 
 
 async def _try_media_node(media: MediaSettings) -> list[Finding]:
-    """Start a media node like `serve`, and stop it again."""
+    """Start and stop a media node as `palaver serve` would, and return its errors and warnings."""
     from palaver.media import media_node
 
     try:
@@ -54,30 +54,30 @@ async def _try_media_node(media: MediaSettings) -> list[Finding]:
     except StartError as error:
         return [Finding(str(error))]
     try:
-        return [warning(f"{flaw.what}: {flaw.cure}") for flaw in node.issues()]
+        return [warning(f"{issue.what}: {issue.cure}") for issue in node.issues()]
     finally:
         await node.close()
 
 
-async def _check_addresses(subject: CheckTarget) -> Iterable[Finding]:
+async def _check_addresses(target: CheckTarget) -> Iterable[Finding]:
     from palaver.media.addresses import media_addresses
 
-    url, media = subject.settings.gateway.url, subject.settings.media
+    url, media = target.settings.gateway.url, target.settings.media
     if not url:
         return []
     try:
-        async with asyncio.timeout(subject.timeout):
+        async with asyncio.timeout(target.timeout):
             address, _ = await resolve_host(urlsplit(url).hostname or "", 443)
     except (OSError, ValueError):  # reported by the check "way in"
         return []
     return check_reachability(url, address, media.advertise or media_addresses(media.addresses), media)
 
 
-def check_reachability(url: str, address: str, told: Sequence[str], media: MediaSettings) -> Iterator[Finding]:
-    """Report unreachable media addresses (`told`). `address` is that of the host in gateway.url."""
-    if not is_private(address) and all(map(is_private, told)) and not media.turn_servers:
+def check_reachability(url: str, address: str, advertised: Sequence[str], media: MediaSettings) -> Iterator[Finding]:
+    """Report a public gateway whose ICE candidates are all private, without a TURN server. `address` is the gateway's IP."""
+    if not is_private(address) and all(map(is_private, advertised)) and not media.turn_servers:
         yield Finding(
-            f"clients connect from outside through {url}, but are told to send media to {', '.join(told)}, which is "
+            f"clients connect from outside through {url}, but are told to send media to {', '.join(advertised)}, which is "
             f"only reachable in this network: set media.advertise to the address at which port {media.port} is "
             "reachable from outside, over UDP and TCP"
         )

@@ -1,4 +1,4 @@
-"""Connection to the NATS servers in a group of settings, for checks."""
+"""Connection to the servers of cluster.nats or events.nats, shared by the checks of both settings."""
 
 from __future__ import annotations
 
@@ -15,13 +15,13 @@ if TYPE_CHECKING:
     from nats.aio.client import Client
 
 ServerCheck = Callable[["Client", ConnectionEnd], Awaitable[list[Finding]]]
-"""Check with a connected client. Raises OSError, NatsConnectionError or an error of the client if the server is unusable."""
+"""Check that runs on a connected NATS client. Raises OSError, NatsConnectionError or a nats error if the server is unusable."""
 
 
 async def check_servers(
     group: str, access: NatsAccess, check: ServerCheck, consequence: str, seconds: float
 ) -> list[Finding]:
-    """Return the findings of `check` from the first usable server. `consequence` says what follows if there is none.
+    """Run `check` on the first usable NATS server, and return its findings. `consequence` is the impact if none is usable.
 
     Raises TimeoutError if that server is too slow.
     """
@@ -31,13 +31,13 @@ async def check_servers(
         return [Finding(str(error))]
     reasons = {server.url: "" for server in parse_servers(access.nats)}
     findings: asyncio.Future[list[Finding]] = asyncio.get_running_loop().create_future()
-    is_asked = False
+    is_connected = False
 
-    async def run_check(client: Client, over: ConnectionEnd) -> None:
-        nonlocal is_asked
-        is_asked = True
-        findings.set_result(await check(client, over))
-        await over
+    async def run_check(client: Client, connection_end: ConnectionEnd) -> None:
+        nonlocal is_connected
+        is_connected = True
+        findings.set_result(await check(client, connection_end))
+        await connection_end
 
     def record_failure(server: NatsServer, why: str) -> None:
         reasons[server.url] = why
@@ -49,7 +49,7 @@ async def check_servers(
         async with asyncio.timeout(seconds):
             return await findings
     except TimeoutError:
-        if is_asked:
+        if is_connected:
             raise
         return [_no_usable_server(group, reasons, consequence)]
     finally:

@@ -18,22 +18,22 @@ if TYPE_CHECKING:
 
 
 async def check(settings: ClusterSettings, cluster: str, seconds: float) -> list[Finding]:
-    """Check the servers. `cluster` is the name of the cluster."""
+    """Check that a server in cluster.nats lets this node subscribe and publish on the subjects of the named cluster."""
     subjects = NatsSubjects(cluster)
 
-    async def talk(client: Client, over: ConnectionEnd) -> list[Finding]:
+    async def check_echo(client: Client, connection_end: ConnectionEnd) -> list[Finding]:
         """Publish a message that only this client receives."""
         own, echo = subjects.of(Member("doctor", 0), "mark"), asyncio.get_running_loop().create_future()
 
-        async def hear(message: Msg) -> None:
+        async def on_message(message: Msg) -> None:
             echo.set_result(None)
 
         await client.subscribe(subjects.all_members)
-        await client.subscribe(own, cb=hear)
+        await client.subscribe(own, cb=on_message)
         await client.publish(own, b"")
-        await asyncio.wait({echo, over}, return_when=asyncio.FIRST_COMPLETED)
-        if over.done():
-            over.result()
+        await asyncio.wait({echo, connection_end}, return_when=asyncio.FIRST_COMPLETED)
+        if connection_end.done():
+            connection_end.result()
         return []
 
-    return await check_servers("cluster", settings, talk, "this node would be alone", seconds)
+    return await check_servers("cluster", settings, check_echo, "this node would be alone", seconds)

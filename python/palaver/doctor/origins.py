@@ -15,10 +15,10 @@ PROXY_SECONDS: Final = 60
 LOOPBACK: Final = ("127.0.0.1", "::1", "localhost")
 
 
-async def check(subject: CheckTarget) -> list[Finding]:
-    findings = list(check_settings(subject.settings.gateway, subject.settings.http))
-    if subject.running is not None:
-        findings += [Finding(each) for each in subject.running.report.refused]
+async def check(target: CheckTarget) -> list[Finding]:
+    findings = list(check_settings(target.settings.gateway, target.settings.http))
+    if target.running is not None:
+        findings += [Finding(refusal) for refusal in target.running.report.refused]
     return findings
 
 
@@ -31,7 +31,7 @@ def check_settings(gateway: GatewaySettings, http: HttpSettings | None = None) -
             "gateway.origins is empty: only pages from the gateway's own address may connect; add your sites, such "
             "as https://app.example.org"
         )
-    secure = [each for each in gateway.origins if each.startswith("https://")]
+    secure = [origin for origin in gateway.origins if origin.startswith("https://")]
     if secure and url.scheme == "ws" and url.hostname not in LOOPBACK:
         yield Finding(
             f"gateway.url is {gateway.url}, but browsers only let a page of {secure[0]} connect to wss://: set "

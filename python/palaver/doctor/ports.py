@@ -14,39 +14,47 @@ from palaver.node.state_lock import LOCK_FILE
 from palaver.settings.rules import ListenAddress, listen_addresses
 
 
-async def check(subject: CheckTarget) -> list[Finding]:
-    """Check the ports, unless a node is running and has bound them."""
-    return [] if subject.running else await run_in_daemon_thread(_check_ports, subject)
+async def check(target: CheckTarget) -> list[Finding]:
+    """Try to bind each configured port. Skipped for a running node, which has bound its ports already."""
+    return [] if target.running else await run_in_daemon_thread(_check_ports, target)
 
 
-def _check_ports(subject: CheckTarget) -> list[Finding]:
+def _check_ports(target: CheckTarget) -> list[Finding]:
     findings = []
-    keeper = locker_of(subject.state_dir / LOCK_FILE)
-    for place in listen_addresses(subject.settings):
-        error = _try_to_listen(place)
+    lock_holder = locker_of(target.state_dir / LOCK_FILE)
+    for listen_address in listen_addresses(target.settings):
+        error = _try_to_listen(listen_address)
         if error is None:
             continue
-        holder = listener_at(place.port) if error.errno == errno.EADDRINUSE else None
-        if holder and keeper and belongs_to(holder.pid, keeper.pid):
+        holder = listener_at(listen_address.port) if error.errno == errno.EADDRINUSE else None
+        if holder and lock_holder and belongs_to(holder.pid, lock_holder.pid):
             return [
                 warning(
-                    f"a node with these settings is running, {keeper}: use `palaver doctor` without --config to "
+                    f"a node with these settings is running, {lock_holder}: use `palaver doctor` without --config to "
                     "check that node"
                 )
             ]
-        if holder and holder.name == "systemd" and place.group == "gateway":
+        if holder and holder.name == "systemd" and listen_address.group == "gateway":
             continue  # systemd listens on behalf of the node (deploy/systemd/palaver.socket)
-        findings.append(Finding(explain_bind_error(place.group, place.host, place.port, error, str(holder or ""))))
+        findings.append(
+            Finding(
+                explain_bind_error(
+                    listen_address.group, listen_address.host, listen_address.port, error, str(holder or "")
+                )
+            )
+        )
     return findings
 
 
-def _try_to_listen(place: ListenAddress) -> OSError | None:
-    """Listen briefly like a node, and return the error if this fails."""
+def _try_to_listen(listen_address: ListenAddress) -> OSError | None:
+    """Bind the address as a node would and release it. Return the error, or None on success."""
     try:
-        found = socket.getaddrinfo(place.host, place.port, type=socket.SOCK_STREAM, flags=socket.AI_PASSIVE)
-        for family, address in dict.fromkeys((each[0], each[4]) for each in found):
+        addresses = socket.getaddrinfo(
+            listen_address.host, listen_address.port, type=socket.SOCK_STREAM, flags=socket.AI_PASSIVE
+        )
+        for family, address in dict.fromkeys((entry[0], entry[4]) for entry in addresses):
             open_listener(family, address).close()
-            if place.is_gossip:
+            if listen_address.is_gossip:
                 with socket.socket(family, socket.SOCK_DGRAM) as datagrams:
                     datagrams.bind(address)
     except OSError as error:

@@ -25,15 +25,15 @@ MIN_FREE_BYTES: Final = 64 << 20
 SECRET_FILES: Final = ("devkey", "running.json", f"cluster/{IDENTITY_FILE}", f"cluster/{CREDENTIALS_FILE}")
 
 
-async def check(subject: CheckTarget) -> list[Finding]:
-    return await run_in_daemon_thread(lambda: list(_findings(subject)))
+async def check(target: CheckTarget) -> list[Finding]:
+    return await run_in_daemon_thread(lambda: list(_findings(target)))
 
 
-def _findings(subject: CheckTarget) -> Iterator[Finding]:
-    directory = subject.state_dir
-    if subject.running is None:
-        yield from _check_other_node(subject)
-    nearest = next(each for each in (directory, *directory.absolute().parents) if each.exists())
+def _findings(target: CheckTarget) -> Iterator[Finding]:
+    directory = target.state_dir
+    if target.running is None:
+        yield from _check_other_node(target)
+    nearest = next(path for path in (directory, *directory.absolute().parents) if path.exists())
     try:
         with tempfile.TemporaryFile(dir=nearest) as file:
             file.write(bytes(4096))
@@ -48,11 +48,11 @@ def _findings(subject: CheckTarget) -> Iterator[Finding]:
             f"{directory}: only {free >> 20} MiB are free on its disk, and a node that cannot write accepts no new "
             f"clients and no bans: free {MIN_FREE_BYTES >> 20} MiB, or set node.state_dir to a directory on a larger disk"
         )
-    for each in (*directory.glob("*"), *directory.glob("cluster/**/*")):
+    for path in (*directory.glob("*"), *directory.glob("cluster/**/*")):
         # The development key may be read-only.
-        if each.name != DEV_KEY_ID and not os.access(each, os.R_OK | os.W_OK):
+        if path.name != DEV_KEY_ID and not os.access(path, os.R_OK | os.W_OK):
             denied = PermissionError(errno.EACCES, os.strerror(errno.EACCES))
-            yield Finding(f"{each} cannot be used: {explain_file_error(each, denied)}")
+            yield Finding(f"{path} cannot be used: {explain_file_error(path, denied)}")
             break
     for name in SECRET_FILES:
         secret = directory / name
@@ -60,11 +60,11 @@ def _findings(subject: CheckTarget) -> Iterator[Finding]:
             yield Finding(exposed)
 
 
-def _check_other_node(subject: CheckTarget) -> Iterator[Finding]:
-    keeper = locker_of(subject.state_dir / LOCK_FILE)
-    if keeper is None:
+def _check_other_node(target: CheckTarget) -> Iterator[Finding]:
+    lock_holder = locker_of(target.state_dir / LOCK_FILE)
+    if lock_holder is None:
         return
-    listeners = [listener_at(place.port) for place in listen_addresses(subject.settings)]
+    listeners = [listener_at(address.port) for address in listen_addresses(target.settings)]
     # If the process with the lock listens at these ports, it is the node with these settings.
-    if not any(each and belongs_to(each.pid, keeper.pid) for each in listeners):
-        yield Finding(str(StateDirectoryInUse(subject.state_dir, str(keeper))))
+    if not any(listener and belongs_to(listener.pid, lock_holder.pid) for listener in listeners):
+        yield Finding(str(StateDirectoryInUse(target.state_dir, str(lock_holder))))

@@ -32,8 +32,8 @@ def listener_at(port: int) -> Process | None:
     for directory in PROC.glob("[0-9]*"):
         with suppress(OSError):
             for descriptor in (directory / "fd").iterdir():
-                found = _SOCKET.fullmatch(str(descriptor.readlink()))
-                if found and found[1] in inodes:
+                match = _SOCKET.fullmatch(str(descriptor.readlink()))
+                if match and match[1] in inodes:
                     return process_of(int(directory.name))
     return None
 

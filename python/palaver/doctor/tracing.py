@@ -16,11 +16,11 @@ from palaver.observe.opentelemetry import require_library
 from palaver.server import reach
 
 MISSING_CREDENTIALS: Final = (401, 403)
-"""HTTP statuses for missing credentials. Only the node's environment contains them (OTEL_EXPORTER_OTLP_HEADERS)."""
+"""HTTP statuses that the check tolerates, because only the node has the credentials (OTEL_EXPORTER_OTLP_HEADERS)."""
 
 
-async def check(subject: CheckTarget) -> list[Finding]:
-    endpoint, running = subject.settings.tracing.endpoint, subject.running
+async def check(target: CheckTarget) -> list[Finding]:
+    endpoint, running = target.settings.tracing.endpoint, target.running
     if not endpoint:
         return []
     if running is None:
@@ -28,7 +28,7 @@ async def check(subject: CheckTarget) -> list[Finding]:
             await run_in_daemon_thread(require_library)
         except StartError as error:
             return [Finding(str(error))]
-    reason = await run_in_daemon_thread(_rejection_reason, endpoint, subject.timeout)
+    reason = await run_in_daemon_thread(_rejection_reason, endpoint, target.timeout)
     if not reason and running is not None:
         reason = running.report.away.get("tracing.endpoint", "")
     if not reason:
@@ -42,7 +42,7 @@ async def check(subject: CheckTarget) -> list[Finding]:
 
 
 def _rejection_reason(endpoint: str, timeout: float) -> str:
-    """Send an empty batch, and return the reason if it is rejected.
+    """Post an empty batch of spans to the collector. Return why that failed, or an empty string.
 
     Which certificates a node trusts depends on its environment, so certificates are not verified here.
     """

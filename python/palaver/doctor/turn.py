@@ -19,10 +19,10 @@ from palaver.protocol.types import IceServer
 from palaver.signaling.media import ice_servers
 
 REFUSAL_SECONDS: Final = 0.3
-"""Time in which the system reports that no server listens, in seconds. An allocation would wait for its timeout instead."""
+"""Time to wait for an ICMP "port unreachable" before a TURN allocation, which would only time out, in seconds."""
 REFUSAL_CODES: Final = (401, 403)
 IDENTITY: Final = "palaver-doctor"
-"""Identity in the credentials."""
+"""Participant identity in the TURN credentials that the check creates."""
 
 
 _URL: Final = re.compile(
@@ -41,7 +41,7 @@ class StunServer(NamedTuple):
 
 
 def parse_server(url: str) -> StunServer:
-    """Parse a URL that the settings have already validated (RFC 7064, RFC 7065)."""
+    """Parse a STUN or TURN URL (RFC 7064, RFC 7065) that has passed the validation of the settings."""
     match = _URL.fullmatch(url)
     assert match is not None, "palaver.settings.addresses is stricter"
     is_tls = bool(match["tls"])
@@ -50,17 +50,17 @@ def parse_server(url: str) -> StunServer:
     return StunServer(url, match["kind"].lower() == "turn", is_tls, is_tcp, match["six"] or match["name"], port)
 
 
-async def check(subject: CheckTarget) -> list[Finding]:
-    if subject.running is not None:
-        told: Sequence[IceServer] = subject.running.report.ice_servers
+async def check(target: CheckTarget) -> list[Finding]:
+    if target.running is not None:
+        servers: Sequence[IceServer] = target.running.report.ice_servers
     else:
-        told = ice_servers(subject.settings.media, IDENTITY, time.time())
-    asked = [
-        _check_server(parse_server(url), each.username, each.credential, subject.timeout)
-        for each in told
-        for url in each.urls
+        servers = ice_servers(target.settings.media, IDENTITY, time.time())
+    checks = [
+        _check_server(parse_server(url), server.username, server.credential, target.timeout)
+        for server in servers
+        for url in server.urls
     ]
-    return [each for each in await asyncio.gather(*asked) if each is not None]
+    return [finding for finding in await asyncio.gather(*checks) if finding is not None]
 
 
 async def _check_server(
@@ -89,10 +89,10 @@ async def _check_server(
 
 
 def no_answer_message(server: StunServer, reason: str) -> str:
-    way, setting = "TCP" if server.is_tcp else "UDP", "turn_servers" if server.is_turn else "ice_servers"
+    transport_name, setting = "TCP" if server.is_tcp else "UDP", "turn_servers" if server.is_turn else "ice_servers"
     return (
         f"{server.url} does not answer ({reason}), so calls that need this server fail: start the server, allow "
-        f"{way} port {server.port} in its firewall, or remove the server from media.{setting}"
+        f"{transport_name} port {server.port} in its firewall, or remove the server from media.{setting}"
     )
 
 
@@ -111,16 +111,16 @@ async def _allocate(server: StunServer, address: tuple[str, int], username: str 
 
     # Certificate verification needs the host name.
     at = (server.host, server.port) if server.is_tls else address
-    way = "tcp" if server.is_tcp else "udp"
+    transport_name = "tcp" if server.is_tcp else "udp"
     transport, protocol = await create_turn_endpoint(
-        _TurnAllocationProtocol, at, username, credential, ssl=server.is_tls or None, transport=way
+        _TurnAllocationProtocol, at, username, credential, ssl=server.is_tls or None, transport=transport_name
     )
     transport.close()
     await protocol.ended.wait()
 
 
 class _TurnAllocationProtocol(asyncio.DatagramProtocol):
-    """Protocol that reports when its allocation has been released."""
+    """Datagram protocol of a TURN allocation. Sets `ended` when the allocation has been released."""
 
     def __init__(self) -> None:
         self.ended = asyncio.Event()

@@ -13,44 +13,46 @@ from palaver.doctor.daemon_thread import run_in_daemon_thread
 from palaver.doctor.finding import Finding
 
 
-async def check(subject: CheckTarget) -> list[Finding]:
-    """Check the applications without sending requests, which they would take for events."""
-    settings = subject.settings
-    receivers, doormen = await asyncio.gather(
-        _unreachable_servers(subject, "webhooks.urls", settings.webhooks.urls),
-        _unreachable_servers(subject, "auth.ask", [settings.auth.ask] if settings.auth.ask else ()),
+async def check(target: CheckTarget) -> list[Finding]:
+    """Check that the servers accept TCP connections. Sends no HTTP request, which an application would take for an event."""
+    settings = target.settings
+    receiver_problems, authorizer_problems = await asyncio.gather(
+        _unreachable_servers(target, "webhooks.urls", settings.webhooks.urls),
+        _unreachable_servers(target, "auth.ask", [settings.auth.ask] if settings.auth.ask else ()),
     )
-    rest = "is refused" if settings.auth.ask_away == "refuse" else "is admitted by their token alone"
+    consequence = "is refused" if settings.auth.ask_away == "refuse" else "is admitted by their token alone"
     findings = [
         Finding(
-            f"auth.ask: {each}, and whoever joins {rest}: make sure that the application runs and answers, or "
+            f"auth.ask: {problem}, and whoever joins {consequence}: make sure that the application runs and answers, or "
             "correct the URL"
         )
-        for each in doormen
+        for problem in authorizer_problems
     ]
     findings += [
         Finding(
-            f"webhooks.urls: {each}, so room events are waiting for delivery: make sure that the server runs and "
+            f"webhooks.urls: {problem}, so room events are waiting for delivery: make sure that the server runs and "
             "answers with 2xx, or correct the URL"
         )
-        for each in receivers
+        for problem in receiver_problems
     ]
     return findings
 
 
-async def _unreachable_servers(subject: CheckTarget, path: str, urls: Iterable[str]) -> list[str]:
-    """Return a clause for each unreachable server, or for the last rejected request."""
-    places = list(dict.fromkeys(_addresses(urls)))
-    reasons = await asyncio.gather(*(_connection_error(*place, subject.timeout) for place in places))
-    told = [f"{host}:{port} is unreachable ({why})" for (host, port), why in zip(places, reasons, strict=True) if why]
-    if not told and subject.running is not None:
-        refusals = subject.running.report.away.get(path, "")
-        told = [f"the last request was refused ({refusals})"] if refusals else []
-    return told
+async def _unreachable_servers(target: CheckTarget, path: str, urls: Iterable[str]) -> list[str]:
+    """Describe each unreachable server among `urls`, or else the running node's last failure for the setting `path`."""
+    addresses = list(dict.fromkeys(_addresses(urls)))
+    reasons = await asyncio.gather(*(_connection_error(*address, target.timeout) for address in addresses))
+    problems = [
+        f"{host}:{port} is unreachable ({why})" for (host, port), why in zip(addresses, reasons, strict=True) if why
+    ]
+    if not problems and target.running is not None:
+        refusals = target.running.report.away.get(path, "")
+        problems = [f"the last request was refused ({refusals})"] if refusals else []
+    return problems
 
 
 def _addresses(urls: Iterable[str]) -> Iterator[tuple[str, int]]:
-    """Yield host and port of each URL. The rest can contain secrets."""
+    """Yield host and port of each valid URL. Findings show only these, because path and query can contain secrets."""
     for url in urls:
         with suppress(ValueError):  # invalid URLs are reported by the warnings about the settings
             parts = urlsplit(url)

@@ -18,7 +18,7 @@ from palaver.acceptor import RESERVED_FOR_FILES, Acceptor, Address
 MAX_CONNECTIONS: Final = 1024
 """Maximum number of connections, if the process may open enough files."""
 DESCRIPTOR_SHARE: Final = 4
-"""Fraction of the process's file descriptors (one in SHARE) that the side port may use. The rest is for the gateway."""
+"""Divisor of the open-file limit that caps the side port's connections: 4 leaves three quarters to the gateway."""
 KEEPALIVE_SECONDS: Final = 75.0
 """Maximum idle time between two requests, in seconds. Longer than the 60 s of common proxies, which should close first."""
 WRITE_TIMEOUT_SECONDS: Final = 30.0
@@ -33,16 +33,17 @@ class SidePortAcceptor(Acceptor):
     """
 
     reserved_descriptors = RESERVED_FOR_FILES
-    max_accepts_per_turn = (
-        4  # a new connection needs some loop turns to send its request and must not be replaced before
-    )
+    # Few, because a new connection needs some loop iterations to send its request and must not be evicted before.
+    max_accepts_per_turn = 4
 
-    def __init__(self, server: web.Server, secure: ssl.SSLContext | None, first_seconds: Callable[[], float]) -> None:
-        """`first_seconds` returns the timeout for the TLS handshake and the first request."""
+    def __init__(
+        self, server: web.Server, secure: ssl.SSLContext | None, handshake_seconds: Callable[[], float]
+    ) -> None:
+        """`handshake_seconds()` returns the timeout for a connection's TLS handshake and first request, in seconds."""
         super().__init__(self._accepted)
         self._server = server
         self._secure = secure
-        self._first_seconds = first_seconds
+        self._handshake_seconds = handshake_seconds
         self._idle: dict[SidePortConnection, None] = {}
         """Idle connections, longest idle time first."""
         self._busy: set[SidePortConnection] = set()
@@ -53,11 +54,11 @@ class SidePortAcceptor(Acceptor):
             self.free_descriptor()
         connection = SidePortConnection(self, self._server)
         self._idle[connection] = None
-        connection.open(client, self._secure, self._first_seconds())
+        connection.open(client, self._secure, self._handshake_seconds())
 
     def free_descriptor(self) -> bool:
-        resting = (each for each in self._idle if not each.has_unsent_data)
-        connection = next(resting, None) or next(iter(self._idle), None)
+        flushed = (idle for idle in self._idle if not idle.has_unsent_data)
+        connection = next(flushed, None) or next(iter(self._idle), None)
         if connection is None:
             return False
         del self._idle[connection]
@@ -69,7 +70,6 @@ class SidePortAcceptor(Acceptor):
         self._busy.add(connection)
 
     def mark_idle(self, connection: SidePortConnection) -> None:
-        """Mark a connection as idle after its response."""
         if connection in self._busy:
             self._busy.discard(connection)
             self._idle[connection] = None
@@ -81,7 +81,7 @@ class SidePortAcceptor(Acceptor):
     def close(self) -> None:
         """Stop listening, and abort connections without a completed TLS handshake. The server closes the others."""
         super().close()
-        for connection in [each for each in self._idle if not each.is_open]:
+        for connection in [idle for idle in self._idle if not idle.is_open]:
             connection.abort()
 
 
@@ -97,20 +97,18 @@ class SidePortConnection(web.RequestHandler):
         self._connection: asyncio.Transport | None = None
 
     def open(self, client: socket.socket, secure: ssl.SSLContext | None, seconds: float) -> None:
-        """Start with an accepted socket. `seconds` is the timeout for the TLS handshake and the first request."""
+        """Serve an accepted socket. `seconds` is the timeout for the TLS handshake and the first request."""
         client.setsockopt(socket.IPPROTO_TCP, socket.TCP_USER_TIMEOUT, round(WRITE_TIMEOUT_SECONDS * 1000))
-        limits = (
-            {} if secure is None else {"ssl_handshake_timeout": 2 * seconds}
-        )  # asyncio's own timeout must not expire first
+        # asyncio's own timeout must not expire first.
+        limits = {} if secure is None else {"ssl_handshake_timeout": 2 * seconds}
         opening = self._event_loop.connect_accepted_socket(lambda: self, client, ssl=secure, **limits)
         self._accept_task = self._event_loop.create_task(opening, name="connection of the side port")
         self._accept_task.add_done_callback(partial(self._accept_finished, client))
         self._deadline = self._event_loop.call_later(seconds, self.abort)
 
     def _accept_finished(self, client: socket.socket, opening: asyncio.Task[Any]) -> None:
-        if (
-            opening.cancelled() or opening.exception() is not None
-        ):  # the TLS handshake failed, or the client has disconnected
+        # The TLS handshake failed, or the client has disconnected.
+        if opening.cancelled() or opening.exception() is not None:
             client.close()
             self._cleanup()
 
@@ -159,7 +157,7 @@ class SidePortConnection(web.RequestHandler):
 
 @web.middleware
 async def track_activity(request: web.Request, handler: Handler) -> web.StreamResponse:
-    """Exclude a connection from the idle limit while its request is processed. For use as a middleware."""
+    """Mark the request's connection as busy while the handler runs, so that the acceptor does not evict it."""
     connection = cast(SidePortConnection, request.protocol)
     connection.mark_busy()
     try:

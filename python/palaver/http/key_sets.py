@@ -18,7 +18,7 @@ MAX_KEY_SET_BYTES: Final = 256 * 1024
 """Maximum size of a key set, in bytes. A 4096-bit RSA key takes 1 KiB, with certificates 10 KiB."""
 FETCH_SECONDS: Final = 5.0
 RETRY_SECONDS: Final = 10.0
-"""Delay after a failed attempt, in seconds, if auth.jwks_seconds is longer."""
+"""Delay before a key set that could not be read is tried again, in seconds, unless auth.jwks_seconds is shorter."""
 MIN_REFRESH_SECONDS: Final = 5.0
 """Minimum interval between reads for unknown key ids, in seconds. Limits the requests that forged tokens can cause."""
 
@@ -29,10 +29,10 @@ _log = logging.getLogger(__name__)
 
 
 class KeySets:
-    """Reader of all key sets. After each round it passes all keys to `trust`.
+    """Periodic reader of the JSON Web Key Sets in auth.jwks. Passes the keys of all sets to `trust` after each refresh.
 
-    If a set cannot be read, its previous keys remain valid. Sets are read by `start`, every auth.jwks_seconds, by `configure`,
-    and by `ask` with a rate limit. Call `close` at the end.
+    If a set cannot be read, its previous keys remain valid. The sets are read by `start`, every auth.jwks_seconds, by
+    `configure`, and by `refresh_for_unknown_key`. Call `close` at the end.
     """
 
     def __init__(self, settings: AuthSettings, trust: Callable[[Keys], None]) -> None:
@@ -40,7 +40,7 @@ class KeySets:
         self._trust = trust
         self._sets: dict[str, Keys] = {}
         self.read_failures: dict[str, str] = {}
-        """Reason of the last failure by source."""
+        """Reason why a key set could not be read in the last refresh, by file name or URL."""
         self._unusable_sets: dict[str, str] = {}
         self._task: asyncio.Task[None] | None = None
         self._reading = asyncio.Lock()
@@ -61,7 +61,7 @@ class KeySets:
         self._task = asyncio.create_task(self._refresh_regularly(), name="key sets")
 
     async def check(self, settings: AuthSettings) -> None:
-        """Raise SettingsError if a source that is new in these settings cannot be read, since clients may need its keys."""
+        """Raise SettingsError if reloaded settings add a key set that cannot be read."""
         for source in settings.jwks:
             if source not in self._settings.jwks and isinstance(keys := await self._read(source), str):
                 raise _unusable(source, keys)
@@ -83,12 +83,11 @@ class KeySets:
                     self._sets[source] = keys
             self._sets = {source: self._sets[source] for source in sources if source in self._sets}
             self._unusable_sets = {source: why for source, why in self._unusable_sets.items() if source in sources}
-            everything: dict[str, VerificationKey] = {}
-            for keys in reversed(
-                self._sets.values()
-            ):  # if several sets contain the same key id, the first source has priority
-                everything |= keys
-            self._trust(everything)
+            all_keys: dict[str, VerificationKey] = {}
+            # If several sets contain the same key id, the first source has priority.
+            for keys in reversed(self._sets.values()):
+                all_keys |= keys
+            self._trust(all_keys)
 
     def refresh_for_unknown_key(self) -> Awaitable[None] | None:
         """Read all sets because a token has an unknown key id.
@@ -124,17 +123,17 @@ class KeySets:
 
     async def _read(self, source: str) -> Keys | str:
         """Return the keys of a set, or the reason why it cannot be read."""
-        shown = redacted_source(source)
+        redacted = redacted_source(source)
         try:
             document = await (_fetch(source) if _is_url(source) else asyncio.to_thread(_read_file, source))
             found = read_key_set(decode(document).encode())
         except (OSError, ValueError) as error:
             reason = getattr(error, "strerror", None) or str(error) or type(error).__name__
-            _log.warning("a key set could not be refreshed and keeps its previous keys: %s %s", shown, reason)
+            _log.warning("a key set could not be refreshed and keeps its previous keys: %s %s", redacted, reason)
             return reason
         self._unusable_sets.pop(source, None)
         if not found.keys:
-            self._unusable_sets[source] = _describe_unusable(shown, found.unusable)
+            self._unusable_sets[source] = _describe_unusable(redacted, found.unusable)
             _log.warning(self._unusable_sets[source])
         return found.keys
 
@@ -171,12 +170,12 @@ async def _fetch(url: str) -> bytes:
         async with (
             asyncio.timeout(FETCH_SECONDS),
             aiohttp.ClientSession() as session,
-            session.get(url, allow_redirects=False, headers={"Accept": "application/json"}) as answer,
+            session.get(url, allow_redirects=False, headers={"Accept": "application/json"}) as response,
         ):
-            if answer.status != 200:
-                raise ValueError(f"was answered with status {answer.status}")
+            if response.status != 200:
+                raise ValueError(f"was answered with status {response.status}")
             document = b""
-            async for piece in answer.content.iter_chunked(64 * 1024):
+            async for piece in response.content.iter_chunked(64 * 1024):
                 document += piece
                 if len(document) > MAX_KEY_SET_BYTES:
                     raise ValueError(f"is larger than {MAX_KEY_SET_BYTES} bytes")

@@ -14,13 +14,13 @@ from msgspec import Struct
 
 _HTML = "text/html; charset=utf-8"
 _TYPES = {"css": "text/css; charset=utf-8", "js": "text/javascript; charset=utf-8", "svg": "image/svg+xml"}
-"""Media types by file suffix. The system's table may be wrong, and browsers do not run modules with another type."""
+"""Media types by file suffix. Fixed here, because the system's table may be wrong and browsers reject such modules."""
 
 
-def _files_named(*beginnings: str) -> dict[str, tuple[str, str]]:
+def _files_named(*prefixes: str) -> dict[str, tuple[str, str]]:
     """Return the style sheets, scripts and images in `static/` whose names have one of these prefixes."""
     names = sorted(file.name for file in (files("palaver.http") / "static").iterdir())
-    known = ((name, _TYPES.get(name.rpartition(".")[2])) for name in names if name.startswith(beginnings))
+    known = ((name, _TYPES.get(name.rpartition(".")[2])) for name in names if name.startswith(prefixes))
     return {f"/{name}": (name, media_type) for name, media_type in known if media_type is not None}
 
 
@@ -37,7 +37,7 @@ _HOST_SOURCE = re.compile(r"[A-Za-z0-9.-]+(?::[0-9]{1,5})?\Z")
 
 
 _LOADED = re.compile(rb'((?:src|href)=")([\w-]+\.(?:css|js))(?=")')
-"""References to style sheets and scripts in a page."""
+"""Pattern of the `src` and `href` attributes that load a script or style sheet in an HTML page."""
 
 
 class PageFile(Struct, frozen=True):
@@ -48,12 +48,12 @@ class PageFile(Struct, frozen=True):
 
     @property
     def version(self) -> str:
-        """Query string with which pages load this file. A URL with this version always has the same content."""
+        """Content hash that pages append to this file's URL, so that browsers can cache the file forever."""
         return self.etag.strip('"')
 
 
 def load_page(path: str) -> PageFile:
-    """Return a file of the pages. In HTML, the URLs of style sheets and scripts get the versions of these files."""
+    """Load the static file for a URL path. In HTML, the URLs of scripts and style sheets get their content hash as a query."""
     name, content_type = (PAGE_FILES | CONSOLE_FILES)[path]
     body = (files("palaver.http") / "static" / name).read_bytes()
     if content_type == _HTML:
@@ -74,12 +74,12 @@ def _version_of(name: str) -> bytes:
 
 @cache
 def compress(body: bytes) -> bytes:
-    """Return the body in gzip encoding."""
+    """Return the body compressed with gzip. The result is cached."""
     return gzip.compress(body, mtime=0)
 
 
 def translation_for(accept_language: str) -> str | None:
-    """Return the file with the texts of the meeting page in the preferred language, or None for English (part of the script)."""
+    """Return the script with the meeting page's texts for an Accept-Language header, or None for the built-in English."""
     for item in accept_language.lower().split(","):
         language = item.partition(";")[0].strip().partition("-")[0]
         if language == "en":
@@ -120,8 +120,8 @@ def gateway_url_for(gateway: str, headers: Mapping[str, str], is_secure: bool = 
     """Return the gateway's URL for a page that was requested with these headers. `is_secure`: the request used TLS.
 
     A page loaded by https:// cannot open a ws:// URL. The result then points to the page's own host, where a proxy or the side
-    port forwards WebSockets. With `passes_on`, the side port does so, and the result also replaces IPv6 addresses, which a
-    Content-Security-Policy cannot contain.
+    port forwards WebSockets. `passes_on` means that the side port forwards them; then the page's host also
+    replaces an IPv6 address, which a Content-Security-Policy cannot contain.
     """
     secure = is_secure or headers.get("X-Forwarded-Proto", "").split(",")[0].strip().lower() == "https"
     host = headers.get("X-Forwarded-Host", headers.get("Host", "")).split(",")[0].strip()

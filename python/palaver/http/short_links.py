@@ -8,11 +8,11 @@ from typing import Final
 from aiohttp import web
 
 CODE_BYTES: Final = 9
-"""Number of random bytes in a code. Impossible to guess over a network, but still short."""
+"""Number of random bytes in a short link. Too many to guess over a network."""
 
 
 class ShortLinks:
-    """Redirects from random short paths to other paths, until the port closes. Anybody who knows a path can use it."""
+    """In-memory redirects from random short paths to join links. Anybody who knows a short path can use it."""
 
     ROUTE: Final = "/join/{code}"
 

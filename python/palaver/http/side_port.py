@@ -47,23 +47,24 @@ def websocket_upgrade(gateway: ClientGateway) -> Middleware:
 
     @web.middleware
     async def pass_on(request: web.Request, handler: Handler) -> web.StreamResponse:
-        if not _is_for(gateway.settings.path, request):
+        if not _is_gateway_request(gateway.settings.path, request):
             return await handler(request)
         transport = cast(SidePortConnection, request.protocol).detach_transport()
         if transport is not None:
-            gateway.handle_upgrade(transport, _head(request))
+            gateway.handle_upgrade(transport, _request_head(request))
         return web.Response()  # nobody receives this response
 
     return pass_on
 
 
-def _is_for(path: str, request: web.Request) -> bool:
-    """Return whether a request is for a WebSocket, or asks why one was refused."""
+def _is_gateway_request(path: str, request: web.Request) -> bool:
+    """Return whether a request for the gateway's `path` is a WebSocket upgrade, or a client's query why an upgrade failed."""
     target, _, _ = request.raw_path.partition("?")
     return target == path and ("Upgrade" in request.headers or "origin" in request.query)
 
 
-def _head(request: web.Request) -> bytes:
+def _request_head(request: web.Request) -> bytes:
+    """Rebuild the request line and headers of a request, for the gateway to parse."""
     version = request.version
     line = f"{request.method} {request.raw_path} HTTP/{version.major}.{version.minor}"
     fields = [name + b": " + value for name, value in request.raw_headers]
@@ -150,16 +151,16 @@ class SidePort:
         New TLS handshakes then use the new certificate. TLS and the admin API cannot be turned on or off this way.
         Raises SettingsError.
         """
-        read = server_tls("http", settings.tls_certificate, settings.tls_key)
+        new_context = server_tls("http", settings.tls_certificate, settings.tls_key)
         certificate = read_certificate(settings.tls_certificate)
 
-        def show(connection: ssl.SSLObject, name: str | None, context: ssl.SSLContext) -> None:
-            if read is not None:
-                connection.context = read
+        def use_new_context(connection: ssl.SSLObject, name: str | None, context: ssl.SSLContext) -> None:
+            if new_context is not None:
+                connection.context = new_context
 
         def apply() -> None:
             if self._tls is not None:
-                self._tls.sni_callback = show  # called for each handshake, with or without a server name
+                self._tls.sni_callback = use_new_context  # called for each handshake, with or without a server name
                 self.certificate = certificate
             if self._admin is not None:
                 self._admin.change_token(settings.admin_token)
@@ -167,7 +168,7 @@ class SidePort:
         return apply
 
     async def start(self, *, shared: bool = False) -> None:
-        """Bind the port and start to serve. Raises StartError on failure. `shared`: with SO_REUSEPORT, as the supervisor does."""
+        """Bind the port and start to serve. Raises StartError. `shared` sets SO_REUSEPORT, as the supervisor does."""
         logging.getLogger("aiohttp.server").addFilter(_is_server_error)
         app = web.Application(client_max_size=4096, middlewares=[track_activity])
         app.on_response_prepare.append(_add_headers)
@@ -180,8 +181,8 @@ class SidePort:
             app.on_shutdown.append(self._end_streams)
         runner = web.AppRunner(app, handle_signals=False, shutdown_timeout=CLOSE_SECONDS)
         await runner.setup()
-        assert runner.server is not None, "setup has made it"
-        connections = SidePortAcceptor(runner.server, self._tls, self._first_seconds)
+        assert runner.server is not None, "setup() creates the server"
+        connections = SidePortAcceptor(runner.server, self._tls, self._handshake_seconds)
         try:
             self._address = await connections.listen(self._settings.host, self._settings.port, shared=shared)
         except OSError as error:
@@ -189,8 +190,8 @@ class SidePort:
             raise StartError(explain_bind_error("http", self._settings.host, self._settings.port, error)) from error
         self._runner, self._connections = runner, connections
 
-    def _first_seconds(self) -> float:
-        """Return the same timeout as at the gateway, whose settings may change."""
+    def _handshake_seconds(self) -> float:
+        """Return gateway.handshake_seconds, which also limits a side port connection's TLS handshake and first request."""
         settings = GatewaySettings() if self._gateway is None else self._gateway.settings
         return settings.handshake_seconds
 
@@ -208,7 +209,7 @@ class SidePort:
         return [Metric("http_refused_admins", "counter", help, samples, ("reason",))]
 
     def _address_of(self, request: web.Request) -> str:
-        """Return the client address of a request, as far as gateway.trusted_proxies permits."""
+        """Return the client's IP address. X-Forwarded-For only counts in requests from gateway.trusted_proxies."""
         peer, proxies = request.remote or "", request.headers.getall("X-Forwarded-For", [])
         return peer if self._gateway is None else self._gateway.client_address(peer, proxies)
 
@@ -277,7 +278,7 @@ class SidePort:
             headers["ETag"] = etag_with(file, headers | encoding)
             if request.query_string == file.version:
                 headers["Cache-Control"] = IMMUTABLE
-            known = {each.value for each in request.if_none_match or ()}
+            known = {etag.value for etag in request.if_none_match or ()}
             if known & {"*", headers["ETag"].strip('"')}:
                 # A 304 must have the headers of the 200, because browsers replace their stored headers.
                 return web.Response(status=304, headers=headers)

@@ -11,15 +11,17 @@ from palaver.observe.metrics_tracker import MetricsTracker
 LATE_INTERVALS: Final = 3.0
 """Silence after which a member counts as late, in multiples of its own interval. Corresponds to φ ≈ 1.3 (Hayashibara 2004)."""
 MIN_PROBE_ROUNDS: Final = 2.0
+"""Number of probe rounds over all members that must pass without a heartbeat before a member counts as late. The burst of
+messages at startup shortens the measured intervals.
+"""
 PROBE_SECONDS: Final = 1.0
-"""Interval between two probes of a node, in seconds (`probe_interval` of the engine). Members probe each other in turn, and
-count as late only after MIN_PROBE_ROUNDS, because the burst of messages at startup shortens the measured intervals."""
+"""Interval between two probes of the gossip engine (`probe_interval`), in seconds. A node probes its members in turn."""
 QUIET_SHARE: Final = 0.1
-"""Fraction of the average number of exchanges below which a member counts as quiet."""
+"""Fraction of the average number of gossip exchanges below which a member is reported."""
 
 
 class DiagnosticReport(Struct, frozen=True):
-    """Diagnosis of one subject."""
+    """Verdict and findings about one aspect of the cluster's health: gossip activity, failures or heartbeats."""
 
     subject: str
     healthy: bool
@@ -31,7 +33,7 @@ class DiagnosticReport(Struct, frozen=True):
 
 
 class DiagnosticTool:
-    """Diagnosis based on the counters of a MetricsTracker. Has no state of its own."""
+    """Analysis of a MetricsTracker's counters that reports quiet, suspected and late cluster members."""
 
     def __init__(self, metrics: MetricsTracker) -> None:
         self.metrics = metrics
@@ -60,21 +62,21 @@ class DiagnosticTool:
 
     def report_heartbeat_health(self, now: float) -> DiagnosticReport:
         """Report members whose heartbeat is later than usual. `now` is a time of the tracker's clock, in seconds."""
-        beats = self.metrics.heartbeats
-        if not beats:
+        heartbeats = self.metrics.heartbeats
+        if not heartbeats:
             return DiagnosticReport("heartbeats", False, ("nobody was heard",))
-        turns = MIN_PROBE_ROUNDS * PROBE_SECONDS * len(beats)
+        min_silence = MIN_PROBE_ROUNDS * PROBE_SECONDS * len(heartbeats)
         late = sorted(
             (
-                (now - one.last, node)
-                for node, one in beats.items()
-                if one.interval and now - one.last > max(LATE_INTERVALS * one.interval, turns)
+                (now - stats.last, node)
+                for node, stats in heartbeats.items()
+                if stats.interval and now - stats.last > max(LATE_INTERVALS * stats.interval, min_silence)
             ),
             reverse=True,
         )
-        findings = [f"{len(beats) - len(late)} of {_members(len(beats))} send heartbeats on time"]
+        findings = [f"{len(heartbeats) - len(late)} of {_members(len(heartbeats))} send heartbeats on time"]
         findings += [
-            f"no heartbeat from {node} for {silence:.1f} s; the usual interval is {beats[node].interval:.1f} s"
+            f"no heartbeat from {node} for {silence:.1f} s; the usual interval is {heartbeats[node].interval:.1f} s"
             for silence, node in late
         ]
         return DiagnosticReport("heartbeats", not late, tuple(findings))

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from typing import Final
 
-from palaver import core
+from palaver import native
 
 REQUEST_SECONDS: Final = (25e-6, 50e-6, 100e-6, 250e-6, 1e-3, 5e-3, 25e-3, 0.1, 0.5, 2.5)
 """Bucket limits for requests, in seconds: from relayed candidates (some µs) to answers of a media node (some 100 ms)."""
@@ -12,8 +12,8 @@ JOIN_SECONDS: Final = (0.005, 0.025, 0.1, 0.25, 0.5, 1.0, 2.5, 5.0, 10.0, 30.0)
 """Bucket limits for joins, in seconds: some round trips of the client from the open socket to the joined room."""
 
 
-class Histogram(core.Histogram):
-    """Number of values per bucket, and their sum."""
+class Histogram(native.Histogram):
+    """Native histogram with fixed buckets, extended by the cumulative counts that Prometheus needs."""
 
     __slots__ = ()
 

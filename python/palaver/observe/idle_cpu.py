@@ -7,11 +7,11 @@ from typing import Final
 
 MEASURED_SECONDS: Final = 2.0
 RESOLUTION: Final = 100
-"""Resolution of the result in thousandths. Smaller changes are not worth announcing."""
+"""Step to which the idle fraction is rounded, in thousandths. Smaller changes are not worth announcing to other nodes."""
 
 
 class IdleCpu:
-    """Idle fraction of one processor core. Measured from the first read of `share` on, to exclude the startup."""
+    """Meter of how much of one CPU core this process leaves unused. Starts at the first read of `share`, after the startup."""
 
     def __init__(self) -> None:
         self._share = 1000
@@ -20,7 +20,7 @@ class IdleCpu:
 
     @property
     def share(self) -> int:
-        """Idle fraction during the last seconds in thousandths, at least 1."""
+        """Unused part of one core during the last measuring period, in thousandths, at least 1."""
         now = time.monotonic()
         if self._since is None:
             self._since, self._used = now, time.process_time()

@@ -28,12 +28,12 @@ from palaver.settings import LogSettings
 WRITE_BYTES: Final = 4096
 """Number of bytes that a pipe accepts without blocking when it is ready (pipe(7), PIPE_BUF). Sockets and terminals do as well."""
 WRITE_TIMEOUT_MS: Final = 50
-"""Maximum time to wait for a slow reader, in ms. After a dropped line, no line waits until the reader accepts data again."""
+"""Maximum time that a log line waits for a full stderr, in ms. After a dropped line, further lines do not wait at all."""
 LOST_LINES_MESSAGE: Final = "lines of this log were lost, because nobody read it"
 
 
 class LogHandler(logging.StreamHandler[TextIO]):
-    """Handler that `configure` adds to the root logger. A later `configure` replaces it."""
+    """Log handler that drops lines instead of blocking the event loop when nobody reads the stream, and reports the loss."""
 
     def __init__(self, stream: TextIO | None = None) -> None:
         super().__init__(stream)
@@ -57,21 +57,21 @@ class LogHandler(logging.StreamHandler[TextIO]):
         except Exception:  # like StreamHandler, never raise an error to the caller of the logger
             self.handleError(record)
 
-    def _format_lost_lines(self, next: logging.LogRecord) -> str:
-        about = logging.LogRecord(__name__, logging.WARNING, "", 0, LOST_LINES_MESSAGE, None, None)
-        about.created, about.lines = next.created, self.lost_lines
-        return self.format(about)
+    def _format_lost_lines(self, next_record: logging.LogRecord) -> str:
+        warning = logging.LogRecord(__name__, logging.WARNING, "", 0, LOST_LINES_MESSAGE, None, None)
+        warning.created, warning.lines = next_record.created, self.lost_lines
+        return self.format(warning)
 
     def _write_line(self, descriptor: int, line: str) -> bool:
         """Write a line. Return False if all or part of it was dropped."""
         start = "\n" if self._is_line_incomplete else ""
-        left = memoryview(f"{start}{line}{self.terminator}".encode(errors="backslashreplace"))
+        unwritten = memoryview(f"{start}{line}{self.terminator}".encode(errors="backslashreplace"))
         self.stream.flush()  # keep the order with text from print()
-        while left:
+        while unwritten:
             if not self._poll.poll(0 if self.lost_lines else WRITE_TIMEOUT_MS):
                 return False
-            left = left[os.write(descriptor, left[:WRITE_BYTES]) :]
-            self._is_line_incomplete = bool(left)
+            unwritten = unwritten[os.write(descriptor, unwritten[:WRITE_BYTES]) :]
+            self._is_line_incomplete = bool(unwritten)
         return True
 
 
@@ -85,10 +85,10 @@ def _descriptor_of(stream: TextIO) -> int | None:
 
 REDACTED: Final = "[redacted]"
 MAX_REPEATS: Final = 50
-"""Number of equal events per minute that are written. Enough to see a pattern, and less than one line per second."""
+"""Maximum number of log records with the same message per minute. Enough to see a pattern."""
 WINDOW_SECONDS: Final = 60.0
 MAX_COUNTED_EVENTS: Final = 1024
-"""Maximum number of different events that are counted. The source contains far fewer event texts."""
+"""Maximum number of distinct log messages whose repetitions are counted. The source has far fewer messages."""
 
 # Libraries that log single packets and requests at level INFO.
 _VERBOSE_LIBRARIES: Final = ("aioice", "aiortc", "aiohttp.access", "asyncio")
@@ -141,7 +141,7 @@ def configure(settings: LogSettings, stream: TextIO | None = None) -> None:
     )
     handler.addFilter(RepeatFilter(handler.handle))
     root = logging.getLogger()
-    for old in [one for one in root.handlers if isinstance(one, LogHandler)]:
+    for old in [existing for existing in root.handlers if isinstance(existing, LogHandler)]:
         root.removeHandler(old)
     root.addHandler(handler)
     root.setLevel(settings.level.upper())
@@ -164,8 +164,8 @@ def configure(settings: LogSettings, stream: TextIO | None = None) -> None:
 def _add_extra_fields(logger: logging.Logger, method: str, event: MutableMapping[str, Any]) -> MutableMapping[str, Any]:
     """Add the fields from the standard library's `extra=`, without leftovers of another handler's formatter."""
     event = structlog.stdlib.ExtraAdder()(logger, method, event)
-    for left in ("message", "asctime"):
-        event.pop(left, None)
+    for leftover in ("message", "asctime"):
+        event.pop(leftover, None)
     return event
 
 
@@ -214,14 +214,14 @@ class RepeatFilter(logging.Filter):
 
     def __init__(
         self,
-        say: Callable[[logging.LogRecord], object],
+        write: Callable[[logging.LogRecord], object],
         *,
         repeats: int = MAX_REPEATS,
         clock: Callable[[], float] = time.monotonic,
     ) -> None:
-        """`say` writes a record. The summaries that it receives pass through this filter again and are never dropped."""
+        """`write` writes a summary record. Summaries pass through this filter again and are never dropped."""
         super().__init__()
-        self._write = say
+        self._write = write
         self._repeats = repeats
         self._clock = clock
         self._lock = threading.Lock()
@@ -251,16 +251,16 @@ class RepeatFilter(logging.Filter):
         return summaries
 
     def _remove_oldest(self) -> list[logging.LogRecord]:
-        """Remove the oldest event. Return a summary if repetitions were dropped."""
+        """Stop counting the oldest message. Return a summary record if repetitions of the message were dropped."""
         (name, level, text), seen = self._counts.popitem(last=False)
-        more = seen.count - self._repeats
-        if more <= 0:
+        dropped = seen.count - self._repeats
+        if dropped <= 0:
             return []
-        return [_RepeatSummary(name, level, "", 0, f"{text} … repeated {more} times", None, None)]
+        return [_RepeatSummary(name, level, "", 0, f"{text} … repeated {dropped} times", None, None)]
 
 
 class _RepeatSummary(logging.LogRecord):
-    """Record that reports dropped repetitions. Exempt from the filter."""
+    """Log record that says how many repetitions of a message were dropped. Exempt from RepeatFilter."""
 
 
 class _EventCount:

@@ -1,4 +1,4 @@
-"""Delay of the event loop, averaged over the last second. Reads no clock: a timer reports its delays."""
+"""Moving average of the event loop's lag. Reads no clock: a periodic timer reports its intervals."""
 
 from __future__ import annotations
 
@@ -10,11 +10,11 @@ AVERAGED_SECONDS: Final = 1.0
 
 
 class LoopLag:
-    """Average delay, weighted by time: a stall of two seconds outweighs the forty timer ticks that it has suppressed."""
+    """Event loop lag as a time-weighted moving average, so that one long stall counts as much as all the ticks it delayed."""
 
     def __init__(self, tick_seconds: float) -> None:
         self.seconds = 0.0
-        """Average delay in seconds."""
+        """Average lag of the event loop, in seconds."""
         self.longest = 0.0
         """Longest stall since the start, in seconds."""
         self._tick = tick_seconds

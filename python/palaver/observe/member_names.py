@@ -13,7 +13,7 @@ _names: Final[dict[str, str]] = {}
 
 
 def set_name(member: str, name: str) -> None:
-    """Store the name of a member that is new or may have changed its name."""
+    """Store the name under which a member's node id appears in log records. An empty name is ignored."""
     if name:
         _names[member] = name
 
@@ -23,7 +23,7 @@ def remove_name(member: str) -> None:
 
 
 def add_names(logger: object, method: str, event: MutableMapping[str, Any]) -> MutableMapping[str, Any]:
-    """Add a field `memberName` after `member`, and so on, for known names. Used as a structlog processor."""
+    """Add `memberName` and `byName` to a log record whose `member` or `by` is a known node id. A structlog processor."""
     for field in FIELDS:
         if (name := _names.get(str(event.get(field)))) is not None:
             event[f"{field}Name"] = name

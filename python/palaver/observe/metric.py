@@ -1,4 +1,4 @@
-"""Metric with its current values.
+"""Representation of a metric and its samples, independent of prometheus_client.
 
 Frequently executed code only increments plain integers. Sources convert them to metrics when a scraper asks, because an increment
 in prometheus_client takes 1.4 µs, too much for each frame.
@@ -44,7 +44,7 @@ class Metric(Struct, frozen=True):
             raise ValueError(f"{self.name!r}: write a counter's name without _total")
         if per_user := PER_USER_LABELS.intersection(self.labels):
             raise ValueError(f"{self.name!r} has a label per user: {', '.join(sorted(per_user))}")
-        if any(isinstance(one, Histogram) != (self.kind == "histogram") for one in self.samples.values()):
+        if any(isinstance(sample, Histogram) != (self.kind == "histogram") for sample in self.samples.values()):
             raise ValueError(f"{self.name!r}: histograms, and only they, have samples that are histograms")
         if any(len(key) != len(self.labels) for key in self.samples):
             raise ValueError(f"{self.name!r} has a sample that does not fit its labels {self.labels}")

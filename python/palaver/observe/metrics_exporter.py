@@ -53,14 +53,14 @@ class MetricsExporter:
 
 def _as_json(family: Family) -> dict[str, object]:
     samples = [
-        {"name": each.name, "labels": each.labels, "value": each.value if math.isfinite(each.value) else None}
-        for each in family.samples
+        {"name": sample.name, "labels": sample.labels, "value": sample.value if math.isfinite(sample.value) else None}
+        for sample in family.samples
     ]
     return {"kind": family.type, "help": family.documentation, "samples": samples}
 
 
 class _SourceCollector(Collector):
-    """Adapter between the sources and prometheus_client."""
+    """Collector for prometheus_client that calls every metric source on each scrape."""
 
     def __init__(self, sources: Mapping[str, MetricSource]) -> None:
         self._by_name = sources
@@ -93,12 +93,12 @@ def _family(metric: Metric) -> Family:
     if metric.kind == "histogram":
         histogram = HistogramMetricFamily(f"palaver_{metric.name}", metric.help, labels=metric.labels)
         for values, sample in metric.samples.items():
-            assert isinstance(sample, Histogram), "Metric has seen to it"
+            assert isinstance(sample, Histogram), "Metric validates the types of its samples"
             histogram.add_metric(values, sample.cumulative(), sample.sum)
         return histogram
     kind = CounterMetricFamily if metric.kind == "counter" else GaugeMetricFamily
     family = kind(f"palaver_{metric.name}", metric.help, labels=metric.labels)
     for values, number in metric.samples.items():
-        assert not isinstance(number, Histogram), "Metric has seen to it"
+        assert not isinstance(number, Histogram), "Metric validates the types of its samples"
         family.add_metric(values, number)
     return family

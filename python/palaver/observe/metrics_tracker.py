@@ -8,16 +8,16 @@ from typing import Final
 from msgspec import Struct
 
 MAX_NODES: Final = 65_536
-"""Maximum number of tracked members. Equal to `max_members` of the engine, so that strangers cannot fill the memory."""
+"""Maximum number of tracked members, which bounds the memory. Equal to `max_members` of the gossip engine."""
 SMOOTHING: Final = 1 / 8
 """Weight of the latest interval in the average, as for round-trip times in TCP (RFC 6298 § 2)."""
 
 
 class HeartbeatStats(Struct):
-    """Times at which a member was heard from."""
+    """Count and intervals of the heartbeats received from one cluster member."""
 
     last: float
-    """Time of the last heartbeat on the monotonic clock, in seconds."""
+    """Arrival time of the member's latest heartbeat on this node's monotonic clock, in seconds."""
     count: int = 1
     interval: float = 0.0
     """Smoothed interval between heartbeats in seconds, or 0.0 before the second one."""
@@ -26,7 +26,7 @@ class HeartbeatStats(Struct):
 
 
 class GossipSummary(Struct, frozen=True, rename="camel"):
-    """Totals of all counters, for `palaver members --json` and the admin API."""
+    """Totals of a MetricsTracker over all members."""
 
     gossips: int
     heartbeats: int
@@ -36,7 +36,7 @@ class GossipSummary(Struct, frozen=True, rename="camel"):
     most_suspected: tuple[str, ...]
     """Up to five members, most frequently suspected first."""
     untracked: int
-    """Number of records about members beyond the limit, which are not tracked."""
+    """Number of observations that were dropped because `max_nodes` members were already tracked."""
 
 
 class MetricsTracker:
@@ -54,13 +54,13 @@ class MetricsTracker:
 
     @property
     def gossip_counts(self) -> Mapping[str, int]:
-        """Number of exchanges by node id. ClusterMember checks once per second and counts at most one per check."""
+        """Number of gossip exchanges by node id. A node samples once per second, so at most one exchange per second counts."""
         return self._gossip
 
     @property
     def heartbeat_times(self) -> Mapping[str, float]:
         """Time of the last heartbeat by node id, on the monotonic clock in seconds."""
-        return {node: beats.last for node, beats in self._heartbeats.items()}
+        return {node: stats.last for node, stats in self._heartbeats.items()}
 
     @property
     def heartbeats(self) -> Mapping[str, HeartbeatStats]:
@@ -78,18 +78,18 @@ class MetricsTracker:
 
     def record_heartbeat(self, node_id: str, now: float) -> None:
         """Record a heartbeat. Has no effect unless `now` is after the last one."""
-        beats = self._heartbeats.get(node_id)
-        if beats is None:
+        stats = self._heartbeats.get(node_id)
+        if stats is None:
             if self._has_room_for(self._heartbeats, node_id):
                 self._heartbeats[node_id] = HeartbeatStats(now)
             return
-        passed = now - beats.last
+        passed = now - stats.last
         if passed <= 0:
             return
-        beats.interval += (passed - beats.interval) * (SMOOTHING if beats.interval else 1)
-        beats.longest = max(beats.longest, passed)
-        beats.last = now
-        beats.count += 1
+        stats.interval += (passed - stats.interval) * (SMOOTHING if stats.interval else 1)
+        stats.longest = max(stats.longest, passed)
+        stats.last = now
+        stats.count += 1
 
     def record_suspicion(self, node_id: str) -> None:
         if self._has_room_for(self._suspicions, node_id):
@@ -103,7 +103,7 @@ class MetricsTracker:
         worst = sorted(self._suspicions.items(), key=lambda item: (-item[1], item[0]))[:5]
         return GossipSummary(
             gossips=sum(self._gossip.values()),
-            heartbeats=sum(beats.count for beats in self._heartbeats.values()),
+            heartbeats=sum(stats.count for stats in self._heartbeats.values()),
             suspicions=sum(self._suspicions.values()),
             nodes=len(self._gossip.keys() | self._heartbeats.keys() | self._suspicions.keys()),
             most_suspected=tuple(node for node, _ in worst),

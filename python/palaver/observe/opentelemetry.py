@@ -34,17 +34,17 @@ SPAN_ATTRIBUTES: Final = {
 BATCH_SPANS: Final = 512
 """Maximum number of spans in one export. Equal to the default of the library."""
 BATCH_MILLIS: Final = 1000
-"""Maximum time that a span waits for others before the export, in ms."""
+"""Maximum time that a finished span is queued before its batch is exported, in ms."""
 EXPORT_SECONDS: Final = 5.0
 """Timeout for an export including retries, in seconds. Then the batch is lost."""
 CLOSE_SECONDS: Final = 2.0
 """Time that a stopping node waits for the last export, in seconds."""
 SHUTDOWN_THREAD: Final = "last spans"
-"""Name of the thread that shuts the library down."""
+"""Name of the thread that exports the remaining spans when the node stops."""
 
 
 def require_library() -> None:
-    """Raise StartError if the extra is not installed."""
+    """Raise StartError if the OpenTelemetry packages (the extra `otel`) are not installed."""
     try:
         import opentelemetry.exporter.otlp.proto.http.trace_exporter
         import opentelemetry.sdk.trace  # noqa: F401
@@ -63,10 +63,7 @@ class SpanExport:
     """
 
     def __init__(self, settings: TracingSettings, node: str, exporter: SpanExporter | None = None) -> None:
-        """Create the exporter and start its thread.
-
-        `exporter` replaces the connection to the collector.
-        """
+        """Start the export thread. `exporter` replaces the OTLP exporter for `settings.endpoint`."""
         require_library()
         from opentelemetry.sdk.resources import Resource
         from opentelemetry.sdk.trace import TracerProvider
@@ -180,15 +177,15 @@ def _otlp_exporter(endpoint: str) -> SpanExporter:
 
 
 def _sampler(ratio: float) -> Any:
-    """Return a sampler that respects a client's wish not to be traced. The ratio applies even if a client asks for tracing."""
+    """Return a sampler that samples `ratio` of the traces, and none whose remote parent is marked as not sampled."""
     from opentelemetry.sdk.trace.sampling import ParentBased, TraceIdRatioBased
 
     share = TraceIdRatioBased(ratio)
     return ParentBased(root=share, remote_parent_sampled=share)
 
 
-def _counting_exporter(to: SpanExporter) -> Any:
-    """Return an exporter that counts the spans which `to` accepts, and logs when exports start to fail and when they work again.
+def _counting_exporter(target: SpanExporter) -> Any:
+    """Return an exporter that counts the spans which `target` accepts, and logs when exports fail and recover.
 
     The class is defined here because its base class requires the extra.
     """
@@ -199,15 +196,15 @@ def _counting_exporter(to: SpanExporter) -> Any:
         failing = ended = False
 
         def export(self, spans: Sequence[ReadableSpan]) -> SpanExportResult:
-            result = to.export(spans)
-            good = result is SpanExportResult.SUCCESS
-            if good:
+            result = target.export(spans)
+            has_succeeded = result is SpanExportResult.SUCCESS
+            if has_succeeded:
                 self.exported += len(spans)
             else:
                 self.failed += len(spans)
-            if good == self.failing:
-                self.failing = not good
-                if good:
+            if has_succeeded == self.failing:
+                self.failing = not has_succeeded
+                if has_succeeded:
                     log.info("the collector accepts spans again")
                 else:
                     log.warning("spans cannot be exported: the collector does not accept them")
@@ -216,9 +213,9 @@ def _counting_exporter(to: SpanExporter) -> Any:
         def shutdown(self) -> None:
             if not self.ended:
                 self.ended = True
-                to.shutdown()
+                target.shutdown()
 
         def force_flush(self, timeout_millis: int = 30000) -> bool:
-            return to.force_flush(timeout_millis)
+            return target.force_flush(timeout_millis)
 
     return Delivery()

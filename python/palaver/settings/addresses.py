@@ -14,12 +14,12 @@ from palaver.errors import StartError
 
 
 class BrokenRule(NamedTuple):
-    """Violated rule, with the paths of the settings that it involves. The first path is the one to change."""
+    """Validation error with the paths of the settings involved. The first path is the setting to change."""
 
     paths: tuple[str, ...]
     message: str
     lacks: str = ""
-    """Path of the missing setting, if the rule requires one. It may be defined in another source."""
+    """Path of a required setting that is missing, or empty. The error then names other sources that could provide it."""
 
 
 ANY_ADDRESS: Final = ("0.0.0.0", "::")  # noqa: S104 - only compared with, never bound
@@ -31,7 +31,7 @@ _UNASSIGNED_ADDRESSES: Final = ((socket.AF_INET, "192.0.2.1"), (socket.AF_INET6,
 
 
 def is_address(text: str, parse: Callable[[str], object] = ipaddress.ip_address) -> bool:
-    """Return whether `parse` accepts the text."""
+    """Return whether `parse`, by default a parser of IP addresses, accepts the text without a ValueError."""
     try:
         parse(text)
     except ValueError:
@@ -89,7 +89,7 @@ def lan_address() -> str:
 
 
 _PAGES_WITHOUT_ADDRESS: Final = ("null", "file://")
-"""Origins that browsers send for pages without an address. Electron and Android's web views send the second one."""
+"""Origin headers of sandboxed or local pages. Electron and Android's web views send "file://"."""
 
 ORIGIN_RULE: Final = "scheme://host[:port] without a path, or '*'"
 
@@ -189,7 +189,7 @@ def redacted_url(url: str) -> str:
 
 
 def redacted_source(source: str) -> str:
-    """Return a URL like `redacted_url`, or the unchanged name of a file."""
+    """Return an entry of auth.jwks for messages: a URL without its secrets, or a file name unchanged."""
     return redacted_url(source) if source.startswith(("http://", "https://")) else source
 
 
@@ -214,11 +214,11 @@ _COMMON_MISTAKES: Final = (
     (r"/+(?=\?|$)", ""),
     (r"^(stuns?:[^?]*)\?.*", r"\1"),
 )
-"""Patterns of common mistakes in URLs, with their corrections."""
+"""Common mistakes in STUN and TURN URLs, as pairs of a pattern and its replacement."""
 
 
 def is_ice_url(text: str) -> bool:
-    """Return whether browsers accept the URL (ICE_URL_RULE)."""
+    """Return whether the text is a STUN or TURN URL that browsers accept (ICE_URL_RULE)."""
     match = _URL.fullmatch(text)
     return match is not None and 0 < _port_of(match) < 65_536
 
@@ -234,10 +234,10 @@ def _port_of(match: re.Match[str]) -> int:
 
 
 def suggest_ice_url(text: str, scheme: str) -> str | None:
-    """Return the probable intention behind an invalid URL, or None. `scheme` is used if the text has none."""
+    """Return a corrected form of an invalid STUN or TURN URL, or None. `scheme` is added if the text has none."""
     text = text.strip()
     if not re.match(r"(stun|turn)s?:", text, re.IGNORECASE):
         text = f"{scheme}:{text.rpartition('://')[2]}"
-    for slip, right in _COMMON_MISTAKES:
-        text = re.sub(slip, right, text, flags=re.IGNORECASE)
+    for mistake, correction in _COMMON_MISTAKES:
+        text = re.sub(mistake, correction, text, flags=re.IGNORECASE)
     return text if is_ice_url(text) else None

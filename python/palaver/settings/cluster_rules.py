@@ -20,7 +20,7 @@ ADMISSION_ADVICE: Final = (
     "a new node needs cluster.invitation (`palaver cluster invite`) or cluster.keys; one that was invited before needs "
     'cluster.admission = "authorities", or its state directory (PALAVER_STATE_DIR)'
 )
-"""Advice for clusters that anybody could join."""
+"""Advice in the error for open admission on an address that other machines can reach."""
 _SEED = re.compile(r"(?:\[(?P<six>[0-9A-Fa-f:.]+)\]|(?P<host>[^\s:\[\]/]+))(?::(?P<port>[0-9]{1,5}))?")
 
 
@@ -30,7 +30,7 @@ def is_cluster_name(text: str) -> bool:
 
 
 def broken_cluster_rules(cluster: ClusterSettings, files: bool = True) -> Iterator[BrokenRule]:
-    """Yield all violations. Without `files`, the node's stored credentials are unknown, so admission is not checked."""
+    """Yield the validation errors of [cluster]. `files=False` skips admission, which depends on the state directory."""
     if not is_cluster_name(cluster.name):
         yield BrokenRule(("cluster.name",), f"cluster.name must be {NAME_RULE}, not {cluster.name!r}")
     for index, seed in enumerate(cluster.seeds):
@@ -47,7 +47,7 @@ def broken_cluster_rules(cluster: ClusterSettings, files: bool = True) -> Iterat
             f"cluster.silence_leave_seconds ({cluster.silence_leave_seconds})"
         )
         yield BrokenRule(("cluster.silence_seconds", "cluster.silence_leave_seconds"), message)
-    yield from _addresses(cluster, files)
+    yield from _broken_address_rules(cluster, files)
     if cluster.admission == "keys" and not cluster.keys:
         message = "cluster.admission by keys requires cluster.keys: without them, no node could join"
         yield BrokenRule(("cluster.admission",), message, lacks="cluster.keys")
@@ -72,13 +72,13 @@ def broken_record_rules(settings: Settings) -> Iterator[BrokenRule]:
     if cluster.nats or not (cluster.enabled or settings.gateway.workers > 1):
         return
     for path, text in (("node.name", node.name), ("node.region", node.region), ("cluster.zone", cluster.zone)):
-        most = RECORD_BYTES[path]
-        if len(text.encode(errors="replace")) > most or any(category(each) == "Cc" for each in text):
-            message = f"{path} can have at most {most} bytes without control characters in a cluster, not {text!r}"
+        max_bytes = RECORD_BYTES[path]
+        if len(text.encode(errors="replace")) > max_bytes or any(category(character) == "Cc" for character in text):
+            message = f"{path} can have at most {max_bytes} bytes without control characters in a cluster, not {text!r}"
             yield BrokenRule((path,), message)
 
 
-def _addresses(cluster: ClusterSettings, files: bool) -> Iterator[BrokenRule]:
+def _broken_address_rules(cluster: ClusterSettings, files: bool) -> Iterator[BrokenRule]:
     try:
         host = ipaddress.ip_address(cluster.host)
     except ValueError:

@@ -17,17 +17,19 @@ ENV_PREFIX = "PALAVER_"
 
 
 class Setting(Struct, frozen=True):
+    """Description of one setting: its place, type, default and documentation."""
+
     group: str
     name: str
     rule: str
-    """Rule for values as a phrase: "an integer from 0 to 65535"."""
+    """Valid values as a phrase for messages, such as "an integer from 0 to 65535"."""
     default: Any
     description: str
     secret: bool
     """Whether the value must never be printed."""
     kind: inspect.Type
     owner: type[Struct]
-    """Struct of the group. Converting `{name: value}` to this type validates a value."""
+    """Struct class of the setting's group. Converting `{name: value}` to this class validates a value."""
 
     @property
     def path(self) -> str:
@@ -70,7 +72,7 @@ def all_settings() -> tuple[Setting, ...]:
     for group in _struct(inspect.type_info(Settings)).fields:
         owner = _struct(group.type)
         for field in owner.fields:
-            kind = _bare(field.type)
+            kind = _without_metadata(field.type)
             settings.append(
                 Setting(
                     group=group.name,
@@ -88,16 +90,16 @@ def all_settings() -> tuple[Setting, ...]:
 
 def _description(group: type[Struct], name: str) -> str:
     """Return the text in the annotation of a setting."""
-    return next(each for each in group.__annotations__[name].__metadata__ if isinstance(each, str))
+    return next(item for item in group.__annotations__[name].__metadata__ if isinstance(item, str))
 
 
 def _struct(kind: inspect.Type) -> inspect.StructType:
-    bare = _bare(kind)
+    bare = _without_metadata(kind)
     assert isinstance(bare, inspect.StructType), "the tree has two levels: groups, and fields in them"
     return bare
 
 
-def _bare(kind: inspect.Type) -> inspect.Type:
+def _without_metadata(kind: inspect.Type) -> inspect.Type:
     while isinstance(kind, inspect.Metadata):
         kind = kind.type
     return kind
@@ -119,21 +121,21 @@ def _rule(kind: inspect.Type) -> str:
             return "a list of strings"
         case inspect.DictType():
             return "a table of strings"
-    raise AssertionError(f"the tree uses a type that has no words here yet: {kind}")
+    raise AssertionError(f"the tree uses a type that cannot be described yet: {kind}")
 
 
 def _range(kind: inspect.IntType | inspect.FloatType) -> str:
     words = ""
     if kind.ge is not None:
-        words += f" from {_plain(kind.ge)}"
+        words += f" from {_format_number(kind.ge)}"
     if kind.gt is not None:
-        words += f" above {_plain(kind.gt)}"
+        words += f" above {_format_number(kind.gt)}"
     if kind.le is not None:
-        words += f" to {_plain(kind.le)}" if kind.ge is not None else f", at most {_plain(kind.le)}"
+        words += f" to {_format_number(kind.le)}" if kind.ge is not None else f", at most {_format_number(kind.le)}"
     return words
 
 
-def _plain(number: float) -> str:
+def _format_number(number: float) -> str:
     return str(int(number) if number == int(number) else number)
 
 
@@ -197,4 +199,4 @@ def toml_value(value: object) -> str:
 
 
 def _groups() -> list[tuple[str, list[Setting]]]:
-    return [(name, list(group)) for name, group in itertools.groupby(all_settings(), lambda one: one.group)]
+    return [(name, list(group)) for name, group in itertools.groupby(all_settings(), lambda setting: setting.group)]

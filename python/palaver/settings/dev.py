@@ -62,7 +62,7 @@ def local_names(hostname: str) -> tuple[str, ...]:
 
 
 LOCAL_PAGES = (f"http://{LOOPBACK}:*", "http://localhost:*")
-"""Origins of local pages, also from other development nodes, whose clients connect here when their node stops."""
+"""Allowed origins for pages on any local port, since clients of another development node fail over to this one."""
 
 
 def dev_settings(

@@ -11,7 +11,7 @@ from urllib.parse import urlsplit
 from msgspec import Meta, Struct, field
 
 SECRET: Final = Meta(extra={"secret": True})
-"""Mark of a setting whose value must never be printed."""
+"""Annotation for a setting whose value must never be printed."""
 Secret = Annotated[str, SECRET]
 Port = Annotated[int, Meta(ge=0, le=65535)]
 PositiveSeconds = Annotated[float, Meta(gt=0, le=86_400)]
@@ -515,6 +515,7 @@ def _host(url: str) -> str:
 
 
 DEFAULT_PORT: Final = 7882
+"""Default port for gossip, also for seeds that are given without a port."""
 
 
 class ClusterSettings(Struct, frozen=True, forbid_unknown_fields=True):

@@ -26,11 +26,11 @@ if TYPE_CHECKING:
 
 
 MAX_FILE_BYTES: Final = 1 << 20
-"""Maximum size of a text file, in bytes. A file with all settings has 10 KiB, and a public key less than 1 KiB."""
+"""Maximum size of a settings, secret or scenario file, in bytes. A file with all settings has 10 KiB."""
 
 
 class TextFileError(ValueError):
-    """Reason why a file is unusable, with the line number if known."""
+    """A text file cannot be read or parsed. The message follows the file's name; `line` is the line number, if known."""
 
     def __init__(self, message: str, line: int | None = None) -> None:
         super().__init__(message)
@@ -38,7 +38,7 @@ class TextFileError(ValueError):
 
 
 def read_text(path: Path, most_bytes: int = MAX_FILE_BYTES) -> str:
-    """Read a text file in any common encoding. Raises TextFileError."""
+    """Read a text file in UTF-8, UTF-16 or UTF-32. Raises TextFileError."""
     try:
         with path.open("rb") as file:
             raw = file.read(most_bytes + 1)
@@ -87,7 +87,7 @@ def is_pem(key: str) -> bool:
 
 
 def public_key(pem: str) -> PublicKeyTypes:
-    """Return the public key that verifies tokens. Raises ValueError with a phrase if the key is unusable."""
+    """Parse a PEM public key or certificate for verifying tokens. Raises ValueError with the violated rule."""
     if "PRIVATE KEY-----" in pem:
         raise ValueError("must be the public key; the private key belongs to the issuer of the tokens")
     from cryptography.exceptions import UnsupportedAlgorithm
@@ -109,7 +109,7 @@ def public_key(pem: str) -> PublicKeyTypes:
 
 
 def check_kind(key: object) -> None:
-    """Raise ValueError with a phrase if tokens cannot be signed with this type of key."""
+    """Raise ValueError with the violated rule unless the key is Ed25519, P-256, or RSA with at least 2048 bits."""
     from cryptography.hazmat.primitives.asymmetric import ec, ed25519, rsa
 
     if isinstance(key, ec.EllipticCurvePublicKey):
@@ -128,7 +128,7 @@ def strip_secret(text: str) -> str:
 
 
 def is_other_key(secret: str) -> bool:
-    """Return whether an alleged shared secret is an SSH key or a JSON Web Key."""
+    """Return whether a value that was given as a shared secret is really an SSH key or a JSON Web Key."""
     from jwt import InvalidKeyError
     from jwt.algorithms import HMACAlgorithm
 
@@ -173,7 +173,7 @@ _D: Final = -121665 * pow(121666, -1, _P) % _P
 
 
 def public_key_error(text: str) -> str:
-    """Return the reason why the text is not a valid public key, or an empty string."""
+    """Return why the text is not a node's or authority's Ed25519 public key in hex, or an empty string if it is."""
     if not _DIGITS.fullmatch(text):
         return f"a public key has 64 hex digits, unlike {text!r}"
     return "" if _can_sign(bytes.fromhex(text)) else f"{text!r} is not a valid public key: copy the key again"
@@ -215,7 +215,7 @@ def state_dir(flag: str | Path | None = None, *, environ: Mapping[str, str], set
 
 
 def was_invited(directory: Path) -> bool:
-    """Return whether the state directory contains credentials for a cluster whose authorities admit nodes."""
+    """Return whether the state directory holds the credentials from a cluster invitation."""
     with suppress(OSError):  # other users may not read the directory of a service
         return (directory / CREDENTIALS).is_file()
     return False

@@ -60,14 +60,14 @@ PRESENCE_SETTINGS: Final = {
     "tls_certificate": "tls_certificate",
     "tls_key": "tls_certificate",
 }
-"""Settings that can be changed but not added or removed at runtime, with the setting that shows whether they are in use."""
+"""Settings that a reload can change but cannot turn on or off, each mapped to the setting that is non-empty when it is on."""
 
 
 class Reload(NamedTuple):
-    """Result of a reload."""
+    """Result of `reloaded`: the settings to apply, and which changes take effect now or only after a restart."""
 
     settings: Settings
-    """New values of settings that can change at runtime, and old values of the others."""
+    """Settings to apply: new values for reloadable settings, and the old values for all others."""
     changed: tuple[str, ...]
     """Paths of the settings that have changed."""
     needs_restart: tuple[str, ...]
@@ -75,23 +75,25 @@ class Reload(NamedTuple):
 
 
 def reloaded(old: Settings, new: Settings) -> Reload:
-    """Compare two versions of the settings, without applying anything."""
+    """Merge the reloadable changes of `new` into `old`, and list the changes that need a restart. Applies nothing."""
     groups: dict[str, dict[str, object]] = {}
-    changed, stuck = [], []
+    changed, needs_restart = [], []
     for setting in all_settings():
         value = getattr(getattr(new, setting.group), setting.name)
         if value == getattr(getattr(old, setting.group), setting.name):
             continue
         live = RELOADABLE.get(setting.group, frozenset())
         switch = PRESENCE_SETTINGS.get(setting.name)
-        stays = switch is None or all(getattr(getattr(each, setting.group), switch) for each in (old, new))
-        if (live is None or setting.name in live) and stays:
+        is_still_in_use = switch is None or all(
+            getattr(getattr(version, setting.group), switch) for version in (old, new)
+        )
+        if (live is None or setting.name in live) and is_still_in_use:
             groups.setdefault(setting.group, {})[setting.name] = value
             changed.append(setting.path)
         else:
-            stuck.append(setting.path)
+            needs_restart.append(setting.path)
     parts = {group: replace(getattr(old, group), **fields) for group, fields in groups.items()}
-    return Reload(replace(old, **parts), tuple(changed), tuple(stuck))
+    return Reload(replace(old, **parts), tuple(changed), tuple(needs_restart))
 
 
 class LiveSettings:

@@ -26,10 +26,12 @@ from palaver.settings.rules import broken_rules
 
 
 class Source(Struct, frozen=True):
+    """Loader of a node's settings, which the node calls again for each reload."""
+
     read: Callable[[], Settings]
     """Function that loads the settings. Raises SettingsError."""
     files: tuple[Path, ...] = ()
-    """Files that `read` loads, except credentials. When they change, the node checks whether the new settings are valid."""
+    """Settings files that `read` loads. The node watches these files, and validates the settings when one changes."""
 
     def __call__(self) -> Settings:
         return self.read()
@@ -41,6 +43,8 @@ CREDENTIALS_PREFIX: Final = "palaver_"
 
 
 class CredentialFile(NamedTuple):
+    """File in systemd's CREDENTIALS_DIRECTORY that holds the value of the setting it is named after."""
+
     path: Path
     setting: str
     text: str
@@ -49,7 +53,7 @@ class CredentialFile(NamedTuple):
 
 
 def credentials(directory: Path, groups: Container[str]) -> Iterator[CredentialFile]:
-    """Yield the files for settings of these groups. Other files are ignored, and the directory need not exist."""
+    """Yield the credential files whose names begin with one of the settings `groups`. The directory need not exist."""
     for path in sorted(directory.iterdir()) if directory.is_dir() else ():
         setting = path.name.removeprefix(CREDENTIALS_PREFIX)
         if setting.partition(".")[0] not in groups or path.is_dir():
@@ -71,11 +75,11 @@ _HINTS: Final = {
         "nothing may follow a value in its line: a number is written as 2.5, without a unit or a leading 0"
     ),
 }
-"""Advice by error message of the parser."""
+"""Advice for TOML syntax errors, by the message of tomllib."""
 
 
 _INVISIBLE: Final = re.compile("[\u00a0\u2000-\u200f\u2028-\u202f\u2060\u3000\ufeff]")
-"""Invisible characters that are copied from web pages and word processors."""
+"""Invisible characters that get into files by copying from web pages and word processors."""
 
 
 class TomlFile(NamedTuple):
@@ -101,9 +105,9 @@ def parse_toml(text: str) -> dict[str, Any]:
 
 
 def _hint(message: str, text: str, line: int) -> str:
-    unseen = _INVISIBLE.search(text.split("\n")[line - 1])
-    if unseen is not None:
-        return f"; the line contains the invisible character U+{ord(unseen[0]):04X}: type the line again"
+    invisible = _INVISIBLE.search(text.split("\n")[line - 1])
+    if invisible is not None:
+        return f"; the line contains the invisible character U+{ord(invisible[0]):04X}: type the line again"
     return f"; {_HINTS[message]}" if message in _HINTS else ""
 
 
@@ -156,6 +160,8 @@ class _ScanError(Exception):
 
 
 class _TomlKeyScanner:
+    """Minimal TOML parser that only records the line of each key, which tomllib does not report."""
+
     def __init__(self, text: str) -> None:
         self.lines: dict[KeyPath, int] = {}
         self._tables: dict[KeyPath, int] = {}  # number of previous [[path]] headers
@@ -202,8 +208,8 @@ class _TomlKeyScanner:
 
     def _header(self) -> KeyPath:
         self._expect("[")
-        many = self._at("[")
-        if many:
+        is_array = self._at("[")
+        if is_array:
             self._expect("[")
         line = self._line
         path: KeyPath = ()
@@ -213,7 +219,7 @@ class _TomlKeyScanner:
             if path in self._tables:  # [a.b] after [[a]] refers to the last element of a
                 path = (*path, self._tables[path])
         self._expect("]")
-        if many:
+        if is_array:
             self._expect("]")
             bare = path[:-1] if path and isinstance(path[-1], int) else path
             self._tables[bare] = self._tables.get(bare, -1) + 1
@@ -297,20 +303,20 @@ _SWITCH: Final = {"yes": "true", "on": "true", "no": "false", "off": "false"}
 
 
 class Override(NamedTuple):
-    """Value from a source other than the TOML file. A string for a setting of another type is parsed by `parse_text`."""
+    """Value for one setting from a flag, variable or credential file. A string is parsed to the setting's type."""
 
     origin: str
-    """Name of the source in error messages, such as "--port"."""
+    """Flag, variable or file that supplied the value, such as "--port". Error messages begin with this name."""
     path: str
     """Path of the setting, such as "gateway.port", or "auth.keys.ID" for one entry of a table."""
     value: object
 
 
 class Problem(Struct, frozen=True):
-    """Reason why the settings are invalid."""
+    """One error in the settings, with its location."""
 
     where: str
-    """File, variable or flag that contains the problem."""
+    """File, environment variable or flag that contains the error."""
     line: int | None
     message: str
 
@@ -373,7 +379,7 @@ def read(
 
 
 def settings_of_node(report: Mapping[str, Mapping[str, Any]]) -> Settings:
-    """Return the settings that a node reports, by group.
+    """Build Settings from the `settings` that a running node reports at /v1/node.
 
     The node can have another release: settings and values that are unknown here are left at their defaults.
     """
@@ -408,7 +414,7 @@ def _other_sources_hint(path: str, environ: Mapping[str, str]) -> str:
 
 
 class _SettingsReader:
-    """Collector of values with their sources, and of problems."""
+    """Merger of settings from file, credentials, environment and flags. Tracks each value's origin and collects errors."""
 
     def __init__(self, base: Settings) -> None:
         self.values: dict[str, dict[str, Any]] = msgspec.to_builtins(base)
@@ -428,29 +434,29 @@ class _SettingsReader:
     def _document(self, document: dict[str, Any], where: str, lines: Mapping[KeyPath, int]) -> None:
         for group, table in document.items():
             if group not in self.values:
-                near = _suggestion(group, [*self.values, *self._settings])
-                self._problem(where, line_of(lines, (group,)), f"unknown key {group}{near}")
+                suggestion = _suggestion(group, [*self.values, *self._settings])
+                self._problem(where, line_of(lines, (group,)), f"unknown key {group}{suggestion}")
                 continue
             if not isinstance(table, dict):
                 self._problem(where, line_of(lines, (group,)), f"{group} must be a table: [{group}]")
                 continue
             for name, value in table.items():
                 if setting := self._settings.get(f"{group}.{name}"):
-                    self._take(setting, value, where, lines)
+                    self._set_value(setting, value, where, lines)
                 else:
-                    near = _suggestion(name, self.values[group]) or _suggestion(name, self._settings)
-                    self._problem(where, line_of(lines, (group, name)), f"unknown key {group}.{name}{near}")
+                    suggestion = _suggestion(name, self.values[group]) or _suggestion(name, self._settings)
+                    self._problem(where, line_of(lines, (group, name)), f"unknown key {group}.{name}{suggestion}")
 
     def credentials(self, directory: Path) -> None:
-        for each in credentials(directory, self.values):
-            if each.fault:
-                self._problem(str(each.path), None, each.fault)
+        for file in credentials(directory, self.values):
+            if file.fault:
+                self._problem(str(file.path), None, file.fault)
             else:
-                self.override(Override(str(each.path), each.setting, each.text))
+                self.override(Override(str(file.path), file.setting, file.text))
 
     def environment(self, environ: Mapping[str, str]) -> None:
         # Shorter names first: PALAVER_AUTH__KEYS replaces the table, and PALAVER_AUTH__KEYS__ID then adds an entry.
-        for variable in sorted(environ, key=lambda one: (one.count("__"), one)):
+        for variable in sorted(environ, key=lambda name: (name.count("__"), name)):
             if not variable.startswith(ENV_PREFIX):
                 continue
             group, found, rest = variable.removeprefix(ENV_PREFIX).partition("__")
@@ -474,8 +480,8 @@ class _SettingsReader:
         setting = self._settings.get(f"{group}.{name}")
         if setting is None or (entry and not setting.is_table):
             if where.startswith(ENV_PREFIX):
-                near = _suggestion(where, [one.env for one in self._settings.values()])
-                self._problem(where, None, f"unknown setting{near}")
+                suggestion = _suggestion(where, [known.env for known in self._settings.values()])
+                self._problem(where, None, f"unknown setting{suggestion}")
             else:
                 self._problem(where, None, f"unknown setting {path}{_suggestion(path, self._settings)}")
             return
@@ -491,15 +497,17 @@ class _SettingsReader:
             except ValueError as error:
                 self._problem(where, None, f"{path} {error}")
                 return
-        self._take(setting, value, where, {}, entry)
+        self._set_value(setting, value, where, {}, entry)
 
-    def _take(self, setting: Setting, value: object, where: str, lines: Mapping[KeyPath, int], entry: str = "") -> None:
+    def _set_value(
+        self, setting: Setting, value: object, where: str, lines: Mapping[KeyPath, int], entry: str = ""
+    ) -> None:
         line = line_of(lines, (setting.group, setting.name))
         if setting.is_choice and isinstance(value, str):
             value = value.lower()
         # TOML's multi-line strings end with a line break, like files.
         elif setting.secret and isinstance(value, str):
-            value = _without_surplus(setting, value)
+            value = _strip_value(setting, value)
         try:
             checked: Struct = msgspec.convert({setting.name: value}, setting.owner)
         except msgspec.ValidationError:
@@ -520,7 +528,7 @@ class _SettingsReader:
             self._origins[f"{setting.path}.{key}"] = place
 
     def report_violation(self, paths: tuple[str, ...], message: str) -> None:
-        """Report a problem at the location of the first of these settings that has been set."""
+        """Record an error at the file line, variable or flag that set the first of the settings in `paths`."""
         places = (self._origins[path] for path in paths if path in self._origins)
         where, line = next(places, ("settings", None))
         self._problem(where, line, message)
@@ -535,7 +543,7 @@ def parse_text(setting: Setting, text: str) -> object:
     Ignores surrounding spaces, line breaks and quotes. Lists are separated by commas or line breaks, or JSON; tables are JSON.
     Raises ValueError with the violated rule.
     """
-    text = _without_surplus(setting, text)
+    text = _strip_value(setting, text)
     if setting.is_text:
         return text
     if setting.is_list and (not text.startswith("[") or _BRACKETED.match(text)):
@@ -551,10 +559,10 @@ def parse_text(setting: Setting, text: str) -> object:
     try:
         return getattr(msgspec.convert({setting.name: text}, setting.owner, strict=False), setting.name)
     except msgspec.ValidationError:
-        raise ValueError(f"must be {setting.rule}, not {_shown(text)}") from None
+        raise ValueError(f"must be {setting.rule}, not {_format_value(text)}") from None
 
 
-def _without_surplus(setting: Setting, text: str) -> str:
+def _strip_value(setting: Setting, text: str) -> str:
     return text.strip() if setting.path == TURN_SECRET else normalize_secret(text)
 
 
@@ -562,8 +570,8 @@ def _first_invalid_part(value: object) -> tuple[KeyPath, str]:
     """Return the key and the text of the first invalid value in a list or table of strings."""
     for key, part in _parts(value):
         if not isinstance(part, str):
-            return (key,), _shown(part)
-    return (), _shown(value)
+            return (key,), _format_value(part)
+    return (), _format_value(value)
 
 
 def _parts(value: object) -> Iterable[tuple[str | int, object]]:
@@ -572,7 +580,7 @@ def _parts(value: object) -> Iterable[tuple[str | int, object]]:
     return value.items() if isinstance(value, dict) else ()
 
 
-def _shown(value: object) -> str:
+def _format_value(value: object) -> str:
     try:
         text = json.dumps(value, ensure_ascii=False, default=str)
     except (ValueError, RecursionError):  # an integer with thousands of digits
@@ -581,12 +589,15 @@ def _shown(value: object) -> str:
 
 
 def _suggestion(name: str, known: Iterable[str]) -> str:
-    """Return "; did you mean …?" with the most similar name, or an empty string. The group can be missing in `name`."""
+    """Return "; did you mean …?" with the known setting closest to a misspelled one, or an empty string.
+
+    `name` is compared both with full paths ("gateway.port") and with names without their group ("port").
+    """
     known = list(known)
     by_last = {path.rpartition(".")[2]: path for path in reversed(known)}
     candidates = [*known, *by_last]
-    matches = difflib.get_close_matches(name.lower(), [one.lower() for one in candidates], n=1, cutoff=0.6)
+    matches = difflib.get_close_matches(name.lower(), [candidate.lower() for candidate in candidates], n=1, cutoff=0.6)
     if not matches:
         return ""
-    best = next(one for one in candidates if one.lower() == matches[0])
+    best = next(candidate for candidate in candidates if candidate.lower() == matches[0])
     return f"; did you mean {by_last.get(best, best)}?"

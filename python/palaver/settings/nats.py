@@ -53,7 +53,7 @@ class NatsServer(Struct, frozen=True):
 
 def parse_servers(text: str) -> list[NatsServer]:
     """Parse the value of a NATS setting. Raises ValueError without the value, which can contain a password."""
-    return [_server(each.strip()) for each in text.split(",")]
+    return [_server(url.strip()) for url in text.split(",")]
 
 
 def redacted_servers(text: str) -> str:
@@ -69,7 +69,7 @@ def _server(text: str) -> NatsServer:
         raise ValueError(URL_RULE) from None
     host = url.hostname or ""
     has_more = url.path.strip("/") or url.query or url.fragment
-    if url.scheme not in ("nats", "tls") or not host or has_more or any(each.isspace() for each in text):
+    if url.scheme not in ("nats", "tls") or not host or has_more or any(character.isspace() for character in text):
         raise ValueError(URL_RULE)
     plain = f"{url.scheme}://{f'[{host}]' if ':' in host else host}:{port}"
     if url.password is not None:
@@ -83,7 +83,7 @@ def is_credentials(text: str) -> bool:
 
 
 def broken_nats_rules(settings: Settings, files: bool) -> Iterator[BrokenRule]:
-    """Yield all violations. Without `files`, the files in the settings are not read."""
+    """Yield the validation errors of the NATS settings. With `files`, also check the credentials and CA files."""
     cluster, events = settings.cluster, settings.events
     yield from _broken_access_rules("cluster", cluster, files)
     yield from _cluster_over_nats(cluster, files)
@@ -121,10 +121,10 @@ _FILES: Final[dict[str, tuple[Callable[[str], bool], str]]] = {
     "nats_credentials": (is_credentials, "a credentials file of NATS, with a JWT and a seed"),
     "nats_ca": (lambda text: "BEGIN CERTIFICATE" in text, "a file of certificates in PEM"),
 }
-"""Validation function for each file, and a description of valid content."""
+"""Check of the file's content and description of valid content, for each NATS setting that names a file."""
 
 
-def _broken_file_rule(path: str, file: str, fits: Callable[[str], bool], rule: str) -> Iterator[BrokenRule]:
+def _broken_file_rule(path: str, file: str, is_valid: Callable[[str], bool], rule: str) -> Iterator[BrokenRule]:
     if not file:
         return
     try:
@@ -133,12 +133,12 @@ def _broken_file_rule(path: str, file: str, fits: Callable[[str], bool], rule: s
         reason = getattr(error, "strerror", None) or error
         yield BrokenRule((path,), f"{path} ({file!r}) cannot be read: {reason}")
     else:
-        if not fits(text):
+        if not is_valid(text):
             yield BrokenRule((path,), f"{path} ({file!r}) must be {rule}")
 
 
 def _cluster_over_nats(cluster: ClusterSettings, files: bool) -> Iterator[BrokenRule]:
-    """Check a cluster whose nodes communicate over NATS."""
+    """Yield the validation errors of a cluster that uses cluster.nats in place of gossip."""
     if not cluster.nats:
         return
     if cluster.seeds:
@@ -147,10 +147,10 @@ def _cluster_over_nats(cluster: ClusterSettings, files: bool) -> Iterator[Broken
     if not cluster.enabled or cluster.admission != "open" or cluster.invitation or not files:
         return  # without files, the node's stored credentials are unknown
     with suppress(ValueError):  # reported by `_broken_access_rules`
-        far = next((server for server in parse_servers(cluster.nats) if not server.is_on_loopback), None)
-        if far is not None:
+        remote = next((server for server in parse_servers(cluster.nats) if not server.is_on_loopback), None)
+        if remote is not None:
             message = (
-                f"cluster.nats ({far.url}) is not on loopback, but cluster.admission is open, so any node that "
+                f"cluster.nats ({remote.url}) is not on loopback, but cluster.admission is open, so any node that "
                 f"reaches the server could join; {ADMISSION_ADVICE}"
             )
             yield BrokenRule(("cluster.nats",), message, lacks="cluster.invitation")

@@ -14,18 +14,18 @@ from palaver.settings.groups import ClusterSettings, MediaSettings, Settings
 from palaver.settings.keys import MIN_SECRET_BYTES, normalize_secret
 
 TURN_SECRET: Final = "media.turn_secret"
-"""Setting whose quotes are significant: coturn includes quotes on its command line in the secret, but not in its file."""
+"""Path of the only secret whose surrounding quotes are kept, because coturn may treat quotes as part of the secret."""
 
 _PLACEHOLDER: Final = re.compile(r"\$\{[^}]*\}|\$\([^)]*\)|\{\{.*\}\}|\$[A-Z_][A-Z0-9_]*|%[A-Z_][A-Z0-9_]*%")
-"""Placeholder of a shell, Compose, Kubernetes, Helm or Windows that was not replaced."""
+"""Pattern of a variable reference that a shell, Compose, Kubernetes, Helm or Windows has failed to substitute."""
 
 
 MIN_DISTINCT_CHARACTERS: Final = 8
-"""Minimum number of different characters in a random secret. 32 hex digits have fewer with a probability of 1 in 10 million."""
+"""Number of distinct characters below which a secret counts as guessable. Random hex fails 1 time in 10 million."""
 
 
 def remarks(settings: Settings) -> Iterator[str]:
-    """Yield warnings for `palaver check-config` and for the log at startup."""
+    """Yield warnings about valid but probably unintended settings, for `palaver check-config` and the log at startup."""
     if not (settings.auth.keys or settings.auth.jwks):
         yield "auth.keys is empty, so no client could join"
     yield from _cluster_remarks(settings.cluster)
@@ -81,7 +81,7 @@ def _webhook_remarks(path: str, urls: Sequence[str]) -> Iterator[str]:
 
 def _ice_remarks(media: MediaSettings) -> Iterator[str]:
     for name, urls in (("ice_servers", media.ice_servers), ("turn_servers", media.turn_servers)):
-        if blocked := [each for each in urls if is_blocked_by_firefox(each)]:
+        if blocked := [url for url in urls if is_blocked_by_firefox(url)]:
             yield (
                 f"media.{name} has a port that Firefox blocks ({', '.join(blocked)}), so Firefox users cannot send "
                 "or receive media. Use another port for the server, such as 443 or 3478"

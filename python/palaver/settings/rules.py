@@ -35,11 +35,11 @@ class ListenAddress(Struct, frozen=True):
     """Address at which a node listens."""
 
     group: str
-    """Group of the settings `host` and `port`."""
+    """Settings group whose `host` and `port` configure this address: gateway, http, cluster or media."""
     host: str
     port: int
     set_port: int
-    """Port in the settings. The ports of further workers are higher."""
+    """Port as written in the settings. `port` is higher for the additional ports of workers."""
 
     @property
     def name(self) -> str:
@@ -52,20 +52,24 @@ class ListenAddress(Struct, frozen=True):
 
 
 def listen_addresses(settings: Settings) -> Iterator[ListenAddress]:
-    """Yield all configured ports, without those that the system selects."""
+    """Yield the fixed ports of the gateway, side port and gossip, for all workers. Ports set to 0 are omitted."""
     gateway, http, cluster = settings.gateway, settings.http, settings.cluster
     workers = range(1, gateway.workers + 1)
     found = [ListenAddress("gateway", gateway.host, gateway.port, gateway.port)]
     if gateway.workers > 1:
-        found += [ListenAddress("gateway", gateway.host, worker_port(settings, each), gateway.port) for each in workers]
-    found += [ListenAddress("http", http.host, side_port(settings, each), http.port) for each in workers]
+        found += [
+            ListenAddress("gateway", gateway.host, worker_port(settings, number), gateway.port) for number in workers
+        ]
+    found += [ListenAddress("http", http.host, side_port(settings, number), http.port) for number in workers]
     if cluster.enabled and not cluster.nats:
-        found += [ListenAddress("cluster", cluster.host, gossip_port(cluster, each), cluster.port) for each in workers]
-    yield from (each for each in found if each.port)
+        found += [
+            ListenAddress("cluster", cluster.host, gossip_port(cluster, number), cluster.port) for number in workers
+        ]
+    yield from (address for address in found if address.port)
 
 
 def _media_addresses(settings: Settings) -> Iterator[ListenAddress]:
-    """Yield the addresses of the native media engine, unless it has the default port, which it can replace."""
+    """Yield the addresses of the native media engine. The default port is omitted: if it is taken, the engine picks another."""
     media = settings.media
     if media.embedded and media.engine != "aiortc" and media.port not in (0, MediaSettings().port):
         for host in (not media.advertise and media.addresses) or ("::",):
@@ -73,20 +77,20 @@ def _media_addresses(settings: Settings) -> Iterator[ListenAddress]:
 
 
 def broken_port_rules(settings: Settings) -> Iterator[BrokenRule]:
-    """Yield the first port conflict between any two groups of settings."""
-    told = set()
-    for one, other in itertools.combinations((*listen_addresses(settings), *_media_addresses(settings)), 2):
-        groups = (one.group, other.group)
-        if one.port == other.port and groups not in told and _overlap(one.host, other.host):
-            told.add(groups)
-            paths = tuple(f"{each.group}.{name}" for name in ("port", "host") for each in (other, one))
-            yield BrokenRule(paths, f"{other.name} must differ from {one.name} ({one.port}) on the same host")
+    """Yield an error for each pair of settings groups that would listen on the same address and port."""
+    reported = set()
+    for first, second in itertools.combinations((*listen_addresses(settings), *_media_addresses(settings)), 2):
+        groups = (first.group, second.group)
+        if first.port == second.port and groups not in reported and _overlap(first.host, second.host):
+            reported.add(groups)
+            paths = tuple(f"{address.group}.{name}" for name in ("port", "host") for address in (second, first))
+            yield BrokenRule(paths, f"{second.name} must differ from {first.name} ({first.port}) on the same host")
 
 
-def _overlap(one: str, other: str) -> bool:
+def _overlap(first: str, second: str) -> bool:
     """Return whether two hosts share at least one address."""
-    hosts, (every_ipv4, every) = {one.strip(), other.strip()}, ANY_ADDRESS
-    return len(hosts) == 1 or every in hosts or (every_ipv4 in hosts and not any(":" in each for each in hosts))
+    hosts, (every_ipv4, every) = {first.strip(), second.strip()}, ANY_ADDRESS
+    return len(hosts) == 1 or every in hosts or (every_ipv4 in hosts and not any(":" in host for host in hosts))
 
 
 MAX_ALTERNATIVES_BYTES = 110
@@ -94,7 +98,7 @@ MAX_ALTERNATIVES_BYTES = 110
 
 
 def broken_rules(settings: Settings, *, dev: bool = False, files: bool = True) -> Iterator[BrokenRule]:
-    """Yield all violations. `dev` allows weak secrets. Without `files`, the files in the settings are not read."""
+    """Yield all validation errors of the settings. `dev` allows weak secrets; `files=False` skips checks that read files."""
     yield from _broken_order_rules(settings)
     yield from _broken_text_rules(settings)
     for group in ("gateway", "http"):
@@ -143,7 +147,7 @@ _WEBSOCKET_URL = re.compile(r"wss?://[^\s/?#]+[!-~]*")
 
 
 _HTTP_URL = re.compile(r"https?://[^/\s?#]+[^\s#]*")
-"""URL for HTTP POST requests."""
+"""Pattern of valid URLs in auth.ask, webhooks.urls and tracing.endpoint."""
 
 
 def _is_websocket_url(text: str) -> bool:
@@ -190,9 +194,9 @@ def _broken_text_rules(settings: Settings) -> Iterator[BrokenRule]:
             f"{gateway.path!r}"
         )
         yield BrokenRule(("gateway.path",), message)
-    for path, fits, rule in _LIST_RULES:
+    for path, is_valid, rule in _LIST_RULES:
         for index, entry in enumerate(_value(settings, path)):
-            if not fits(entry):
+            if not is_valid(entry):
                 hint = _network_hint(entry) if path == "gateway.trusted_proxies" else ""
                 yield BrokenRule((f"{path}.{index}", path), f"{path} must be {rule}, not {entry!r}{hint}")
     for path in ("auth.ask", "tracing.endpoint"):
@@ -271,7 +275,7 @@ def _broken_tls_rules(settings: Settings, group: str, files: bool) -> Iterator[B
 
 
 def _unreadable(path: str, file: str) -> Iterator[BrokenRule]:
-    """Check whether a file is readable, because load_cert_chain does not say which of its two files is the problem."""
+    """Yield an error if a TLS file cannot be opened. load_cert_chain would not say which of its two files is the problem."""
     try:
         open(file, "rb").close()
     except (OSError, ValueError) as error:  # ValueError: a null character in the name
@@ -316,7 +320,7 @@ def _broken_admin_rules(http: HttpSettings) -> Iterator[BrokenRule]:
     if 0 < size < MIN_SECRET_BYTES:
         message = f"http.admin_token must have at least {MIN_SECRET_BYTES} bytes (it has {size}), or be empty"
         yield BrokenRule(("http.admin_token",), message)
-    elif not all("!" <= each <= "~" for each in http.admin_token):
+    elif not all("!" <= character <= "~" for character in http.admin_token):
         yield BrokenRule(("http.admin_token",), "http.admin_token must be printable ASCII without blanks")
 
 

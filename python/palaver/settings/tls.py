@@ -41,7 +41,7 @@ def load_chain(context: ssl.SSLContext, certificate: str, key: str = "") -> None
 
 @contextmanager
 def readable_pem(file: str) -> Iterator[str]:
-    """Provide the name of a file that OpenSSL can read: the original, or a converted copy in memory."""
+    """Yield a path from which OpenSSL can read a PEM file: the file itself, or a copy in memory if it is UTF-16 or UTF-32."""
     with open(file, "rb") as opened:
         is_plain = json.detect_encoding(opened.read(4)) == "utf-8"
     if is_plain:
@@ -107,20 +107,20 @@ def certificate_expiry(certificate: str) -> float | None:
 
 
 def mismatch_hint(certificate: str, key: str) -> str:
-    """Return the end of an error message for a key that does not match the first certificate, or an empty string."""
+    """Return advice to append to the error for a private key that does not match the first certificate of the chain."""
     from cryptography.exceptions import UnsupportedAlgorithm
     from cryptography.hazmat.primitives.serialization import load_pem_private_key
     from cryptography.x509 import load_pem_x509_certificates
 
     try:
         public = load_pem_private_key(read_pem(key), None).public_key()
-        held = [each.public_key() for each in load_pem_x509_certificates(read_pem(certificate))]
+        chain_keys = [entry.public_key() for entry in load_pem_x509_certificates(read_pem(certificate))]
     except (OSError, ValueError, TypeError, UnsupportedAlgorithm):
         return ""
-    if public in held:
-        place = 1 + [each == public for each in held].index(True)
+    if public in chain_keys:
+        position = 1 + [candidate == public for candidate in chain_keys].index(True)
         return (
-            f"; the certificate for the key is number {place} in its file: move it to the front, before the "
+            f"; the certificate for the key is number {position} in its file: move it to the front, before the "
             "certificates of its authorities"
         )
     return "; the key belongs to another certificate: use two files that were created together"
@@ -128,9 +128,9 @@ def mismatch_hint(certificate: str, key: str) -> str:
 
 CERTIFICATE_FILE: Final = "lan.pem"
 LIFETIME: Final = timedelta(days=397)
-"""Validity of a certificate. iPhones reject more than 825 days."""
+"""Validity period of the self-signed development certificate. iPhones reject more than 825 days."""
 MIN_REMAINING: Final = timedelta(days=30)
-"""Remaining validity at which a certificate is replaced, so that it does not expire while a node runs."""
+"""Remaining validity below which the self-signed certificate is replaced at startup, so that it does not expire in use."""
 
 
 def self_signed_certificate(directory: Path, hosts: Sequence[str], now: datetime | None = None) -> Path:
@@ -174,12 +174,12 @@ def _create_certificate(names: Sequence[GeneralName], now: datetime) -> bytes:
     from cryptography.x509.oid import ExtendedKeyUsageOID, NameOID
 
     key = ec.generate_private_key(ec.SECP256R1())
-    who = x509.Name([x509.NameAttribute(NameOID.COMMON_NAME, "Palaver on the local network")])
+    subject = x509.Name([x509.NameAttribute(NameOID.COMMON_NAME, "Palaver on the local network")])
     begin = now - timedelta(days=1)  # a phone's clock may be slow
     certificate = (
         x509.CertificateBuilder()
-        .subject_name(who)
-        .issuer_name(who)
+        .subject_name(subject)
+        .issuer_name(subject)
         .public_key(key.public_key())
         .serial_number(x509.random_serial_number())
         .not_valid_before(begin)

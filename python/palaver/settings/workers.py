@@ -21,7 +21,7 @@ GOSSIP_HOST: Final = "127.0.0.1"
 
 
 class Worker(Struct, frozen=True):
-    """Process of a node with several workers, which are numbered from 1."""
+    """Number (from 1), ports and inherited sockets that the supervisor assigns to one worker process."""
 
     number: Annotated[int, Meta(ge=1)]
     port: int
@@ -35,13 +35,13 @@ class Worker(Struct, frozen=True):
     invitation: str = ""
     """Invitation to a cluster that consists of these workers only. Empty if they join the cluster in the settings."""
     inboxes: tuple[int, ...] = ()
-    """Socket descriptors by worker, in order. Each worker receives messages of the others on its own one (node.siblings)."""
+    """Unix socket descriptor for each worker, for handing over clients. A worker reads its own and writes to the others."""
     listeners: tuple[int, ...] = ()
     """Descriptors of listening sockets at the gateway's port, which a service manager has opened for all workers."""
 
 
 def broken_worker_rules(settings: Settings) -> Iterator[BrokenRule]:
-    """Yield all violations of the rules for several workers."""
+    """Yield the validation errors of gateway.worker_url, and of settings that conflict with several workers."""
     workers, url = settings.gateway.workers, settings.gateway.worker_url
     if url and not (url.startswith(("ws://", "wss://")) and ("{worker}" in url or "{port}" in url)):
         message = f"gateway.worker_url must be a ws:// or wss:// URL with {{worker}} or {{port}} in it, not {url!r}"
@@ -56,9 +56,9 @@ def broken_worker_rules(settings: Settings) -> Iterator[BrokenRule]:
         yield BrokenRule(("cluster.invitation", "gateway.workers"), message)
     ports = [("gateway.port", settings.gateway.port, workers), ("http.port", settings.http.port, workers - 1)]
     if settings.cluster.enabled:
-        _, told = parse_advertised(settings.cluster.advertise) or ("", 0)
+        _, advertised_port = parse_advertised(settings.cluster.advertise) or ("", 0)
         ports.append(("cluster.port", settings.cluster.port, workers - 1))
-        ports.append(("cluster.advertise", told or 0, workers - 1))
+        ports.append(("cluster.advertise", advertised_port or 0, workers - 1))
     for path, port, steps in ports:
         if port and port + PORT_STRIDE * steps > MAX_PORT:
             message = f"{path} ({port}) leaves no room for {workers} workers, whose ports are {PORT_STRIDE} apart"
@@ -138,7 +138,7 @@ def _own_cluster(cluster: ClusterSettings, worker: Worker) -> ClusterSettings:
 
 def _shared_cluster(cluster: ClusterSettings, worker: Worker) -> ClusterSettings:
     """Return the cluster settings for a worker, with the previous workers as additional seeds."""
-    ports = worker.gossip_ports or tuple(gossip_port(cluster, each) for each in range(1, worker.number + 1))
+    ports = worker.gossip_ports or tuple(gossip_port(cluster, number) for number in range(1, worker.number + 1))
     own = ports[worker.number - 1]
     others = (f"{url_host(cluster.host)}:{port}" for port in ports if port not in (0, own))
     seeds = tuple(dict.fromkeys((*cluster.seeds, *others))) if cluster.enabled else cluster.seeds
