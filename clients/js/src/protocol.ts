@@ -4,7 +4,7 @@
  * `palaver schema` also has the limits of sizes and the patterns of texts.
  */
 
-/** Peers that currently speak, loudest first. */
+/** Event with the ids of the peers that currently speak, loudest first. */
 export interface ActiveSpeakers {
   peers: string[];
 }
@@ -14,7 +14,7 @@ export interface Admit {
 }
 
 export interface Admitted {
-  /** Whether the person needed the admission. */
+  /** Whether the person was waiting for admission. */
   changed: boolean;
 }
 
@@ -89,7 +89,7 @@ export interface Candidate {
   usernameFragment?: string | null | undefined;
 }
 
-/** W3C RTCIceCandidateInit from a client. A missing or null `candidate` means end-of-candidates. */
+/** RTCIceCandidateInit as a client may send it. A missing or null `candidate` means end-of-candidates. */
 export interface CandidateInit {
   candidate?: string | null | undefined;
   sdpMid?: string | number | null | undefined;
@@ -108,7 +108,7 @@ export interface ChangeEncodingResult {
   version: number;
 }
 
-/** Changes to a room. Only prepared rooms accept more fields than `updateRoom`. null resets a setting. */
+/** Changes to a room. Lock, kind of call and times only apply to prepared rooms. null resets a setting. */
 export interface ChangeRoom {
   /** Attributes to set, or to remove with null. Others stay unchanged. */
   attributes?: Record<string, string | null> | undefined;
@@ -144,6 +144,7 @@ export interface ChaosInjectResult {
   until: number;
 }
 
+/** Request to acquire or extend a lease, a named lock that one participant of a room holds at a time. */
 export interface Claim {
   /** Name of the lease, chosen by the application. */
   name: string;
@@ -152,7 +153,7 @@ export interface Claim {
 }
 
 export interface ClaimResult {
-  /** Fencing number, higher than those of all previous holders. */
+  /** Fencing token, higher than those of all previous holders. */
   number: number;
 }
 
@@ -193,7 +194,7 @@ export interface ConsumerItem {
   sync?: boolean | undefined;
 }
 
-/** Layer that a consumer receives from now on. Sent if the producer has several encodings or the receiver lacks its codec. */
+/** Event with the simulcast layer that a subscriber now receives, or the reason why the subscriber receives none. */
 export interface ConsumerLayers {
   id: string;
   spatial: number;
@@ -237,7 +238,7 @@ export interface CreateInvitation {
   knock?: boolean | undefined;
   /** Label, and default name of the guests. */
   name?: string | undefined;
-  /** Random key. Requests with the same key return the same invitation. */
+  /** Idempotency key. Requests with the same key return the same invitation. */
   key?: string | null | undefined;
 }
 
@@ -358,7 +359,7 @@ export interface Invitation {
   role: "moderator" | "observer" | "owner" | "participant" | "presenter";
   /** Identity of the creator. */
   by: string;
-  /** Code in place of a token. Omitted without the right to create this invitation. */
+  /** Code with which guests join. Omitted if you could not create this invitation yourself. */
   code?: string | null | undefined;
   /** Unix time of the expiry. Omitted if unlimited. */
   until?: number | null | undefined;
@@ -423,7 +424,7 @@ export interface JoinAnswer {
   generation: number;
 }
 
-/** Grants that an application can change. null keeps the value from the token. */
+/** Permissions of a participant that the application's server can override. null keeps the value from the token. */
 export interface JoinGrants {
   canPublish?: boolean | null | undefined;
   canPublishData?: boolean | null | undefined;
@@ -441,10 +442,11 @@ export interface JoinOffer {
   direction?: "recv" | "send" | undefined;
 }
 
+/** Request in which a node asks the application's server to authorize a join. */
 export interface JoinQuestion {
-  /** Id of the question, unchanged when the node repeats it. */
+  /** Id of the request, unchanged when the node retries. */
   id: string;
-  /** Node that owns the room and asks the question. */
+  /** Node that owns the room and sends the request. */
   node: string;
   room: string;
   identity: string;
@@ -459,7 +461,7 @@ export interface JoinQuestion {
   invitation?: string | undefined;
 }
 
-/** Decision of an application about a join. Omitted fields keep the values from the token or the join request.
+/** Decision of the application's server about a join. Omitted fields keep the values from the token or the join request.
 
 Unknown fields make the reply invalid, because a misspelt one could have been meant to remove a right. */
 export interface JoinReply {
@@ -502,7 +504,7 @@ export interface KickUser {
 
 export interface KickUserResult {
   kicked: boolean;
-  /** Whether the decision already applies on all nodes. */
+  /** Whether the ban or revocation already applies on all nodes. */
   converged: boolean;
   banId?: string | null | undefined;
 }
@@ -512,6 +514,7 @@ export interface Layers {
   temporal: number;
 }
 
+/** Current holder of a lease, with the fencing token. */
 export interface Lease {
   peer: string;
   number: number;
@@ -525,6 +528,7 @@ export interface LeaseEnded {
   by?: string | null | undefined;
 }
 
+/** Event for a participant who has acquired a lease, a named lock of the room. `number` is the fencing token. */
 export interface LeaseTaken {
   name: string;
   peer: string;
@@ -587,7 +591,7 @@ export interface MediaUnmuted {
   sources?: ("camera" | "data" | "microphone" | "screen" | "screenAudio")[] | undefined;
 }
 
-/** Message of a participant: text or any other JSON value. */
+/** Chat or application message of a participant: text or any other JSON value. */
 export interface Message {
   from: string;
   identity: string;
@@ -638,7 +642,7 @@ export interface NodeRef {
   name: string;
 }
 
-/** Your own producer in a snapshot: the result of its creation, in the current state. */
+/** Current state of one of the caller's own producers, in the result of a join. */
 export interface OwnProducer {
   id: string;
   paused: boolean;
@@ -681,6 +685,7 @@ export interface ParticipantView {
   worker?: WorkerView | null | undefined;
 }
 
+/** Independent pause flags of a producer: that of its publisher (`self`), and that of the moderators. */
 export interface PauseBits {
   self: boolean;
   moderator: boolean;
@@ -709,6 +714,7 @@ export interface PeerJoined {
   attributes?: Record<string, string> | undefined;
 }
 
+/** Event for moderators about a person who waits for admission to the room. */
 export interface PeerKnocking {
   identity: string;
   name?: string | undefined;
@@ -731,17 +737,19 @@ export interface PeerResumed {
   peer: string;
 }
 
+/** Event for a change of another participant's role. */
 export interface PeerRole {
   peer: string;
   role: "moderator" | "observer" | "owner" | "participant" | "presenter";
   by: string;
 }
 
+/** Event for a participant who has lost the connection and may still resume the session. */
 export interface PeerSuspended {
   peer: string;
 }
 
-/** Current name and attributes of a participant. Empty fields are omitted. */
+/** Event with the changed name and attributes of a participant. Empty fields are omitted. */
 export interface PeerUpdated {
   peer: string;
   by: string;
@@ -818,6 +826,7 @@ export interface ProducerInfo {
   mid?: string | null | undefined;
 }
 
+/** Event for subscribers when a publisher has changed the simulcast layers of a track. */
 export interface ProducerLayers {
   id: string;
   layers: Encoding[];
@@ -843,7 +852,7 @@ export interface ProducerResumed {
   peer: string;
 }
 
-/** Spatial layers that have subscribers, for the publisher. If there are none, the publisher can stop encoding. */
+/** Event that tells a publisher which spatial layers have subscribers. The publisher can stop encoding the others. */
 export interface ProducerWanted {
   id: string;
   layers: number[];
@@ -853,7 +862,7 @@ export interface RecordingEnded {
   reason?: string | undefined;
 }
 
-/** Sent when a recording of the room starts. */
+/** Event for the start of a recording of the room. */
 export type RecordingStarted = Record<string, never>;
 
 export interface RefreshToken {
@@ -868,7 +877,7 @@ export interface RefreshTokenResult {
 
 export interface Release {
   name: string;
-  /** Number of the lease. Default: the current one. */
+  /** Fencing token of the lease. Default: the current one. */
   number?: number | null | undefined;
 }
 
@@ -926,6 +935,7 @@ export interface RoomClosed {
   closed: number;
 }
 
+/** Properties of a room, without its participants and tracks. */
 export interface RoomHead {
   id: string;
   epoch: number;
@@ -967,7 +977,7 @@ export interface RoomUnlocked {
   by: string;
 }
 
-/** Current attributes and size limit of the room. Empty fields are omitted. */
+/** Event with the changed attributes and participant limit of the room. Empty fields are omitted. */
 export interface RoomUpdated {
   by: string;
   attributes?: Record<string, string> | undefined;
@@ -1038,7 +1048,7 @@ export interface SendMessage {
   data: unknown;
   /** Peer ids of the recipients. Omitted: everybody. */
   to?: string[] | "moderators" | null | undefined;
-  /** Whether later participants receive it, too. */
+  /** Whether to retain the message for participants who join later. */
   keep?: boolean | undefined;
   /** Whether slow recipients may miss the message. */
   lossy?: boolean | undefined;
@@ -1087,6 +1097,7 @@ export interface StopRecording {
   reason?: string | undefined;
 }
 
+/** Event with a debugging mark that a participant has published by traceEvent. */
 export interface Trace {
   peer: string;
   name: string;
@@ -1129,6 +1140,7 @@ export interface TransportOffer {
   muted?: ("camera" | "data" | "microphone" | "screen" | "screenAudio")[] | undefined;
 }
 
+/** Event for a peer whose remote peer is about to restart ICE. */
 export interface TransportRestart {
   from: string;
   transport: string;
@@ -1193,7 +1205,7 @@ export interface VersionResult {
 /** Participant who caused an event. For the admin API, `identity` and `sid` are both `operator`. */
 export interface WebhookActor {
   identity: string;
-  /** Peer id. Omitted for somebody outside of the room. */
+  /** Peer id. Omitted if the actor is not in the room. */
   sid?: string | undefined;
 }
 
@@ -1211,7 +1223,7 @@ export interface WebhookEvent {
   room: WebhookRoom;
   participant?: WebhookParticipant | null | undefined;
   track?: WebhookTrack | null | undefined;
-  /** Reason for the end, in events about an end. */
+  /** Reason why a participant left, or why a room, track or recording ended. */
   reason?: string | undefined;
   /** Participant who caused the event, if any. */
   by?: WebhookActor | null | undefined;
@@ -1226,7 +1238,7 @@ export interface WebhookEvent {
   invitation?: WebhookInvitation | null | undefined;
 }
 
-/** Invitation link for guests, without its code. Their identities begin with `guest-` and its id. */
+/** Invitation link for guests, without its secret code. The guests' identities begin with `guest-` and the invitation's id. */
 export interface WebhookInvitation {
   id: string;
   role: "moderator" | "observer" | "owner" | "participant" | "presenter";
@@ -1248,7 +1260,7 @@ export interface WebhookLock {
   admit?: string[] | undefined;
 }
 
-/** Message of a participant, if `events.messages` contains its topic. */
+/** Message of a participant. Only reported if the setting `events.messages` lists the message's topic. */
 export interface WebhookMessage {
   id: string;
   topic: string;
@@ -1260,7 +1272,7 @@ export interface WebhookMessage {
   to?: string[] | undefined;
 }
 
-/** Sources and participants that a moderator has muted or unmuted, now and in the future. */
+/** Track sources and participants that a moderator has muted or unmuted. Also applies to tracks published later. */
 export interface WebhookMute {
   sources: ("CAMERA" | "MICROPHONE" | "SCREEN_SHARE" | "SCREEN_SHARE_AUDIO" | "UNKNOWN")[];
   /** Muted identities. Omitted: everybody, even later. */
@@ -1289,7 +1301,7 @@ export interface WebhookRoom {
   maxPeers?: number | null | undefined;
 }
 
-/** Ban of a participant, or revocation of tokens. */
+/** Ban of a participant, or revocation of their tokens. */
 export interface WebhookRuling {
   id: string;
   identity: string;
@@ -1318,6 +1330,7 @@ export interface WorkerView {
   free: number;
 }
 
+/** The caller's own participant, in the result of a join. */
 export interface You {
   peer: string;
   identity: string;
@@ -1329,29 +1342,33 @@ export interface You {
   attributes?: Record<string, string> | undefined;
 }
 
+/** Event for a participant whom a moderator removes from the room. */
 export interface YouKicked {
   by: string;
   reason?: string | undefined;
   banId?: string | null | undefined;
 }
 
+/** Event for a participant whom a moderator has muted. */
 export interface YouMuted {
   by: string;
   producers: string[];
 }
 
+/** Event for a participant whose own role or grants have changed. */
 export interface YouRole {
   role: "moderator" | "observer" | "owner" | "participant" | "presenter";
   grants: Record<string, unknown>;
   by: string;
 }
 
-/** Reminder at half of the token's lifetime, with a new token. Without `token`, the client must send one by refreshToken. */
+/** Event at half of the token's lifetime, with a renewed token. If `token` is missing, the client must call refreshToken. */
 export interface YouToken {
   expiresAt: number;
   token?: string | null | undefined;
 }
 
+/** Event for a participant whom a moderator asks to turn on the microphone or camera again. */
 export interface YouUnmuteRequested {
   by: string;
   producers: string[];
@@ -1412,7 +1429,7 @@ export interface Verbs {
   sdpAnswer: { params: SdpAnswer; result: Empty };
   /** Send ICE candidates. */
   iceCandidate: { params: IceCandidate; result: Empty };
-  /** Request generation and ICE servers for an ICE restart. */
+  /** Get ICE servers and the next offer generation for an ICE restart. */
   iceRestart: { params: IceRestart; result: IceRestartResult };
   /** Set the DTLS fingerprints that a transport must have. */
   connectTransport: { params: ConnectTransport; result: ConnectTransportResult };
@@ -1460,7 +1477,7 @@ export interface Verbs {
   listInvitations: { params: ListInvitations; result: InvitationList };
   /** Revoke an invitation. */
   revokeInvitation: { params: RevokeInvitation; result: InvitationRevoked };
-  /** Admit a person who waits outside. */
+  /** Admit a person from the waiting room. */
   admit: { params: Admit; result: Admitted };
   /** Measure the latency and load of the node. */
   debugPing: { params: DebugPing; result: DebugPingResult };
