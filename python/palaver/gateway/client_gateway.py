@@ -263,7 +263,7 @@ class ClientGateway:
         return apply
 
     def allow_page_ports(self, ports: Iterable[int]) -> None:
-        """Allow the origins of the page that this node serves at these ports, in addition to gateway.origins."""
+        """Allow WebSockets from the web pages that this node serves at these ports, in addition to gateway.origins."""
         self._page_ports = tuple(ports)
         self._policy = self._make_policy(self.settings, self._policy.token_in_query)
 

@@ -225,7 +225,7 @@ class ConnectionState(Enum):
 
 
 class ConnectionEvent(Enum):
-    """Cause of a change of state."""
+    """Event that changes the state of a WebSocket connection."""
 
     CLOSE = auto()
     """This node closes the connection."""

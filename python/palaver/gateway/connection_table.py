@@ -128,7 +128,7 @@ class HttpRequestHandler(Protocol):
         """Return whether this handler is responsible for an HTTP request, given its request line and headers."""
 
     def handle_request(self, transport: asyncio.Transport, data: bytes, released: Callable[[], None]) -> None:
-        """Answer the request that begins with `data`. Call `released` when the connection has ended or needs no deadline."""
+        """Take over a connection and answer the HTTP request in `data`. Call `released` to cancel the gateway's deadline."""
 
 
 class ConnectionTable:
@@ -161,7 +161,7 @@ class ConnectionTable:
         self.may_read = may_read
         self._may_write = may_write or (lambda: True)
         self.deferred_data: dict[DeferredReader, bytes] = {}
-        """Data that clients have sent while `may_read` returned False. Reading from these clients is paused."""
+        """Data that was received while the node had suspended processing (`may_read`), by reader. These sockets are paused."""
         self.counters = GatewayCounters(self.outboxes)
         self.refusal_log = RefusalLog(clock)
         self.sockets: set[Socket] = set()
@@ -221,7 +221,7 @@ class ConnectionTable:
         self.loop.call_soon(self.flush)
 
     def read_deferred(self) -> None:
-        """Process data that clients sent while `may_read` returned False."""
+        """Process the data that was received while the node had suspended processing, and resume reading from those sockets."""
         deferred, self.deferred_data = self.deferred_data, {}
         for reader, data in deferred.items():
             reader.feed_deferred(data)
@@ -309,7 +309,6 @@ class ConnectionTable:
                 self._empty.set()
 
     async def wait_until_empty(self) -> None:
-        """Wait until no connection is left."""
         while self.sockets or self.half_open:
             self._empty.clear()
             await self._empty.wait()

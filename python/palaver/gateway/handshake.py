@@ -32,7 +32,7 @@ _WEBSOCKET = re.compile(rb"\r\n(?:upgrade|sec-websocket-[a-z]+):", re.IGNORECASE
 _TOKEN = re.compile(r"[!#$%&'*+\-.^_`|~0-9A-Za-z]+")
 _TARGET = re.compile(r"/[!-\"$-~]*")
 _FIELD = re.compile(r"\r\n([!#$%&'*+\-.^_`|~0-9A-Za-z]+):([\t -~\x80-\xff]*+)(?=\r\n|\Z)")
-"""Header field. Values may contain non-ASCII characters (RFC 9110 § 5.5): browsers send such cookies, and proxies city names."""
+"""Pattern of an HTTP header line. Values may contain non-ASCII bytes (RFC 9110 § 5.5), as cookies and geolocation headers do."""
 _HOST = re.compile(r"(\[[0-9A-Fa-f:.]+\]|[A-Za-z0-9._~!$&'()*+,;=%-]+)(:[0-9]*)?")
 
 

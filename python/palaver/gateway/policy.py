@@ -38,7 +38,7 @@ class HandshakePolicy:
         token_in_query: bool = False,
         page_ports: Iterable[int] = (),
     ) -> None:
-        """`page_ports` are the ports at which this node serves its own page."""
+        """Validate and compile the rules. `page_ports` are the ports at which this node serves its own web pages."""
         self.path = path
         self.token_in_query = token_in_query
         self._page_ports = frozenset(page_ports)
@@ -68,7 +68,7 @@ class HandshakePolicy:
         return origins[0] in self._origins or any(self._is_own_page(origins[0], host) for host in hosts)
 
     def _is_own_page(self, origin: str, host: str) -> bool:
-        """Return whether a page comes from the host of the request, or from this machine's side port.
+        """Return whether an Origin is the host of the request itself, or one of this node's own HTTP ports on that host.
 
         The scheme may differ, because a proxy that terminates TLS need not report it.
         """

@@ -44,10 +44,9 @@ OnLayersChanged = Callable[[MediaConnection, str, int, int, LayerReason], None]
 
 
 class EmbeddedMediaNode(ABC):
-    """Implementation of `palaver.signaling.ports.MediaNode`. The caller must await `close()`."""
+    """Base class of the media nodes (SFUs) that run inside the signaling process. The caller must await `close()`."""
 
     kinds: frozenset[Kind] = frozenset({"audio", "video"})
-    """Supported kinds of media."""
     data_channels = False
     codecs: Sequence[Codec]
     """Codecs of the engine in order of preference."""
@@ -60,7 +59,7 @@ class EmbeddedMediaNode(ABC):
         self._producers: dict[tuple[str, str], Producer] = {}
         self._consumers: dict[tuple[str, str], Consumer] = {}
         self._audiences: dict[tuple[str, str], dict[str, Consumer]] = {}
-        """Consumers by room and producer."""
+        """Consumers of each producer by consumer id, keyed by (room, producer id)."""
         self._to_reassign: dict[Transport, None] = {}
         self._to_forward: dict[tuple[str, str], None] = {}
         """Producers, as (room, id), whose forwarding is updated at the end of this event-loop turn. Changes are batched, because

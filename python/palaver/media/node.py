@@ -170,12 +170,12 @@ class AiortcConnection(MediaConnection):
 
     async def _test_offer(self, offer: Offer) -> None:
         """Apply an offer to a temporary connection first, because aiortc changes its state before it detects errors."""
-        fresh = NegotiatedSections().extend(offer)
-        assert fresh is not None, "a new connection can apply any offer"
+        negotiated = NegotiatedSections().extend(offer)
+        assert negotiated is not None, "a new connection can apply any offer"
         temporary = peer_connection(addresses=self._addresses)
         try:
             with self._errors_as_bad_sdp():
-                await apply_description(temporary, fresh.description(offer), "offer")
+                await apply_description(temporary, negotiated.description(offer), "offer")
                 await temporary.createAnswer()
         finally:
             await close_connection(temporary)

@@ -118,7 +118,7 @@ class Transport:
             sources[mid].forward_to(frozenset())
 
     def waiting(self) -> list[Consumer]:
-        """Return the consumers without a section."""
+        """Return the consumers that have no media section yet and need a renegotiation."""
         return [consumer for consumer in self.consumers.values() if consumer.mid is None]
 
     def sections(self) -> dict[str, Kind]:

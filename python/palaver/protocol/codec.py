@@ -47,7 +47,7 @@ _pack_64 = struct.Struct("!BBQ").pack
 
 
 def frame_header(opcode: int, size: int) -> bytes:
-    """Return the header of a text or binary frame with a payload of `size` bytes."""
+    """Return the WebSocket header of a text or binary frame with a payload of `size` bytes."""
     if size < 126:
         return _SHORT_HEADERS[opcode][size]
     if size < 65536:
@@ -56,7 +56,7 @@ def frame_header(opcode: int, size: int) -> bytes:
 
 
 def data_frame(opcode: int, message: bytes) -> bytes:
-    """Return a complete text or binary frame.
+    """Return a complete WebSocket text or binary frame.
 
     Joining header and message costs one copy but saves a write: 0.5 µs for 2 KB instead of 1.1 µs.
     """

@@ -13,7 +13,8 @@ from msgspec import Struct
 from palaver.protocol.types import Candidate, Encoding, Kind, LayerReason, Role, Source
 
 LeaseEnd = Literal["released", "expired", "disconnected", "left", "forbidden"]
-"""Reason for the end of a lease. `disconnected`: the holder's connection was lost; `forbidden`: its right to send data."""
+"""Reason why a lease ended. "disconnected": the holder lost the connection; "forbidden": the holder lost the right to send
+data."""
 
 
 class Event(Struct, rename="camel", omit_defaults=True):
@@ -306,10 +307,10 @@ class JobOffered(Event):
     room: str
     token: str
     attempt: int
-    """Number of agents that will have had the job, this one included."""
+    """Number of this attempt at the job, starting from 1. Increases each time a lost agent is replaced."""
     metadata: str = ""
     state: str = ""
-    """State that the previous agent has stored."""
+    """Checkpoint that the previous agent of this job has stored, from which the new agent continues."""
 
 
 class PeerKnocking(Event):

@@ -69,7 +69,7 @@ EVENTS_PER_REQUEST: Final = 200
 
 
 class EventDispatcher:
-    """Participants of a room, and the events that are queued for them.
+    """Fan-out of a room's events: holds the room's participants, and queues events for delivery to them.
 
     `notify` appends an event to the log and queues it. The caller must call `deliver` after it has sent the reply to the request
     that caused the event. `on_change` is called for the first queued event.
@@ -108,7 +108,7 @@ class EventDispatcher:
         """Running total of the cost of broadcasts. The rate limiter charges each increase to the request that caused it."""
         self._pending: list[LogEntry] = []
         self._queued_writes = 0
-        """Number of sockets that the queued events will be written to."""
+        """Number of sockets that the queued events will be written to, so that the rate limiter charges each write once."""
         self._on_change = on_change
         self._send_lossy = send_lossy
 
@@ -312,7 +312,7 @@ class RetainedMessages:
         self.messages: dict[int, Message] = {}
         """Retained messages by their serial number, oldest first."""
         self._topics: dict[str, dict[int, int]] = {}
-        """Encoded size in bytes, by topic and message number."""
+        """Size of each retained message in bytes, by topic and serial number."""
         self._bytes = 0
         self._last_number = 0
         for number, message in messages.items():

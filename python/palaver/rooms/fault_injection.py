@@ -57,7 +57,6 @@ class FaultInjector:
         """Message that is held back for reordering, by session id."""
 
     def inject(self, fault: Fault) -> None:
-        """Activate a fault until its end time."""
         self.active.append(fault)
         self.injected[fault.kind] += 1
         self._timers.call_at(fault.until, lambda: self.active.remove(fault))

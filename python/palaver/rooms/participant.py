@@ -182,7 +182,7 @@ class Producer(Struct, eq=False):
             self._count(consumer, -1)
 
     def change_consumer(self, consumer: Consumer, *, paused: bool | None = None, spatial: int | None = None) -> None:
-        """Change the state of a consumer. None leaves a value unchanged."""
+        """Pause a consumer or change its preferred layer, and update the subscriber counts. None leaves a value unchanged."""
         self._count(consumer, -1)
         if paused is not None:
             consumer.paused = paused
@@ -246,7 +246,7 @@ class Producer(Struct, eq=False):
         return self.allow is None and not self.older_duplicates
 
     def is_visible_to(self, identity: str) -> bool:
-        """Return whether an identity may see the producer, and no older producer with the same id hides it."""
+        """Return whether the allow-list lets an identity see the producer, and no older producer with the same id shadows it."""
         if identity == self.identity:
             return True
         if self.allow is not None and identity not in self.allow:
@@ -292,7 +292,7 @@ class Consumer(Struct, eq=False):
 
 
 class WebRtcTransport(Struct, eq=False):
-    """Transport between a participant and the media node, created when the participant first mentions its id."""
+    """Transport between a participant and the media node, created by the first request that uses its id."""
 
     id: str
     early_candidates: EarlyCandidates
@@ -493,7 +493,7 @@ class ConnectionQuality(Struct, rename={"announced": "told", "announced_at": "to
 
     @property
     def has_changed(self) -> bool:
-        """Whether the rounded score differs from the announced one."""
+        """Whether the rounded quality score differs from the one last announced to the room."""
         return self.score is not None and round(self.score) != self.announced
 
 
@@ -502,7 +502,7 @@ STATS_BYTES: Final = 128 * 1024
 """Maximum size of the stored WebRTC statistics per producer or consumer, in bytes. Sufficient for five minutes with one sample of
 430 bytes per second."""
 SAMPLE_BYTES: Final = 120
-"""Memory overhead of Python per sample, in bytes (CPython 3.11: the bytes object, timestamp and tuple)."""
+"""Memory overhead of one stored statistics sample, in bytes (CPython 3.11: the bytes object, timestamp and tuple)."""
 MAX_STATS_RINGS: Final = 64
 """Maximum number of producers and consumers with statistics per participant. The oldest are dropped first."""
 

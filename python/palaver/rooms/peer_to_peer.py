@@ -113,7 +113,7 @@ class PeerConnection(OfferAnswer):
         self.last_made = last_made
 
     def answer(self, sender: str, receiver: str, generation: int) -> bool:
-        """Accept the answer to the open offer.
+        """Register the answer to the pending offer.
 
         Return False for a repeat, which must not be forwarded. Raises ProtocolError wrong_state (no such offer) or
         stale_generation. The state is then unchanged.
@@ -201,7 +201,7 @@ class PeerConnections(dict[Key, PeerConnection]):
         return connection
 
     def close_all_of(self, participant: Participant, participants: Mapping[str, Participant]) -> None:
-        """Close all connections of a participant who leaves. `participants` must contain all possible peers."""
+        """Close all peer-to-peer connections of a leaving participant. `participants` are those of the room, by peer id."""
         peer = participant.peer
         for key in participant.peer_connections:
             connection = self.pop(key)

@@ -242,7 +242,7 @@ def messages_after(seq: int, snapshot: Snapshot) -> Iterator[tuple[int, Message,
 
 
 def take_snapshot(room: Room) -> Snapshot:
-    """Return the complete state of a room that has delivered its events.
+    """Return the complete state of a room, for replication. The room must have no queued events.
 
     The snapshot shares mutable objects with the room, so the caller must encode it immediately.
     """

@@ -44,7 +44,7 @@ class ModeratorMutes(Struct):
         return [source for source in SOURCES if self.covers(identity, source)]
 
     def mute(self, identity: str, source: Source) -> bool:
-        """Mute a source of an identity. Return False if it was muted already."""
+        """Mute a track source, such as the microphone, for an identity. Return False if it was muted already."""
         changed = not self.covers(identity, source)
         self.single[identity] = self.single.get(identity, frozenset()) | {source}
         if len(self.single) > MAX_MUTES:
@@ -57,7 +57,7 @@ class ModeratorMutes(Struct):
             self.for_all[source] |= {identity}
 
     def mute_all(self, source: Source | None, excepted: Iterable[str]) -> None:
-        """Mute everybody except some identities, including participants who join later. `source` None: every source."""
+        """Mute a track source (None: all sources) for all present and future participants except those in `excepted`."""
         for covered in sources_of(source):
             self.for_all[covered] = frozenset(excepted)
 
@@ -235,7 +235,7 @@ class Claims(Struct, frozen=True):
 
 _VIEWER: Final = re.compile(r"(.+)~[0-9a-f]{10}", re.DOTALL)
 _MAX_SHARED_IDENTITY: Final = 117
-"""Maximum length of the part of a viewer's identity that comes from the shared token. An identity has up to 128 characters."""
+"""Number of characters kept of a shared token's identity, so that it fits into 128 with the suffix of each viewer."""
 
 
 def viewer_claims(claims: Claims, viewer_id: str) -> Claims:

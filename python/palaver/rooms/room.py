@@ -57,7 +57,7 @@ class RecordingState:
         """Recorder whose session is just being replaced by a new join of the same identity."""
 
     def request(self, id: str) -> None:
-        """Start a recording with this id, or stop it if the id is empty."""
+        """Set the id of the recording that the node must start. An empty id withdraws the request."""
         self.requested_id = id
         self._room.mark_changed("")
 
@@ -113,7 +113,7 @@ class DirtyRecords:
         self.connections: list[PeerConnection] = []
         """Peer-to-peer connections that changed or closed. May contain duplicates."""
         self.messages: dict[int, None] = {}
-        """Numbers of retained chat messages that were added or dropped."""
+        """Serial numbers of the retained chat messages that were added or dropped."""
         self.replies: list[tuple[str, str, int]] = []
         """New entries of the reply cache for `sendMessage`: peer id, message id, time in ms since the Unix epoch."""
 
@@ -354,14 +354,12 @@ class Room:
         self.dispatcher = EventDispatcher(
             log, faults, on_change, lambda entry, listeners: self.media.send_lossy(entry, listeners)
         )
-        """Participants, and delivery of events to them."""
         self.notify, self.deliver = self.dispatcher.notify, self.dispatcher.deliver
         self.participants, self.peer_of = self.dispatcher.participants, self.dispatcher.peer_of
         self.recorders = self.dispatcher.recorders
         self.media = RoomMedia(self, timers)
-        """Media that participants send and receive through a media node."""
         self.negotiation = PeerNegotiation(self, timers)
-        """Direct connections between participants."""
+        """Offer/answer state of the peer-to-peer connections between participants."""
         self.messages = RoomMessages(self, message_listeners)
         self.recording = RecordingState(self)
         self.jobs: dict[str, Job] = {}
@@ -450,7 +448,7 @@ class Room:
             self.dirty_records.replies.append((participant.peer, reply.id, reply.at))
             self.log.stir()
 
-    # --- observers ---
+    # --- webhook events ---
 
     def observe(
         self,
@@ -511,7 +509,7 @@ class Room:
         self.observe("room_updated", by=by, details=self.head)
 
     def update_participant(self, participant: Participant, name: str, attributes: dict[str, str], by: str) -> None:
-        """Change the name and attributes of a participant."""
+        """Change the name and attributes of a participant, and notify the others."""
         participant.name, participant.attributes = name, attributes
         self.bump_version(participant)
         self.mark_changed(participant.peer)
@@ -642,7 +640,6 @@ class Room:
         self.notify(events.LeaseEnded(name, lease.peer, lease.number, reason, actor), but=by)
 
     def end_leases(self, peer: str, reason: events.LeaseEnd) -> None:
-        """End all leases that a peer holds."""
         for name in self.leases.held_by(peer):
             self.end_lease(name, reason)
 

@@ -83,7 +83,7 @@ class RoomMedia:
         return without
 
     def send_lossy(self, entry: LogEntry, listeners: list[SignalingSession]) -> list[SignalingSession]:
-        """Send a lossy message over data channels, and return the sessions that have none and need it by WebSocket."""
+        """Send a droppable message over data channels. Return the sessions without a channel, which need it by WebSocket."""
         channels = self.data_channels(LOSSY_CHANNEL)
         if not channels or self.commands is None:
             return listeners
@@ -151,7 +151,7 @@ class RoomMedia:
         return frozenset(filter(None, map(self._room.peer_of.get, producer.allow))) | {producer.peer}
 
     def find_moderated(self, participant: Participant, id: str) -> Producer | None:
-        """Return the producer with this id that a participant can see. Moderators also find producers with an allow-list."""
+        """Return the producer with this id if the participant may see it, or None. Allow-lists do not apply to moderators."""
         producer = self.producers.find(participant.identity, id)
         return self.producers.find_any(id) if producer is None and participant.is_moderator else producer
 

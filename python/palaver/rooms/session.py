@@ -324,7 +324,7 @@ class SignalingSession(Listener):
             self.room.announce_suspension(self.participant)
 
     def continue_on(self, sink: MessageSink, last_seq: int) -> None:
-        """Continue on a socket that the client has kept while its room moved to this node, and send the events after `last_seq`.
+        """Attach the WebSocket that a client kept open while its room moved to this node, and replay events after `last_seq`.
 
         The socket is closed if the log no longer contains all of these events.
         """
@@ -334,7 +334,7 @@ class SignalingSession(Listener):
         self.uncork()
 
     def push(self, entry: LogEntry) -> None:
-        """Send an event, unless the session is corked or has no socket. The event then remains in the log."""
+        """Send an event to the client. While the session is corked or disconnected, the event only stays in the log for later."""
         sink, last = self.sink, self.last_seq
         seq = entry.seq
         if sink is None or self.corked or seq <= last:

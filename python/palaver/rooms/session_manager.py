@@ -269,7 +269,7 @@ class SessionManager:
         self._owner = owner
         self._on_closed = closed
         self._epoch = 0
-        """Epoch of the newest room. The counter is shared by all rooms, so that a closed room leaves no state behind."""
+        """Epoch of the newest room. One counter serves all rooms, so that nothing has to be remembered about a closed room."""
         self._version = 0
         """Highest version that any closed room had. New rooms start above it, so that a reopened room never repeats a version."""
         self.message_listeners: list[MessageListener] = []
@@ -459,7 +459,7 @@ class SessionManager:
         return self._clock()
 
     def failure_noticed_by(self) -> float:
-        """Return the time by which clients will have detected a failure of their node that happens now."""
+        """Return the latest time at which clients would detect that their node has failed, if it failed now."""
         return self._clock() + self._failure_detection_seconds
 
     def start_grace_period(self, session: SignalingSession, lost_at: float, max_seconds: float = math.inf) -> float:
@@ -513,7 +513,10 @@ class SessionManager:
             self._discard_room(room)
 
     def request_agent(self, room: Room, agent: str, metadata: str = "", restart: bool = True) -> Job:
-        """Request an agent for a room. The node offers the job to a worker with this name. Raise ProtocolError limit."""
+        """Create a job for an agent in a room, which the node then offers to a worker of that agent.
+
+        Raise ProtocolError limit.
+        """
         if len(room.jobs) >= MAX_JOBS:
             raise ProtocolError("limit", f"a room can have at most {MAX_JOBS} agents")
         job = Job(f"{agent[:100]}-{self._entropy(6).hex()}", agent, metadata, restart)
@@ -563,7 +566,7 @@ class SessionManager:
         return len(leaving)
 
     def hand_over(self, id: str) -> None:
-        """Close a room that now continues at another process, and ask its clients to resume there."""
+        """Drop a room that another node has taken over, and close its clients' sockets so that they resume at the new owner."""
         room = self.rooms.pop(id)
         self.index.close(room)
         room.has_moved = True

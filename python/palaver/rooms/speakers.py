@@ -19,7 +19,7 @@ class SpeakerTracker(Struct, rename={"levels": "heard", "detected": "named", "he
     detected: list[str] = []
     """Speakers detected by the media node, loudest first."""
     heard_by_node: set[str] = set()
-    """Peers whose audio the media node has received, so that their own reports are ignored."""
+    """Peers that the media node has detected as speakers before. The audio levels that they report themselves are ignored."""
 
     def report_level(self, peer: str, level: float, now: float) -> bool:
         """Process a report that a participant is speaking. Return whether they have just started."""

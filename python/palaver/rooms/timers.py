@@ -81,7 +81,7 @@ class RoomThrottle:
 
     def __init__(self) -> None:
         self.pending: dict[str, None] = {}
-        """Peer ids with unreported changes, in the order in which they will be reported."""
+        """Ids of the peers whose `participant_updated` event is delayed, oldest first."""
         self.is_scheduled = False
         """Whether a timer is pending that will report the delayed changes."""
         self._full_at = 0.0

@@ -203,7 +203,7 @@ class _PeerConnection(RTCPeerConnection):
 def peer_connection(
     ice_servers: Iterable[IceServer] = (), addresses: Sequence[str] = (), *, decode: bool = True
 ) -> RTCPeerConnection:
-    """Create a peer connection that uses only these STUN and TURN servers.
+    """Create an aiortc peer connection with the given STUN and TURN servers, and without aiortc's default public one.
 
     `addresses` are the local IP addresses for candidates; empty: all addresses of the host except loopback. All media use one
     transport (BUNDLE, RFC 9143), which every WebRTC client supports. Without `decode`, the tracks of added transceivers return

@@ -43,7 +43,7 @@ def keep_encoded(receiver: RTCRtpReceiver) -> None:
 
 
 class PassthroughDecoder(Decoder):
-    """Replacement for a decoder that returns encoded frames, starting with a key frame, which aiortc requests."""
+    """Decoder that returns frames still encoded. Until the first key frame it raises errors, so that aiortc requests one."""
 
     def __init__(self, codec: RTCRtpCodecParameters) -> None:
         self._name = codec.name

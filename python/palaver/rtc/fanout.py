@@ -31,7 +31,7 @@ class FrameCopier:
         """Width, height and pixel format of the input."""
 
     def copies(self, media: Media, count: int) -> list[Media]:
-        """Return copies of a video frame that share its pixels, or none if a side has only one pixel.
+        """Return `count` shallow copies of a video frame, or none if the frame is too small to be encoded.
 
         Audio frames are returned unchanged, because encoders do not modify them.
         """
@@ -90,7 +90,6 @@ class SenderTrack(MediaStreamTrack):
         return True
 
     def clear(self) -> None:
-        """Drop the queued frames."""
         self._frames.clear()
         self._ready.clear()
 

@@ -16,7 +16,7 @@ _TRANSPORT = ("a=ice-ufrag:", "a=ice-pwd:", "a=fingerprint:", "a=setup:")
 
 
 def complete_answer(offer: Offer, engine: str) -> str:
-    """Return the complete answer. `engine` is the engine's SDP with one section for each accepted section of the offer."""
+    """Build the SDP answer for the client from `engine`, the media engine's answer, by adding the rejected sections."""
     text = ParsedSdp.parse(engine, MAX_ENGINE_SECTIONS)
     answered = {section.mid or "": section for section in text.media if not section.is_stopped}
     lines = [line for line in text.session if not line.startswith("a=group:")]

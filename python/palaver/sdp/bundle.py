@@ -15,7 +15,7 @@ MAX_CANDIDATES = 64
 class BundleGroup(Struct, frozen=True):
     mids: tuple[str, ...]
     is_bundle: bool
-    """Whether the sections form a BUNDLE group. If not, there is only one."""
+    """Whether the sections come from an a=group:BUNDLE line. If not, the group is a single unbundled section."""
 
 
 class TransportAttributes(Struct, frozen=True):

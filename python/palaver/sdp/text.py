@@ -23,7 +23,7 @@ Attributes = Mapping[str, Sequence[str]]
 
 _M_LINE = re.compile(r"m=(\S+) (\d{1,5})(?:/\d+)? (\S+) (\S.*)")
 _NO_LINE_END = str.maketrans(dict.fromkeys("\r\v\f\x1c\x1d\x1e\x85\u2028\u2029", " "))
-"""Characters that `str.splitlines` treats as line ends although SDP does not. Other programs may use it to parse the result."""
+"""Translation table that blanks out characters that `str.splitlines` treats as line ends although SDP does not."""
 
 
 class SdpError(ValueError):
@@ -66,7 +66,7 @@ class ParsedMediaSection(Struct, frozen=True):
 class ParsedSdp(Struct, frozen=True):
     session: tuple[str, ...]
     attributes: Attributes
-    """Attributes of the session."""
+    """Session-level attributes, which precede the first media section."""
     media: tuple[ParsedMediaSection, ...]
 
     @staticmethod

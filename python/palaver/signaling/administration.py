@@ -79,7 +79,7 @@ def participant_as_principal(participant: Participant) -> Principal:
 
 
 def caller_as_moderator(message: Message) -> tuple[Room, Principal]:
-    """Return the caller's room and the caller as principal.
+    """Return the room of a request's sender, and the sender as the principal of an administrative action.
 
     Raise ProtocolError wrong_state, or forbidden if the caller is no moderator.
     """
@@ -132,7 +132,7 @@ class Administration:
         return VersionResult(room.version, has_changed)
 
     def admit(self, room: Room, identity: str, actor: Principal) -> bool:
-        """Admit somebody from the waiting room, whether a lock or an invitation keeps them there.
+        """Admit a person from the waiting room, where they wait because of a room lock or the terms of their invitation.
 
         Return False if neither does. Raise ProtocolError invitation_over or unavailable.
         """
@@ -197,7 +197,7 @@ class Administration:
         return SendMessageResult(id, at)
 
     def set_role(self, room: Room, params: SetRole, actor: Principal) -> SetRoleResult:
-        """Assign a role.
+        """Assign a role to a participant.
 
         If it is lower than the role in the participant's token, it also applies when the participant joins again. Raise
         ProtocolError not_found, forbidden or conflict.
@@ -425,7 +425,7 @@ class Administration:
 
 
 def _actor_in(room: Room | None, actor: Principal) -> WebhookActor:
-    """Return the actor as shown in a room's webhook events."""
+    """Convert a principal to the `by` field of a webhook event. The peer id is omitted for actors outside the room."""
     is_known = actor is OPERATOR or (room is not None and actor.peer in room.participants)
     return WebhookActor(actor.identity, actor.peer if is_known else "")
 
@@ -624,7 +624,7 @@ def _announce_mutes(
 def _resolve_targets(
     room: Room, actor: Principal, target: str | MuteTarget, muting: bool, is_lasting: bool = True
 ) -> list[_MuteScope]:
-    """Return the participants and producers that a request affects.
+    """Return the participants and producers that a mute or unmute request affects.
 
     A lasting mute of everybody is also stored in the room, for later participants.
     """
@@ -673,7 +673,7 @@ def _find_producer(room: Room, actor: Principal, id: str) -> Producer | None:
 
 
 def _require_control(actor: Principal, owner: str | None) -> None:
-    """Raise ProtocolError forbidden unless the actor is a moderator or the target's owner.
+    """Raise ProtocolError forbidden unless the actor is a moderator, or is the peer `owner` whose tracks are affected.
 
     `owner` is None for a request that affects everybody.
     """

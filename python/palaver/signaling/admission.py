@@ -48,7 +48,7 @@ def changed_attributes(attributes: Mapping[str, str], changes: Mapping[str, str 
 
 
 def check_data(data: object, is_msgpack: bool = False) -> int:
-    """Return the size of a message's data as JSON, in bytes.
+    """Validate the `data` of a chat message, and return its size as JSON in bytes.
 
     Raise ProtocolError too_large, or invalid_params for data that JSON or MessagePack cannot represent.
     """
@@ -199,7 +199,7 @@ class AdmissionController:
         """Number of rate-limited requests by (rate class, exceeded limit), for metrics. The limit is "connection", "address",
         "identity", "newcomer" (before authentication) or "shed" (overload)."""
         self.shedding = 0
-        """Overload level. 0: nothing is refused; 1: statistics and traces are; 2: quality reports are, too."""
+        """Load-shedding level: 0 accepts all requests, 1 refuses statistics and traces, 2 also refuses quality reports."""
         self._settings = settings
         self._addresses = RateLimitStates(len(RATE_CLASSES), settings.limits.remembered_callers)
         self._identities = RateLimitStates(_RECEIVED_BYTES + 1, settings.limits.remembered_callers)
@@ -253,7 +253,7 @@ class AdmissionController:
             self._charge_bytes(caller.identity.times, message.size, message.now)
 
     def admits_large(self, caller: Caller, size: int, now: float) -> bool:
-        """Charge an identity for a message above LARGE_BYTES.
+        """Charge the size of a message above LARGE_BYTES to the byte rate limit of the sender's identity.
 
         Return False if it has exceeded its limit. Must be called before parsing, which is the expensive part.
         """
@@ -321,7 +321,7 @@ class AdmissionController:
         self._refuse(rate, *next((wait for wait in waits if wait[1] > 0), waits[-1]))
 
     def charge_work(self, message: Message) -> None:
-        """Charge additional requests for an expensive one, after its handler has determined the cost."""
+        """Charge an expensive request to the rate limits as several, according to the `work` that its handler reported."""
         rate, extra_requests = _RULES[message.method].rate, message.work // WORK_PER_REQUEST
         for meter, interval in zip(self.meters_of(message.caller), self._rate_limits[rate].intervals, strict=False):
             meter.times[rate] += extra_requests * interval

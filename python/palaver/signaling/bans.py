@@ -62,7 +62,7 @@ class BanRecord(Struct, frozen=True):
 
     @property
     def stamp(self) -> tuple[str, tuple[float, float, bool, int, str, str]]:
-        """Identifier of this version of the record, equal on all nodes."""
+        """Id and version of the record, which nodes compare to find out whether their replicas differ."""
         return self.id, self.version
 
     def shift_clock(self, offset: float) -> BanRecord:
@@ -299,7 +299,7 @@ class BanStore:
             raise ProtocolError("banned", longest.reason or None, after_ms=after, retry="same", banId=longest.id)
 
     def check_token(self, claims: Claims, now: float, room: str = "") -> None:
-        """Raise ProtocolError token_revoked. A revocation for one room applies in that room and to tokens that name it."""
+        """Raise ProtocolError token_revoked if the token is revoked everywhere, in `room`, or in the room that it names."""
         for ruling in self._in_force(claims.identity, now):
             if ruling.revokes(claims, room):
                 raise ProtocolError("token_revoked", ruling.reason or None)
@@ -385,7 +385,7 @@ class BanStore:
         excess = self._rulings_at(islice(self._oldest_lifted, max(0, len(self._lifted) - limit)))
         for ruling in excess:
             self._drop(ruling)
-        with contextlib.suppress(OSError):  # Expired rulings have no effect even if they stay on disk.
+        with contextlib.suppress(OSError):  # Expired records have no effect even if they stay on disk.
             if expired:
                 self._ledger.purge(now)
             self._erase(excess)

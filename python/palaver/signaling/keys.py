@@ -51,7 +51,6 @@ class VerificationKey(Struct, frozen=True):
 
 
 Keys = Mapping[str, VerificationKey]
-"""Keys by key id."""
 
 
 class Jwk(Struct):

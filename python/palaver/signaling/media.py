@@ -132,7 +132,7 @@ class StreamRouter:
         return min(self._nodes, key=lambda name: (serving[name], name))
 
     def kind_of_call(self, requested: CallKind | None) -> CallKind:
-        """Return the kind of call for a new room. Without a media node, only "p2p" is possible."""
+        """Return whether a new room uses the SFU ("node") or peer-to-peer media. Without a media node, only "p2p" is possible."""
         return (requested or self._settings.rooms.call) if self._nodes or self._expects_media else "p2p"
 
     def assign_node(self, room: Room, client: object = None) -> MediaNode:
@@ -143,11 +143,11 @@ class StreamRouter:
         return node
 
     def is_connected(self, node: MediaNode) -> bool:
-        """Return whether a media node is connected."""
+        """Return whether this media node is still among the available ones."""
         return any(media is node for media in self._nodes.values())
 
     def may_serve(self, room: str, node: MediaNode) -> bool:
-        """Return whether a connected media node already serves the room, or may do so because no other does."""
+        """Return whether a media node is available, and the room is assigned either to that node or to none."""
         open_room = self._sessions.rooms.get(room)
         assigned = None if open_room is None else self._nodes.get(open_room.media.media_at)
         return self.is_connected(node) and assigned in (None, node)
@@ -509,7 +509,7 @@ class MediaEventHandler:
 
 
 def mark_transports_failed(participants: Iterable[Participant]) -> list[tuple[Participant, WebRtcTransport]]:
-    """Mark all transports with a media node as failed. Return those that were not failed before."""
+    """Mark the participants' transports to the media node as failed. Return the transports whose state has changed."""
     lost = [
         (participant, transport)
         for participant in participants

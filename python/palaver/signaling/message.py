@@ -125,7 +125,7 @@ class Caller:
         self.identity: RateLimitState | None = None
         """Rate-limit state shared by all connections of the client's identity; None before authentication."""
         self.batches = 0
-        """Number of batches that have not been answered completely."""
+        """Number of the client's JSON-RPC batches that have not been answered completely."""
         self.early = 0
         """Number of requests before authentication."""
         self.errors: list[float] = []
@@ -155,7 +155,7 @@ class Caller:
 
 
 class Message(Struct, eq=False, gc=False):
-    """Client request, decoded as far as needed. A handler may set `close_after_reply`."""
+    """Client request with its sender and context, as passed to a handler."""
 
     caller: Caller
     codec: Codec

@@ -121,7 +121,7 @@ class SignalingMessageHandler:
             self._auth.authenticate_handshake(caller, connection.bearer, self._spawn)
 
     def caller(self, connection: Connection) -> Caller:
-        """Return the caller of an open connection. Raise KeyError for a connection that was forwarded to another node."""
+        """Return the signaling state of an open connection. Raise KeyError if the connection was forwarded to another node."""
         return self._callers[connection.id]
 
     def received(self, connection: Connection, message: bytes) -> None:
@@ -169,7 +169,7 @@ class SignalingMessageHandler:
             self._route(Message(caller, JSON, request.method, UNSET, now, size, request.params), None)
 
     def send_message(self, session: SignalingSession, params: SendMessage) -> None:
-        """Send a message for a participant whose client has sent it in another protocol, over a data channel.
+        """Send a chat message on behalf of a participant whose client uses another protocol, such as LiveKit's.
 
         The rights and rate limits of `sendMessage` apply. There is no reply: a refused message is lost.
         """

@@ -48,7 +48,7 @@ class CodecUnsupported(BadSdp):
 
 
 class MediaUnavailable(PalaverError):
-    """The media node cannot serve the request now; another media node may."""
+    """Error for a request that the media node cannot serve now. Another media node may be able to."""
 
 
 SOCKET_LOST: Final = 1006
@@ -95,7 +95,10 @@ class Connection(Protocol):
         ...
 
     def send_frame(self, frame: bytes, droppable: bool = False) -> bool:
-        """Queue a complete WebSocket frame (RFC 6455 § 5.2), binary or text according to `binary`. Return as `send` does."""
+        """Queue a complete WebSocket frame (RFC 6455 § 5.2).
+
+        Return False if the connection is closing or the frame was dropped.
+        """
         ...
 
     def close(self, code: int, reason: str = "") -> None:
@@ -103,21 +106,22 @@ class Connection(Protocol):
 
 
 class Span(Protocol):
-    """Trace span of one request."""
-
     @property
     def traceparent(self) -> str:
         """W3C Trace Context header that makes further requests children of this span."""
 
     def end(self, session: str, room: str | None, code: int = 0, reason: str = "") -> None:
-        """End the span; called once. `session` and `room` are the current ones, `code` and `reason` those of an error reply."""
+        """End the span, once.
+
+        `session` and `room` identify the caller after the request; `code` and `reason` describe an error.
+        """
 
 
 class Tracer(Protocol):
     """Trace collector. Never raises and never blocks."""
 
     def begin(self, method: str, traceparent: str | None, room: str | None) -> Span:
-        """Start a span. `room` is the caller's room before the request, which is the only one that a `leave` has."""
+        """Start the span of a request. `room` is the caller's room before the request, so that a `leave` has one, too."""
         ...
 
 
@@ -210,7 +214,7 @@ class MediaNode(MediaCommands, Protocol):
     def produce(
         self, handle: TransportHandle, producer: str, kind: Kind, mid: str | None, paused: bool, is_voice: bool = False
     ) -> None:
-        """Assign a producer id to a track that the transport sends.
+        """Register a track that the client sends on this transport as a producer, so that others can consume it.
 
         The track is the one with this mid, or else the first unassigned one of that kind.
 
@@ -390,9 +394,9 @@ class RoomElsewhere(PalaverError):
         super().__init__(f"the room {room} is owned by another node")
         self.room = room
         self.span: Span | None = None
-        """Trace span of the join."""
+        """Trace span of the join request, which the node that forwards the client ends later."""
         self.token: str | None = None
-        """Token of the join."""
+        """Token in the params of the join request, if any."""
 
 
 class RemoteRoomQuery(PalaverError):

@@ -35,7 +35,7 @@ class Handler(Protocol):
 
 class SignalingRouter:
     def __init__(self, handlers: Iterable[Handler], admission: AdmissionController) -> None:
-        """Raise ValueError if two handlers claim a method, or if a method of METHODS has no handler."""
+        """Build the routing table. Raise ValueError unless each method of METHODS has exactly one handler."""
         self._admission = admission
         self._handlers: dict[str, HandlerMethod] = {}
         for handler in handlers:

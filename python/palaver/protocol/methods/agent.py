@@ -9,7 +9,7 @@ from msgspec import Meta
 from palaver.protocol.types import Count, Params
 
 Document = Annotated[str, Meta(max_length=16 * 1024)]
-"""Text that only agents read, such as JSON."""
+"""Opaque text that the node stores for agents, such as a checkpoint in JSON."""
 
 
 class ReportAgent(Params):

@@ -244,7 +244,7 @@ class AuthHandler:
             require_grant(claims, _ACTION_GRANTS[action])
 
     def _role(self, session: SignalingSession, claims: Claims, room: str) -> Role:
-        """Return the current role of a participant in its own room, or the role that a join would give."""
+        """Return an identity's role in a room: the caller's current role, or else the role that a join would give."""
         participant = session.participant
         if participant is not None and session.room_id == room and participant.identity == claims.identity:
             return participant.role

@@ -87,7 +87,7 @@ class MediaControlHandler:
         return NetworkQualityResult(quality.score, quality.trend)
 
     def _announce_quality(self, room: Room, participant: Participant, now: float) -> None:
-        """Announce a changed quality score, at most every 2 seconds. A change within this interval is announced at its end."""
+        """Announce a participant's changed quality score to the room, or schedule that if the last event is too recent."""
         quality = participant.quality
         quality.is_scheduled = quality.is_scheduled and now < quality.next_announcement
         if participant.hidden or participant.session.room is not room or quality.score is None:

@@ -134,7 +134,7 @@ class SessionHandler:
     # --- join ---
 
     def join(self, message: Message, params: Join) -> JoinResult | Coroutine[Any, Any, JoinResult]:
-        """Join or resume.
+        """Join a room, or resume a session in it.
 
         All checks precede the first change, so a rejected join changes nothing, not even the session's token. Raise
         RoomElsewhere for a room that another node owns.
@@ -523,7 +523,7 @@ class SessionHandler:
         return result
 
     def _may_list(self, viewer: Participant | None, producer: Producer) -> bool:
-        """Return whether a producer is shown to a participant, or (None) to an outsider with the grant roomList."""
+        """Return whether roomInfo may list a producer for `viewer`. None stands for a caller outside the room."""
         return producer.allow is None if viewer is None else producer.is_visible_to(viewer.identity)
 
     def _page_start(self, cursor: str | None) -> int:
@@ -539,5 +539,5 @@ class SessionHandler:
 
 
 def _snapshot_size(room: Room) -> int:
-    """Return the number of items in a snapshot of the room, for the rate limit."""
+    """Return the number of participants and producers in a room, by which the rate limiter weighs a join or roomInfo."""
     return len(room.participants) + len(room.media.producers)

@@ -146,7 +146,7 @@ class TransportHandler:
         media: MediaNode,
         request: MediaRequest,
     ) -> Coroutine[Any, Any, SdpOfferResult]:
-        """Let the media node answer or create an offer of this generation."""
+        """Mark a negotiation as pending on the transport, and return a coroutine that gets the media node's answer or offer."""
         old_direction, transport.direction = transport.direction, direction
         transport.pending_generation = generation
         transport.offers_in_flight += 1
@@ -355,7 +355,7 @@ def _existing_transport(participant: Participant, id: str) -> WebRtcTransport:
 
 
 def _finish_offer(transport: WebRtcTransport, generation: int) -> None:
-    """Record that an offer has been answered or has failed."""
+    """Clear the pending state of a negotiation with the media node, after success or failure."""
     transport.offers_in_flight -= 1
     if transport.pending_generation == generation:
         transport.pending_generation = None
