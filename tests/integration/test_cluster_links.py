@@ -111,7 +111,7 @@ async def test_who_is_no_member_gets_no_link_and_the_log_says_so_once(
         with socket.create_connection((host, int(port))) as connection:
             configure_socket(connection)
             with pytest.raises((CoreError, ConnectionResetError)):
-                await stranger.connect(connection, witness.links.me.node, 1, sends=True)
+                await stranger.connect(connection, witness.links.me.node, 1, is_outgoing=True)
     refused = [record for record in caplog.records if record.levelno >= logging.WARNING]
     assert [record.getMessage() for record in refused] == ["refused a link to a node that is no member"]
     assert not witness.links_seen

@@ -91,7 +91,7 @@ async def test_a_banned_node_is_out_everywhere_and_for_ever(nodes: Invited) -> N
 
 async def test_who_is_banned_while_it_is_called_gets_no_link(nodes: Invited, monkeypatch: pytest.MonkeyPatch) -> None:
     callers = []
-    call = NatsDiscovery._call
+    call = NatsDiscovery._request_link
 
     def call_and_ban(meetings: NatsDiscovery, member: Member, greeting: Greeting) -> None:
         call(meetings, member, greeting)
@@ -99,11 +99,11 @@ async def test_who_is_banned_while_it_is_called_gets_no_link(nodes: Invited, mon
         caller.take_notice(nodes.authority.ban(member.node))
         callers.append((caller, member.node))
 
-    monkeypatch.setattr(NatsDiscovery, "_call", call_and_ban)
+    monkeypatch.setattr(NatsDiscovery, "_request_link", call_and_ban)
     await nodes.start("ab")
     await wait_until(lambda: callers)
     ((caller, banned),) = callers
-    await wait_until(lambda: not caller.open_links().discovery._pending_calls)  # it has answered
+    await wait_until(lambda: not caller.open_links().discovery._pending_requests)  # it has answered
     assert caller.open_links().link_with(banned) is None
 
 

@@ -295,7 +295,7 @@ class Nodes(Plane):
     def homes_find_the_room(self) -> None:
         """Clients whose room has moved go on there, from where they are."""
         homes = [node.router.proxies for node in self.stage.nodes.values() if node.runs]
-        while any(proxy.at is None for home in homes for proxy in home._proxies.values()):
+        while any(proxy.owner is None for home in homes for proxy in home._proxies.values()):
             self.stage.advance(0.05)
         clients = [
             proxy for home in homes for proxy in home._proxies.values() if type(proxy.connection) is WaitingClient

@@ -17,9 +17,10 @@ class MemberChange:
 
     node_id: str
     before: Status | None
-    """Status at the start of the batch; None for a new member."""
+    """Previous status of the member; None for a new member."""
     after: Status | None
-    """Current status; None for a removed member. Equal to ``before`` if only the address, name, place or incarnation is new."""
+    """Current status; None for a removed member. Equal to ``before`` if only the address, name, location or incarnation is
+    new."""
     incarnation: int
 
 
@@ -29,7 +30,7 @@ Change = MemberChange
 
 @dataclass(frozen=True, slots=True)
 class ViewChanged:
-    """The view of the cluster has changed. Each member occurs once per event."""
+    """Members have joined, left or changed their status, as this node sees it. Each member occurs once per event."""
 
     changes: tuple[MemberChange, ...]
 
@@ -60,7 +61,7 @@ class BroadcastsLost:
 
 @dataclass(frozen=True, slots=True)
 class PartitionSuspected:
-    """More members are unreachable than would fail independently. No member is declared dead in this state."""
+    """So many members are unreachable at once that a network partition is likely. No member is declared dead in this state."""
 
     unreachable: int
     members: int
@@ -68,26 +69,26 @@ class PartitionSuspected:
 
 @dataclass(frozen=True, slots=True)
 class PartitionEnded:
-    """The unreachable members have returned, or are few again."""
+    """A suspected network partition has ended, because few or no members are still unreachable."""
 
 
 @dataclass(frozen=True, slots=True)
 class Paused:
-    """The native thread was stalled, probably with the whole machine. No member is suspected because of this time."""
+    """The native gossip thread has stalled, probably with the whole machine. No member is suspected because of the stall."""
 
     seconds: float
 
 
 @dataclass(frozen=True, slots=True)
 class Blocked:
-    """``beat`` has not been called for some seconds. The node announces that it accepts nothing new."""
+    """The application has not called ``ClusterDriver.beat`` for some seconds. The node announces that it accepts no new work."""
 
     seconds: float
 
 
 @dataclass(frozen=True, slots=True)
 class Unblocked:
-    """``beat`` has been called again, after a pause of some seconds."""
+    """The application has called ``ClusterDriver.beat`` again, after it was blocked for some seconds."""
 
     seconds: float
 
@@ -147,10 +148,10 @@ class Stopped:
     """The node has left the cluster and its thread has ended. This is the last event."""
 
     acknowledged: int
-    """Number of members that have acknowledged the goodbye; 0 without a goodbye."""
+    """Number of members that have acknowledged this node's departure; 0 if the node did not announce it."""
     why: str
-    """``left``, ``closed``, ``blocked`` (left because Python did not call ``beat``), ``banned``
-    (permanently), or an error message."""
+    """Reason for the stop: ``left``, ``closed``, ``blocked`` (the application did not call ``beat``), ``banned``, or an error
+    message."""
 
 
 Event = (
@@ -183,7 +184,7 @@ class Member:
     status: Status
     """Status in the cluster. A member that fails and returns too often is shown as unreachable."""
     suspected: bool
-    """Whether this node, but not necessarily others, misses the member's answers."""
+    """Whether the member does not answer this node's probes. Other nodes may still reach the member."""
     incarnation: int
     name: str
     address: str | None
@@ -195,11 +196,11 @@ class Member:
     sessions: int
     draining: bool
     last_heartbeat: float
-    """Time when this node last heard of the member directly, on the clock of ``time.monotonic``; 0.0 for never."""
+    """Time when this node last received a packet directly from the member, on the clock of ``time.monotonic``; 0.0 for never."""
     rtt: float | None
     """Smoothed round-trip time to the member's zone, in seconds; None without a measurement."""
     takes_links: bool = True
-    """Whether the member's application accepts links, by its own account."""
+    """Whether the member has announced that it accepts links (TCP connections for messages about rooms)."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -209,7 +210,7 @@ class Reachability:
     members: int
     """Number of members that are alive or unreachable, including this node."""
     suspected: tuple[str, ...]
-    """Members that are alive, but whose answers this node misses."""
+    """Members that are alive according to the cluster, but do not answer this node's probes."""
     unreachable: tuple[str, ...]
     dead: tuple[str, ...]
     partition_suspected: bool

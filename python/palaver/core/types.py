@@ -6,10 +6,11 @@ Status: TypeAlias = Literal["alive", "suspect", "unreachable", "dead", "left", "
 """Status of a member. Of two statements with the same incarnation, the one later in this list wins."""
 
 Priority: TypeAlias = Literal["refutation", "gone", "suspect", "alive", "application"]
-"""Priority of a change, most urgent first."""
+"""Priority with which a change is gossiped, most urgent first."""
 
 Row: TypeAlias = tuple[int, Status, float]
-"""Member as incarnation (0 to 2**61 - 1), status, and last heartbeat (local monotonic clock in seconds, 0.0 for never)."""
+"""State of a member: incarnation (0 to 2**61 - 1), status, and last heartbeat (local monotonic clock in seconds, 0.0 for
+never)."""
 
 Members: TypeAlias = dict[str, Row]
 """Members by node id."""

@@ -28,7 +28,7 @@ LEDGER_FILE: Final = "authority.json"
 MAX_LEDGER_BYTES: Final = 1 << 25
 """Maximum size of the ledger, in bytes. Fits 65,536 members (EngineConfig::max_members) and as many banned nodes."""
 MAX_NAME_CHARACTERS: Final = 256
-"""Maximum length of a node's name in the ledger, in characters. Equals the limit of its gossip record, in bytes."""
+"""Maximum length of a node's name in the ledger, in characters. Gossip records have the same limit in bytes."""
 KeyState = Literal["active", "retiring", "revoked"]
 
 P = ParamSpec("P")
@@ -57,7 +57,7 @@ class AdmittedNode(Struct, frozen=True, rename="camel"):
 
 
 class Ledger(Struct, frozen=True, rename="camel"):
-    """Keys and admitted nodes of a cluster. Times are Unix times in seconds."""
+    """Stored state of an authority: its keys and the nodes that it has admitted. Times are Unix times in seconds."""
 
     cluster: str
     serial: int
@@ -65,22 +65,25 @@ class Ledger(Struct, frozen=True, rename="camel"):
     nodes: tuple[AdmittedNode, ...] = ()
 
 
-def _changes_ledger(verb: Callable[Concatenate[Authority, P], R]) -> Callable[Concatenate[Authority, P], R]:
+def _changes_ledger(method: Callable[Concatenate[Authority, P], R]) -> Callable[Concatenate[Authority, P], R]:
     """Decorate a method that changes the ledger: take the directory's lock and reload the ledger first."""
 
-    @wraps(verb)
-    def decide(authority: Authority, /, *arguments: P.args, **named: P.kwargs) -> R:
+    @wraps(method)
+    def locked(authority: Authority, /, *arguments: P.args, **keywords: P.kwargs) -> R:
         with lock_directory(authority.directory):
             authority.ledger = Authority.open(authority.directory).ledger
-            return verb(authority, *arguments, **named)
+            return method(authority, *arguments, **keywords)
 
-    return decide
+    return locked
 
 
 class Authority:
-    """Signing keys and ledger in a directory. Use `open` for an existing authority and `create` for a new one.
+    """Certificate authority of a cluster, which signs tickets and bans.
 
-    Each method saves its changes before it returns. Several processes can use one directory; a lock serializes their changes.
+    Use `open` for an existing one and `create` for a new one.
+
+    Keys and ledger are stored in a directory, and each method saves its changes before it returns. Several processes can use one
+    directory; a lock serializes their changes.
     """
 
     def __init__(self, directory: Path, ledger: Ledger) -> None:
@@ -119,7 +122,7 @@ class Authority:
 
     @property
     def trusted(self) -> tuple[bytes, ...]:
-        """Public keys whose signatures are valid, the active one first."""
+        """Public keys of the authority that are not revoked, the active signing key first."""
         keys = sorted(self.ledger.keys, key=lambda key: key.state != "active")
         return tuple(bytes.fromhex(key.public_key) for key in keys if key.state != "revoked")
 
@@ -144,7 +147,7 @@ class Authority:
         except ValueError as error:
             raise SettingsError(f"a public key has 64 hex digits: {error}") from None
         if any(node.node_id == node_id and node.banned for node in self.ledger.nodes):
-            raise SettingsError(f"{node_id} is banned, for ever: it needs a new key")
+            raise SettingsError(f"{node_id} is banned permanently: the node needs a new key")
         admitted, ticket = self._admit(node_id, public_key, name, int(time.time()) + ttl_seconds)
         invitation = Invitation(
             self.ledger.cluster,
@@ -168,7 +171,7 @@ class Authority:
         Returns the notices to send to the cluster, in this order. Raises SettingsError if MAX_AUTHORITIES keys are valid already.
         """
         if len(self.trusted) >= MAX_AUTHORITIES:
-            raise SettingsError(f"{MAX_AUTHORITIES} keys count already: revoke one first")
+            raise SettingsError(f"{MAX_AUTHORITIES} keys are already valid: revoke one first")
         retired = tuple(replace(key, state="retiring") if key.state == "active" else key for key in self.ledger.keys)
         self._save(replace(self.ledger, serial=self.ledger.serial + 1, keys=(self._new_key(), *retired)))
         nodes, renewals = [], []
@@ -194,8 +197,8 @@ class Authority:
                 f"there is no key {key_id!r} here: `palaver cluster keys list` names keys and nodes by their ids"
             )
         if key.state == "active":
-            raise SettingsError(f"{key_id} is the key that signs: rotate first")
-        keys = tuple(replace(one, state="revoked") if one.id == key_id else one for one in self.ledger.keys)
+            raise SettingsError(f"{key_id} is the active signing key: rotate first")
+        keys = tuple(replace(other, state="revoked") if other.id == key_id else other for other in self.ledger.keys)
         self._save(replace(self.ledger, serial=self.ledger.serial + 1, keys=keys))
         (self.directory / f"{key_id}.key").unlink(missing_ok=True)
         return list(self._notices(()))
@@ -205,7 +208,7 @@ class Authority:
         """Ban a node permanently, even if it was never admitted. Return the notice. Raises SettingsError for an invalid id."""
         try:
             banned = bytes.fromhex(node_id)
-            ban = sign_ban(self._signing(), self.ledger.cluster, banned)
+            ban = sign_ban(self._signing_keys(), self.ledger.cluster, banned)
         except ValueError:
             raise SettingsError(f"a node's id has 32 hex digits, not {node_id!r}") from None
         nodes = tuple(
@@ -225,34 +228,37 @@ class Authority:
         return list(self._notices(renewals))
 
     def _notices(self, renewals: Sequence[TicketRenewal]) -> Iterator[bytes]:
-        """Yield notices. The key set is signed with each valid key, oldest first, for nodes that do not know the newer keys."""
+        """Yield signed notices of the current key set and of renewed tickets.
+
+        The key set is signed with each valid key, oldest first, for nodes that do not know the newer keys.
+        """
         cluster = self.ledger.cluster
         keys = AuthoritySet(self.ledger.serial, self.trusted)
         for key in reversed(self.ledger.keys):
             if key.state != "revoked":
-                yield sign_notice(keys, self._key(key), cluster)
-        signer = self._signing()
+                yield sign_notice(keys, self._load_key(key), cluster)
+        signer = self._signing_keys()
         for renewal in renewals:
             yield sign_notice(renewal, signer, cluster)
 
     def _admit(self, node_id: str, public_key: bytes, name: str, not_after: int) -> tuple[AdmittedNode, bytes]:
-        signer = self._active()
+        signer = self._active_key()
         admitted = AdmittedNode(node_id, public_key.hex(), name, int(time.time()), not_after, signer.id)
         return admitted, self._ticket(public_key, not_after)
 
     def _ticket(self, public_key: bytes, not_after: int) -> bytes:
-        return sign_ticket(self._signing(), self.ledger.cluster, public_key, not_after)
+        return sign_ticket(self._signing_keys(), self.ledger.cluster, public_key, not_after)
 
-    def _active(self) -> AuthorityKey:
+    def _active_key(self) -> AuthorityKey:
         for key in self.ledger.keys:
             if key.state == "active":
                 return key
         raise SettingsError(f"{self.directory / LEDGER_FILE}: no key is active")
 
-    def _signing(self) -> KeyManager:
-        return self._key(self._active())
+    def _signing_keys(self) -> KeyManager:
+        return self._load_key(self._active_key())
 
-    def _key(self, key: AuthorityKey) -> KeyManager:
+    def _load_key(self, key: AuthorityKey) -> KeyManager:
         path = self.directory / f"{key.id}.key"
         data = read_private(path)
         with suppress(ValueError):
@@ -288,9 +294,9 @@ def _check_ids(ledger: Ledger) -> None:
     """Raise ValueError if an id does not match its public key."""
     ids = [(key.public_key, key.id) for key in ledger.keys]
     ids += [(node.public_key, node.node_id) for node in ledger.nodes]
-    for public_key, its_id in ids:
-        if node_id_of(bytes.fromhex(public_key))[: len(its_id)] != its_id:
-            raise ValueError(f"{public_key} is not the key of {its_id}")
+    for public_key, expected_id in ids:
+        if node_id_of(bytes.fromhex(public_key))[: len(expected_id)] != expected_id:
+            raise ValueError(f"{public_key} is not the key of {expected_id}")
 
 
 def _encoded(ledger: Ledger) -> bytes:

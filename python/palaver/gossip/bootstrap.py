@@ -18,7 +18,7 @@ MAX_SEEDS: Final = 64
 MAX_FILE_BYTES: Final = 1 << 16
 """Maximum size of a seed file, in bytes. Three times as much as 64 host names of 253 characters need."""
 GOSSIP_INTERVAL: Final = 0.2
-"""Interval in which pending updates are sent, in seconds (`gossip_interval` of the engine)."""
+"""Default interval at which a node gossips its pending updates, in seconds."""
 
 Address = tuple[str, int]
 Resolver = Callable[[str, int], Iterable[Address]]
@@ -36,8 +36,8 @@ def check_address(address: object) -> None:
 
 def resolve(host: str, port: int) -> list[Address]:
     """Return all addresses of a host name from the system's resolver. Raises OSError."""
-    found = socket.getaddrinfo(host, port, type=socket.SOCK_DGRAM)
-    return [(str(address[0]), int(address[1])) for *_, address in found]
+    results = socket.getaddrinfo(host, port, type=socket.SOCK_DGRAM)
+    return [(str(address[0]), int(address[1])) for *_, address in results]
 
 
 class BootstrapConfig:
@@ -75,18 +75,18 @@ class BootstrapConfig:
     def get_seed_nodes(self) -> list[Address]:
         """Return the distinct addresses of all seeds, at most MAX_SEEDS. Uses DNS and files, so call it in a thread."""
         problems: list[str] = []
-        found: dict[Address, None] = {}
-        for entry in self._flat(problems):
+        addresses: dict[Address, None] = {}
+        for entry in self._expand_files(problems):
             try:
                 host, port = parse_seed(entry)
-                found |= dict.fromkeys(self._addresses(host, port))
+                addresses |= dict.fromkeys(self._addresses(host, port))
             except (ValueError, OSError) as error:
                 reason = getattr(error, "strerror", None) or error
                 problems.append(f"seed {entry}: {reason}")
-        if len(found) > MAX_SEEDS:
-            problems.append(f"there are {len(found)} seeds; the first {MAX_SEEDS} are used")
+        if len(addresses) > MAX_SEEDS:
+            problems.append(f"there are {len(addresses)} seeds; the first {MAX_SEEDS} are used")
         self.problems = tuple(problems)
-        return list(found)[:MAX_SEEDS]
+        return list(addresses)[:MAX_SEEDS]
 
     def _addresses(self, host: str, port: int) -> Iterable[Address]:
         try:
@@ -94,7 +94,7 @@ class BootstrapConfig:
         except ValueError:
             return self._resolver(host, port)
 
-    def _flat(self, problems: list[str]) -> Iterable[str]:
+    def _expand_files(self, problems: list[str]) -> Iterable[str]:
         for entry in self.entries:
             if not entry.startswith("file:"):
                 yield entry
@@ -102,8 +102,8 @@ class BootstrapConfig:
             path = Path(entry.removeprefix("file:"))
             try:
                 text = read_text(path, MAX_FILE_BYTES)
-            except ValueError as fault:  # a TextFileError, or a null character in the file name
-                problems.append(f"{path}: {fault}")
+            except ValueError as error:  # a TextFileError, or a null character in the file name
+                problems.append(f"{path}: {error}")
                 continue
             lines = (line.partition("#")[0].strip() for line in text.splitlines())
             yield from filter(None, lines)

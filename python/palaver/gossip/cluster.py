@@ -15,11 +15,11 @@ MAX_REPLY_HOPS: Final = 16
 """Maximum number of packets in a chain of replies. An indirect probe needs six, a sync three."""
 
 MAX_CLOCK_JUMP_SECONDS: Final = 7.5 * 3_600
-"""Largest clock jump that nodes accept from an unknown node, in seconds (EngineConfig::record_age)."""
+"""Maximum age at which a node's record is accepted by nodes that do not know that node, in seconds (EngineConfig::record_age)."""
 
 
 class Cluster:
-    """Nodes by id, with a strategy that selects the gossip partners of each node."""
+    """In-process cluster whose nodes gossip in explicit rounds, with a strategy that selects the partners of each node."""
 
     def __init__(self, strategy: GossipStrategy | FanoutStrategy | None = None, *, fanout: int = 1) -> None:
         """`fanout` is the number of partners of each node in a round. Raises ArgumentError if it is less than 1."""
@@ -86,11 +86,11 @@ class Cluster:
     def _check_clocks(self, now: float) -> None:
         for node in self._new_nodes.values():
             # A heartbeat at time 0 returns the node's latest time without changing it.
-            at = node.heartbeat(now=0.0)
-            if at is not None and now - at > MAX_CLOCK_JUMP_SECONDS and len(node.members()) == 1:
+            node_time = node.heartbeat(now=0.0)
+            if node_time is not None and now - node_time > MAX_CLOCK_JUMP_SECONDS and len(node.members()) == 1:
                 raise ArgumentError(
-                    f"now is {now:.0f}, and the clock of {node.name or node.node_id} is at {at:.0f}: make nodes with `now` of "
-                    "the same clock, or leave it out for them and here"
+                    f"now is {now:.0f}, and the clock of {node.name or node.node_id} is at {node_time:.0f}: create nodes "
+                    "with `now` of the same clock, or omit `now` both there and here"
                 )
         self._new_nodes.clear()
 
@@ -101,11 +101,13 @@ class Cluster:
 
     def _deliver_packets(self, now: float) -> None:
         """Deliver the packets between the nodes until no more are sent. Packets to nodes that were removed are lost."""
-        at = {node.address: node for node in self._nodes.values()}
+        nodes_by_address = {node.address: node for node in self._nodes.values()}
         for _ in range(MAX_REPLY_HOPS):
-            sent = [(node.address, packet) for node in at.values() for packet in node.send_gossip(now=now)]
-            if not sent:
+            packets = [
+                (node.address, packet) for node in nodes_by_address.values() for packet in node.send_gossip(now=now)
+            ]
+            if not packets:
                 return
-            for sender, (address, payload, stream) in sent:
-                if (receiver := at.get(address)) is not None:
+            for sender, (address, payload, stream) in packets:
+                if (receiver := nodes_by_address.get(address)) is not None:
                     receiver.receive_gossip(payload, sender, stream=stream, now=now)

@@ -25,7 +25,7 @@ MAX_PENDING_NOTICES: Final = 1_024
 
 
 class CredentialKeeper:
-    """Key and ticket of a node. Changes from notices are saved to disk before they take effect."""
+    """Holder of a node's key, ticket and trusted authorities. Changes from notices are saved to disk before they take effect."""
 
     def __init__(self, settings: ClusterSettings, directory: Path | None) -> None:
         """Read the credentials of this node.
@@ -39,20 +39,20 @@ class CredentialKeeper:
         invitation = read(settings.invitation) if settings.invitation else None
         if settings.invitation and invitation is None:
             _log.info("the file of cluster.invitation is missing; this node uses the stored credentials")
-        held: Credentials | None = None
+        stored: Credentials | None = None
         if self._store is not None:
             if invitation is not None:
                 self._store.adopt(invitation)
-            self.keys, held = self._store.keys(), self._store.credentials()
+            self.keys, stored = self._store.keys(), self._store.credentials()
         elif invitation is None:
             self.keys = KeyManager()
         elif invitation.private_key:
-            self.keys, held = KeyManager(invitation.private_key), Credentials.of(invitation)
+            self.keys, stored = KeyManager(invitation.private_key), Credentials.of(invitation)
         else:
             raise SettingsError("an invitation for a node with its own key needs a state directory with that key")
-        decides = settings.admission == "authorities" or bool(settings.invitation)
-        self.credentials: Credentials | None = held if decides else None
-        if decides and held is None:
+        needs_ticket = settings.admission == "authorities" or bool(settings.invitation)
+        self.credentials: Credentials | None = stored if needs_ticket else None
+        if needs_ticket and stored is None:
             raise SettingsError(
                 "cluster.admission by authorities requires an invitation for the first start (cluster.invitation): "
                 f"run `palaver cluster invite --key {self.keys.public_key.hex()}` on the machine of the authority"
@@ -76,9 +76,9 @@ class CredentialKeeper:
     @property
     def authorities(self) -> tuple[bytes, ...]:
         """Public keys whose tickets, bans and notices are valid."""
-        listed = tuple(bytes.fromhex(key) for key in self._settings.authorities)
-        mine = self.credentials.authorities if self.credentials is not None else ()
-        return tuple(dict.fromkeys((*mine, *listed)))
+        from_settings = tuple(bytes.fromhex(key) for key in self._settings.authorities)
+        from_credentials = self.credentials.authorities if self.credentials is not None else ()
+        return tuple(dict.fromkeys((*from_credentials, *from_settings)))
 
     @property
     def kind(self) -> Literal["open", "keys", "authorities"]:
@@ -111,26 +111,29 @@ class CredentialKeeper:
             if payload not in self._pending_notices:
                 self._pending_notices.append(payload)
             raise
-        held = self.credentials
-        if held is None:
+        credentials = self.credentials
+        if credentials is None:
             return ""
         if isinstance(notice, AuthoritySet):
-            if notice.serial <= held.serial:
+            if notice.serial <= credentials.serial:
                 return ""
-            self._save(replace(held, authorities=notice.keys, serial=notice.serial))
+            self._save(replace(credentials, authorities=notice.keys, serial=notice.serial))
             return f"authorities, set {notice.serial}"
-        if notice.public_key != self.keys.public_key or notice.ticket == held.ticket:
+        if notice.public_key != self.keys.public_key or notice.ticket == credentials.ticket:
             return ""
-        self._save(replace(held, ticket=notice.ticket))
+        self._save(replace(credentials, ticket=notice.ticket))
         return "ticket"
 
     def retry(self) -> list[str]:
-        """Apply the notices whose signer was unknown when they arrived. Needed after each change, because gossip is unordered."""
+        """Apply the notices whose signer was unknown when they arrived, and return descriptions of the changes.
+
+        Must be called after each change, because gossip is unordered.
+        """
         changed = []
         for payload in [self._pending_notices.popleft() for _ in range(len(self._pending_notices))]:
             with suppress(NoticeError):
                 changed.append(self.take(payload))
-        return [what for what in changed if what]
+        return [change for change in changed if change]
 
     def _save(self, credentials: Credentials) -> None:
         if self._store is not None:

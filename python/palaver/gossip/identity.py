@@ -14,11 +14,11 @@ from palaver.core import KeyManager
 from palaver.errors import SettingsError
 from palaver.gossip.invitation import Invitation, MissingInvitation, read_invitation
 from palaver.private_file import read_private, write_private
-from palaver.settings.keys import CREDENTIALS as KEPT
+from palaver.settings.keys import CREDENTIALS as CREDENTIALS_PATH
 from palaver.settings.keys import public_key_error
 
 IDENTITY_FILE: Final = "identity"
-CREDENTIALS_FILE: Final = KEPT.name
+CREDENTIALS_FILE: Final = CREDENTIALS_PATH.name
 
 
 class DamagedCredentials(SettingsError):
@@ -66,15 +66,18 @@ class IdentityStore:
             ) from None
 
     def credentials(self) -> Credentials | None:
-        """Return the stored credentials, or None. Raises SettingsError, and Damaged for invalid content."""
+        """Return the stored credentials, or None.
+
+        Raises SettingsError, or its subclass DamagedCredentials for invalid content.
+        """
         path = self.directory / CREDENTIALS_FILE
         data = read_private(path)
         if data is None:
             return None
         with suppress(msgspec.MsgspecError):
-            held = msgspec.msgpack.decode(data, type=Credentials)
-            if not any(public_key_error(each.hex()) for each in held.authorities):
-                return held
+            stored = msgspec.msgpack.decode(data, type=Credentials)
+            if not any(public_key_error(key.hex()) for key in stored.authorities):
+                return stored
         raise DamagedCredentials(f"{path}: is damaged; start with an invitation again")
 
     def invitation(self, text: str) -> Invitation | None:
@@ -84,9 +87,9 @@ class IdentityStore:
         """
         try:
             return read_invitation(text)
-        except MissingInvitation as gone:
+        except MissingInvitation as error:
             if self.credentials() is None:
-                raise SettingsError(f"{gone}, and {self.directory} keeps none of an earlier start") from None
+                raise SettingsError(f"{error}, and {self.directory} has no credentials from an earlier start") from None
         return None
 
     def save(self, credentials: Credentials) -> None:
@@ -111,11 +114,11 @@ class IdentityStore:
         self.save(Credentials.of(invitation))
 
     def _check_key(self, invitation: Invitation) -> None:
-        mine = self.keys()
-        if mine.public_key != invitation.public_key:
+        keys = self.keys()
+        if keys.public_key != invitation.public_key:
             raise SettingsError(
-                f"the invitation is for another node: here lives {mine.node_id} with the public key "
-                f"{mine.public_key.hex()}; invite that (`palaver cluster invite --key`), or use another state directory"
+                f"the invitation is for another node: this node is {keys.node_id} with the public key "
+                f"{keys.public_key.hex()}; invite that key (`palaver cluster invite --key`), or use another state directory"
             )
 
     def has_newer_credentials(self, invitation: Invitation) -> bool:
@@ -124,13 +127,13 @@ class IdentityStore:
         Damaged credentials are replaced.
         """
         try:
-            held = self.credentials()
+            stored = self.credentials()
         except DamagedCredentials:
             return False
-        if held is None or held.cluster != invitation.cluster:
+        if stored is None or stored.cluster != invitation.cluster:
             return False
-        is_newer = (held.serial, held.not_after) > (invitation.serial, invitation.not_after)
-        return is_newer or invitation.not_after < time.time() <= held.not_after
+        is_newer = (stored.serial, stored.not_after) > (invitation.serial, invitation.not_after)
+        return is_newer or invitation.not_after < time.time() <= stored.not_after
 
     holds_later = has_newer_credentials  # name in release 0.2.0
 

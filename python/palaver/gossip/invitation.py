@@ -66,7 +66,7 @@ def invite_founding_nodes(cluster: str, addresses: Sequence[str]) -> list[Invita
 
     The signing key is discarded, so no other node can ever join.
     """
-    authority, until = KeyManager(), int(time.time()) + CENTURY_SECONDS
+    authority, not_after = KeyManager(), int(time.time()) + CENTURY_SECONDS
     invitations = []
     for address in addresses:
         node = KeyManager()
@@ -74,10 +74,10 @@ def invite_founding_nodes(cluster: str, addresses: Sequence[str]) -> list[Invita
             Invitation(
                 cluster,
                 node.public_key,
-                sign_ticket(authority, cluster, node.public_key, until),
+                sign_ticket(authority, cluster, node.public_key, not_after),
                 (authority.public_key,),
                 serial=1,
-                seeds=tuple(each for each in addresses if each != address),
+                seeds=tuple(other for other in addresses if other != address),
                 private_key=node.get_private_key(),
             )
         )
@@ -89,9 +89,9 @@ def read_invitation(text: str) -> Invitation:
 
     Raises SettingsError, or MissingInvitation for a missing file. Error messages never contain the token.
     """
-    elsewhere = "; where that is in a file, name it as file:PATH"
+    file_hint = "; for a token in a file, write file:PATH"
     if text.startswith("file:"):
-        elsewhere = ""
+        file_hint = ""
         path = Path(text.removeprefix("file:"))
         try:
             with path.open("rb") as file:
@@ -106,7 +106,8 @@ def read_invitation(text: str) -> Invitation:
     text = normalize_secret(text)
     if not text.startswith(TOKEN_PREFIX) or len(text) > MAX_TOKEN_CHARACTERS:
         raise SettingsError(
-            f"the invitation is none: it begins with {TOKEN_PREFIX} and comes from `palaver cluster invite`{elsewhere}"
+            f"the invitation is invalid: a valid one begins with {TOKEN_PREFIX} and comes from "
+            f"`palaver cluster invite`{file_hint}"
         )
     encoded = text.removeprefix(TOKEN_PREFIX)
     try:
@@ -119,9 +120,9 @@ def read_invitation(text: str) -> Invitation:
         raise SettingsError("the invitation is damaged: a key or the ticket has the wrong size")
     if invitation.private_key and KeyManager(invitation.private_key).public_key != invitation.public_key:
         raise SettingsError("the invitation is damaged: its two keys do not belong together")
-    anybody = KeyManager(bytes(KEY_BYTES))
-    tag = PairwiseLinks(anybody, cluster=invitation.cluster, epoch=0).hello[8:16]
-    if not is_signed(invitation.ticket, invitation.public_key, tag, invitation.authorities, anybody):
+    verifier = KeyManager(bytes(KEY_BYTES))
+    tag = PairwiseLinks(verifier, cluster=invitation.cluster, epoch=0).hello[8:16]
+    if not is_signed(invitation.ticket, invitation.public_key, tag, invitation.authorities, verifier):
         raise SettingsError("the invitation is damaged: copy the whole token")
     return invitation
 

@@ -9,7 +9,7 @@ from typing import Any, Final
 from msgspec import Struct
 
 MAX_ENTRIES: Final = 1_000
-"""Maximum number of entries. Each takes about 500 bytes."""
+"""Number of recent cluster events that the journal keeps. Each takes about 500 bytes."""
 
 
 class JournalEntry(Struct, frozen=True):
@@ -22,7 +22,7 @@ class JournalEntry(Struct, frozen=True):
 
 
 class EventJournal:
-    """Ring buffer of events."""
+    """Ring buffer of recent cluster events."""
 
     def __init__(self, bound: int = MAX_ENTRIES) -> None:
         self._entries: deque[JournalEntry] = deque(maxlen=bound)

@@ -31,10 +31,10 @@ class ClusterManager:
             except ValueError as error:
                 raise ArgumentError(str(error)) from None
         if len(nodes) > MAX_SEEDS:
-            raise ArgumentError(f"a node greets at most {MAX_SEEDS} seeds, not {len(nodes)}")
+            raise ArgumentError(f"a node contacts at most {MAX_SEEDS} seeds, not {len(nodes)}")
         if nodes == self._seeds:
             return False
-        self._driver.join([format_address(each) for each in nodes])
+        self._driver.join([format_address(node) for node in nodes])
         self._seeds = nodes
         return True
 

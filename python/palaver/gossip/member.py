@@ -32,42 +32,42 @@ from palaver.settings.cluster_rules import parse_advertised
 from palaver.settings.groups import ClusterSettings
 
 LogEntry = tuple[int, str, str, dict[str, Any]]
-"""Log level, event kind, message, and fields."""
+"""Entry for the log and the event journal: log level, event kind, message, and structured fields."""
 
 _PROBLEM_STATUSES = frozenset({"unreachable", "dead", "banned"})
 
 
 def log_entries(event: cluster_events.Event) -> Iterator[LogEntry]:
-    """Yield a log message for each change in an event. Broadcasts are not logged; they only concern their listeners."""
+    """Yield the log entries for a cluster event, one for each changed member. Broadcasts and link offers are not logged."""
     match event:
         case cluster_events.ViewChanged(changes=changes):
             for change in changes:
-                yield from _change(change)
+                yield from _change_entries(change)
         case cluster_events.Suspected(node_id=node, suspect=suspect):
-            words = "this node misses a member's answers" if suspect else "a member answers this node again"
-            yield logging.DEBUG, "suspected" if suspect else "trusted", words, {"member": node}
+            message = "a member does not answer this node" if suspect else "a member answers this node again"
+            yield logging.DEBUG, "suspected" if suspect else "trusted", message, {"member": node}
         case cluster_events.BroadcastsLost(count=count):
-            words = "broadcasts were lost: the loop was too slow"
-            yield logging.WARNING, "broadcastsLost", words, {"count": count}
+            message = "broadcasts were lost, because the event loop was too slow"
+            yield logging.WARNING, "broadcastsLost", message, {"count": count}
         case cluster_events.PartitionSuspected(unreachable=unreachable, members=members):
-            words = "a partition is suspected: nobody is declared dead"
-            facts = {"unreachable": unreachable, "members": members}
-            yield logging.WARNING, "partitionSuspected", words, facts
+            message = "a partition is suspected: no member is declared dead"
+            fields = {"unreachable": unreachable, "members": members}
+            yield logging.WARNING, "partitionSuspected", message, fields
         case cluster_events.PartitionEnded():
             yield logging.INFO, "partitionEnded", "the partition has ended", {}
         case cluster_events.Paused(seconds=seconds):
-            yield logging.WARNING, "paused", "the process stood still", {"seconds": round(seconds, 3)}
+            yield logging.WARNING, "paused", "the process has stalled", {"seconds": round(seconds, 3)}
         case cluster_events.Blocked(seconds=seconds):
-            yield logging.WARNING, "blocked", "the loop does not come by", {"seconds": round(seconds, 3)}
+            yield logging.WARNING, "blocked", "the event loop is blocked", {"seconds": round(seconds, 3)}
         case cluster_events.Unblocked(seconds=seconds):
-            yield logging.INFO, "unblocked", "the loop comes by again", {"seconds": round(seconds, 3)}
+            yield logging.INFO, "unblocked", "the event loop runs again", {"seconds": round(seconds, 3)}
         case cluster_events.Equivocation(node_id=node):
-            words = "a member has signed two records for one moment"
-            yield logging.ERROR, "equivocation", words, {"member": node}
+            message = "a member has signed two conflicting records"
+            yield logging.ERROR, "equivocation", message, {"member": node}
         case cluster_events.IdentityConflict():
             yield logging.ERROR, "identityConflict", "another process uses this node's key", {}
         case cluster_events.Refused(node_id=node, why=why):
-            yield logging.WARNING, "refused", "a node was not let in", {"member": node, "why": why}
+            yield logging.WARNING, "refused", "a node was refused admission", {"member": node, "why": why}
         case cluster_events.Joined():
             yield logging.INFO, "joined", "found the cluster", {}
         case cluster_events.Alone():
@@ -75,28 +75,33 @@ def log_entries(event: cluster_events.Event) -> Iterator[LogEntry]:
         case cluster_events.LogFailed(why=why):
             yield logging.ERROR, "logFailed", "the membership cannot be written to the disk", {"why": why}
         case cluster_events.Stopped(why="banned"):
-            words = "an authority has banned this node: it needs a new key to be a member"
-            yield logging.ERROR, "stopped", words, {"acknowledged": 0, "why": "banned"}
+            message = "an authority has banned this node: it needs a new key to be a member"
+            yield logging.ERROR, "stopped", message, {"acknowledged": 0, "why": "banned"}
         case cluster_events.Stopped(acknowledged=acknowledged, why=why):
-            yield logging.INFO, "stopped", "out of the cluster", {"acknowledged": acknowledged, "why": why}
+            yield (
+                logging.INFO,
+                "stopped",
+                "this node is no longer a member of the cluster",
+                {"acknowledged": acknowledged, "why": why},
+            )
         case cluster_events.BroadcastReceived() | cluster_events.LinkOffered():
             return
 
 
-def _change(change: cluster_events.MemberChange) -> Iterator[LogEntry]:
-    facts = {
+def _change_entries(change: cluster_events.MemberChange) -> Iterator[LogEntry]:
+    fields = {
         "member": change.node_id,
         "before": change.before,
         "after": change.after,
         "incarnation": change.incarnation,
     }
     if change.before == change.after:
-        yield logging.DEBUG, "updated", "a member has changed its record", facts
+        yield logging.DEBUG, "updated", "a member has changed its record", fields
     elif change.after is None:
-        yield logging.DEBUG, "forgotten", "a member was forgotten", facts
+        yield logging.DEBUG, "forgotten", "a member was forgotten", fields
     else:
         level = logging.WARNING if change.after in _PROBLEM_STATUSES else logging.INFO
-        yield level, change.after, f"a member is {change.after}", facts
+        yield level, change.after, f"a member is {change.after}", fields
 
 
 log = logging.getLogger(__name__)
@@ -105,10 +110,10 @@ HEARTBEAT_SECONDS: Final = 1.0
 MAX_SEED_LOOKUP_SECONDS: Final = 2.0
 """Time that a start waits for the addresses of seeds, in seconds. Without a name server, each name takes ten seconds or more."""
 TICKET_DELAY_SECONDS: Final = 5.0
-"""Delay between a new key of the authority and the use of a new ticket, in seconds. Until all members know the key, some would
-reject the node's record. Gossip is unordered, and a broadcast takes about a second."""
+"""Delay before a renewed ticket is announced, in seconds. Members would reject the ticket until they know its signing key,
+whose broadcast takes about a second."""
 MEMBERS_PER_SECOND: Final = 1_000
-"""Number of members checked per second. Checking one takes about 1 µs, so larger clusters are checked less often."""
+"""Maximum rate at which the members' heartbeat times are copied to the metrics tracker. One takes about 1 µs."""
 
 Broadcast = Callable[[str, bytes], None]
 Watcher = Callable[[cluster_events.Event], None]
@@ -125,7 +130,7 @@ class Vitals(Struct, frozen=True):
 
 
 class ClusterMember:
-    """Membership of one node. Call `start` first, and `close` at the end, which also announces the departure."""
+    """Membership of this node in a gossip cluster. Call `start` first, and `close` at the end, which announces the departure."""
 
     def __init__(
         self,
@@ -185,31 +190,31 @@ class ClusterMember:
         """Bind the port, load the stored state, and contact the seeds. Raises StartError and stops everything if this fails."""
         if self._running:
             raise StartError("this node has been started, and is in its cluster")
-        looking = asyncio.create_task(self._seeds(), name="cluster seeds")
-        await asyncio.wait({looking}, timeout=MAX_SEED_LOOKUP_SECONDS)
+        lookup = asyncio.create_task(self._resolve_seeds(), name="cluster seeds")
+        await asyncio.wait({lookup}, timeout=MAX_SEED_LOOKUP_SECONDS)
         bind = format_address((self.settings.host, self.settings.port))
         try:
             await asyncio.to_thread(self._start, bind)
         except (OSError, CoreError) as error:
-            looking.cancel()
+            lookup.cancel()
             await asyncio.to_thread(self.driver.close)
             raise StartError(self._explain_start_error(error)) from error
         self._running = True
-        if looking.done():
-            self._set_seeds(looking.result())
+        if lookup.done():
+            self._set_seeds(lookup.result())
         loop = asyncio.get_running_loop()
         self._event_descriptor = self.driver.fd
         loop.add_reader(self._event_descriptor, self._handle_events)
         self._send_heartbeat()
         self._tasks = [
             asyncio.create_task(self._send_heartbeats(), name="cluster heartbeat"),
-            asyncio.create_task(self._look_up_seeds(looking), name="cluster seeds"),
+            asyncio.create_task(self._look_up_seeds(lookup), name="cluster seeds"),
         ]
         log.info(
             "in the cluster",
             extra={"cluster": self.keeper.cluster, "nodeId": self.node_id, "gossip": self.driver.address},
         )
-        if self.bootstrap.entries and not (looking.done() and looking.result()):
+        if self.bootstrap.entries and not (lookup.done() and lookup.result()):
             # The engine has no address to try, so it reports no problem.
             log.warning("no seed address can be resolved; the node is alone and keeps trying")
 
@@ -224,13 +229,13 @@ class ClusterMember:
         return f"this node cannot join its cluster: {error}"
 
     def _start(self, bind: str) -> None:
-        self.driver.start(bind, advertise=self._advertise(), seeds=[])
+        self.driver.start(bind, advertise=self._advertised_address(), seeds=[])
 
-    def _advertise(self) -> str | None:
-        found = parse_advertised(self.settings.advertise) if self.settings.advertise else None
-        if found is None:
+    def _advertised_address(self) -> str | None:
+        address = parse_advertised(self.settings.advertise) if self.settings.advertise else None
+        if address is None:
             return None
-        host, port = found
+        host, port = address
         return format_address((host, self.settings.port if port is None else port))
 
     @property
@@ -245,7 +250,7 @@ class ClusterMember:
 
     @property
     def may_know_others(self) -> bool:
-        """Whether seeds are configured, even if none has answered yet."""
+        """Whether seeds are configured, so that the list of members is incomplete until one answers."""
         return bool(self.bootstrap.entries)
 
     @property
@@ -255,23 +260,23 @@ class ClusterMember:
 
     def members(self) -> list[cluster_events.Member]:
         """Return all members as seen by this node, including itself, or an empty list after it has left."""
-        found: list[cluster_events.Member] = self._query_driver(self.driver.members, [])
-        return [self._with_link_status(each) for each in found]
+        members: list[cluster_events.Member] = self._query_driver(self.driver.members, [])
+        return [self._with_link_status(member) for member in members]
 
     def member(self, node: str) -> cluster_events.Member | None:
-        found = self._query_driver(lambda: self.driver.member(node), None)
-        return None if found is None else self._with_link_status(found)
+        member = self._query_driver(lambda: self.driver.member(node), None)
+        return None if member is None else self._with_link_status(member)
 
     def reachability(self) -> cluster_events.Reachability | None:
         """Return which members this node reaches, or None after it has left."""
-        found = self._query_driver(self.driver.reachability, None)
-        if found is None:
+        reachability = self._query_driver(self.driver.reachability, None)
+        if reachability is None:
             return None
-        lost = {node for node in found.suspected if not self.has_link(node)}
+        lost = {node for node in reachability.suspected if not self.has_link(node)}
         return replace(
-            found,
-            suspected=tuple(node for node in found.suspected if node not in lost),
-            unreachable=tuple(sorted({*found.unreachable, *lost})),
+            reachability,
+            suspected=tuple(node for node in reachability.suspected if node not in lost),
+            unreachable=tuple(sorted({*reachability.unreachable, *lost})),
         )
 
     def _with_link_status(self, member: cluster_events.Member) -> cluster_events.Member:
@@ -282,23 +287,23 @@ class ClusterMember:
         is_lost = member.status == "alive" and member.suspected and not self.has_link(member.node_id)
         return replace(member, status="unreachable") if is_lost else member
 
-    def _query_driver(self, question: Callable[[], T], otherwise: T) -> T:
-        """Return the driver's answer, or `otherwise` if this node is not a member."""
+    def _query_driver(self, query: Callable[[], T], default: T) -> T:
+        """Return the result of a call to the native driver, or `default` if this node is not a member."""
         if self.is_member:
             # The driver has stopped itself, and its event has not been processed yet.
             with suppress(StoppedError):
-                return question()
-        return otherwise
+                return query()
+        return default
 
     def why_alone(self) -> str | None:
-        """Return a short reason if the node is banned or cannot reach the rest of its cluster. It serves clients nevertheless."""
+        """Return why the node is isolated (banned, or no member has answered), or None. The node serves clients in any case."""
         if self.is_banned:
             return "banned from its cluster"
-        reach = self.reachability()
-        if reach is not None and self.bootstrap.entries and reach.seeds != "joined":
+        reachability = self.reachability()
+        if reachability is not None and self.bootstrap.entries and reachability.seeds != "joined":
             return "alone, trying seeds"
         if self._is_unanswered and any(
-            each.node_id != self.node_id and each.status != "left" for each in self.members()
+            member.node_id != self.node_id and member.status != "left" for member in self.members()
         ):
             return "alone, trying earlier members"
         return None
@@ -306,11 +311,11 @@ class ClusterMember:
     def on_broadcast(self, listener: Broadcast) -> None:
         """Call `listener(origin, payload)` for each broadcast, except notices of authorities."""
 
-        def hear(event: cluster_events.Event) -> None:
+        def watch(event: cluster_events.Event) -> None:
             if isinstance(event, cluster_events.BroadcastReceived) and not is_notice(event.payload):
                 listener(event.origin, event.payload)
 
-        self.on_event(hear)
+        self.on_event(watch)
 
     def on_event(self, watcher: Watcher) -> None:
         """Call the watcher for every event of the driver, after this node has processed the event."""
@@ -394,9 +399,9 @@ class ClusterMember:
                 self.is_banned = why == "banned"
                 self._left = True
                 self._stop_tasks()
-        for level, kind, sentence, facts in log_entries(event):
-            self.journal.add(time.time(), kind, facts)
-            log.log(level, sentence, extra=facts)
+        for level, kind, message, fields in log_entries(event):
+            self.journal.add(time.time(), kind, fields)
+            log.log(level, message, extra=fields)
 
     def _handle_notice(self, origin: str, payload: bytes) -> None:
         try:
@@ -423,9 +428,9 @@ class ClusterMember:
             if self._ticket_timer is not None:
                 self._ticket_timer.cancel()
             self._ticket_timer = loop.call_at(self._ticket_due, self._announce_ticket)
-        for changed in changes:
-            self.journal.add(time.time(), "credentials", {"what": changed})
-            log.info("credentials changed", extra={"what": changed})
+        for change in changes:
+            self.journal.add(time.time(), "credentials", {"what": change})
+            log.info("credentials changed", extra={"what": change})
 
     # --- to the driver ---
 
@@ -451,9 +456,9 @@ class ClusterMember:
             return
         members = self.members()
         self._next_member_check = now + len(members) / MEMBERS_PER_SECOND
-        heard = self.tracker.heartbeat_times
+        heartbeat_times = self.tracker.heartbeat_times
         for member in members:
-            if member.node_id != self.node_id and member.last_heartbeat > heard.get(member.node_id, 0.0):
+            if member.node_id != self.node_id and member.last_heartbeat > heartbeat_times.get(member.node_id, 0.0):
                 self.tracker.record_heartbeat(member.node_id, member.last_heartbeat)
                 self.tracker.record_gossip(member.node_id)
 
@@ -461,20 +466,22 @@ class ClusterMember:
         vitals = self._vitals()
         self.driver.set_vitals(load=min(max(vitals.load, 0), 1_000), sessions=vitals.sessions, draining=vitals.draining)
 
-    async def _look_up_seeds(self, looking: Awaitable[Sequence[Address]]) -> None:
+    async def _look_up_seeds(self, lookup: Awaitable[Sequence[Address]]) -> None:
         """Resolve the seeds repeatedly, because names and files can change."""
         while True:
-            seeds = await looking
+            seeds = await lookup
             if self._set_seeds(seeds):
-                log.info("other seeds", extra={"seeds": [format_address(seed) for seed in seeds]})
+                log.info(
+                    "the addresses of the seeds have changed", extra={"seeds": [format_address(seed) for seed in seeds]}
+                )
             await asyncio.sleep(self.settings.seed_seconds)
-            looking = self._seeds()
+            lookup = self._resolve_seeds()
 
-    async def _seeds(self) -> Sequence[Address]:
-        found = await asyncio.to_thread(self.bootstrap.get_seed_nodes)
+    async def _resolve_seeds(self) -> Sequence[Address]:
+        seeds = await asyncio.to_thread(self.bootstrap.get_seed_nodes)
         for problem in self.bootstrap.problems:
             log.warning(problem)
-        return found
+        return seeds
 
     def _set_seeds(self, seeds: Sequence[Address]) -> bool:
         """Replace the seeds, except this node itself. Return whether they have changed."""

@@ -28,7 +28,7 @@ class MemoryNetwork:
 
 
 class MemoryTransport:
-    """Transport (palaver.gossip.transport) over a MemoryNetwork."""
+    """Datagram transport of one node over a MemoryNetwork."""
 
     def __init__(self, node_id: str, address: tuple[str, int], inbox: Inbox, network: MemoryNetwork) -> None:
         self._node_id = node_id

@@ -33,11 +33,13 @@ class AuthoritySet(Struct, frozen=True, array_like=True, tag="authorities"):
 
 
 class TicketRenewal(Struct, frozen=True, array_like=True, tag="ticket"):
+    """New admission ticket for the node with this public key."""
+
     public_key: bytes
     ticket: bytes
 
 
-class _Signed(Struct, frozen=True, array_like=True):
+class _SignedNotice(Struct, frozen=True, array_like=True):
     body: bytes
     signer: bytes
     signature: bytes
@@ -50,7 +52,7 @@ def sign_notice(notice: Notice, authority: KeyManager, cluster: str) -> bytes:
     """Return the signed notice as the payload of a broadcast."""
     body = msgspec.msgpack.encode(notice)
     signature = authority.sign(_signed_bytes(cluster, body))
-    return NOTICE_PREFIX + msgspec.msgpack.encode(_Signed(body, authority.public_key, signature))
+    return NOTICE_PREFIX + msgspec.msgpack.encode(_SignedNotice(body, authority.public_key, signature))
 
 
 def is_notice(payload: bytes) -> bool:
@@ -60,13 +62,13 @@ def is_notice(payload: bytes) -> bool:
 def read_notice(payload: bytes, authorities: Collection[bytes], cluster: str) -> Notice:
     """Return the content of a notice that one of `authorities` has signed. Raises NoticeError."""
     try:
-        signed = msgspec.msgpack.decode(payload.removeprefix(NOTICE_PREFIX), type=_Signed)
+        signed = msgspec.msgpack.decode(payload.removeprefix(NOTICE_PREFIX), type=_SignedNotice)
         if signed.signer not in authorities:
-            raise NoticeError("the notice is signed by nobody whose word counts here")
+            raise NoticeError("the notice is not signed by a known authority")
         if not KeyManager(bytes(32)).verify_signature(
             _signed_bytes(cluster, signed.body), signed.signature, signed.signer
         ):
-            raise NoticeError("the signature of the notice is false")
+            raise NoticeError("the signature of the notice is invalid")
         notice: Notice = msgspec.msgpack.decode(signed.body, type=Notice)
     except msgspec.MsgspecError:
         raise NoticeError("the notice is damaged") from None

@@ -26,8 +26,7 @@ class Transport(Protocol):
     """Datagram transport between this node and the peers that were added with `add_peer`."""
 
     @property
-    def node_id(self) -> str:
-        """Id of this node."""
+    def node_id(self) -> str: ...
 
     def add_peer(self, node_id: str, address: tuple[str, int]) -> None:
         """Add a peer, or change its address."""
@@ -50,40 +49,40 @@ class Inbox:
 
     def __init__(self, bound: int = MAX_QUEUED_PAYLOADS) -> None:
         self._bound = bound
-        self._waiting: dict[str, deque[bytes]] = {}
+        self._queues: dict[str, deque[bytes]] = {}
         self._arrived: dict[str, asyncio.Event] = {}
         self._closed = False
         self._addresses: dict[str, tuple[str, int]] = {}
-        self._names: dict[tuple[str, int], str] = {}
+        self._node_ids: dict[tuple[str, int], str] = {}
         self.unknown_senders = 0
         """Number of payloads from unknown senders, which were dropped."""
         self.dropped = 0
         """Number of payloads that were dropped because a queue was full."""
 
     def add(self, node_id: str, address: tuple[str, int]) -> None:
-        if (known := self._names.get(address, node_id)) != node_id:
-            raise TransportError(f"{address} is the address of {known!r}")
-        if (before := self._addresses.get(node_id)) is not None:
-            del self._names[before]
-        self._addresses[node_id], self._names[address] = address, node_id
-        if node_id not in self._waiting:
-            self._waiting[node_id] = deque()
+        if (other := self._node_ids.get(address, node_id)) != node_id:
+            raise TransportError(f"{address} is the address of {other!r}")
+        if (old_address := self._addresses.get(node_id)) is not None:
+            del self._node_ids[old_address]
+        self._addresses[node_id], self._node_ids[address] = address, node_id
+        if node_id not in self._queues:
+            self._queues[node_id] = deque()
             self._arrived[node_id] = asyncio.Event()
 
     def remove(self, node_id: str) -> None:
         if (address := self._addresses.pop(node_id, None)) is not None:
-            del self._names[address]
-        self._waiting.pop(node_id, None)
+            del self._node_ids[address]
+        self._queues.pop(node_id, None)
         if (arrived := self._arrived.pop(node_id, None)) is not None:
             arrived.set()
 
     def put(self, source: tuple[str, int], payload: bytes) -> str | None:
         """Queue a payload from a known node and return its id. Return None for an unknown sender or a closed transport."""
-        node_id = self._names.get(source)
+        node_id = self._node_ids.get(source)
         if self._closed or node_id is None:
             self.unknown_senders += node_id is None
             return None
-        queue = self._waiting[node_id]
+        queue = self._queues[node_id]
         if len(queue) >= self._bound:
             queue.popleft()
             self.dropped += 1
@@ -94,7 +93,7 @@ class Inbox:
     async def get(self, node_id: str) -> bytes:
         while True:
             self._check(node_id)
-            queue, arrived = self._waiting[node_id], self._arrived[node_id]
+            queue, arrived = self._queues[node_id], self._arrived[node_id]
             if queue:
                 return queue.popleft()
             arrived.clear()
@@ -110,8 +109,8 @@ class Inbox:
     def _check(self, node_id: str) -> None:
         if self._closed:
             raise TransportError("the transport is closed")
-        if node_id not in self._waiting:
-            raise TransportError(f"{node_id!r} is no peer: add_peer makes it one")
+        if node_id not in self._queues:
+            raise TransportError(f"{node_id!r} is not a peer: call add_peer first")
 
     def close(self) -> None:
         self._closed = True

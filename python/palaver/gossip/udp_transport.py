@@ -35,7 +35,7 @@ class UdpTransport:
         self._socket = socket
         self._address: tuple[str, int] = socket.getsockname()[:2]
         self._sources: dict[str, tuple[int, int, bytes]] = {}
-        """Control message with the local address to send from, by peer."""
+        """Control message that selects the local source address for datagrams to a peer, by the peer's node id."""
         self._loop = asyncio.get_running_loop()
         self._loop.add_reader(socket, self._read)
 
@@ -46,8 +46,8 @@ class UdpTransport:
         socket = None
         try:
             # getaddrinfo would reduce a port of more than 16 bits modulo 65,536, so the port is passed to `bind` directly.
-            found = await loop.getaddrinfo(host, None, type=SOCK_DGRAM)
-            family, kind, protocol, _, (ip, _, *rest) = found[0]
+            addresses = await loop.getaddrinfo(host, None, type=SOCK_DGRAM)
+            family, kind, protocol, _, (ip, _, *rest) = addresses[0]
             address = ip, port, *rest
             socket = sockets.socket(family, kind, protocol)
             socket.setblocking(False)
@@ -58,8 +58,8 @@ class UdpTransport:
         except (OSError, OverflowError, ValueError) as error:  # also raised for invalid ports and host names
             if socket is not None:
                 socket.close()
-            taken = getattr(error, "errno", None) == errno.EADDRINUSE
-            reason = "it is taken" if taken else getattr(error, "strerror", None) or error
+            is_in_use = getattr(error, "errno", None) == errno.EADDRINUSE
+            reason = "it is in use" if is_in_use else getattr(error, "strerror", None) or error
             raise TransportError(f"{host} port {port} cannot be bound: {reason}") from error
         return cls(node_id, Inbox(), socket)
 
@@ -81,7 +81,7 @@ class UdpTransport:
             check_address(address)
         except ValueError as error:
             raise TransportError(str(error)) from None
-        address = _as_sender(address[0]), address[1]
+        address = _canonical_host(address[0]), address[1]
         if self.address[0] == "::" and ":" not in address[0]:
             # This is the form in which a dual-stack socket reports IPv4 senders.
             address = f"::ffff:{address[0]}", address[1]
@@ -122,18 +122,18 @@ class UdpTransport:
                 continue
             peer = self.inbox.put(sender[:2], data) if len(data) <= MAX_PAYLOAD_BYTES else None
             if peer is not None and control:
-                self._sources[peer] = _source(*control[0])
+                self._sources[peer] = _reply_control_message(*control[0])
 
 
-def _source(level: int, kind: int, info: bytes) -> tuple[int, int, bytes]:
-    """Return the control message for a reply, given that of the received datagram. The reply may leave through any interface."""
+def _reply_control_message(level: int, kind: int, info: bytes) -> tuple[int, int, bytes]:
+    """Return the control message that sends a reply from the address at which a datagram arrived, through any interface."""
     no_interface = bytes(4)
     if level == IPPROTO_IPV6:
         return level, kind, info[:16] + no_interface
     return level, kind, no_interface + info[4:8] + bytes(4)
 
 
-def _as_sender(host: str) -> str:
+def _canonical_host(host: str) -> str:
     """Return an IP address in the form in which the socket reports senders."""
     if "%" in host:  # link-local address with its interface
         return host

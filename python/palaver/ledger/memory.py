@@ -18,14 +18,14 @@ class MemoryLedger:
         return list(self._rulings.values())
 
     def record(self, rulings: Sequence[BanRecord]) -> None:
-        for each in rulings:
-            self._lifted.pop(each.id, None)
-            self._rulings[each.id] = each
+        for ruling in rulings:
+            self._lifted.pop(ruling.id, None)
+            self._rulings[ruling.id] = ruling
 
     def lift(self, rulings: Sequence[BanRecord]) -> None:
-        for each in rulings:
-            self._rulings.pop(each.id, None)
-            self._lifted[each.id] = each
+        for ruling in rulings:
+            self._rulings.pop(ruling.id, None)
+            self._lifted[ruling.id] = ruling
 
     def lifted(self) -> Iterable[BanRecord]:
         return list(self._lifted.values())
@@ -35,9 +35,9 @@ class MemoryLedger:
         self._lifted.pop(id, None)
 
     def purge(self, now: float) -> None:
-        for kept in (self._rulings, self._lifted):
-            for id in [id for id, each in kept.items() if each.has_expired(now)]:
-                del kept[id]
+        for table in (self._rulings, self._lifted):
+            for id in [id for id, ruling in table.items() if ruling.has_expired(now)]:
+                del table[id]
 
     def read_changes(self) -> Mapping[str, BanRecord | None]:
         return {}
@@ -59,12 +59,12 @@ class MemoryEntries:
         return list(self._entries.values())
 
     def record(self, entries: Sequence[Entry]) -> None:
-        for each in entries:
-            self._entries[each.kind, each.id] = each
+        for entry in entries:
+            self._entries[entry.kind, entry.id] = entry
 
     def erase(self, entries: Sequence[Entry]) -> None:
-        for each in entries:
-            self._entries.pop((each.kind, each.id), None)
+        for entry in entries:
+            self._entries.pop((entry.kind, entry.id), None)
 
     def read_changes(self) -> Sequence[Entry]:
         return ()

@@ -36,9 +36,9 @@ PROBE_SECONDS: Final = 1.0
 VERSION: Final = 2
 """Version of the file format (PRAGMA user_version). 2 added the table "changes", 1 a checksum for each ruling."""
 CHANGES_KEPT: Final = 10_000
-"""Number of changes that are kept. A process that has missed more reads all rulings again."""
+"""Number of rows kept in the table "changes". A worker that has missed more changes reads all bans and revocations again."""
 TABLES: Final = ("rulings", "lifted")
-"""Tables of active and of lifted rulings. Each id is in one of them."""
+"""Tables of active and of lifted bans and revocations. Each id is in only one of the two."""
 _SELECT_FROM_BOTH: Final = " UNION ALL ".join(
     f"SELECT id, until, body, checksum FROM {table} WHERE id = ?" for table in TABLES
 )
@@ -47,10 +47,10 @@ _decode_entry = msgspec.msgpack.Decoder(Entry).decode
 
 
 class LedgerFile:
-    """Database file with mode 0600.
+    """SQLite file (WAL, synchronous=FULL, mode 0600) that a node's workers share, with tracking of disk errors.
 
-    Read within `reading()`, write within `writing()`, and call `close` at the end. PRAGMA data_version shows in 2 µs
-    whether other processes have written.
+    Read within `reading()`, write within `writing()`, and call `close` at the end. PRAGMA data_version shows in 2 µs whether
+    other processes have written.
     """
 
     def __init__(self, path: Path) -> None:
@@ -101,9 +101,9 @@ class LedgerFile:
         (version,) = self._database.execute("PRAGMA data_version").fetchone()
         return int(version)
 
-    def damage_error(self, why: str) -> StartError:
+    def damage_error(self, reason: str) -> StartError:
         return StartError(
-            f"the bans and revocations in {self._path} are damaged: {why}; restore the file, or move it away to "
+            f"the bans and revocations in {self._path} are damaged: {reason}; restore the file, or move it away to "
             "start without bans"
         )
 
@@ -117,14 +117,14 @@ class LedgerFile:
         """Return why nothing can be stored, or None. After an error, checks the disk again, at most once per PROBE_SECONDS."""
         if self._last_error is not None and time.monotonic() >= self._next_probe:
             self._next_probe = time.monotonic() + PROBE_SECONDS
-            self._wait_for_others(0.0)  # waiting would block the event loop
+            self._set_busy_timeout(0.0)  # waiting would block the event loop
             with contextlib.suppress(OSError), self.writing() as database:
                 (version,) = database.execute("PRAGMA user_version").fetchone()
                 database.execute(f"PRAGMA user_version = {version}")
-            self._wait_for_others(LOCKED_SECONDS)
+            self._set_busy_timeout(LOCKED_SECONDS)
         return self._last_error
 
-    def _wait_for_others(self, seconds: float) -> None:
+    def _set_busy_timeout(self, seconds: float) -> None:
         self._database.execute(f"PRAGMA busy_timeout = {round(seconds * 1000)}")
 
     def close(self) -> None:
@@ -132,7 +132,7 @@ class LedgerFile:
 
 
 class SqliteLedger:
-    """Ledger of one node and its workers, in a file with mode 0600. Call `close` at the end."""
+    """Persistent store of bans and revocations (rulings), which a node's workers share. Call `close` at the end."""
 
     def __init__(self, path: Path) -> None:
         """Open or create the file.
@@ -142,13 +142,13 @@ class SqliteLedger:
         """
         self._file = LedgerFile(path)
         self._database = self._file.database
-        self._seen = self._data_version = 0
+        self._last_read = self._data_version = 0
         with self._file.reading():
-            self._prepare()
+            self._create_tables()
             self.entries = SqliteEntries(self._file)
-            """Prepared rooms and invitations."""
+            """Store of prepared rooms and invitations, in the same file."""
 
-    def _prepare(self) -> None:
+    def _create_tables(self) -> None:
         database = self._database
         database.execute("CREATE TABLE IF NOT EXISTS rulings (id TEXT PRIMARY KEY, until REAL, body BLOB NOT NULL)")
         database.execute("CREATE INDEX IF NOT EXISTS rulings_until ON rulings (until)")
@@ -158,7 +158,7 @@ class SqliteLedger:
             if "checksum" not in columns:
                 database.execute("ALTER TABLE rulings ADD COLUMN checksum INTEGER")
         elif version not in (1, VERSION):
-            raise self._file.damage_error(f"it says that it is of version {version}")
+            raise self._file.damage_error(f"the file has the unknown version {version}")
         database.execute(
             "CREATE TABLE IF NOT EXISTS changes (number INTEGER PRIMARY KEY AUTOINCREMENT, id TEXT NOT NULL)"
         )
@@ -184,20 +184,20 @@ class SqliteLedger:
 
     def _load(self, table: str) -> list[BanRecord]:
         now = time.time()
-        kept: list[BanRecord] = []
-        over: list[BanRecord] = []
+        active: list[BanRecord] = []
+        expired: list[BanRecord] = []
         database = self._database
         with self._file.reading():
             if table == "rulings":  # must come first, so that no concurrent change is missed
                 self._data_version = self._file.data_version
-                (self._seen,) = database.execute("SELECT coalesce(max(number), 0) FROM changes").fetchone()
+                (self._last_read,) = database.execute("SELECT coalesce(max(number), 0) FROM changes").fetchone()
             for row in database.execute(f"SELECT id, until, body, checksum FROM {table}").fetchall():
                 ruling = self._read(*row)
-                (over if ruling.has_expired(now) else kept).append(ruling)
+                (expired if ruling.has_expired(now) else active).append(ruling)
             with database:
                 database.execute("BEGIN")  # one transaction, to wait for the disk only once
-                database.executemany(f"DELETE FROM {table} WHERE id = ?", [(each.id,) for each in over])
-        return kept
+                database.executemany(f"DELETE FROM {table} WHERE id = ?", [(ruling.id,) for ruling in expired])
+        return active
 
     def record(self, rulings: Sequence[BanRecord]) -> None:
         self._move(rulings, "lifted", "rulings")
@@ -205,14 +205,14 @@ class SqliteLedger:
     def lift(self, rulings: Sequence[BanRecord]) -> None:
         self._move(rulings, "rulings", "lifted")
 
-    def _move(self, rulings: Sequence[BanRecord], out_of: str, into: str) -> None:
+    def _move(self, rulings: Sequence[BanRecord], source: str, target: str) -> None:
         rows = []
-        for each in rulings:
-            body = msgspec.json.encode(each)
-            rows.append((each.id, each.until, body, _checksum(each.id, each.until, body)))
+        for ruling in rulings:
+            body = msgspec.json.encode(ruling)
+            rows.append((ruling.id, ruling.until, body, _checksum(ruling.id, ruling.until, body)))
         self._transaction(
-            (f"DELETE FROM {out_of} WHERE id = ?", [(each.id,) for each in rulings]),
-            (f"INSERT OR REPLACE INTO {into} (id, until, body, checksum) VALUES (?, ?, ?, ?)", rows),
+            (f"DELETE FROM {source} WHERE id = ?", [(ruling.id,) for ruling in rulings]),
+            (f"INSERT OR REPLACE INTO {target} (id, until, body, checksum) VALUES (?, ?, ?, ?)", rows),
         )
 
     def erase(self, id: str) -> None:
@@ -237,20 +237,20 @@ class SqliteLedger:
             if version == self._data_version:  # no other process has written
                 return {}
             changes = database.execute(
-                "SELECT number, id FROM changes WHERE number > ? ORDER BY number", (self._seen,)
+                "SELECT number, id FROM changes WHERE number > ? ORDER BY number", (self._last_read,)
             ).fetchall()
-            if changes and changes[0][0] > self._seen + 1:
+            if changes and changes[0][0] > self._last_read + 1:
                 return None
-            found: dict[str, BanRecord | None] = {}
+            changed: dict[str, BanRecord | None] = {}
             for _, id in changes:
                 row = database.execute(_SELECT_FROM_BOTH, (id, id)).fetchone()
-                found[id] = None if row is None else self._read(*row)
+                changed[id] = None if row is None else self._read(*row)
         except (sqlite3.Error, msgspec.DecodeError, UnicodeDecodeError, StartError) as error:
             self._file.record_error(error)
             return {}
         self._data_version = version
-        self._seen = changes[-1][0] if changes else self._seen
-        return found
+        self._last_read = changes[-1][0] if changes else self._last_read
+        return changed
 
     def _read(self, id: str, until: float | None, body: bytes, checksum: int | None) -> BanRecord:
         """Decode a ruling. Raises StartError if the checksum is wrong."""
@@ -272,12 +272,15 @@ def _checksum(id: str, until: float | None, body: bytes) -> int:
 
 
 class SqliteEntries:
-    """Table of entries that all workers of a node share. Each write assigns a greater number, by which other workers find it."""
+    """Persistent store of prepared rooms and invitations.
+
+    Rows are numbered in order of writing, so that workers find new ones.
+    """
 
     def __init__(self, file: LedgerFile) -> None:
         """Create the table if necessary. Must be called within `file.reading()`."""
         self._file = file
-        self._seen = self._data_version = 0
+        self._last_read = self._data_version = 0
         file.database.execute(
             "CREATE TABLE IF NOT EXISTS entries (number INTEGER PRIMARY KEY AUTOINCREMENT, "
             "kind TEXT NOT NULL, id TEXT NOT NULL, record BLOB NOT NULL, checksum INTEGER NOT NULL, UNIQUE (kind, id))"
@@ -286,23 +289,25 @@ class SqliteEntries:
     def load(self) -> Sequence[Entry]:
         with self._file.reading():
             self._data_version = self._file.data_version  # must come first, so that no concurrent change is missed
-            self._seen = 0
+            self._last_read = 0
             return self._read_new()
 
     def record(self, entries: Sequence[Entry]) -> None:
         with self._file.writing() as database:
-            for each in entries:
-                key = each.kind, each.id
+            for entry in entries:
+                key = entry.kind, entry.id
                 row = database.execute("SELECT record, checksum FROM entries WHERE kind = ? AND id = ?", key).fetchone()
-                if row is None or self._read(*row).stamp < each.stamp:  # another worker may have stored a newer version
-                    record = msgspec.msgpack.encode(each)
+                if (
+                    row is None or self._read(*row).stamp < entry.stamp
+                ):  # another worker may have stored a newer version
+                    record = msgspec.msgpack.encode(entry)
                     database.execute(
                         "INSERT OR REPLACE INTO entries (kind, id, record, checksum) VALUES (?, ?, ?, ?)",
                         (*key, record, zlib.crc32(record)),
                     )
 
     def erase(self, entries: Sequence[Entry]) -> None:
-        keys = [(each.kind, each.id) for each in entries]
+        keys = [(entry.kind, entry.id) for entry in entries]
         with self._file.writing() as database:
             database.executemany("DELETE FROM entries WHERE kind = ? AND id = ?", keys)
 
@@ -311,19 +316,19 @@ class SqliteEntries:
             version = self._file.data_version
             if version == self._data_version:  # no other process has written
                 return ()
-            news = self._read_new()
+            entries = self._read_new()
         except (sqlite3.Error, msgspec.DecodeError, StartError) as error:
             self._file.record_error(error)
             return ()
         self._data_version = version
-        return news
+        return entries
 
     def _read_new(self) -> list[Entry]:
         rows = self._file.database.execute(
-            "SELECT record, checksum, number FROM entries WHERE number > ? ORDER BY number", (self._seen,)
+            "SELECT record, checksum, number FROM entries WHERE number > ? ORDER BY number", (self._last_read,)
         ).fetchall()
         entries = [self._read(record, checksum) for record, checksum, _ in rows]
-        self._seen = rows[-1][2] if rows else self._seen
+        self._last_read = rows[-1][2] if rows else self._last_read
         return entries
 
     def _read(self, record: bytes, checksum: int) -> Entry:

@@ -30,17 +30,22 @@ T = TypeVar("T")
 
 
 class Greeting(Struct):
+    """First message of each side of a link handshake, with the signed key exchange in `hello`."""
+
     hello: bytes
     version: int = VERSION
     """Newest protocol version of the sender. Both sides use the lower of their versions."""
 
 
 class Introduction(Struct):
+    """Second, encrypted message of each side of a link handshake."""
+
     life: int
+    """Incarnation number of the sender's process."""
     number: int
-    """Number of the first packet to the sender in this connection."""
+    """Random initial sequence number for the packets that the sender of this introduction will receive."""
     echo: int = 0
-    """`number` of the other side, which proves that this is not a replayed introduction."""
+    """Copy of the other side's `number`, which proves that this introduction is not a replay."""
     link: int = 0
     """Random id that both connections of a link share."""
     dialler_sends: bool = True
@@ -60,32 +65,32 @@ class LinkConnection(Struct):
     socket: socket.socket
     member: Member
     link: int
-    sends: bool
-    """Whether this process is the sender."""
+    is_outgoing: bool
+    """Whether this process sends messages on the connection, rather than receives them."""
     number: int
-    """Number of the first packet."""
+    """Sequence number of the first packet on the connection."""
 
 
 class Handshaker:
-    """Handshakes on behalf of this process."""
+    """Both sides of the handshake that authenticates a TCP connection for a link."""
 
     def __init__(self, keys: KeyManager, cluster: str, me: Member) -> None:
         self.pairwise = PairwiseLinks(keys, cluster=cluster, epoch=me.life)
         self._cluster = cluster
         self._me = me
 
-    async def connect(self, connection: socket.socket, node: str, link: int, *, sends: bool) -> LinkConnection:
-        """Run the handshake with a node as the dialing side. Raises OSError and CoreError."""
+    async def connect(self, connection: socket.socket, node: str, link: int, *, is_outgoing: bool) -> LinkConnection:
+        """Run the handshake on a connection that this process has opened to a node. Raises OSError and CoreError."""
         await _send(connection, MAGIC + with_length(encode(Greeting(self.pairwise.hello))))
         greeting = await self._receive_greeting(connection)
         if self._sender_of(greeting) != node:
             raise HandshakeError("another node answers at its address")
         self.pairwise.establish(greeting.hello)
         theirs = await self._receive_introduction(connection, node)
-        ours = Introduction(self._me.life, secrets.randbits(48), theirs.number, link, sends)
+        ours = Introduction(self._me.life, secrets.randbits(48), theirs.number, link, is_outgoing)
         await _send(connection, with_length(self.pairwise.seal(node, encode(ours))))
-        number = theirs.number if sends else ours.number
-        return LinkConnection(connection, Member(node, theirs.life), link, sends, number)
+        number = theirs.number if is_outgoing else ours.number
+        return LinkConnection(connection, Member(node, theirs.life), link, is_outgoing, number)
 
     async def accept(self, connection: socket.socket, admit: Callable[[str], Awaitable[None]]) -> LinkConnection:
         """Run the handshake with a node that has connected and sent `MAGIC`. Raises OSError and CoreError.
@@ -102,7 +107,7 @@ class Handshaker:
         await _send(connection, with_length(encode(Greeting(self.pairwise.hello))) + with_length(introduction))
         theirs = await self._receive_introduction(connection, node)
         if theirs.echo != ours.number:
-            raise HandshakeError("an introduction to another connection")
+            raise HandshakeError("the introduction belongs to another connection")
         number = ours.number if theirs.dialler_sends else theirs.number
         return LinkConnection(connection, Member(node, theirs.life), theirs.link, not theirs.dialler_sends, number)
 
@@ -113,10 +118,10 @@ class Handshaker:
         return _decode(await _receive_frame(connection), Greeting)
 
     async def _receive_introduction(self, connection: socket.socket, node: str) -> Introduction:
-        opened = self.pairwise.open(await _receive_frame(connection))
-        if opened is None or opened.sender_id != node:
-            raise HandshakeError("an introduction that was sent before, or by another node")
-        return _decode(opened.payload, Introduction)
+        packet = self.pairwise.open(await _receive_frame(connection))
+        if packet is None or packet.sender_id != node:
+            raise HandshakeError("the introduction was replayed, or comes from another node")
+        return _decode(packet.payload, Introduction)
 
 
 def configure_socket(connection: socket.socket) -> None:
@@ -129,7 +134,7 @@ def _decode(data: bytes, kind: type[T]) -> T:
     try:
         return decode(data, type=kind)
     except DecodeError as error:
-        raise HandshakeError(f"a greeting of another form: {error}") from None
+        raise HandshakeError(f"the handshake message is malformed: {error}") from None
 
 
 def with_length(data: bytes) -> bytes:
@@ -141,18 +146,18 @@ async def _send(connection: socket.socket, data: bytes) -> None:
 
 
 async def _receive_frame(connection: socket.socket) -> bytes:
-    """Read exactly one frame. The bytes after it belong to another reader."""
+    """Read exactly one length-prefixed frame, and leave later bytes in the socket for the link."""
     length = int.from_bytes(await _receive_exactly(connection, LENGTH_BYTES), "little")
     if length > MAX_GREETING_BYTES:
-        raise HandshakeError(f"a greeting of {length} bytes")
+        raise HandshakeError(f"a greeting of {length} bytes is too long")
     return await _receive_exactly(connection, length)
 
 
 async def _receive_exactly(connection: socket.socket, size: int) -> bytes:
     data = b""
     while len(data) < size:
-        more = await asyncio.get_running_loop().sock_recv(connection, size - len(data))
-        if not more:
-            raise HandshakeError("the other side does not want a link, or knows none")
-        data += more
+        chunk = await asyncio.get_running_loop().sock_recv(connection, size - len(data))
+        if not chunk:
+            raise HandshakeError("the other node refuses the link, or does not support links")
+        data += chunk
     return data

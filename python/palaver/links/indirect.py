@@ -33,10 +33,11 @@ MISSING_SECONDS: Final = 1.0
 PIECE_BYTES: Final = MAX_MESSAGE_BYTES // 2
 """Maximum payload of one relayed message. Longer messages are split, because the relay header also needs space."""
 MESSAGE_PREFIX: Final = b"\x03"
-"""First byte of messages that belong to indirect links. Replication messages of relays start with another one."""
+"""First byte of the messages of indirect links. No other message between nodes starts with this byte."""
 
 MessageKind = Literal["hello", "welcome", "piece", "last", "direct", "goes on", "lost"]
-"""Message type. "direct" is the last message on an indirect link, "goes on" the first on the direct link that replaces it."""
+"""Type of a RelayedMessage. When a direct link is restored, "direct" is the last message on the indirect link, and "goes on"
+the first on the direct one."""
 
 
 class RelayedMessage(Struct, frozen=True, array_like=True):
@@ -48,7 +49,7 @@ class RelayedMessage(Struct, frozen=True, array_like=True):
     """Sender, filled in by the relaying member."""
     kind: MessageKind
     number: int
-    """Number of the indirect link, assigned in ascending order by the member that opens it."""
+    """Id of the indirect link, assigned in ascending order by the member that opens the link."""
     payload: bytes = b""
 
 
@@ -68,19 +69,22 @@ class _Route:
         self.sends_directly = False
         """Whether this side already sends over the restored direct link."""
         self.receives_directly = False
-        """Whether the other side already sends over the direct link. Until then, `buffered` contains its direct messages."""
+        """Whether the other side has finished sending on the indirect link. Until then, its direct messages wait in
+        `buffered`."""
         self.buffered: list[bytes] = []
 
 
 class _RouteSearch:
-    def __init__(self, number: int, asked: set[Member]) -> None:
+    """Pending search for a member that can relay messages to a node."""
+
+    def __init__(self, number: int, candidates: set[Member]) -> None:
         self.number = number
-        self.asked = asked
-        """Members that have been asked for a route and have not refused."""
+        self.candidates = candidates
+        """Members that have been asked to relay and have not refused."""
 
 
 class IndirectLinks:
-    """Implementation of Links that adds indirect links and listens to the direct ones."""
+    """Wrapper of Links that relays messages through a third member while the direct link is down."""
 
     def __init__(self, links: Links, later: CallLater, clock: Callable[[], float]) -> None:
         self.me = links.me
@@ -92,15 +96,15 @@ class IndirectLinks:
         """Members with a direct or indirect link, as reported to the listener, by node id."""
         self._direct: dict[str, Member] = {}
         self._pipes: dict[Member, LinkPipe] = {}
-        """Native pipes of linked members, which discard messages while a relay is searched."""
+        """Native pipes of directly linked members. A pipe discards messages during the search for a relay."""
         self._routes: dict[str, _Route] = {}
         self._searches: dict[str, _RouteSearch] = {}
         self._relayed: dict[str, set[str]] = {}
-        """Node ids whose indirect links this member relays, by the node id at the other end."""
+        """Pairs of nodes between which this node relays: the ids of the other ends, by node id."""
         self._replaced_routes: dict[str, int] = {}
         """Number of the last indirect link that was replaced by a direct one, by node id."""
         self._last_hello: dict[Member, int] = {}
-        """Greatest link number in a "hello" of each member. The same "hello" can arrive on several routes."""
+        """Greatest link id in a "hello" of each member, for ignoring duplicates that arrive through several relays."""
         self._pending_routes: dict[Member, _Route] = {}
         """Indirect links that other members are opening while this side still has to close the direct link."""
         self._missing_since: dict[str, float] = {}
@@ -145,10 +149,10 @@ class IndirectLinks:
         route = self._routes.get(to.node)
         if route is None or route.sends_directly:
             return self._links.flush(to)
-        is_taken = self._links.flush(route.relay)
-        if not is_taken:
+        is_flushed = self._links.flush(route.relay)
+        if not is_flushed:
             self._unflushed.setdefault(route.relay.node, set()).add(to)
-        return is_taken
+        return is_flushed
 
     def close(self, to: Member, why: str) -> None:
         route = self._routes.get(to.node)
@@ -215,26 +219,26 @@ class IndirectLinks:
         self._pending_routes = {
             remote: route for remote, route in self._pending_routes.items() if route.relay != member
         }
-        left = self._routes.pop(node, None)
-        invited = self._pending_routes.pop(member, None)
-        if invited is not None:
-            self._open_route(member, invited, "welcome")
+        lost_route = self._routes.pop(node, None)
+        pending_route = self._pending_routes.pop(member, None)
+        if pending_route is not None:
+            self._open_route(member, pending_route, "welcome")
         elif self._linked.get(node) == member:
-            self._handle_loss(node, is_complete and left is None)
+            self._handle_loss(node, is_complete and lost_route is None)
 
-    # --- routes begin and end ---
+    # --- opening and closing of routes ---
 
     def _search(self, node: str) -> None:
-        asked = {each for each in self._direct.values() if each.node != node}
-        search = self._searches[node] = _RouteSearch(next(self._numbers), asked)
-        for each in asked:
-            self._send(each, RelayedMessage(node, self.me, "hello", search.number))
+        candidates = {member for member in self._direct.values() if member.node != node}
+        search = self._searches[node] = _RouteSearch(next(self._numbers), candidates)
+        for member in candidates:
+            self._send(member, RelayedMessage(node, self.me, "hello", search.number))
         self._later(SEARCH_SECONDS, lambda: self._end_search(node, search))
 
     def _exclude_relay(self, node: str, search: _RouteSearch, member: Member) -> None:
         """Record that a member cannot relay to the node."""
-        search.asked.discard(member)
-        if not search.asked:
+        search.candidates.discard(member)
+        if not search.candidates:
             self._end_search(node, search)
 
     def _end_search(self, node: str, search: _RouteSearch) -> None:
@@ -243,7 +247,7 @@ class IndirectLinks:
             self._report_unlinked(node, False)
 
     def _handle_loss(self, node: str, is_complete: bool) -> None:
-        """Handle the loss of a link. If the member's process was killed, report this before the search for a relay."""
+        """Search for a relay after a link was lost. If the member's process has exited, report the end of the link first."""
         if is_complete or not self._direct:
             self._report_unlinked(node, is_complete)
         if self._direct:
@@ -253,41 +257,43 @@ class IndirectLinks:
         if self._routes.get(node) is not route:
             return
         if node in self._direct:  # the direct link cannot continue a broken indirect one
-            self._links.close(self._direct[node], "the indirect link broke before all had come")
+            self._links.close(self._direct[node], "the indirect link broke before all of its messages had arrived")
         else:
             del self._routes[node]
             self._handle_loss(node, is_complete)
 
-    def _handle_hello(self, between: Member, remote: Member, number: int) -> None:
+    def _handle_hello(self, relay: Member, remote: Member, number: int) -> None:
         if number <= self._last_hello.get(remote, 0):
             return
         self._last_hello[remote] = number
         route, is_opener = self._routes.get(remote.node), remote.node < self.me.node
         if remote.node in self._direct:
             if is_opener:
-                self._pending_routes[remote] = _Route(between, number)
-            self._links.close(self._direct[remote.node], "the other side receives nothing over it")
+                self._pending_routes[remote] = _Route(relay, number)
+            self._links.close(self._direct[remote.node], "the other node receives nothing over the direct link")
         elif is_opener:
             self._searches.pop(remote.node, None)
-            self._open_route(remote, _Route(between, number), "welcome")
+            self._open_route(remote, _Route(relay, number), "welcome")
         elif route is not None:
             self._lose_route(remote.node, route)
         elif remote.node not in self._searches:
             self._search(remote.node)
 
-    def _handle_welcome(self, between: Member, remote: Member, number: int) -> None:
+    def _handle_welcome(self, relay: Member, remote: Member, number: int) -> None:
         search = self._searches.pop(remote.node, None)
         if search is not None and search.number == number:
-            self._open_route(remote, _Route(between, number))
+            self._open_route(remote, _Route(relay, number))
             return
-        self._send(between, RelayedMessage(remote.node, self.me, "lost", number))
+        self._send(relay, RelayedMessage(remote.node, self.me, "lost", number))
         if remote.node in self._direct:  # messages on the direct link may have overtaken those on the indirect one
-            self._links.close(self._direct[remote.node], "it began beside an indirect link")
+            self._links.close(
+                self._direct[remote.node], "the direct link was opened at the same time as an indirect one"
+            )
 
-    def _open_route(self, remote: Member, route: _Route, greeting: MessageKind | None = None) -> None:
-        if greeting is not None:
-            self._send_relayed(route, remote.node, greeting)
-        log.info("reaches a member through another", extra={"member": remote.node, "by": route.relay.node})
+    def _open_route(self, remote: Member, route: _Route, first_message: MessageKind | None = None) -> None:
+        if first_message is not None:
+            self._send_relayed(route, remote.node, first_message)
+        log.info("opened an indirect link to a member", extra={"member": remote.node, "by": route.relay.node})
         self._report_unlinked(remote.node, False)
         self._routes[remote.node] = route
         self._report_linked(remote)
@@ -336,7 +342,7 @@ class IndirectLinks:
         self._send(self._direct[message.to], message)
 
     def _handle_relayed(self, member: Member, encoded: bytes) -> None:
-        """Process a relayed message, or relay it to another member."""
+        """Process a relayed message that is addressed to this node, or forward it to its addressee."""
         try:
             message = _decode(encoded)
         except msgspec.ValidationError:  # from a newer release
@@ -350,22 +356,22 @@ class IndirectLinks:
         elif message.kind != "lost":
             self._send(member, RelayedMessage(member.node, Member(message.to, 0), "lost", message.number))
 
-    def _handle_message(self, between: Member, message: RelayedMessage) -> None:
+    def _handle_message(self, relay: Member, message: RelayedMessage) -> None:
         remote, number = message.sender, message.number
         if message.kind == "hello":
-            self._handle_hello(between, remote, number)
+            self._handle_hello(relay, remote, number)
             return
         if message.kind == "welcome":
-            self._handle_welcome(between, remote, number)
+            self._handle_welcome(relay, remote, number)
             return
         route, search = self._routes.get(remote.node), self._searches.get(remote.node)
         if message.kind == "goes on":
             if number != (self._replaced_routes.get(remote.node) if route is None else route.number):
-                self._links.close(remote, "the indirect link that it goes on from has ended")
+                self._links.close(remote, "the indirect link that this link continues has ended")
             return
-        if route is None or route.relay != between or number not in (0, route.number):
+        if route is None or route.relay != relay or number not in (0, route.number):
             if message.kind == "lost" and search is not None and number in (0, search.number):
-                self._exclude_relay(remote.node, search, between)
+                self._exclude_relay(remote.node, search, relay)
             return
         if message.kind == "lost":
             self._lose_route(remote.node, route, bool(message.payload))
@@ -378,5 +384,5 @@ class IndirectLinks:
         else:
             route.pieces += message.payload
             if message.kind == "last":
-                whole, route.pieces = bytes(route.pieces), bytearray()
-                self._listener.received(remote, [whole])
+                complete, route.pieces = bytes(route.pieces), bytearray()
+                self._listener.received(remote, [complete])

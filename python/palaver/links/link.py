@@ -19,6 +19,8 @@ RESET_ON_CLOSE: Final = struct.pack("ii", 1, 0)
 
 
 class LinkOwner(Protocol):
+    """Receiver of a TCP link's messages and events."""
+
     def check_stall(self) -> None: ...
     def received(self, link: Link, messages: list[bytes]) -> None: ...
     def drained(self, link: Link) -> None: ...
@@ -27,37 +29,42 @@ class LinkOwner(Protocol):
 
 
 class Link:
-    """Open link. From `start` until its end it reads and writes without blocking."""
+    """Open link with one member, over one TCP connection for each direction. Reads and writes without blocking after `start`."""
 
     def __init__(
-        self, owner: LinkOwner, pairwise: PairwiseLinks, out: LinkConnection, into: LinkConnection, max_waiting: int
+        self,
+        owner: LinkOwner,
+        pairwise: PairwiseLinks,
+        outgoing: LinkConnection,
+        incoming: LinkConnection,
+        max_waiting: int,
     ) -> None:
-        self.member = out.member
+        self.member = outgoing.member
         self.end_reason = ""
         """Reason why the link has ended; empty while it is open."""
         self.is_complete = False
         """Whether everything that the other side had sent was received before the end."""
         self.ended = asyncio.Event()
-        """Set by the owner after the listener has been notified of the end."""
+        """Event that is set once the link has closed and its listener has been notified."""
         self._owner = owner
         self._max_waiting = max_waiting
         self._loop = asyncio.get_running_loop()
-        self._out = out.socket
-        self._in = into.socket
+        self._out = outgoing.socket
+        self._in = incoming.socket
         self.pipe = LinkPipe(
             pairwise,
             self.member.node,
-            (out.socket.fileno(), out.number),
-            (into.socket.fileno(), into.number),
+            (outgoing.socket.fileno(), outgoing.number),
+            (incoming.socket.fileno(), incoming.number),
             MAX_MESSAGE_BYTES,
             partial(self._loop.call_soon, self._write),
         )
         self._is_peer_closed = False
-        """Whether the other side has stopped reading. Messages that it sent earlier may still arrive."""
+        """Whether the other node has stopped reading. Messages that it sent earlier may still arrive."""
         self._is_write_blocked = False
         self._must_report_drained = False
         self._bytes_at_heartbeat = 0
-        """Number of sent bytes at the last heartbeat."""
+        """Total number of bytes sent at the last heartbeat, for detecting an idle link."""
         self._silent_heartbeats = 0
         self._since = time.time()
 
@@ -71,13 +78,13 @@ class Link:
             self.member, self._since, pipe.bytes_in, pipe.bytes_out, pipe.messages_in, pipe.messages_out, pipe.waiting
         )
 
-    # --- out ---
+    # --- sending ---
 
     def send(self, message: bytes) -> None:
         self.pipe.put(message)
 
     def flush(self) -> bool:
-        """See `Links.flush`."""
+        """Write queued messages to the socket. Return False if some remain; the owner's `drained` is then called later."""
         if self._write():
             return True
         self._must_report_drained = True
@@ -88,11 +95,11 @@ class Link:
         if self.end_reason or self._is_peer_closed:
             return False
         try:
-            is_all = self.pipe.write()
+            is_written = self.pipe.write()
         except OSError:
             self._stop_writing()
             return False
-        if is_all:
+        if is_written:
             if self._is_write_blocked or self._must_report_drained:
                 self._report_drained()
         elif self.pipe.waiting > self._max_waiting:
@@ -100,7 +107,7 @@ class Link:
         elif not self._is_write_blocked:
             self._is_write_blocked = True
             self._loop.add_writer(self._out, self._write)
-        return is_all
+        return is_written
 
     def _report_drained(self) -> None:
         if self._is_write_blocked:
@@ -121,13 +128,13 @@ class Link:
         self._stop_writing()
 
     def _stop_writing(self) -> None:
-        """Stop writing because the other process has closed the link or exited. Data that it sent before is still read."""
+        """Stop writing because the other process has closed the link or exited. Its remaining data is still read."""
         if not self._is_peer_closed:
             self._is_peer_closed = True
             self._close(self._out)
             self.pipe.end()
 
-    # --- in ---
+    # --- receiving ---
 
     def _read(self) -> None:
         self._owner.check_stall()
@@ -148,7 +155,7 @@ class Link:
                 self.close("the other node has closed the link")
 
     def _read_unannounced(self) -> None:
-        """Read a silent connection. If bytes and a reset came while this process stalled, libuv announces both as one event."""
+        """Poll a silent connection, because libuv reports data and a reset that arrive during a stall as a single event."""
         bytes_in, silent_heartbeats = self.pipe.bytes_in, self._silent_heartbeats
         self._read()
         if self.pipe.bytes_in == bytes_in:
@@ -172,7 +179,7 @@ class Link:
             self._write()
         self._bytes_at_heartbeat = self.pipe.bytes_out
 
-    # --- the end ---
+    # --- closing ---
 
     def _reset(self, why: str) -> None:
         """End the link because of an error of the other side.

@@ -27,7 +27,7 @@ P = ParamSpec("P")
 
 
 class OpenLinks(Generic[L]):
-    """Common part of the links over TCP and over NATS."""
+    """Base class of the links over TCP and over NATS: the table of open links, and their traffic counters."""
 
     def __init__(self) -> None:
         self._listener: LinkListener
@@ -40,10 +40,11 @@ class OpenLinks(Generic[L]):
         return [link.figures() for link in self._links.values()]
 
     def totals(self) -> dict[str, int]:
-        """Return the sums of the COUNTED figures over all links since the start, including closed ones."""
+        """Return the bytes and messages sent and received over all links since the start, including closed links."""
         traffic = self.figures()
         return {
-            name: self._closed_totals[name] + sum(getattr(each, name) for each in traffic) for name in TOTALED_COUNTERS
+            name: self._closed_totals[name] + sum(getattr(traffic, name) for traffic in traffic)
+            for name in TOTALED_COUNTERS
         }
 
     def _link(self, to: Member) -> L | None:

@@ -13,18 +13,19 @@ from msgspec import Struct
 from palaver.native import LinkPipe
 
 MAX_MESSAGE_BYTES: Final = 4 << 20
-"""Maximum size of a message, in bytes."""
+"""Maximum size of a message on a link, in bytes."""
 MAX_QUEUED_BYTES: Final = 64 << 20
 """Maximum number of bytes queued for one member. Beyond this, the link ends."""
 HEARTBEAT_SECONDS: Final = 0.25
 """Interval between heartbeats on an idle link, in seconds."""
 SILENCE_SECONDS: Final = 1.5
-"""Time without any message after which a link ends, in seconds. The process has stalled, or the network is down."""
+"""Time without any received data after which a link is closed, in seconds. The other process has stalled, or the network is
+down."""
 MAX_SILENT_HEARTBEATS: Final = round(SILENCE_SECONDS / HEARTBEAT_SECONDS)
 
 
 class Member(Struct, frozen=True, order=True):
-    """Process of a node. After a restart, the node is a different member."""
+    """One run of a node's process. After a restart, the same node is a different member."""
 
     node: str
     life: int
@@ -39,10 +40,13 @@ class LinkListener(Protocol):
     """Receiver of messages and link events. Calls come one at a time from the event loop, never during a call to `Links`."""
 
     def linked(self, member: Member) -> None:
-        """Handle a new link. The link with an earlier process of the same node has been reported as `unlinked` before."""
+        """Handle a new link. Any link with an earlier process of the same node has already been reported as `unlinked`."""
 
     def check_stall(self) -> None:
-        """Check for a stall of this process before a link with a `pipe` is read, because its messages may be out of date."""
+        """Check whether this process has stalled.
+
+        Called before the native core handles messages, which a stall may have outdated.
+        """
 
     def received(self, member: Member, messages: list[bytes]) -> None:
         """Process messages that arrived together, in order."""
@@ -74,9 +78,9 @@ class Links(Protocol):
         """
 
     def pipe(self, to: Member) -> LinkPipe | None:
-        """Return the pipe by which the native core exchanges messages with a member, until `unlinked`.
+        """Return the pipe by which the native core exchanges messages with a member, or None if the link has no such fast path.
 
-        Messages on the pipe do not pass through `send` and `received`. Returns None if the link has no such fast path.
+        Messages on the pipe do not pass through `send` and `received`. The pipe is valid until `unlinked`.
         """
 
     def flush(self, to: Member) -> bool:
@@ -91,9 +95,9 @@ class Links(Protocol):
 
 
 CallLater = Callable[[float, Callable[[], None]], object]
-"""Function that calls another one after a delay in seconds."""
+"""Function that schedules a callback after a delay in seconds."""
 CallSoon = Callable[[Callable[[], object]], object]
-"""Function that calls another one at the end of the current event-loop turn."""
+"""Function that schedules a callback for the end of the current event loop iteration."""
 
 
 def check_size(message: bytes) -> None:

@@ -30,12 +30,12 @@ log = logging.getLogger(__name__)
 
 
 LINKABLE_STATUSES: Final = frozenset({"alive", "suspect", "unreachable"})
-"""Status values of members that should have a link."""
+"""Gossip statuses of the members with which this node keeps a link."""
 HANDSHAKE_SECONDS: Final = 3.0
 """Timeout for opening a link, in seconds. Longer than SILENCE_SECONDS, because a previous link may have to end first."""
 MIN_RETRY_SECONDS: Final = 0.05
 MAX_RETRY_SECONDS: Final = 2.0
-"""Maximum delay between attempts, in seconds. The delay starts with FIRST_PAUSE and doubles with each attempt."""
+"""Maximum delay between attempts to open a link, in seconds. The delay starts at MIN_RETRY_SECONDS and doubles."""
 
 MAX_HANDSHAKES: Final = 64
 """Maximum number of connections that have not completed the handshake. The oldest is closed first."""
@@ -44,7 +44,7 @@ REFUSAL_LOG_SECONDS: Final = 60.0
 
 
 class ClusterLinks(OpenLinks[Link]):
-    """Implementation of `palaver.links.port.Links` for a running ClusterMember. All calls must come from its event loop."""
+    """TCP links between a running ClusterMember and all other members. All calls must come from the member's event loop."""
 
     def __init__(self, cluster: ClusterMember, *, max_waiting: int = MAX_QUEUED_BYTES) -> None:
         super().__init__()
@@ -55,7 +55,7 @@ class ClusterLinks(OpenLinks[Link]):
         self._unpaired: dict[tuple[Member, int], LinkConnection] = {}
         """Connections after the handshake that wait for the second connection of their link."""
         self._diallers: dict[str, Dialler] = {}
-        """Reconnecting clients by node id, for each member that this side connects to."""
+        """Tasks that open and reopen links, by node id. Of two nodes, only the one with the smaller id has such a task."""
         self._handshakes: dict[asyncio.Task[None], None] = {}
         self._heartbeat_timer: asyncio.TimerHandle | None = None
         self._refusal_logged_at = float("-inf")
@@ -109,12 +109,12 @@ class ClusterLinks(OpenLinks[Link]):
         self._is_stopped = True
         if self._heartbeat_timer is not None:
             self._heartbeat_timer.cancel()
-        for greeting in self._handshakes:
-            greeting.cancel()
+        for handshake in self._handshakes:
+            handshake.cancel()
         for dialler in self._diallers.values():
             dialler.task.cancel()
-        for half in self._unpaired.values():
-            half.socket.close()
+        for link_connection in self._unpaired.values():
+            link_connection.socket.close()
         self._unpaired.clear()
         for link in self._links.values():
             link.flush()
@@ -154,7 +154,7 @@ class ClusterLinks(OpenLinks[Link]):
             link.send_heartbeat()
         self._heartbeat_timer = asyncio.get_running_loop().call_later(HEARTBEAT_SECONDS, self._send_heartbeats)
 
-    # --- who dials this node ---
+    # --- incoming connections ---
 
     def _accept(self, connection: socket.socket) -> None:
         if self._is_stopped:
@@ -167,24 +167,23 @@ class ClusterLinks(OpenLinks[Link]):
         task.add_done_callback(self._handshakes.pop)
 
     async def _accept_handshake(self, connection: socket.socket) -> None:
-        half = None
+        link_connection = None
         try:
             configure_socket(connection)
             async with asyncio.timeout(HANDSHAKE_SECONDS):
-                half = await self.handshaker.accept(connection, self._admit)
+                link_connection = await self.handshaker.accept(connection, self._admit)
         except (OSError, CoreError) as error:  # TimeoutError is an OSError
             log.debug("the handshake of a link failed: %s", error)
         finally:
-            if half is None:
+            if link_connection is None:
                 connection.close()
-        if half is not None:
-            self._pair(half)
+        if link_connection is not None:
+            self._pair(link_connection)
 
     async def _admit(self, node: str) -> None:
-        """Refuse nodes that are not members.
+        """Raise HandshakeError for a node that is not a member, and wait until a member's previous link has been read completely.
 
-        Wait until their previous link has been read completely, because a new handshake replaces the keys that decrypt
-        its packets.
+        The wait is necessary because a new handshake replaces the keys that decrypt the packets of the previous link.
         """
         status = self._cluster.driver.status(node)
         if status not in LINKABLE_STATUSES:
@@ -199,25 +198,25 @@ class ClusterLinks(OpenLinks[Link]):
             self._refusal_logged_at = now
             log.warning("refused a link to a node that is %s", status or "no member", extra={"member": node})
 
-    def _pair(self, half: LinkConnection) -> None:
-        """Open a link if both of its connections exist, otherwise store the first one until a timeout."""
-        key = half.member, half.link
+    def _pair(self, link_connection: LinkConnection) -> None:
+        """Open a link once both of its connections have arrived. The first connection waits for the second until a timeout."""
+        key = link_connection.member, link_connection.link
         other = self._unpaired.pop(key, None)
         if other is None:
-            self._unpaired[key] = half
-            asyncio.get_running_loop().call_later(HANDSHAKE_SECONDS, self._drop_unpaired, key, half)
-        elif half.sends == other.sends:
-            half.socket.close()
+            self._unpaired[key] = link_connection
+            asyncio.get_running_loop().call_later(HANDSHAKE_SECONDS, self._drop_unpaired, key, link_connection)
+        elif link_connection.is_outgoing == other.is_outgoing:
+            link_connection.socket.close()
             other.socket.close()
-        elif half.sends:
-            self.open(half, other)
+        elif link_connection.is_outgoing:
+            self.open(link_connection, other)
         else:
-            self.open(other, half)
+            self.open(other, link_connection)
 
-    def _drop_unpaired(self, key: tuple[Member, int], half: LinkConnection) -> None:
-        if self._unpaired.get(key) is half:
+    def _drop_unpaired(self, key: tuple[Member, int], link_connection: LinkConnection) -> None:
+        if self._unpaired.get(key) is link_connection:
             del self._unpaired[key]
-            half.socket.close()
+            link_connection.socket.close()
 
     # --- for Dialler and Link ---
 
@@ -227,7 +226,7 @@ class ClusterLinks(OpenLinks[Link]):
         return member.address if member is not None and member.takes_links else None
 
     def open(self, out: LinkConnection, into: LinkConnection) -> Link | None:
-        """Open a link after the handshake, unless one exists."""
+        """Open a link from its two authenticated connections. Return None if the member already has a link."""
         node = out.member.node
         if node in self._links or self._is_stopped:
             out.socket.close()
@@ -250,7 +249,7 @@ class ClusterLinks(OpenLinks[Link]):
             self._notify(self._listener.drained, link.member)
 
     def ended(self, link: Link) -> None:
-        """Notify the listener in the next turn of the event loop, because it may be the caller."""
+        """Notify the listener of a closed link in the next loop iteration, because the listener may be the one that closes it."""
         asyncio.get_running_loop().call_soon(self._report_end, link)
 
     def _report_end(self, link: Link) -> None:
@@ -260,7 +259,7 @@ class ClusterLinks(OpenLinks[Link]):
 
 
 class Dialler:
-    """Reconnecting client for the link with one member. Runs until its task is cancelled."""
+    """Task that keeps the link with one member open, and reconnects with backoff until the task is cancelled."""
 
     def __init__(self, links: ClusterLinks, node: str) -> None:
         self._links = links
@@ -269,11 +268,11 @@ class Dialler:
         self.task = asyncio.create_task(self._run(), name="cluster link dialler")
 
     def retry_soon(self) -> None:
-        """Retry soon, because the state of the member has changed."""
+        """Skip the current backoff, because the member's status has changed."""
         self._retry_now.set()
 
     async def _run(self) -> None:
-        pause, loop = MIN_RETRY_SECONDS, asyncio.get_running_loop()
+        backoff, loop = MIN_RETRY_SECONDS, asyncio.get_running_loop()
         while True:
             self._retry_now.clear()
             try:
@@ -284,29 +283,29 @@ class Dialler:
             except Exception:  # an unexpected error must not end the retries
                 log.exception("a link could not be opened", extra={"member": self._node})
             else:
-                began = loop.time()
+                opened_at = loop.time()
                 if link is not None:
                     await link.ended.wait()
-                if loop.time() - began > MAX_RETRY_SECONDS:
-                    pause = MIN_RETRY_SECONDS
+                if loop.time() - opened_at > MAX_RETRY_SECONDS:
+                    backoff = MIN_RETRY_SECONDS
             with suppress(TimeoutError):
-                async with asyncio.timeout(pause * random.uniform(0.5, 1.0)):
+                async with asyncio.timeout(backoff * random.uniform(0.5, 1.0)):
                     await self._retry_now.wait()
-                pause = MIN_RETRY_SECONDS
-            pause = min(2 * pause, MAX_RETRY_SECONDS)
+                backoff = MIN_RETRY_SECONDS
+            backoff = min(2 * backoff, MAX_RETRY_SECONDS)
 
     async def _dial(self) -> Link | None:
-        """Open one connection for each direction."""
+        """Open a link, which consists of one connection for each direction."""
         link = secrets.randbits(48)
-        out = await self._connect(link, sends=True)
+        outgoing = await self._connect(link, is_outgoing=True)
         try:
-            into = await self._connect(link, sends=False)
+            incoming = await self._connect(link, is_outgoing=False)
         except BaseException:
-            out.socket.close()
+            outgoing.socket.close()
             raise
-        return self._links.open(out, into)
+        return self._links.open(outgoing, incoming)
 
-    async def _connect(self, link: int, *, sends: bool) -> LinkConnection:
+    async def _connect(self, link: int, *, is_outgoing: bool) -> LinkConnection:
         address = self._links.address_of(self._node)
         if address is None:
             raise ConnectionError("the member accepts no links, or has not announced an address yet")
@@ -316,7 +315,7 @@ class Dialler:
         try:
             configure_socket(connection)
             await asyncio.get_running_loop().sock_connect(connection, (host, int(port)))
-            return await self._links.handshaker.connect(connection, self._node, link, sends=sends)
+            return await self._links.handshaker.connect(connection, self._node, link, is_outgoing=is_outgoing)
         except BaseException:
             connection.close()
             raise

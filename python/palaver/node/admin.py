@@ -34,15 +34,17 @@ from palaver.webhooks import Webhooks
 
 
 class NodeAdmin(NamedTuple):
+    """Entry points to a node's admin operations: for its operator, for other nodes, and for other protocols."""
+
     api: AdminApi | None
-    """API for the operator, or None if it is disabled."""
+    """Admin API for the operator, or None if it is disabled."""
     answer: RequestHandler
     """Handler of requests from the admin APIs of other nodes."""
     events: EventsApi
     nodes: AdminNodes | None
     """Access to the other nodes of the cluster."""
     rooms: AdminApi
-    """Operations on rooms for applications that administer them in another protocol. Always enabled."""
+    """Room operations for the server APIs of other protocols, such as LiveKit's RoomService. Always enabled."""
 
     async def ask_node(self, node: str, request: bytes) -> AdminResponse | None:
         """Return the reply of another node to a request, or None without a reply."""
@@ -59,7 +61,7 @@ def create_admin(
     rooms: ClusterRooms | None,
     others: Sequence[Operation],
 ) -> NodeAdmin:
-    """Create the admin API. `others` are further operations that nodes request from each other."""
+    """Create a node's admin APIs. `others` are internal operations that only other nodes and protocols may call."""
     sessions, administration = plane.sessions, plane.administration
     nodes = AdminNodes(rooms, cluster, sessions) if rooms and cluster else None
     events = EventsApi(sessions.rooms, webhooks, nodes)
@@ -68,23 +70,23 @@ def create_admin(
     recordings = RecordingsApi(administration, plane.recordings)
     agents = AgentsApi(administration, sessions)
     answer: RequestHandler = lambda request, reply: reply(503, b"")  # noqa: E731 — a node without a cluster gets no such requests
-    own = RoomsApi(sessions, administration, nodes)
+    room_api = RoomsApi(sessions, administration, nodes)
     if nodes is not None:
         shared = (about.list_operation, refusals.list_operation, *events.internal_operations)
         operations = (
-            *own.operations,
+            *room_api.operations,
             *invitations.operations,
             *recordings.operations,
             *agents.operations,
             *shared,
             *others,
         )
-        answer = RequestExecutor(operations, own.notify_participants, nodes.confirm).execute
-    rooms_api = AdminApi((*own.operations, *agents.operations, *others), own.notify_participants, nodes)
+        answer = RequestExecutor(operations, room_api.notify_participants, nodes.confirm).execute
+    door_api = AdminApi((*room_api.operations, *agents.operations, *others), room_api.notify_participants, nodes)
     if webhooks is None:
-        return NodeAdmin(None, answer, events, nodes, rooms_api)
+        return NodeAdmin(None, answer, events, nodes, door_api)
     table = [
-        *own.operations,
+        *room_api.operations,
         *BansApi(administration).operations,
         *DrainApi(drain, lambda: len(sessions.sessions)).operations,
         *events.operations,
@@ -98,5 +100,5 @@ def create_admin(
         table += ClusterApi(GossipClusterAdmin(cluster)).operations
     elif cluster is not None:
         table += ClusterApi(NatsClusterAdmin(cluster)).operations
-    api = AdminApi(table, own.notify_participants, nodes)
-    return NodeAdmin(api, answer, events, nodes, rooms_api)
+    api = AdminApi(table, room_api.notify_participants, nodes)
+    return NodeAdmin(api, answer, events, nodes, door_api)

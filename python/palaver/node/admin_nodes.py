@@ -23,7 +23,7 @@ T = TypeVar("T")
 
 
 class AdminNodes:
-    """Implementation of palaver.http.Nodes with a RoomRouter. Before the router starts, all rooms count as owned by this node."""
+    """Access of the admin API to other nodes. Until the node has joined its cluster, all rooms count as owned by this node."""
 
     def __init__(self, rooms: ClusterRooms, member: Membership, sessions: SessionManager) -> None:
         self._rooms = rooms
@@ -53,19 +53,19 @@ class AdminNodes:
         return self._ref(sink.home.node) if isinstance(sink, RemoteClient) else self.this_node()
 
     def confirm(self, room: str, confirmed: Callable[[], None]) -> None:
-        known = self._sessions.rooms.get(room)
-        if known is not None:
-            known.log.stir()  # marks the room as changed, so that it is replicated again
+        local_room = self._sessions.rooms.get(room)
+        if local_room is not None:
+            local_room.log.stir()  # marks the room as changed, so that it is replicated again
         self._rooms.forwarding.confirm(room, confirmed)
 
     async def ask_owner(self, room: str, request: bytes, is_wanted: bool = False) -> AdminResponse | None:
         if not self._rooms.has_started or self._rooms.router.owns(room):
             return None
-        told: asyncio.Future[tuple[Member | None, wire.RoomReply | None]] = asyncio.Future()
+        future: asyncio.Future[tuple[Member | None, wire.RoomReply | None]] = asyncio.Future()
         self._rooms.router.owner_requests.send_to_owner(
-            room, request, lambda owner, reply: _set_result(told, (owner, reply)), is_wanted=is_wanted
+            room, request, lambda owner, reply: _set_result(future, (owner, reply)), is_wanted=is_wanted
         )
-        owner, reply = await told
+        owner, reply = await future
         if owner is None:
             raise ProtocolError("unavailable", "the node that owns the room cannot be reached right now")
         if owner == NO_OWNER or owner.node == self._member.node_id:
@@ -80,16 +80,16 @@ class AdminNodes:
     async def ask_node(self, node: str, request: bytes) -> AdminResponse | None:
         """Return the reply of one node, or None if it does not reply within two seconds."""
         members = self._rooms.router.roster.members if self._rooms.has_started else ()
-        return await self._ask(next((each for each in members if each.node == node), None), request)
+        return await self._ask(next((member for member in members if member.node == node), None), request)
 
     async def ask_others(self, request: bytes) -> list[tuple[NodeRef, AdminResponse | None]]:
         if not self._rooms.has_started:
             return []
-        linked = {each.node: each for each in self._rooms.router.roster.members}
+        linked = {member.node: member for member in self._rooms.router.roster.members}
         others = [
-            each.node_id
-            for each in self._member.members()
-            if each.status in LINKABLE_STATUSES and each.node_id != self._member.node_id
+            member.node_id
+            for member in self._member.members()
+            if member.status in LINKABLE_STATUSES and member.node_id != self._member.node_id
         ]
         answers = await asyncio.gather(*(self._ask(linked.get(node), request) for node in others))
         return [(self._ref(node), answer) for node, answer in zip(others, answers, strict=True)]
@@ -97,16 +97,16 @@ class AdminNodes:
     async def _ask(self, member: Member | None, request: bytes) -> AdminResponse | None:
         if member is None:  # unreachable, or a release without links
             return None
-        told: asyncio.Future[wire.RoomReply | None] = asyncio.Future()
-        self._rooms.router.owner_requests.send(member, request, lambda reply: _set_result(told, reply))
-        reply = await told
+        future: asyncio.Future[wire.RoomReply | None] = asyncio.Future()
+        self._rooms.router.owner_requests.send(member, request, lambda reply: _set_result(future, reply))
+        reply = await future
         return None if reply is None else AdminResponse(reply.status, reply.body)
 
     def _ref(self, node: str) -> NodeRef:
-        known = self._member.member(node)
-        return NodeRef(node, "" if known is None else known.name)
+        member = self._member.member(node)
+        return NodeRef(node, "" if member is None else member.name)
 
 
-def _set_result(told: asyncio.Future[T], what: T) -> None:
-    if not told.done():  # the caller may have been cancelled
-        told.set_result(what)
+def _set_result(future: asyncio.Future[T], result: T) -> None:
+    if not future.done():  # the caller may have been cancelled
+        future.set_result(result)

@@ -23,11 +23,11 @@ from palaver.signaling.plane import SignalingPlane
 from palaver.signaling.ports import MediaNode
 
 RETRY_SECONDS: Final = 1.0
-"""Delay before the owner of a room is looked up again, in seconds."""
+"""Delay before a failed search for a room's owner is repeated, in seconds."""
 
 
 class ClusterRooms:
-    """Adapter between the RoomRouter and the node: provides links, timers, and the members of the cluster."""
+    """Adapter that runs the RoomRouter in a real node: provides its links and timers, and passes on changes of the membership."""
 
     def __init__(self, engine: EngineFactory, worker_handoff: WorkerHandoff | None, weight: int) -> None:
         """`weight` is this node's share of new rooms, relative to the other nodes."""
@@ -42,7 +42,7 @@ class ClusterRooms:
         self._idle_cpu = IdleCpu()
         self._cluster: Membership
         self._knows_all_members = False
-        """Whether the list of members is complete. Before that, the node may know only some of many members."""
+        """Whether the node has joined the cluster or found itself alone. Before that, its list of members may be incomplete."""
 
     def start(self, cluster: Membership, plane: SignalingPlane, gateway: ClientGateway, answer: RequestHandler) -> None:
         """Create the router and open the links.
@@ -102,17 +102,20 @@ class ClusterRooms:
     async def hand_over(self, seconds: float) -> bool:
         """Move the rooms of this node to others, spread over some time. Return whether any room was moved."""
         rooms = [*self.router.open_rooms] if self.has_started else []
-        handed = 0
+        moved = 0
         for room in rooms:
-            handed += self.router.hand_over(room)
+            moved += self.router.hand_over(room)
             await asyncio.sleep(seconds / len(rooms))
-        return handed > 0
+        return moved > 0
 
     @property
     def _linkable_statuses(self) -> tuple[str, ...]:
-        """Statuses of members with which links are possible. A new node may not know yet which members have returned."""
-        known = ("alive", "suspect")
-        return known if self.router.roster.is_settled else (*known, "unreachable")
+        """Gossip statuses of the members that this node waits for before it owns rooms.
+
+        A node that has just started also waits for "unreachable" members, because they may have returned.
+        """
+        statuses = ("alive", "suspect")
+        return statuses if self.router.roster.is_settled else (*statuses, "unreachable")
 
     @property
     def replicated(self) -> frozenset[str]:
@@ -126,11 +129,11 @@ class ClusterRooms:
         while True:
             found: asyncio.Future[Member | None] = asyncio.Future()
 
-            def tell(owner: Member | None, found: asyncio.Future[Member | None] = found) -> None:
+            def on_owner(owner: Member | None, found: asyncio.Future[Member | None] = found) -> None:
                 if not found.done():  # the node may have been stopped
                     found.set_result(owner)
 
-            self.router.ownership.find(room, tell, is_wanted=False)
+            self.router.ownership.find(room, on_owner, is_wanted=False)
             if (owner := await found) is not None:
                 return owner not in (NO_OWNER, self.router.links.me)
             await asyncio.sleep(RETRY_SECONDS)
@@ -154,16 +157,16 @@ class ClusterRooms:
                 self.router.replicas.clear()
 
     def _update_members(self) -> None:
-        """Update the router's list of members."""
+        """Pass the current members and their machines to the router."""
         members = self._cluster.members()
-        machines = {each.node_id: _host(each.address) for each in members if each.address}
+        machines = {member.node_id: _host(member.address) for member in members if member.address}
         self.router.set_machines(machines, _host(self._cluster.advertised))
-        others = [each for each in members if each.node_id != self._cluster.node_id]
-        linked = [each for each in others if _may_link(each)]
-        there = {each.node_id for each in linked if each.status in self._linkable_statuses}
+        others = [member for member in members if member.node_id != self._cluster.node_id]
+        linkable = [member for member in others if _may_link(member)]
+        expected = {member.node_id for member in linkable if member.status in self._linkable_statuses}
         if self._knows_all_members:
             self.router.roster.expect(
-                there, sum(each.status == "unreachable" for each in linked if each.node_id not in there)
+                expected, sum(member.status == "unreachable" for member in linkable if member.node_id not in expected)
             )
 
 

@@ -53,11 +53,11 @@ class NodeDrain:
         self.cancel()
         self._set_draining(True)
         log.info("draining", extra={"connections": len(self._gateway.table.sockets), "seconds": seconds})
-        leaving = self._drain_task = asyncio.create_task(self._move_rooms_and_clients(seconds), name="drain")
-        await asyncio.wait({leaving})
-        if leaving.cancelled():
+        task = self._drain_task = asyncio.create_task(self._move_rooms_and_clients(seconds), name="drain")
+        await asyncio.wait({task})
+        if task.cancelled():
             return False
-        leaving.result()
+        task.result()
         return True
 
     def begin(self, seconds: float | None) -> None:
@@ -95,12 +95,12 @@ class NodeDrain:
             log.info("the drain was cancelled", extra={"connections": len(self._gateway.table.sockets)})
 
     def close(self) -> None:
-        """Refuse new clients, and stop disconnecting the others, because the node closes."""
+        """Refuse new clients and cancel a running drain, because the node closes."""
         self.is_on = True
         self.cancel()
 
     def cancel(self) -> None:
-        """Stop disconnecting clients."""
+        """Cancel a running drain. The node still refuses new clients."""
         if self._drain_task is not None:
             self._drain_task.cancel()
             self._drain_task = None

@@ -1,4 +1,4 @@
-"""Creation of the event journal, including events that former workers have not delivered."""
+"""Creation and start of the event delivery, including events that former workers have not delivered."""
 
 from __future__ import annotations
 
@@ -22,11 +22,11 @@ def create_webhooks(live: LiveSettings, name: str, worker: Worker | None) -> Web
     settings = live.tree
     if not (settings.webhooks.urls or settings.events.nats or settings.http.admin_token):
         return None
-    first, left = settings.auth.keys.get(settings.webhooks.key, ""), abandoned_journals(settings, worker)
+    initial_secret, abandoned = settings.auth.keys.get(settings.webhooks.key, ""), abandoned_journals(settings, worker)
 
     def secret() -> str:
         """Return the current signing key. If a reload has removed it, return the one from the start."""
-        return live.auth.keys.get(settings.webhooks.key, first)
+        return live.auth.keys.get(settings.webhooks.key, initial_secret)
 
     return Webhooks(
         settings=settings.webhooks,
@@ -34,19 +34,19 @@ def create_webhooks(live: LiveSettings, name: str, worker: Worker | None) -> Web
         node=name,
         secret=secret,
         events=settings.events,
-        left=left,
+        left=abandoned,
         convert=livekit_event if settings.webhooks.format == "livekit" else None,
     )
 
 
 async def start_event_delivery(webhooks: Webhooks, events: EventsApi, rooms: ClusterRooms | None) -> None:
-    """Start sending events, except for rooms that another node has taken over since the last run: it sends theirs."""
+    """Start sending events. Events from before a crash are skipped if the node that took over their room has sent them."""
     if rooms is None:
         await webhooks.start()
         return
 
-    async def is_elsewhere(life: RoomIncarnation) -> bool:
-        return await rooms.is_elsewhere(life.room) or await events.has_newer_events_elsewhere(life)
+    async def is_elsewhere(incarnation: RoomIncarnation) -> bool:
+        return await rooms.is_elsewhere(incarnation.room) or await events.has_newer_events_elsewhere(incarnation)
 
     await webhooks.start(is_elsewhere, events.event_ids_elsewhere)
 
@@ -59,21 +59,23 @@ def abandoned_journals(settings: Settings, worker: Worker | None) -> list[str]:
     if not settings.node.state_dir or (worker is not None and worker.number != 1):
         return []
     own = Path(settings.node.state_dir)
-    base, present = (own, 0) if worker is None else (own.parent, len(worker.own_ports))
-    found = [
-        str(each) for each in _former_workers(base, present) if has_pending(each / JOURNAL_FILE) and _can_lock(each)
+    base, worker_count = (own, 0) if worker is None else (own.parent, len(worker.own_ports))
+    directories = [
+        str(directory)
+        for directory in _former_workers(base, worker_count)
+        if has_pending(directory / JOURNAL_FILE) and _can_lock(directory)
     ]
     if worker is not None and has_pending(base / JOURNAL_FILE):  # the supervisor holds the lock of this directory
-        found.append(str(base))
-    return found
+        directories.append(str(base))
+    return directories
 
 
-def _former_workers(base: Path, present: int) -> Iterator[Path]:
-    """Yield the state directories of workers with numbers greater than `present`."""
-    for each in sorted(base.glob("node-*")):
-        number = each.name.removeprefix("node-")
-        if number.isdecimal() and int(number) > present:
-            yield each
+def _former_workers(base: Path, worker_count: int) -> Iterator[Path]:
+    """Yield the state directories of workers that an earlier run had in excess of the current `worker_count`."""
+    for directory in sorted(base.glob("node-*")):
+        number = directory.name.removeprefix("node-")
+        if number.isdecimal() and int(number) > worker_count:
+            yield directory
 
 
 def _can_lock(directory: Path) -> bool:

@@ -18,12 +18,14 @@ if TYPE_CHECKING:
     from palaver.settings import Settings
 
 WARNING_SECONDS: Final = 14 * 86_400
-"""Time before an expiry at which the operator is warned, in seconds. Let's Encrypt clients renew 30 days before, so a certificate
-that is this old will probably not be renewed."""
+"""Time before an expiry at which the operator is warned, in seconds. Let's Encrypt clients renew 30 days before the expiry, so
+at this point the renewal has probably failed."""
 RENEWAL_ADVICE: Final = "renew it; the node reloads the file automatically"
 
 
 class Expiry(NamedTuple):
+    """Expiry date of a certificate or ticket, with advice for the operator."""
+
     timestamp: float
     """Expiry as Unix time, in seconds."""
     advice: str = RENEWAL_ADVICE
@@ -35,18 +37,18 @@ def find_expiries(
     """Yield the expiry dates by setting. The certificates are those in use, even if their files have changed."""
     in_use = {"gateway.tls_certificate": gateway_certificate, "http.tls_certificate": http_certificate}
     for setting, certificate in in_use.items():
-        if certificate and (end := certificate_expiry(certificate)) is not None:
-            yield setting, Expiry(end)
+        if certificate and (timestamp := certificate_expiry(certificate)) is not None:
+            yield setting, Expiry(timestamp)
     if ticket is not None:
-        cure = "give the node a new ticket (palaver cluster invite)"
-        yield "cluster.invitation", Expiry(ticket.not_after, cure)
+        advice = "give the node a new ticket (palaver cluster invite)"
+        yield "cluster.invitation", Expiry(ticket.not_after, advice)
     for group, access in (("cluster", settings.cluster), ("events", settings.events)):
         for name, file, read in (
             ("nats_credentials", access.nats_credentials, _nats_user_expiry),
             ("nats_ca", access.nats_ca, certificate_expiry),
         ):
-            if file and (end := _expiry_in_file(file, read)) is not None:
-                yield f"{group}.{name}", Expiry(end)
+            if file and (timestamp := _expiry_in_file(file, read)) is not None:
+                yield f"{group}.{name}", Expiry(timestamp)
 
 
 def _expiry_in_file(file: str, read: Callable[[str], float | None]) -> float | None:

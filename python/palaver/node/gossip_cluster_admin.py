@@ -66,7 +66,7 @@ class GossipClusterAdmin:
 
     def view(self) -> ClusterView:
         member, keeper = self._member, self._member.keeper
-        reach = self._reachability()
+        reachability = self._member.reachability()
         return ClusterView(
             node_id=member.node_id,
             name=member.name,
@@ -75,11 +75,11 @@ class GossipClusterAdmin:
             public_key=keeper.keys.public_key.hex(),
             state=self._state(),
             incarnation=member.driver.incarnation if member.is_member else 0,
-            members=reach.members if reach else 0,
-            suspected=list(reach.suspected) if reach else [],
-            unreachable=list(reach.unreachable) if reach else [],
-            dead=list(reach.dead) if reach else [],
-            partition_suspected=reach.partition_suspected if reach else False,
+            members=reachability.members if reachability else 0,
+            suspected=list(reachability.suspected) if reachability else [],
+            unreachable=list(reachability.unreachable) if reachability else [],
+            dead=list(reachability.dead) if reachability else [],
+            partition_suspected=reachability.partition_suspected if reachability else False,
             admission=keeper.kind,
             ticket_ends=None if keeper.credentials is None else keeper.credentials.not_after,
             seeds=list(member.bootstrap.entries),
@@ -88,20 +88,20 @@ class GossipClusterAdmin:
 
     def members(self) -> list[MemberView]:
         now = time.monotonic()
-        return [member_view(each, self._member.node_id, now) for each in self._member.members()]
+        return [member_view(member, self._member.node_id, now) for member in self._member.members()]
 
     def reachability(self) -> ReachabilityView:
-        reach = self._reachability()
-        if reach is None:
+        reachability = self._member.reachability()
+        if reachability is None:
             return ReachabilityView(0, [], [], [], False, "none", [self._explain_absence()])
         return ReachabilityView(
-            members=reach.members,
-            suspected=list(reach.suspected),
-            unreachable=list(reach.unreachable),
-            dead=list(reach.dead),
-            partition_suspected=reach.partition_suspected,
-            seeds=reach.seeds,  # type: ignore[arg-type]  # one of four words
-            findings=list(_findings(reach)),
+            members=reachability.members,
+            suspected=list(reachability.suspected),
+            unreachable=list(reachability.unreachable),
+            dead=list(reachability.dead),
+            partition_suspected=reachability.partition_suspected,
+            seeds=reachability.seeds,  # type: ignore[arg-type]  # one of four words
+            findings=list(_findings(reachability)),
         )
 
     def diagnostics(self) -> DiagnosticsView:
@@ -111,18 +111,20 @@ class GossipClusterAdmin:
             tool.report_failures(),
             tool.report_heartbeat_health(time.monotonic()),
         )
-        return DiagnosticsView([_report(each) for each in reports], dict(self._member.driver.counters()))
+        return DiagnosticsView([_report(report) for report in reports], dict(self._member.driver.counters()))
 
     def events(self, after: int, limit: int) -> ClusterEventPage:
         entries = self._member.journal.after(after, limit)
-        return ClusterEventPage([ClusterEvent(each.number, each.time, each.kind, dict(each.facts)) for each in entries])
+        return ClusterEventPage(
+            [ClusterEvent(entry.number, entry.time, entry.kind, dict(entry.facts)) for entry in entries]
+        )
 
     def take_notice(self, notice: bytes) -> None:
-        self._must_be_member()
+        self._require_membership()
         apply_notice(self._member, notice)
 
     def ban(self, ban: bytes) -> None:
-        self._must_be_member()
+        self._require_membership()
         try:
             self._member.driver.ban(ban)
         except CoreError as error:
@@ -135,7 +137,7 @@ class GossipClusterAdmin:
             raise ProtocolError("unavailable", str(error)) from None
 
     async def force_leave(self, node_id: str) -> ForceLeaveView:
-        self._must_be_member()
+        self._require_membership()
         if node_id == self._member.node_id:
             raise ProtocolError(
                 "invalid_params", "this is the node itself, which has to leave the cluster instead", path="$.node"
@@ -144,18 +146,15 @@ class GossipClusterAdmin:
             self._member.manager.leave(node_id)
         except CoreError as error:
             raise ProtocolError("invalid_params", str(error)) from None
-        left = self._member.member(node_id)
-        return ForceLeaveView(node_id, "dead" if left is None else left.status)
+        member = self._member.member(node_id)
+        return ForceLeaveView(node_id, "dead" if member is None else member.status)
 
-    def _must_be_member(self) -> None:
+    def _require_membership(self) -> None:
         if not self._member.is_member:
             raise ProtocolError("wrong_state", self._explain_absence())
 
     def _explain_absence(self) -> str:
         return f"this node {'is banned from' if self._member.is_banned else 'has left'} the cluster"
-
-    def _reachability(self) -> cluster_events.Reachability | None:
-        return self._member.reachability()
 
     def _state(self) -> Literal["member", "alone", "left", "banned"]:
         if self._member.is_banned:
@@ -165,21 +164,21 @@ class GossipClusterAdmin:
         return "member" if self._member.why_alone() is None else "alone"
 
 
-def _findings(reach: cluster_events.Reachability) -> Iterable[str]:
-    if reach.members == 1:
+def _findings(reachability: cluster_events.Reachability) -> Iterable[str]:
+    if reachability.members == 1:
         yield "this node is alone"
-        if reach.seeds in ("asking", "silent"):
+        if reachability.seeds in ("asking", "silent"):
             yield "no seed has answered; the node keeps trying"
         return
-    bad = [("out of reach", reach.unreachable), ("dead", reach.dead)]
-    if not any(ids for _, ids in bad) and not reach.suspected:
-        yield f"all {reach.members} members can be reached"
-    for words, ids in bad:
+    failed = [("out of reach", reachability.unreachable), ("dead", reachability.dead)]
+    if not any(ids for _, ids in failed) and not reachability.suspected:
+        yield f"all {reachability.members} members can be reached"
+    for status, ids in failed:
         if ids:
-            yield f"{len(ids)} {'member is' if len(ids) == 1 else 'members are'} {words}"
-    if reach.suspected:
-        yield f"only this node gets no answers from {len(reach.suspected)}: check the network between them"
-    if reach.partition_suspected:
+            yield f"{len(ids)} {'member is' if len(ids) == 1 else 'members are'} {status}"
+    if reachability.suspected:
+        yield f"only this node gets no answers from {len(reachability.suspected)}: check the network between them"
+    if reachability.partition_suspected:
         yield "a partition is suspected: no member is declared dead until the partition ends"
 
 
@@ -198,8 +197,8 @@ def apply_notice(member: Membership, notice: bytes) -> None:
         raise ProtocolError("unavailable", "the node cannot store the notice") from None
 
 
-def member_view(member: cluster_events.Member, own: str, now: float) -> MemberView:
-    heard = member.last_heartbeat
+def member_view(member: cluster_events.Member, own_id: str, now: float) -> MemberView:
+    last_heartbeat = member.last_heartbeat
     return MemberView(
         node_id=member.node_id,
         name=member.name,
@@ -212,23 +211,26 @@ def member_view(member: cluster_events.Member, own: str, now: float) -> MemberVi
         load=member.load,
         sessions=member.sessions,
         draining=member.draining,
-        heard_s=None if not heard or member.node_id == own else round(max(0.0, now - heard), 3),
+        heard_s=None if not last_heartbeat or member.node_id == own_id else round(max(0.0, now - last_heartbeat), 3),
         rtt_ms=None if member.rtt is None else round(member.rtt * 1e3, 3),
-        self=member.node_id == own,
+        self=member.node_id == own_id,
     )
 
 
 def cluster_metrics(member: ClusterMember) -> list[Metric]:
-    members, reach, summary = member.members(), member.reachability(), member.tracker.get_summary()
+    members, reachability, summary = member.members(), member.reachability(), member.tracker.get_summary()
     by_status: dict[tuple[str, ...], float] = dict.fromkeys([(status,) for status in STATUSES], 0)
-    for each in members:
-        by_status[each.status,] += 1
+    for known in members:
+        by_status[known.status,] += 1
     numbers = dict(member.driver.counters())
     is_alone = member.why_alone() is not None and not member.is_banned
     levels = {
-        "size": (reach.members if reach else 0, "Number of active members, alive or unreachable, including this node."),
+        "size": (
+            reachability.members if reachability else 0,
+            "Number of active members, alive or unreachable, including this node.",
+        ),
         "suspected": (
-            sum(each.suspected for each in members),
+            sum(known.suspected for known in members),
             "Number of members that only this node gets no answers from.",
         ),
         "is_member": (float(member.is_member), "Whether this node is a member of its cluster."),
@@ -238,7 +240,7 @@ def cluster_metrics(member: ClusterMember) -> list[Metric]:
         ),
         "is_banned": (float(member.is_banned), "Whether an authority has banned this node from its cluster."),
         "partition_suspected": (
-            float(reach.partition_suspected if reach else False),
+            float(reachability.partition_suspected if reachability else False),
             "Whether so many members are unreachable at once that a partition is likely.",
         ),
         "connections": (numbers.pop("connections", 0.0), "Open TCP connections to other members."),

@@ -19,16 +19,16 @@ log = logging.getLogger(__name__)
 
 DAY: Final = 86_400.0
 CHECK_SECONDS: Final = 5.0
-"""Interval between two checks in seconds, unless somebody asks earlier. Determines the accuracy of an issue's start time."""
+"""Interval between health checks in the background, in seconds. Determines the accuracy of an issue's start time."""
 
 
 class IssueRules(NamedTuple):
-    """Rules for all issues of one kind."""
+    """Effects of one kind of health issue, and the delays before it is reported and logged."""
 
     refuses_clients: bool = False
-    """Whether the node should get no new clients."""
+    """Whether the issue makes the node unready for new clients."""
     report_after_seconds: float = 0.0
-    """Minimum duration before an issue is reported, in seconds. Some disappear by themselves, such as during a restart."""
+    """Minimum duration before an issue is reported, in seconds. Some issues disappear by themselves, as during a restart."""
     log_after_seconds: float = 60.0
     """Duration after which an issue is logged, in seconds. Most are already logged by their cause when they begin."""
 
@@ -61,7 +61,7 @@ ISSUE_RULES: Final[dict[str, IssueRules]] = {
 
 
 class HealthIssue(Struct, frozen=True):
-    """Health issue of a node."""
+    """Problem of a node that its operator should know about."""
 
     kind: str
     """Key of ISSUE_RULES."""
@@ -70,7 +70,7 @@ class HealthIssue(Struct, frozen=True):
     advice: str
     """Advice how to solve the issue."""
     subject: str = ""
-    """Identifier among issues of the same kind."""
+    """Name of the affected thing, such as a receiver or setting, which tells issues of the same kind apart."""
     may_wait: bool = False
     """Whether the issue currently affects no client."""
 
@@ -86,10 +86,10 @@ class HealthReport:
     """Health issues of a node with their start times. Both `current_issues` and `log_issues` check for new issues."""
 
     def __init__(
-        self, troubles: Callable[[], Iterable[HealthIssue]], wall_clock: Callable[[], float] = time.time
+        self, find_issues: Callable[[], Iterable[HealthIssue]], wall_clock: Callable[[], float] = time.time
     ) -> None:
         self.wall_clock = wall_clock
-        self._find_issues = troubles
+        self._find_issues = find_issues
         self._since: dict[IssueKey, float] = {}
         self._logged: dict[IssueKey, tuple[float, str]] = {}
         """Time of the last log entry for an issue, and its text."""
@@ -106,38 +106,38 @@ class HealthReport:
     def current_issues(self) -> list[tuple[HealthIssue, float]]:
         """Return the current issues with their start times as Unix time, in seconds."""
         now, before = self.wall_clock(), self._since
-        found = {(each.kind, each.subject): each for each in self._find_issues()}
-        self._since = {key: before.get(key, now) for key in found}
+        issues = {(issue.kind, issue.subject): issue for issue in self._find_issues()}
+        self._since = {key: before.get(key, now) for key in issues}
         return [
-            (trouble, self._since[key])
-            for key, trouble in found.items()
-            if now - self._since[key] >= ISSUE_RULES[trouble.kind].report_after_seconds
+            (issue, self._since[key])
+            for key, issue in issues.items()
+            if now - self._since[key] >= ISSUE_RULES[issue.kind].report_after_seconds
         ]
 
     def log_issues(self, *, anew: bool = False) -> None:
-        """Log each lasting issue once a day, and again when it is resolved. `anew` repeats issues that were logged already."""
+        """Log each lasting issue once a day, and again when it is resolved. With `anew`, log all of them again now."""
         if anew:
             self._logged.clear()
-        lasting = {(each.kind, each.subject): (each, since) for each, since in self.current_issues()}
-        now, told = self.wall_clock(), self._logged
-        for key, (trouble, since) in lasting.items():
-            if now - since >= ISSUE_RULES[trouble.kind].log_after_seconds and now - told.get(key, (0.0, ""))[0] >= DAY:
-                told[key] = now, trouble.summary
-                log.warning("needs attention: %s", trouble.message, extra={"kind": trouble.kind})
-        for key in told.keys() - lasting.keys():
-            log.info("the problem is solved: %s", told.pop(key)[1], extra={"kind": key[0]})
+        lasting = {(issue.kind, issue.subject): (issue, since) for issue, since in self.current_issues()}
+        now, logged = self.wall_clock(), self._logged
+        for key, (issue, since) in lasting.items():
+            if now - since >= ISSUE_RULES[issue.kind].log_after_seconds and now - logged.get(key, (0.0, ""))[0] >= DAY:
+                logged[key] = now, issue.summary
+                log.warning("needs attention: %s", issue.message, extra={"kind": issue.kind})
+        for key in logged.keys() - lasting.keys():
+            log.info("the problem is solved: %s", logged.pop(key)[1], extra={"kind": key[0]})
 
     def why_not_ready(self) -> str | None:
         """Return the reason why the node should get no new clients, or None."""
-        return next((each.summary for each in self._find_issues() if ISSUE_RULES[each.kind].refuses_clients), None)
+        return next((issue.summary for issue in self._find_issues() if ISSUE_RULES[issue.kind].refuses_clients), None)
 
     def summary(self) -> str | None:
-        """Return the issues of a node that still accepts clients, or None."""
-        return "; ".join(dict.fromkeys(each.summary for each, _ in self.current_issues())) or None
+        """Return the summaries of all current issues in one line, or None if there are none."""
+        return "; ".join(dict.fromkeys(issue.summary for issue, _ in self.current_issues())) or None
 
     def metrics(self) -> list[Metric]:
         """Return metrics with a value for every kind, because alerts cannot detect changes of a missing time series."""
-        present = {trouble.kind for trouble, _ in self.current_issues()}
+        present = {issue.kind for issue, _ in self.current_issues()}
         samples: dict[tuple[str, ...], float] = {(kind,): float(kind in present) for kind in ISSUE_RULES}
         is_ready = not any(ISSUE_RULES[kind].refuses_clients for kind in present)
         return [

@@ -17,7 +17,7 @@ from palaver.settings.addresses import ANY_ADDRESS, url_host
 
 
 class Membership(Protocol):
-    """Interface to the cluster that a node and its rooms need."""
+    """Common interface of a node's membership by gossip (ClusterMember) and over NATS (NatsMember)."""
 
     node_id: str
     name: str
@@ -33,7 +33,7 @@ class Membership(Protocol):
 
     @property
     def may_know_others(self) -> bool:
-        """Whether the node knows addresses of others that have not answered yet."""
+        """Whether there may be other members that have not answered yet, as when seeds are configured."""
 
     async def start(self) -> None: ...
     async def close(self) -> None: ...
@@ -85,10 +85,10 @@ def create_membership(
 
 
 def links_of(membership: Membership) -> RoomLinks:
-    """Return the links of a membership, which must have been started."""
+    """Return the TCP or NATS links that belong to a started membership."""
     if isinstance(membership, ClusterMember):
         return ClusterLinks(membership)
     from palaver.links.nats.member import NatsMember
 
-    assert isinstance(membership, NatsMember), "there are two"
+    assert isinstance(membership, NatsMember), "a membership uses either gossip or NATS"
     return membership.open_links()

@@ -44,40 +44,40 @@ def optional_sources(
 
 
 def gateway_metrics(gateway: ClientGateway) -> list[Metric]:
-    count = gateway.counters
+    counts = gateway.counters
     levels = {
-        "connections": (count.connections_open, "Number of open WebSockets."),
-        "half_open": (count.half_open, "Number of sockets that have not finished their handshake."),
+        "connections": (counts.connections_open, "Number of open WebSockets."),
+        "half_open": (counts.half_open, "Number of sockets that have not finished their handshake."),
         "queued_bytes": (gateway.table.queued_bytes(), "Bytes queued for clients."),
     }
-    plain = {
-        "connections_accepted": (count.connections_total, "WebSockets opened since the start."),
+    totals = {
+        "connections_accepted": (counts.connections_total, "WebSockets opened since the start."),
         "accept_pauses": (
             gateway.pauses,
             "Number of times that the process stopped accepting sockets because it was out of file descriptors.",
         ),
-        "received_bytes": (count.bytes_in, "Payload bytes received in data frames of clients."),
+        "received_bytes": (counts.bytes_in, "Payload bytes received in data frames of clients."),
         "sent_bytes": (
-            count.bytes_out,
+            counts.bytes_out,
             "Bytes written to WebSockets, including frame headers and handshake responses.",
         ),
-        "received_messages": (count.messages_in, "Complete messages received from clients."),
-        "sent_messages": (count.messages_out, "Messages queued for clients."),
-        "shed_messages": (count.messages_shed, "Droppable messages discarded for clients that read too slowly."),
+        "received_messages": (counts.messages_in, "Complete messages received from clients."),
+        "sent_messages": (counts.messages_out, "Messages queued for clients."),
+        "shed_messages": (counts.messages_shed, "Droppable messages discarded for clients that read too slowly."),
         "slow_readers": (
-            count.slow_readers,
+            counts.slow_readers,
             "Number of times that a client's queue exceeded gateway.outbox_shed_bytes.",
         ),
         "handler_errors": (
-            count.handler_errors,
+            counts.handler_errors,
             "Internal errors while handling a message. The client is disconnected with 1011.",
         ),
     }
     return [
         *gauges("gateway", levels),
-        *counters("gateway", plain),
-        _labelled_counter("gateway_closes", "Closed connections by close code.", count.closes, "code"),
-        _labelled_counter("gateway_refused_handshakes", "Refused upgrades by HTTP status.", count.refused, "status"),
+        *counters("gateway", totals),
+        _labelled_counter("gateway_closes", "Closed connections by close code.", counts.closes, "code"),
+        _labelled_counter("gateway_refused_handshakes", "Refused upgrades by HTTP status.", counts.refused, "status"),
     ]
 
 
@@ -101,7 +101,7 @@ def signaling_metrics(plane: SignalingPlane) -> list[Metric]:
         labels: float(number) for labels, number in plane.admission.refused.items()
     }
     seconds: dict[tuple[str, ...], Histogram] = {
-        (method,): spent for method, spent in messages.seconds.items() if any(spent.counts)
+        (method,): histogram for method, histogram in messages.seconds.items() if any(histogram.counts)
     }
     return [
         *gauges("signaling", levels),
@@ -165,9 +165,9 @@ def room_metrics(rooms: ClusterRooms) -> list[Metric]:
     traffic, totals = links.figures(), links.totals()
     open_links = {
         "open": (len(traffic), "Number of links to other nodes."),
-        "waiting_bytes": (sum(each.waiting for each in traffic), "Bytes queued for other nodes."),
+        "waiting_bytes": (sum(link.waiting for link in traffic), "Bytes queued for other nodes."),
     }
-    carried = {
+    transferred = {
         "received_bytes": (totals["bytes_in"], "Bytes received over links since the start."),
         "sent_bytes": (totals["bytes_out"], "Bytes sent over links since the start."),
         "received_messages": (totals["messages_in"], "Messages received over links."),
@@ -183,7 +183,7 @@ def room_metrics(rooms: ClusterRooms) -> list[Metric]:
         ),
         *gauges("links", open_links),
         *gauges("cluster", {"clock_skew_seconds": (router.clock_skew, skew)}),
-        *counters("links", carried),
+        *counters("links", transferred),
     ]
 
 
@@ -217,9 +217,9 @@ def build_info() -> Metric:
 
 
 def certificate_expiries(expiries: Iterable[tuple[str, Expiry]]) -> Metric:
-    ends: dict[tuple[str, ...], float] = {(setting,): end.timestamp for setting, end in expiries}
+    samples: dict[tuple[str, ...], float] = {(setting,): expiry.timestamp for setting, expiry in expiries}
     help = "Expiry of a certificate or ticket of the node, in seconds since the Unix epoch."
-    return Metric("certificate_end_timestamp_seconds", "gauge", help, ends, ("setting",))
+    return Metric("certificate_end_timestamp_seconds", "gauge", help, samples, ("setting",))
 
 
 def _labelled_counter(name: str, help: str, counts: Mapping[Any, int], label: str) -> Metric:

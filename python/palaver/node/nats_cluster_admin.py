@@ -1,4 +1,4 @@
-"""State of a cluster over NATS, for the admin API and Prometheus. It has less information than the gossip."""
+"""State of a cluster over NATS, for the admin API and Prometheus. Less is known about such a cluster than with gossip."""
 
 from __future__ import annotations
 
@@ -28,7 +28,7 @@ class NatsClusterAdmin:
 
     def view(self) -> ClusterView:
         member, keeper = self._member, self._member.keeper
-        here = next((each for each in member.members() if each.node_id == member.node_id), None)
+        own = next((known for known in member.members() if known.node_id == member.node_id), None)
         return ClusterView(
             node_id=member.node_id,
             name=member.name,
@@ -36,7 +36,7 @@ class NatsClusterAdmin:
             address=member.address,
             public_key=keeper.keys.public_key.hex(),
             state="banned" if member.is_banned else "member" if member.why_alone() is None else "alone",
-            incarnation=0 if here is None else here.incarnation,
+            incarnation=0 if own is None else own.incarnation,
             members=len(member.members()),
             suspected=[],
             unreachable=self._unreachable(),
@@ -50,10 +50,10 @@ class NatsClusterAdmin:
 
     def members(self) -> list[MemberView]:
         now = time.monotonic()
-        return [member_view(each, self._member.node_id, now) for each in self._member.members()]
+        return [member_view(known, self._member.node_id, now) for known in self._member.members()]
 
     def _unreachable(self) -> list[str]:
-        return [each.node_id for each in self._member.members() if each.status == "unreachable"]
+        return [known.node_id for known in self._member.members() if known.status == "unreachable"]
 
     def reachability(self) -> ReachabilityView:
         members, unreachable, why = self._member.members(), self._unreachable(), self._member.why_alone()
@@ -94,7 +94,7 @@ def _raise_unsupported() -> NoReturn:
 
 def nats_metrics(member: Membership) -> list[Metric]:
     """Return the metrics that exist for both gossip and NATS, under the same names."""
-    statuses = [each.status for each in member.members()]
+    statuses = [known.status for known in member.members()]
     levels = {
         "size": (len(statuses), "Number of active members, alive or unreachable, including this node."),
         "alone": (float(member.why_alone() is not None), "Whether NATS cannot be reached."),

@@ -1,4 +1,4 @@
-"""Life cycle of a node, from start to shutdown. `wiring` creates its parts."""
+"""Life cycle of a node, from start to shutdown. The module `wiring` creates its parts."""
 
 from __future__ import annotations
 
@@ -118,8 +118,8 @@ class SignalingNode:
         """
         loop = asyncio.get_running_loop()
         signals = (signal.SIGTERM, signal.SIGINT) if heeds_signals else ()
-        for each in signals:
-            loop.add_signal_handler(each, lambda: self.stop(at_once=self._stop.is_set()))
+        for number in signals:
+            loop.add_signal_handler(number, lambda: self.stop(at_once=self._stop.is_set()))
         hangup = asyncio.Event()
         if self.reloader.has_source:
             loop.add_signal_handler(signal.SIGHUP, hangup.set)
@@ -129,18 +129,18 @@ class SignalingNode:
             if self._parts.lock is not None:
                 self._parts.lock.mark_stopping(self)
             draining = asyncio.create_task(self._drain.drain_before_shutdown(), name="drain")
-            again = asyncio.create_task(self._stop_at_once.wait(), name="second signal")
-            await asyncio.wait({draining, again}, return_when=asyncio.FIRST_COMPLETED)
+            second_signal = asyncio.create_task(self._stop_at_once.wait(), name="second signal")
+            await asyncio.wait({draining, second_signal}, return_when=asyncio.FIRST_COMPLETED)
             self._closes_quickly = True  # all clients were notified, or the operator does not want to wait
-            for task in (draining, again):
+            for task in (draining, second_signal):
                 task.cancel()
-            await asyncio.gather(draining, again, return_exceptions=True)
+            await asyncio.gather(draining, second_signal, return_exceptions=True)
         finally:
             reload_task.cancel()
             self._stop.clear()
             self._stop_at_once.clear()
-            for each in (*signals, signal.SIGHUP):
-                loop.remove_signal_handler(each)
+            for number in (*signals, signal.SIGHUP):
+                loop.remove_signal_handler(number)
 
     async def reload(self) -> bool:
         """Reload the settings and apply those that can change at runtime. A warning lists those that need a restart.
@@ -175,23 +175,23 @@ class SignalingNode:
         parts = self._parts
         self._drain.close()
         await self.recorders.close()
-        copied = frozenset[str]() if self.rooms is None else self.rooms.replicated
+        replicated = frozenset[str]() if self.rooms is None else self.rooms.replicated
         if self.rooms is not None:
             await self.rooms.stop()
         if self.cluster is not None:
             await self.cluster.close()
         await self.gateway.close(patience_seconds=QUICK_CLOSE_SECONDS if self._closes_quickly else None)
         await parts.doors.close()
-        for beat in self._background_tasks:
-            beat.cancel()
+        for task in self._background_tasks:
+            task.cancel()
         await asyncio.gather(parts.tasks.close(), *self._background_tasks, return_exceptions=True)
         if self.media is not None:
             await self.media.close()
         await self.side_port.close()
         await parts.key_sets.close()
-        await parts.doorman.close()
+        await parts.join_authorizer.close()
         if self.webhooks is not None:
-            await self.webhooks.close(copied.__contains__)
+            await self.webhooks.close(replicated.__contains__)
         if self.spans is not None:
             await self.spans.close()
         parts.ledger.close()

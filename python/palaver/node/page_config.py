@@ -26,7 +26,7 @@ def page_config(
     return {
         "gateway": gateway_url(settings.gateway, address, requested_host),
         "records": bool(settings.recording.folder),
-        "iceServers": [open_server(each) for each in settings.media.ice_servers],
+        "iceServers": [open_server(server) for server in settings.media.ice_servers],
         "alternatives": [
             *settings.gateway.alternatives,
             *([] if worker is None else worker_urls(settings.gateway, worker, host)),

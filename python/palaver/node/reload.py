@@ -30,14 +30,15 @@ if TYPE_CHECKING:
 log = logging.getLogger(__name__)
 
 ReloadContext = Callable[[], AbstractContextManager[object]]
-"""Function that returns a context manager for a reload."""
+"""Function that returns the context manager in which each reload runs, for example to notify systemd."""
 
 CHECK_SECONDS: Final = 20.0
-"""Interval between two checks of the files, in seconds. A check takes 0.5 ms, or 20 ms if something has changed."""
+"""Interval at which settings, secrets and certificates are checked for changes, in seconds. A check takes 0.5 ms, or 20 ms
+after a change."""
 
 
 class SettingsReloader:
-    """Reload of the settings. `run` must run while the node serves. `reload` can be called at any time on the event loop."""
+    """Service that applies changed settings to a running node. `run` must run in a task; `reload` can be called at any time."""
 
     def __init__(
         self,
@@ -49,7 +50,7 @@ class SettingsReloader:
         side_port: SidePort,
         key_sets: KeySets,
         cluster: Membership | None,
-        attention: HealthReport,
+        health: HealthReport,
     ) -> None:
         """`source` loads the settings in a thread and raises SettingsError. If it is a Source, its files are monitored."""
         self.problem = ""
@@ -60,16 +61,16 @@ class SettingsReloader:
         self._side_port = side_port
         self._key_sets = key_sets
         self._cluster = cluster
-        self._attention = attention
+        self._health = health
         self._source = source
         self._files = (*_credentials(), *_certificates(live.tree))
-        """Content of the secrets and certificates in use."""
+        """Contents of the secret and certificate files that are currently in use."""
         self._last_contents: object = None
-        """Content of all files at the last check."""
+        """Contents of the settings, secret and certificate files at the last check."""
         self._has_failed = False
         """Whether a requested reload has failed."""
         self._rejected: Settings | None = None
-        """Settings that the cluster has rejected. They are not tried again, because the result would be the same."""
+        """Settings that the cluster membership has rejected. They are not tried again, because the result would be the same."""
 
     @property
     def has_source(self) -> bool:
@@ -95,11 +96,11 @@ class SettingsReloader:
         """
         assert self._source is not None, "else there is nothing to read"
         try:
-            files, seen = await asyncio.to_thread(self._read_files)
+            files, contents = await asyncio.to_thread(self._read_files)
             # Reading the settings blocks the event loop for some milliseconds.
-            if seen == self._last_contents and not self.problem:
+            if contents == self._last_contents and not self.problem:
                 return False
-            self._last_contents = seen
+            self._last_contents = contents
             new = await asyncio.to_thread(self._source)
             if new == self._rejected:
                 return False
@@ -111,10 +112,10 @@ class SettingsReloader:
         return self._has_failed or files != self._files
 
     def _read_files(self) -> tuple[object, object]:
-        """Return the content of files that trigger a reload, and of all files."""
+        """Return the contents of the secret and certificate files, and the same together with those of the settings files."""
         files = (*_credentials(), *_certificates(self._live.tree))
-        named = self._source.files if isinstance(self._source, Source) else ()
-        return files, (files, [_content(each) for each in named])
+        config_files = self._source.files if isinstance(self._source, Source) else ()
+        return files, (files, [_content(file) for file in config_files])
 
     async def reload(self) -> bool:
         """Apply the settings that can change at runtime. See `SignalingNode.reload`."""
@@ -125,7 +126,7 @@ class SettingsReloader:
         try:
             secrets = await asyncio.to_thread(_credentials)
             new = await asyncio.to_thread(self._source)
-            settings, changed, stuck = reloaded(before, new)
+            settings, changed, need_restart = reloaded(before, new)
             files = (*secrets, *await asyncio.to_thread(_certificates, settings))
             changes = await self._prepare(settings)
             self._rejected = new
@@ -145,8 +146,8 @@ class SettingsReloader:
         await self._key_sets.configure(settings.auth)
         log.info("settings reloaded", extra={"changed": changed})
         self.log_warnings()
-        if stuck:
-            log.warning("these settings only take effect after a restart: %s", ", ".join(stuck))
+        if need_restart:
+            log.warning("these settings only take effect after a restart: %s", ", ".join(need_restart))
         return True
 
     async def _prepare(self, settings: Settings) -> list[Callable[[], None]]:
@@ -162,11 +163,11 @@ class SettingsReloader:
         """Log warnings about the settings and all health issues."""
         for remark in remarks(self._live.tree):
             log.warning("settings: %s", remark)
-        self._attention.log_issues(anew=True)
+        self._health.log_issues(anew=True)
 
 
 def _next_start_problem(settings: Settings) -> str:
-    """Return a problem that only affects the next start, or an empty string."""
+    """Return why a restart with these settings would fail although a reload succeeds, or an empty string."""
     cluster, directory = settings.cluster, settings.node.state_dir
     if not (cluster.enabled and cluster.invitation and directory):
         return ""
@@ -185,8 +186,8 @@ def _credentials() -> tuple[object, ...]:
 
 def _certificates(settings: Settings) -> tuple[object, ...]:
     """Return the content of the certificate files of both ports."""
-    named = (each for group in (settings.gateway, settings.http) for each in (group.tls_certificate, group.tls_key))
-    return tuple(_content(Path(name)) for name in named if name)
+    names = (name for group in (settings.gateway, settings.http) for name in (group.tls_certificate, group.tls_key))
+    return tuple(_content(Path(name)) for name in names if name)
 
 
 def _content(file: Path) -> bytes:

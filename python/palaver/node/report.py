@@ -28,7 +28,7 @@ if TYPE_CHECKING:
     from palaver.webhooks.join_authorizer import JoinAuthorizer
 
 OPERATOR: Final = "palaver-operator"
-"""Identity for the TURN credentials in a report."""
+"""Identity for which the TURN credentials in a node's report are issued."""
 
 
 def node_vitals(gateway: ClientGateway, lag: LoopLag, sessions: int, draining: bool) -> Vitals:
@@ -72,7 +72,7 @@ def failing_services(webhooks: Webhooks | None, authorizer: JoinAuthorizer, span
         "events.nats": webhooks and webhooks.nats_waiting_reason,
         "auth.ask": authorizer.failure,
         "webhooks.urls": webhooks and webhooks.failures,
-        "tracing.endpoint": "it does not take what the node sends" if spans and spans.is_failing else "",
+        "tracing.endpoint": "the collector does not accept spans" if spans and spans.is_failing else "",
     }
     return {setting: reason for setting, reason in reasons.items() if reason}
 
@@ -106,14 +106,14 @@ def node_view(
 
 def public_settings(settings: Settings) -> dict[str, dict[str, Any]]:
     """Return all settings that are not secret, by group. Secrets in URLs are removed."""
-    told: dict[str, dict[str, Any]] = msgspec.to_builtins(settings)
+    public: dict[str, dict[str, Any]] = msgspec.to_builtins(settings)
     for setting in all_settings():
         if setting.secret:
-            del told[setting.group][setting.name]
-    told["webhooks"]["urls"] = [redacted_url(each) for each in settings.webhooks.urls]
-    told["auth"]["ask"] = redacted_url(settings.auth.ask)
-    told["auth"]["jwks"] = [redacted_source(each) for each in settings.auth.jwks]
-    told["tracing"]["endpoint"] = redacted_url(settings.tracing.endpoint)
+            del public[setting.group][setting.name]
+    public["webhooks"]["urls"] = [redacted_url(url) for url in settings.webhooks.urls]
+    public["auth"]["ask"] = redacted_url(settings.auth.ask)
+    public["auth"]["jwks"] = [redacted_source(source) for source in settings.auth.jwks]
+    public["tracing"]["endpoint"] = redacted_url(settings.tracing.endpoint)
     for group, servers in (("cluster", settings.cluster.nats), ("events", settings.events.nats)):
-        told[group]["nats"] = redacted_servers(servers)
-    return told
+        public[group]["nats"] = redacted_servers(servers)
+    return public

@@ -90,17 +90,17 @@ class StateLock:
     async def wait_and_acquire(self) -> None:
         """Take the lock, but first wait for a node that is currently stopping."""
         now = asyncio.get_running_loop().time
-        last = now() + MAX_WAIT_SECONDS
-        is_told = False
+        deadline = now() + MAX_WAIT_SECONDS
+        is_logged = False
         while True:
             try:
                 return self.acquire()
-            except StateDirectoryInUse as taken:
-                if not taken.holder.endswith(STOPPING_SUFFIX) or now() >= last:
+            except StateDirectoryInUse as in_use:
+                if not in_use.holder.endswith(STOPPING_SUFFIX) or now() >= deadline:
                     raise
-                if not is_told:
-                    log.warning("%s: waiting for another node to stop: %s", self._directory, taken.holder)
-                    is_told = True
+                if not is_logged:
+                    log.warning("%s: waiting for another node to stop: %s", self._directory, in_use.holder)
+                    is_logged = True
             await asyncio.sleep(POLL_SECONDS)
 
     def reserve_for(self, node: object) -> None:
@@ -111,7 +111,7 @@ class StateLock:
         self._node = node
 
     def mark_stopping(self, node: object) -> None:
-        """Mark the node as stopping, so that its successor waits."""
+        """Note in the lock file that the node is stopping, so that a new process waits for the lock instead of failing."""
         if self._file is not None and self._node in (None, node):
             _write(self._file, _describe_own_process() + STOPPING_SUFFIX)
 

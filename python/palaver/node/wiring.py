@@ -56,16 +56,17 @@ if TYPE_CHECKING:
 
 
 TICK_SECONDS: Final = 0.05
-"""Interval for processing expired session timers, in seconds: a twentieth of the shortest time that users notice."""
+"""Interval at which the timers of sessions and rooms are processed, in seconds."""
 
 SHUFFLE_ORDERS: Final = 64
-"""Number of different random orders of the nodes. A new order for each keepalive would cost a tenth of its processing time."""
+"""Number of cached random orders of the nodes' URLs. Shuffling for each heartbeat reply would take a tenth of its processing
+time."""
 
 
 @lru_cache(maxsize=16 * SHUFFLE_ORDERS)
-def _shuffled_urls(doors: tuple[str, ...], host: str, _turn: int) -> list[str]:
+def _shuffled_urls(urls: tuple[str, ...], host: str, _order: int) -> list[str]:
     """Return the gateway URLs of all nodes in random order, for clients that have connected to `host`."""
-    return [door.replace("{host}", host) for door in random.sample(doors, len(doors))]
+    return [url.replace("{host}", host) for url in random.sample(urls, len(urls))]
 
 
 class SingleNodeDirectory:
@@ -126,7 +127,7 @@ class ClusterDirectory(SingleNodeDirectory):
 
 
 class MediaRequestTasks:
-    """Set of running tasks. `close` cancels them."""
+    """Running tasks of requests that wait for a media node. `close` cancels them."""
 
     def __init__(self) -> None:
         self._running: set[asyncio.Task[None]] = set()
@@ -171,7 +172,7 @@ class NodeParts:
     ledger: SqliteLedger | MemoryLedger
     spans: SpanExport | None
     webhooks: Webhooks | None
-    doorman: JoinAuthorizer
+    join_authorizer: JoinAuthorizer
     rooms: ClusterRooms | None
     plane: SignalingPlane
     media: EmbeddedMediaNode | None
@@ -206,19 +207,19 @@ def create_parts(settings: Settings, source: Callable[[], Settings] | None, work
     ledger = SqliteLedger(rulings_file(settings, worker)) if state_dir else MemoryLedger()
     spans = SpanExport(settings.tracing, name) if settings.tracing.endpoint else None
     webhooks = create_webhooks(live, name, worker)
-    doorman = JoinAuthorizer(lambda: live.auth)
+    join_authorizer = JoinAuthorizer(lambda: live.auth)
 
     # Rooms, and media for rooms that other nodes own.
     is_first = worker is None or worker.number == 1
-    carries_media, expects_media = settings.media.embedded, False
-    if carries_media and settings.cluster.enabled and not is_first:
+    hosts_media, expects_media = settings.media.embedded, False
+    if hosts_media and settings.cluster.enabled and not is_first:
         from palaver.media import is_at_first_worker
 
         expects_media = is_at_first_worker(settings.media)
-        carries_media = not expects_media
+        hosts_media = not expects_media
 
-    def engine(events: MediaEvents) -> EmbeddedMediaNode | None:
-        if not carries_media:
+    def create_engine(events: MediaEvents) -> EmbeddedMediaNode | None:
+        if not hosts_media:
             return None
         from palaver.media import (  # only needed for media, and the import takes a second
             media_node,
@@ -232,7 +233,7 @@ def create_parts(settings: Settings, source: Callable[[], Settings] | None, work
     directory = SingleNodeDirectory(name, time.time)
     if settings.cluster.enabled:
         handoff = WorkerHandoff(worker, settings.gateway) if worker and worker.inboxes else None
-        rooms = ClusterRooms(engine, handoff, settings.cluster.weight)
+        rooms = ClusterRooms(create_engine, handoff, settings.cluster.weight)
         media_nodes = rooms.media_nodes
         directory = ClusterDirectory(name, time.time, rooms.forwarding)
     plane = SignalingPlane(
@@ -251,14 +252,14 @@ def create_parts(settings: Settings, source: Callable[[], Settings] | None, work
         tracer=spans,
         forwarding=None if rooms is None else rooms.forwarding,
         within=tasks.within(lambda: live.media.answer_seconds),
-        join_policy=doorman,
+        join_policy=join_authorizer,
         expects_media=expects_media,
         refetch_keys=lambda: key_sets.refresh_for_unknown_key(),
         why_no_recording=lambda: recorders.storage_problem,
     )
     if rooms is not None:
         media = cast("EmbeddedMediaNode | None", rooms.hosted_media.engine)
-    elif media := engine(plane.media_reports):
+    elif media := create_engine(plane.media_reports):
         media_nodes[name] = media
 
     # Clients.
@@ -320,7 +321,7 @@ def create_parts(settings: Settings, source: Callable[[], Settings] | None, work
             yield from health_checks.check_cluster(cluster, rooms)
         if media is not None:
             yield from health_checks.check_media(media)
-        yield from health_checks.check_join_authorizer(doorman, live.auth.ask_away)
+        yield from health_checks.check_join_authorizer(join_authorizer, live.auth.ask_away)
         if webhooks is not None:
             yield from health_checks.check_event_delivery(webhooks)
         yield from health_checks.check_refusals(gateway.table.refusal_log.recent_warnings())
@@ -330,7 +331,7 @@ def create_parts(settings: Settings, source: Callable[[], Settings] | None, work
 
     health = HealthReport(find_issues)
     node_api = NodeApi(
-        lambda: node_report(live.tree, gateway, cluster, health, failing_services(webhooks, doorman, spans)),
+        lambda: node_report(live.tree, gateway, cluster, health, failing_services(webhooks, join_authorizer, spans)),
         lambda: node_view(
             id=name if cluster is None else cluster.node_id,
             name=name,
@@ -378,7 +379,7 @@ def create_parts(settings: Settings, source: Callable[[], Settings] | None, work
         side_port=side_port,
         key_sets=key_sets,
         cluster=cluster,
-        attention=health,
+        health=health,
     )
     return NodeParts(
         live=live,
@@ -390,7 +391,7 @@ def create_parts(settings: Settings, source: Callable[[], Settings] | None, work
         ledger=ledger,
         spans=spans,
         webhooks=webhooks,
-        doorman=doorman,
+        join_authorizer=join_authorizer,
         rooms=rooms,
         plane=plane,
         media=media,

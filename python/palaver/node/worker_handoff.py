@@ -35,7 +35,7 @@ MAX_CLIENTS_PER_TURN: Final = 64
 
 
 class WorkerAnnouncement(Struct, frozen=True, tag="Hello", array_like=True):
-    """Announcement of the cluster member that reads the inbox with this number."""
+    """Message by which a worker tells the others its number and its identity in the cluster."""
 
     number: int
     member: Member
@@ -43,9 +43,9 @@ class WorkerAnnouncement(Struct, frozen=True, tag="Hello", array_like=True):
 
 
 class TransferredClient(Struct, frozen=True, tag="Client", array_like=True):
-    """Client that is handed over. Its socket is attached to the message."""
+    """Client that one worker passes to another. Its socket is attached to the message."""
 
-    arrived: wire.ClientAttached
+    attached: wire.ClientAttached
     messages: list[bytes]
 
 
@@ -75,14 +75,14 @@ class WorkerHandoff:
         self._own_member, self._gateway, self._signaling = me, gateway, signaling
         asyncio.get_running_loop().add_reader(self._inboxes[self._number], self._read)
         for number in self._inboxes.keys() - {self._number}:
-            self._say_hello(number, is_answer=False)
+            self._announce(number, is_answer=False)
 
     def stop(self) -> None:
         """Stop reading. Clients in the inbox wait for the next process of this worker."""
         asyncio.get_running_loop().remove_reader(self._inboxes[self._number])
 
     def hand_over(
-        self, owner: Member, arrived: wire.ClientAttached, connection: Connection, messages: list[bytes]
+        self, owner: Member, attached: wire.ClientAttached, connection: Connection, messages: list[bytes]
     ) -> bool:
         """Hand a client over to the worker that owns its room. Return False if it must stay (`ProcessHandoff` in sharing)."""
         number = self._worker_by_member.get(owner)
@@ -92,12 +92,12 @@ class WorkerHandoff:
             url = worker_url(self._settings, self._worker, number, connection.host)
             connection.close(CloseCode.SHUTDOWN, f"go to {url}")
             return True
-        client = _encode(TransferredClient(arrived, messages))
+        client = _encode(TransferredClient(attached, messages))
         return len(client) <= MAX_CLIENT_BYTES and connection.hand_over(
             lambda descriptor: self._send(number, client, [descriptor])
         )
 
-    def _say_hello(self, number: int, is_answer: bool) -> None:
+    def _announce(self, number: int, is_answer: bool) -> None:
         self._send(number, _encode(WorkerAnnouncement(self._number, self._own_member, is_answer)), [])
 
     def _send(self, number: int, message: bytes, descriptors: list[int]) -> bool:
@@ -108,7 +108,7 @@ class WorkerHandoff:
             return False
         return True
 
-    # --- what others send ---
+    # --- messages from other workers ---
 
     def _read(self) -> None:
         inbox = self._inboxes[self._number]
@@ -128,21 +128,21 @@ class WorkerHandoff:
                     self._adopt(message, socket.socket(fileno=int.from_bytes(descriptor, "little")))
             else:
                 self._worker_by_member = {
-                    member: each for member, each in self._worker_by_member.items() if each != message.number
+                    member: number for member, number in self._worker_by_member.items() if number != message.number
                 }
                 self._worker_by_member[message.member] = message.number
                 if not message.is_answer:
-                    self._say_hello(message.number, is_answer=True)
+                    self._announce(message.number, is_answer=True)
 
     def _adopt(self, client: TransferredClient, connected: socket.socket) -> None:
-        arrived = client.arrived
+        attached = client.attached
 
         def begin(connection: WebSocketConnection) -> None:
             if self._gateway.table.is_full():
                 connection.close(CloseCode.SHUTDOWN, "this node is full")
                 return
-            connection.bearer = arrived.token
-            self._signaling.connected(connection, arrived.session, arrived.last_seq)
+            connection.bearer = attached.token
+            self._signaling.connected(connection, attached.session, attached.last_seq)
             self._gateway.handle_messages(connection, client.messages)
 
-        self._gateway.adopt_socket(connected, arrived.address, arrived.host, arrived.binary, begin)
+        self._gateway.adopt_socket(connected, attached.address, attached.host, attached.binary, begin)

@@ -14,12 +14,12 @@ from palaver.native import ClientLink
 
 
 class ClientLinks(dict[Member, ClientLink]):
-    """Native links by member. `copies` contains the replicas of other nodes' rooms by name."""
+    """Native fast-path links by member. `replicas` are the replicas of other nodes' rooms, to which the links append relays."""
 
-    def __init__(self, links: Links, copies: dict[str, Any]) -> None:
+    def __init__(self, links: Links, replicas: dict[str, Any]) -> None:
         super().__init__()
         self._links = links
-        self._replicas = copies
+        self._replicas = replicas
 
     def add(self, member: Member) -> None:
         pipe = self._links.pipe(member)
@@ -28,7 +28,7 @@ class ClientLinks(dict[Member, ClientLink]):
             pipe.client_link = link
 
     def flush(self, member: Member) -> bool:
-        """Write queued messages to the member's socket. Return False if some may be left, which `Links.flush` must write."""
+        """Write queued messages to a member's socket. Return False if the caller must write the rest with `Links.flush`."""
         link = self.get(member)
         try:
             return link is not None and link.flush()

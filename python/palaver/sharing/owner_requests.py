@@ -12,9 +12,9 @@ from palaver.sharing import wire
 from palaver.sharing.ownership import Ownership
 
 ANSWER_SECONDS: Final = 2.0
-"""Timeout for an answer, in seconds. Members answer within milliseconds unless they are unreachable or stalled."""
+"""Timeout for the answer to a request, in seconds. Members answer within milliseconds unless they are unreachable or stalled."""
 ATTEMPTS: Final = 3
-"""Maximum number of attempts to find an owner if the previous one has given up the room meanwhile."""
+"""Maximum number of attempts to send a request, if the receiver no longer owns the room."""
 MISDIRECTED: Final = 421
 """HTTP status of a member that does not own the room (RFC 9110 § 15.5.20)."""
 
@@ -49,7 +49,7 @@ class OwnerRequests:
     def send(
         self, member: Member, request: bytes, on_reply: ReplyCallback, room: str = "", by_client: bool = False
     ) -> None:
-        """Send a request to one member, about a room that it owns or (empty) about all of its rooms."""
+        """Send a request to one member, about one room that the member owns, or about all of its rooms if `room` is empty."""
         number = next(self._numbers)
         self._pending[number] = member, on_reply
         if self._links.send(member, wire.encode(wire.RoomRequest(number, room, request, by_client))):
@@ -66,27 +66,27 @@ class OwnerRequests:
         by_client: bool = False,
         is_wanted: bool = False,
     ) -> None:
-        """Send a request to the owner of a room. If this node owns it, call `on_reply` immediately without an answer.
+        """Send a request to the owner of a room. If this node is the owner, call `on_reply` without an answer.
 
-        If nobody owns the room and it `is_wanted`, a member becomes the owner.
+        With `is_wanted`, a member becomes the owner of a room that has none.
         """
 
-        def found(owner: Member | None) -> None:
+        def on_owner(owner: Member | None) -> None:
             if owner in (None, NO_OWNER, self._links.me):
                 on_reply(owner, None)
             else:
                 self.send(owner, request, partial(handle_reply, owner), room, by_client)
 
-        def handle_reply(owner: Member, answer: wire.RoomReply | None) -> None:
-            if answer is None or answer.status != MISDIRECTED:
-                on_reply(owner, answer)
+        def handle_reply(owner: Member, reply: wire.RoomReply | None) -> None:
+            if reply is None or reply.status != MISDIRECTED:
+                on_reply(owner, reply)
             elif attempts == 1:
                 on_reply(None, None)
             else:
                 self._ownership.forget_owner(room, owner)
                 self.send_to_owner(room, request, on_reply, attempts - 1, by_client, is_wanted)
 
-        self._ownership.find(room, found, is_wanted=is_wanted)
+        self._ownership.find(room, on_owner, is_wanted=is_wanted)
 
     # --- messages from members ---
 
@@ -109,10 +109,10 @@ class OwnerRequests:
 
     def link_lost(self, member: Member) -> None:
         """Fail all requests to a member whose link has closed."""
-        for number in [number for number, (asked, _) in self._pending.items() if asked == member]:
+        for number in [number for number, (receiver, _) in self._pending.items() if receiver == member]:
             self._complete(number, None)
 
-    def _complete(self, number: int, answer: wire.RoomReply | None) -> None:
+    def _complete(self, number: int, reply: wire.RoomReply | None) -> None:
         _, on_reply = self._pending.pop(number, (None, None))
         if on_reply is not None:
-            on_reply(answer)
+            on_reply(reply)

@@ -20,67 +20,73 @@ from palaver.sharing.replica.replica_store import Replica, ReplicaStore
 FIND_TIMEOUT_SECONDS: Final = 3.0
 """Timeout for finding an owner, in seconds."""
 RETRY_SECONDS: Final = 0.1
-"""Delay before asking again, in seconds, if the views of two members differ or only other members see an owner."""
+"""Delay before the search for an owner is repeated because members disagree about the membership, in seconds."""
 UNOPENED_SECONDS: Final = 30.0
-"""Time for which an unopened room stays assigned to this node, in seconds. Longer than a join that waits for a media node."""
+"""Time for which this node owns a claimed room that nobody opens, in seconds. Longer than a join that waits for a media node."""
 MAX_CACHED_OWNERS: Final = 100_000
 """Maximum number of cached owners. The oldest are dropped first."""
 
 
 class LocalRooms(Protocol):
-    """Rooms that are open at this node."""
+    """Interface through which Ownership opens, merges and gives up the rooms of this node."""
 
     @property
     def epoch(self) -> int:
-        """Highest epoch of any room, here or as reported by other members."""
+        """Highest room epoch that this node has assigned or that another member has reported."""
 
     def begin_above(self, epoch: int) -> None:
-        """Give rooms that are opened from now on a higher epoch."""
+        """Make sure that all rooms opened from now on get an epoch above the given one."""
 
-    def open_replica(self, copy: Replica) -> None:
+    def open_replica(self, replica: Replica) -> None:
         """Open a room from a replica. Its participants reconnect by themselves."""
 
-    def merge_replica(self, copy: Replica) -> None:
+    def merge_replica(self, replica: Replica) -> None:
         """Merge a replica of a room into the same room, which is open on this node."""
 
     def is_vacant(self, room: str) -> bool:
-        """Return whether no participant is connected."""
+        """Return whether no participant of the room is connected."""
 
     def surrender(self, room: str, owner: Member) -> None:
-        """Send the room's state to `owner`, which keeps the room, and redirect all participants there."""
+        """Give up a room that has two owners: send its state to the winning `owner`, and redirect all participants there."""
 
     def replicate_again(self, room: str) -> None:
-        """Replicate a room again after a change of this node's term, because the successor may have rejected the old one."""
+        """Send a complete replica after this node's term has increased. The successor may have rejected the previous one."""
 
     def return_suspended(self, room: str, owner: Member) -> None:
         """Send a room that was suspended here to `owner`, which has continued it."""
 
 
 OwnerCallback = Callable[[Member | None], None]
-"""Callback for a room's owner: None after a timeout, or NO_OWNER if the room does not exist and was not wanted."""
+"""Callback for the result of `Ownership.find`: the owner, None after a timeout, or NO_OWNER if the room does not exist."""
 
 
 class _Claim:
-    def __init__(self, asked: Iterable[Member]) -> None:
-        self.missing = set(asked)
-        self.age = (0, 0)
-        """Term and sequence number of the latest known replica."""
+    """State of this node's attempt to become the owner of a room, while it waits for the other members' answers."""
+
+    def __init__(self, members: Iterable[Member]) -> None:
+        self.unanswered = set(members)
+        self.newest_version = (0, 0)
+        """Term and sequence number of the newest replica that a member has reported."""
         self.holder: Member | None = None
-        """Member that has the latest replica, unless this node has it."""
-        self.is_seen_by_others = False
-        """Whether a member sees an owner that this node does not reach. The room may exist there, so it must not be claimed."""
+        """Member that has reported the newest replica; None once the replica has been requested."""
+        self.has_unreachable_owner = False
+        """Whether a member has reported an owner that this node cannot reach. The room may exist there, so the claim must
+        fail."""
 
 
 class Ownership:
-    """Owners of all rooms, as far as this node knows. Used on one event loop. `clock` returns monotonic seconds."""
+    """Protocol by which nodes find or elect the owner of a room, with a cache of known owners.
+
+    `clock` returns monotonic seconds.
+    """
 
     def __init__(
-        self, links: Links, rooms: LocalRooms, copies: ReplicaStore, later: CallLater, clock: Callable[[], float]
+        self, links: Links, rooms: LocalRooms, replicas: ReplicaStore, later: CallLater, clock: Callable[[], float]
     ) -> None:
         self._me = links.me
         self._links = links
         self._rooms = rooms
-        self._replicas = copies
+        self._replicas = replicas
         self._later = later
         self._clock = clock
         self._members: frozenset[Member] = frozenset()
@@ -93,14 +99,14 @@ class Ownership:
         self._members_by_node: dict[str, Member] = {}
         """Members by node id, this one included."""
         self._owned_terms: dict[str, int] = {}
-        """Terms of this node's rooms."""
+        """Ownership terms of this node's rooms, by room. A room's term increases with each new owner."""
         self._unopened: dict[str, float] = {}
-        """Times since when rooms are assigned to this node without having been opened."""
+        """Times at which this node became the owner of rooms that it has not opened yet, by room."""
         self._cached_owners: dict[str, Member] = {}
         self._claims: dict[str, _Claim] = {}
         self._callbacks: dict[str, list[OwnerCallback]] = {}
         self._wanted: set[str] = set()
-        """Rooms in `_callbacks` that need an owner, rather than only information."""
+        """Rooms with a pending search that must elect an owner if there is none."""
 
     def __len__(self) -> int:
         """Return the number of this node's rooms, including unopened ones."""
@@ -112,11 +118,11 @@ class Ownership:
         return room in self._owned_terms
 
     def is_first(self, room: str) -> bool:
-        """Return whether this node is the first member for the room, and owns it if nobody else does."""
-        return self._first(room) == self._me
+        """Return whether rendezvous hashing ranks this node first for the room, so that it becomes the owner if there is none."""
+        return self._first_member(room) == self._me
 
     def term(self, room: str) -> int:
-        """Return this node's term as owner; 0: another node owns the room."""
+        """Return this node's term as the room's owner, or 0 if it does not own the room."""
         return self._owned_terms.get(room, 0)
 
     def find(self, room: str, on_owner: OwnerCallback, is_wanted: bool = True) -> None:
@@ -130,10 +136,10 @@ class Ownership:
             return
         waiting = self._callbacks.setdefault(room, [])
         waiting.append(on_owner)
-        is_news = is_wanted and room not in self._wanted
+        is_newly_wanted = is_wanted and room not in self._wanted
         if is_wanted:
             self._wanted.add(room)
-        if len(waiting) > 1 and is_news and room not in self._claims:
+        if len(waiting) > 1 and is_newly_wanted and room not in self._claims:
             self._search_owner(room)
         if len(waiting) == 1:
             self._later(FIND_TIMEOUT_SECONDS, lambda: self._end_search(room, waiting))
@@ -151,41 +157,41 @@ class Ownership:
                 self._announce_rooms(member, [room])
 
     def closed(self, room: str) -> None:
-        """Record the end of a room. The first member decides about its next owner."""
+        """Record that a room has closed, and notify the member that would elect its next owner."""
         self._owned_terms.pop(room, None)
-        first = self._first(room)
+        first = self._first_member(room)
         if first != self._me:
             self._links.send(first, wire.encode(wire.NotOwner(room)))
 
-    def hand_over(self, room: str, heir: Member) -> None:
+    def hand_over(self, room: str, successor: Member) -> None:
         """Transfer ownership to another member. All members are notified before participants are redirected there."""
         del self._owned_terms[room]
         for member in self._members:
-            self._links.send(member, wire.encode(wire.Handover(room) if member == heir else wire.NotOwner(room)))
-        self._set_owner(room, heir)
+            self._links.send(member, wire.encode(wire.Handover(room) if member == successor else wire.NotOwner(room)))
+        self._set_owner(room, successor)
 
     def accept_handover(self, room: str, owner: Member) -> None:
-        """Accept ownership of a room from its previous owner, whose successor this node is."""
-        copy = self._replicas.get(room)
-        if copy is None or copy.owner != owner:
+        """Become the owner of a room that its previous `owner` hands over to this node, its successor."""
+        replica = self._replicas.get(room)
+        if replica is None or replica.owner != owner:
             self.forget_owner(room, owner)
             return
         self._claims.pop(room, None)
         if room in self._owned_terms and room not in self._unopened:  # opened on another side of a partition
             del self._replicas[room]
-            self._rooms.merge_replica(copy)
+            self._rooms.merge_replica(replica)
         else:
-            self._become_owner(room, copy)
+            self._become_owner(room, replica)
 
     def forget_owner(self, room: str, owner: Member) -> None:
-        """Remove a cached owner that does not own the room."""
+        """Remove a member from the cache of owners after it turned out not to own the room."""
         if self._cached_owners.get(room) == owner:
             del self._cached_owners[room]
 
     def release_unopened(self) -> None:
         """Release claimed rooms that nobody has opened. Must be called regularly."""
-        then = self._clock() - UNOPENED_SECONDS
-        for room in [room for room, since in self._unopened.items() if since < then]:
+        cutoff = self._clock() - UNOPENED_SECONDS
+        for room in [room for room, since in self._unopened.items() if since < cutoff]:
             del self._unopened[room], self._owned_terms[room]
 
     # --- membership ---
@@ -193,7 +199,7 @@ class Ownership:
     def set_members(
         self, members: frozenset[Member], weights: dict[str, int], is_settled: bool, is_cut_off: bool
     ) -> None:
-        """Apply the membership from Roster."""
+        """Apply a membership change: forget departed owners, announce rooms to new members, and continue searches."""
         before, self._members = self._members, members
         self._weights, self._is_settled, self.is_cut_off = weights, is_settled, is_cut_off
         self._members_by_node = {member.node: member for member in (*members, self._me)}
@@ -205,7 +211,7 @@ class Ownership:
         if self.is_cut_off:
             self._release_all_unopened()
         for room, claim in list(self._claims.items()):
-            claim.missing -= departed
+            claim.unanswered -= departed
             self._complete_claim(room)
         for room in [room for room in self._callbacks if room not in self._claims]:
             self._search_owner(room)
@@ -218,10 +224,10 @@ class Ownership:
         self._claims.clear()
 
     def _exchange_rooms(self, member: Member) -> None:
-        """Exchange the lists of rooms over a new link. After a partition, this shows both sides which rooms they both own."""
+        """Send this node's rooms and pending claims over a new link. After a partition, this reveals rooms with two owners."""
         self._announce_rooms(member, self._owned_terms)
         for room, claim in self._claims.items():
-            claim.missing.add(member)
+            claim.unanswered.add(member)
             self._links.send(member, wire.encode(wire.OwnershipClaim([room])))
 
     def _announce_rooms(self, member: Member, rooms: Iterable[str]) -> None:
@@ -234,7 +240,7 @@ class Ownership:
 
     def handle_query(self, member: Member, room: str, is_wanted: bool = True) -> None:
         self.forget_owner(room, member)
-        if self._owner(room) is None and self._first(room) != self._me:
+        if self._owner(room) is None and self._first_member(room) != self._me:
             self._send_owner(member, room, None)
         else:
             self.find(room, lambda owner: self._send_owner(member, room, owner), is_wanted)
@@ -259,20 +265,20 @@ class Ownership:
                 return wire.KnownOwner(self._me, 0)
             del self._claims[room]
             self._search_again_later(room)
-        copy = self._replicas.get(room)
-        if copy is None:
+        replica = self._replicas.get(room)
+        if replica is None:
             return wire.KnownOwner(self._cached_owners.get(room), 0)
-        # Not a room that this node has suspended.
-        decides = copy.owner != self._me and self._is_reachable(copy.owner)
-        return wire.KnownOwner(copy.owner if decides else None, copy.term, copy.seq)
+        # The replica of a room that this node has suspended names this node, which is no longer the owner.
+        has_owner = replica.owner != self._me and self._is_reachable(replica.owner)
+        return wire.KnownOwner(replica.owner if has_owner else None, replica.term, replica.seq)
 
-    def handle_claim_reply(self, member: Member, answer: wire.ClaimReply) -> None:
-        """Process a member's answer to a claim.
+    def handle_claim_reply(self, member: Member, reply: wire.ClaimReply) -> None:
+        """Process a member's answer to this node's ownership claim.
 
-        Its information about a third member counts only if this node has no link with that one.
+        What the member reports about a third node counts only if this node has no link with the third node.
         """
-        self._rooms.begin_above(answer.epoch)
-        for room, known in answer.rooms.items():
+        self._rooms.begin_above(reply.epoch)
+        for room, known in reply.rooms.items():
             claim = self._claims.get(room)
             if claim is None:
                 continue
@@ -280,23 +286,23 @@ class Ownership:
                 del self._claims[room]
                 self._set_owner(room, member)
                 continue
-            claim.missing.discard(member)
-            if known.version > claim.age:
-                claim.age, claim.holder = known.version, member
-            claim.is_seen_by_others |= known.owner is not None and not self._is_reachable(known.owner)
+            claim.unanswered.discard(member)
+            if known.version > claim.newest_version:
+                claim.newest_version, claim.holder = known.version, member
+            claim.has_unreachable_owner |= known.owner is not None and not self._is_reachable(known.owner)
             self._complete_claim(room)
 
     def send_replica(self, member: Member, room: str) -> None:
         """Send the latest replica of a room to the member that takes over the room."""
-        copy = self._replicas.pop(room, None)
-        if copy is not None:
-            wire.send_change(self._links, member, [*copy.transfer_messages(room, self._clock())])
+        replica = self._replicas.pop(room, None)
+        if replica is not None:
+            wire.send_change(self._links, member, [*replica.transfer_messages(room, self._clock())])
         self._links.send(member, wire.encode(wire.ReplicaSent(room)))
 
     def replica_received(self, member: Member, room: str) -> None:
         claim = self._claims.get(room)
         if claim is not None:
-            claim.missing.discard(member)
+            claim.unanswered.discard(member)
             self._complete_claim(room)
 
     def release(self, room: str) -> None:
@@ -304,21 +310,20 @@ class Ownership:
         del self._owned_terms[room]
 
     def resolve_conflicts(self, member: Member, rooms: Mapping[str, int], vacant: Collection[str] = ()) -> None:
-        """Resolve conflicts about rooms that another member owns, too.
+        """Decide who keeps the rooms that both this node and another member own.
 
-        The room with connected participants wins, then the higher term.
-
-        If this node keeps a room, it announces that again, because participants may have come or left since the last message.
+        The side with connected participants wins, then the higher term. If this node keeps a room, it announces the room again,
+        because participants may have joined or left since the last announcement.
         """
         kept = []
         for room, term in rooms.items():
-            copy = self._replicas.get(room)
-            if copy is not None and copy.owner == self._me:
+            replica = self._replicas.get(room)
+            if replica is not None and replica.owner == self._me:
                 self._rooms.return_suspended(room, member)
             if room not in self._owned_terms:
                 continue
-            mine = not self._is_vacant(room), self._owned_terms[room], self._me
-            if mine > (room not in vacant, term, member):
+            own_rank = not self._is_vacant(room), self._owned_terms[room], self._me
+            if own_rank > (room not in vacant, term, member):
                 kept.append(room)
                 if term >= self._owned_terms[room]:
                     self._owned_terms[room] = term + 1
@@ -337,11 +342,11 @@ class Ownership:
     # --- search for owners ---
 
     def _owner(self, room: str) -> Member | None:
-        """Return the owner if known. After a stall, other members may have taken over this node's rooms."""
+        """Return the room's owner if known. Directly after a stall, this node does not count as the owner of its own rooms."""
         return self._me if self._is_settled and room in self._owned_terms else self._cached_owners.get(room)
 
-    def _first(self, room: str) -> Member:
-        """Return the member that finds the owner, or this node if no node may own rooms."""
+    def _first_member(self, room: str) -> Member:
+        """Return the member that rendezvous hashing ranks first for the room, or this node if no node may own rooms."""
         if not self._weights:
             return self._me
         return self._members_by_node[rendezvous(room, self._weights)[0]]
@@ -361,7 +366,7 @@ class Ownership:
         if self._is_settled and room in self._owned_terms:
             self._notify_callbacks(room, self._me)
             return
-        first = self._first(room)
+        first = self._first_member(room)
         if first != self._me:
             self._links.send(first, wire.encode(wire.OwnerQuery(room, room in self._wanted)))
             return
@@ -375,37 +380,37 @@ class Ownership:
         self._later(RETRY_SECONDS, lambda: self._search_owner(room))
 
     def _complete_claim(self, room: str) -> None:
-        """Complete a claim once all members have answered."""
+        """Become the owner of a claimed room once all members have answered and the newest replica has arrived."""
         claim = self._claims[room]
-        if claim.missing or not self._is_settled:
+        if claim.unanswered or not self._is_settled:
             return
-        if claim.is_seen_by_others:
+        if claim.has_unreachable_owner:
             del self._claims[room]
             self._search_again_later(room)
             return
-        copy = self._replicas.get(room)
-        if claim.holder in self._members and (copy is None or copy.version < claim.age):
+        replica = self._replicas.get(room)
+        if claim.holder in self._members and (replica is None or replica.version < claim.newest_version):
             holder, claim.holder = claim.holder, None
-            claim.missing.add(holder)
+            claim.unanswered.add(holder)
             self._links.send(holder, wire.encode(wire.ReplicaRequest(room)))
             return
         del self._claims[room]
-        if copy is None and room not in self._wanted:
+        if replica is None and room not in self._wanted:
             self._notify_callbacks(room, NO_OWNER)
         else:
-            self._become_owner(room, copy, claim.age[0])
+            self._become_owner(room, replica, claim.newest_version[0])
 
-    def _become_owner(self, room: str, copy: Replica | None, term: int = 0) -> None:
-        """Become the owner of a new room, or of one that continues from a replica.
+    def _become_owner(self, room: str, replica: Replica | None, term: int = 0) -> None:
+        """Become the owner of a new room, or of a room that continues from a replica.
 
-        `term` is the highest that other members know.
+        `term` is the highest that members have reported.
         """
-        self._owned_terms[room] = max(term, 0 if copy is None else copy.term) + 1
+        self._owned_terms[room] = max(term, 0 if replica is None else replica.term) + 1
         self._unopened[room] = self._clock()
         self._cached_owners.pop(room, None)
-        if copy is not None:
+        if replica is not None:
             del self._replicas[room]
-            self._rooms.open_replica(copy)
+            self._rooms.open_replica(replica)
         self._set_owner(room, self._me)
 
     def _set_owner(self, room: str, owner: Member) -> None:

@@ -23,7 +23,8 @@ from palaver.signaling.invitations import Entry, Register
 log = logging.getLogger(__name__)
 
 BUCKETS: Final = 1024
-"""Number of buckets. With 100,000 records, each difference requires the exchange of about a hundred digests."""
+"""Number of hash buckets for record digests. With 100,000 records, two nodes exchange about a hundred digests to find one
+difference."""
 
 
 class ReplicatedRecord(Protocol):
@@ -40,6 +41,8 @@ def digest_of(record: ReplicatedRecord) -> int:
 
 
 class RecordDigests(Generic[R]):
+    """Hashes of all records in buckets, by which two nodes find the records that only one of them has."""
+
     def __init__(self, records: Iterable[R] = ()) -> None:
         self._records: dict[int, dict[int, R]] = {}
         """Records by bucket and digest."""
@@ -48,7 +51,7 @@ class RecordDigests(Generic[R]):
             self.toggle(record)
 
     def toggle(self, record: R) -> None:
-        """Add a new record, or remove a known one."""
+        """Add a record that is not in the set, or remove a record that is."""
         digest = digest_of(record)
         number = digest % BUCKETS
         bucket = self._records.setdefault(number, {})
@@ -70,7 +73,7 @@ class RecordDigests(Generic[R]):
         return {bucket: list(self._records.get(bucket, ())) for bucket in buckets}
 
     def records_missing_from(self, digests: Mapping[int, Iterable[int]]) -> list[R]:
-        """Return the records in these buckets whose digests are not listed."""
+        """Return the records that another node lacks, given that node's digests by bucket."""
         records: list[R] = []
         for number, theirs in digests.items():
             ours = self._records.get(number, {})
@@ -79,9 +82,9 @@ class RecordDigests(Generic[R]):
 
 
 SYNC_SECONDS: Final = 5.0
-"""Interval at which the sums are sent to one member, in seconds."""
+"""Interval at which a node sends its digest sums to the next member, in seconds."""
 BUCKETS_AT_ONCE: Final = 64
-"""Maximum number of buckets in one request, which limits the answer to some MiB with 100,000 records."""
+"""Maximum number of digest buckets in one request for records. Limits the answer to some MiB with 100,000 records."""
 PIECE_BYTES: Final = 64 * 1024
 """Approximate size of the records in one message, in bytes. Applying and writing them takes about 10 ms of CPU time."""
 
@@ -95,26 +98,26 @@ class SyncMessages(NamedTuple):
 
 
 class RecordSync(Generic[R]):
-    """Synchronization of one kind of records.
+    """Anti-entropy protocol for one kind of records.
 
     `clock` returns monotonic seconds. `digests` must always cover all known records.
     """
 
     def __init__(
-        self, links: Links, digests: RecordDigests[R], words: SyncMessages, clock: Callable[[], float]
+        self, links: Links, digests: RecordDigests[R], messages: SyncMessages, clock: Callable[[], float]
     ) -> None:
         self._links = links
         self._digests = digests
-        self._messages = words
+        self._messages = messages
         self._clock = clock
         self._next_sums_at = 0.0
         self._members: dict[Member, None] = {}
-        """Members as an ordered set. The first one receives the sums next."""
+        """Linked members as an ordered set, in the order in which they will be sent the digest sums."""
         self._sums: dict[Member, dict[int, int]] = {}
-        """Received sums that have not been compared yet."""
+        """Digest sums that members have sent and that this node has not compared with its own yet."""
         self._requested_from: Member | None = None
         self._missing: list[int] = []
-        """Buckets that are still to be requested from `_requested_from`."""
+        """Buckets whose records still have to be requested from the current member."""
 
     @property
     def has_others(self) -> bool:
@@ -137,7 +140,10 @@ class RecordSync(Generic[R]):
             self._request_buckets()
 
     def tick(self) -> bool:
-        """Send the sums to the next member if the interval has passed, and return whether it has. Must be called regularly."""
+        """Send the digest sums to the next member every SYNC_SECONDS, and return whether they were due.
+
+        Must be called regularly.
+        """
         if self._clock() < self._next_sums_at:
             return False
         self._next_sums_at = self._clock() + SYNC_SECONDS
@@ -158,7 +164,7 @@ class RecordSync(Generic[R]):
     # --- messages from members ---
 
     def compare_sums(self, member: Member, sums: dict[int, int]) -> None:
-        """Compare the sums of a member with those of this node."""
+        """Compare a member's digest sums with this node's, and request the records of the buckets that differ."""
         self._sums[member] = sums
         if self._requested_from is None:
             self._request_buckets()
@@ -171,20 +177,20 @@ class RecordSync(Generic[R]):
         self._links.send(member, wire.encode(self._messages.records(last, True)))
 
     def request_next(self, member: Member) -> None:
-        """Continue after a member has sent all requested records."""
+        """Send the next request for records, after a member has answered the previous request completely."""
         if member == self._requested_from:
             self._request_buckets()
 
     def _request_buckets(self) -> None:
-        """Request the next buckets, or continue with the next member."""
+        """Request the records of the next differing buckets, from the current member or else from the next one."""
         while not self._missing:
             self._requested_from = next(iter(self._sums), None)
             if self._requested_from is None:
                 return
             self._missing = self._digests.differing_buckets(self._sums.pop(self._requested_from))
-        assert self._requested_from is not None, "something is missing that it has"
-        now, self._missing = self._missing[:BUCKETS_AT_ONCE], self._missing[BUCKETS_AT_ONCE:]
-        self._links.send(self._requested_from, wire.encode(self._messages.request(self._digests.digests_in(now))))
+        assert self._requested_from is not None, "missing buckets are only known from a member's sums"
+        buckets, self._missing = self._missing[:BUCKETS_AT_ONCE], self._missing[BUCKETS_AT_ONCE:]
+        self._links.send(self._requested_from, wire.encode(self._messages.request(self._digests.digests_in(buckets))))
 
     def _send_sums(self, member: Member) -> None:
         self._links.send(member, wire.encode(self._messages.sums(self._digests.sums())))
@@ -213,13 +219,13 @@ def _pieces(records: Iterable[R]) -> Iterator[list[bytes]]:
 
 
 MAX_CLOCK_SKEW_SECONDS: Final = 10.0
-"""Clock difference that is reported, in seconds. Clocks synchronized by NTP differ by some milliseconds."""
+"""Clock difference between two nodes above which a warning is logged, in seconds. With NTP, clocks differ by milliseconds."""
 
 _decode_ruling = msgspec.msgpack.Decoder(BanRecord).decode
 
 
 class BanReplication:
-    """Connection between the local BanStore and other nodes. `clock` returns monotonic seconds."""
+    """Replication of bans and revocations between this node and all others. Also detects clock skew between nodes."""
 
     def __init__(
         self, links: Links, administration: Administration, rulings: BanStore, clock: Callable[[], float]
@@ -229,14 +235,14 @@ class BanReplication:
         self.clock_skews: dict[Member, float] = {}
         """Offsets of members' clocks from this node's clock, in seconds, if greater than MAX_CLOCK_SKEW_SECONDS."""
         self._unconfirmed_skews: set[Member] = set()
-        """Members with one deviating message so far. A single message may have been delayed by a stall of this node."""
+        """Members whose clock seemed wrong in one message only. A stall of this node may have delayed that message."""
         digests = RecordDigests(rulings.records())
-        words = SyncMessages(
+        messages = SyncMessages(
             sums=lambda sums: wire.BanDigestSums(sums, administration.wall()),
             request=wire.BanRecordsRequest,
             records=lambda records, is_last: wire.BanRecords(administration.wall(), records, is_last),
         )
-        self.sync = RecordSync(links, digests, words, clock)
+        self.sync = RecordSync(links, digests, messages, clock)
         rulings.connect_replication(digests.toggle, self.sync.broadcast, lambda: self.sync.has_others)
 
     def linked(self, member: Member) -> None:
@@ -247,7 +253,7 @@ class BanReplication:
         self._forget_skew(member)
 
     def tick(self) -> None:
-        """Synchronize, and remove expired rulings. Must be called regularly."""
+        """Exchange digest sums if they are due, and remove expired bans and revocations. Must be called regularly."""
         if self.sync.tick():
             self._rulings.sweep(self._administration.wall())
 
@@ -266,7 +272,7 @@ class BanReplication:
                     self.sync.request_next(member)
 
     def _compare_clocks(self, member: Member, now: float | None) -> None:
-        """Record and log a clock skew. Bans are converted between clocks, but each node checks tokens by its own clock."""
+        """Record and log a member's clock skew, which matters because each node checks the expiry of tokens by its own clock."""
         ahead = 0.0 if now is None else now - self._administration.wall()
         if abs(ahead) <= MAX_CLOCK_SKEW_SECONDS:
             self._forget_skew(member)
@@ -287,18 +293,18 @@ _decode_entry = msgspec.msgpack.Decoder(Entry).decode
 
 
 class RegisterReplication:
-    """Connection between the local Register and other nodes. `clock` returns monotonic seconds."""
+    """Replication of prepared rooms and invitations between this node and all others."""
 
     def __init__(self, links: Links, register: Register, clock: Callable[[], float]) -> None:
         self._register = register
         digests = RecordDigests(register.records())
-        words = SyncMessages(wire.RegisterDigestSums, wire.RegisterEntriesRequest, wire.RegisterEntries)
-        self.sync = RecordSync(links, digests, words, clock)
+        messages = SyncMessages(wire.RegisterDigestSums, wire.RegisterEntriesRequest, wire.RegisterEntries)
+        self.sync = RecordSync(links, digests, messages, clock)
         register.connect_replication(digests.toggle, self.sync.broadcast)
         self.linked, self.unlinked = self.sync.linked, self.sync.unlinked
 
     def tick(self) -> None:
-        """Synchronize, and remove old entries. Must be called regularly."""
+        """Exchange digest sums if they are due, and remove old entries. Must be called regularly."""
         if self.sync.tick():
             self._register.sweep()
 

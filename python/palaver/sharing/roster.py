@@ -1,7 +1,4 @@
-"""Members that this node has links with, and the conditions under which this node may own rooms.
-
-StallDetector notices that this process stalled for so long that other nodes may have taken over its rooms.
-"""
+"""Members that this node has links with, and the conditions under which this node may own rooms."""
 
 from __future__ import annotations
 
@@ -14,22 +11,23 @@ from palaver.links.port import HEARTBEAT_SECONDS, SILENCE_SECONDS, CallLater, Li
 from palaver.sharing import wire
 
 SETTLE_TIMEOUT_SECONDS: Final = 5.0
-"""Maximum time for which a node waits for all members after a start or stall, in seconds. Without this wait, it could open rooms
-that a member owns. Other nodes serve clients meanwhile."""
+"""Maximum time that a node waits for answers of all members after a start or a stall, in seconds. The node owns no rooms
+meanwhile, because a member may already own them."""
 STALL_SECONDS: Final = SILENCE_SECONDS - HEARTBEAT_SECONDS
-"""Stall after which other members may have closed their links with this node, and taken over its rooms."""
+"""Length of a process stall after which other members may have closed their links and taken over this node's rooms, in
+seconds."""
 PROBE_NUMBER: Final = 0
-"""Number of the `ConfirmationRequest` that only checks whether a member answers."""
+"""Reserved `ConfirmationRequest.number` for requests that only check whether a member answers."""
 
 MembershipCallback = Callable[[frozenset[Member], dict[str, int], bool], None]
-"""Callback for the linked members, the weights of the nodes that may own rooms, and whether this node is settled. An unsettled
-node must not decide about rooms."""
+"""Callback for a membership change. Arguments: the linked members, the weights of the nodes that may own rooms, and whether
+this node may own rooms yet (`Roster.is_settled`)."""
 
 
 class StallDetector:
-    """Detector of pauses in which this process did not run, as in a live migration of its virtual machine.
+    """Detector of periods in which this process did not run, as in a live migration of its virtual machine.
 
-    Call `check` several times a second, and before anything that waited in a socket is handled.
+    Call `check` several times a second, and before handling any data from a socket.
     """
 
     def __init__(self, clock: Callable[[], float]) -> None:
@@ -51,10 +49,10 @@ class StallDetector:
 
 
 class Roster:
-    """The members of the cluster that this node has links with, and its own part among them.
+    """List of the members that this node has links with. Decides when this node may own rooms.
 
-    A node that starts owns no room before it has a link with every member that the gossip shows, and an answer of each. The same
-    holds for a node that has stalled: other members may have taken over its rooms.
+    After a start or a stall, other members may own any room. So the node owns none until it has a link with every member that
+    gossip reports, and an answer from each.
     """
 
     def __init__(
@@ -79,7 +77,8 @@ class Roster:
         self._expected: frozenset[str] | None = None
         self._cluster_size = 0
         self.is_settled = False
-        """Whether this node takes part in the cluster and may own rooms."""
+        """Whether this node may own rooms, because all members have answered since its start or last stall, or the wait has
+        timed out."""
         self.client_urls: tuple[str, ...] = ()
         """WebSocket URLs at which nodes accept clients, including this one's."""
         self._later = later
@@ -88,16 +87,19 @@ class Roster:
         self._unconfirmed: set[Member] = set()
         """Members that have not answered since this node started or stalled."""
         self._timeout_number = 0
-        """Number of waiting periods so far, which identifies the current one."""
+        """Generation counter of the settle timeout. A timer of an earlier generation does nothing."""
         self._update_client_urls()
         self._start_timeout()
 
     def _start_timeout(self) -> None:
-        self._timeout_number = this = self._timeout_number + 1
-        self._later(SETTLE_TIMEOUT_SECONDS, lambda: self._settle() if self._timeout_number == this else None)
+        self._timeout_number = number = self._timeout_number + 1
+        self._later(SETTLE_TIMEOUT_SECONDS, lambda: self._settle() if self._timeout_number == number else None)
 
     def recover(self) -> bool:
-        """Suspend participation after a stall until all members have answered. Return False if this node has no links."""
+        """Stop acting as an owner after a stall, until all members have answered a probe.
+
+        Return False if this node has no links.
+        """
         if not self._statuses:
             return False
         self.is_settled = False
@@ -121,7 +123,7 @@ class Roster:
 
     @property
     def without_answers(self) -> frozenset[Member]:
-        """Members of an older release, which need a participant's whole record to know its cached replies."""
+        """Members of an older release that cannot read `ReplicatedEvents.answers`, and need whole participant records instead."""
         return frozenset(member for member, status in self._statuses.items() if not status.reads_answers)
 
     @property
@@ -133,7 +135,10 @@ class Roster:
 
     @property
     def is_minority(self) -> bool:
-        """Whether this node reaches fewer than half of the nodes that have neither left nor died, itself included."""
+        """Whether this node reaches fewer than half of the cluster's nodes, itself included.
+
+        Dead and departed nodes do not count.
+        """
         return 2 * (1 + len(self._statuses)) < 1 + self._cluster_size
 
     def expect(self, nodes: Iterable[str], unreachable: int = 0) -> None:
@@ -151,9 +156,9 @@ class Roster:
         self.set_capacity(weight, self._own_status.media_capacity)
 
     def set_capacity(self, weight: int, media: int) -> None:
-        own = replace(self._own_status, weight=weight, media_capacity=media)
-        if own != self._own_status:
-            self._own_status = own
+        status = replace(self._own_status, weight=weight, media_capacity=media)
+        if status != self._own_status:
+            self._own_status = status
             self._update_client_urls()
             if self.is_settled:
                 self._announce_status()
@@ -173,12 +178,12 @@ class Roster:
         self._unconfirmed.discard(member)
         self._report_change()
 
-    def update_status(self, member: Member, standing: wire.NodeStatus) -> None:
-        self._statuses[member] = standing
+    def update_status(self, member: Member, status: wire.NodeStatus) -> None:
+        self._statuses[member] = status
         self._report_change()
 
     def settle_if_complete(self) -> None:
-        """Take part in the cluster once this node knows all decisions of the other members.
+        """Allow this node to own rooms if all expected members have answered and the bans are in sync.
 
         Must be called several times a second.
         """
@@ -197,9 +202,9 @@ class Roster:
         self._report_change()
 
     def _update_client_urls(self) -> None:
-        standing = (*self._statuses.values(), self._own_status)
+        statuses = (*self._statuses.values(), self._own_status)
         self.client_urls = tuple(
-            dict.fromkeys(status.client_url for status in standing if status.weight and status.client_url)
+            dict.fromkeys(status.client_url for status in statuses if status.weight and status.client_url)
         )
 
     def _report_change(self) -> None:

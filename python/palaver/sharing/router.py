@@ -54,7 +54,7 @@ from palaver.signaling.ports import SOCKET_LOST, SOCKET_NODE_LOST, Connection, F
 log = logging.getLogger(__name__)
 
 REPLICATION_DELAY_SECONDS: Final = 0.25
-"""Delay before a room that was taken over is replicated, in seconds. Its participants are answered first."""
+"""Delay before a room that was taken over is replicated, in seconds, so that its participants get their replies first."""
 CLIENT_MESSAGES: Final = (
     wire.ClientMessages,
     wire.ClientAttached,
@@ -62,7 +62,8 @@ CLIENT_MESSAGES: Final = (
     wire.ClientBackpressure,
     wire.RoomRequest,
 )
-"""Messages from other nodes on behalf of clients and operators, which only a room's owner may handle."""
+"""Messages that other nodes send on behalf of clients and operators. They are buffered after a stall, until the owners are
+known."""
 
 
 class RoomRouter:
@@ -101,7 +102,7 @@ class RoomRouter:
         self._read = read
         self._write = write
         self._local_nodes: frozenset[str] = frozenset()
-        """Nodes on this machine. They fail together, so replicas go to other machines if there are any."""
+        """Ids of the nodes on this machine. These nodes fail together, so replicas go to other machines if there are any."""
         self._stall_detector = StallDetector(clock)
         self._buffered: list[tuple[Member, wire.Message]] | None = None
         """Messages about clients received since a stall. None while this node knows which rooms it owns."""
@@ -188,7 +189,7 @@ class RoomRouter:
             self._recover()
 
     def _recover(self) -> None:
-        """Hold back all messages about clients after a stall, because other nodes may own this node's rooms now."""
+        """Start to buffer all messages about clients after a stall, because other nodes may own this node's rooms now."""
         if self.roster.recover():
             self.remote_clients.close_fast_paths()
             self._buffered = self._buffered or []
@@ -197,7 +198,7 @@ class RoomRouter:
         return self.rulings.sync.is_in_sync and self.register.sync.is_in_sync
 
     def _resume_after_stall(self) -> None:
-        """Handle messages held back since a stall, now that the owners are known."""
+        """Handle the messages that were buffered since a stall, now that the owners of all rooms are known."""
         if self._buffered is None or not self.roster.is_settled:
             return
         buffered, self._buffered = self._buffered, None
@@ -212,7 +213,7 @@ class RoomRouter:
         self.roster.set_capacity(weight, media)
 
     def set_machines(self, machines: Mapping[str, str], own: str) -> None:
-        """Set the machines of nodes by node id, as far as known. `own` is this node's machine."""
+        """Record on which machine each node runs, by node id. `own` is this node's machine."""
         self.media.set_machines(machines)
         self._local_nodes = frozenset(node for node, machine in machines.items() if machine == own)
 
@@ -225,10 +226,7 @@ class RoomRouter:
 
     @property
     def has_recent_loss(self) -> bool:
-        """Whether a room may still exist on a node that this one has recently lost, with the participants who now reconnect here.
-
-        Clients may reach both sides of a partition. Participants are kept for the grace period.
-        """
+        """Whether this node has lost another within the grace period, so a client's session may still exist there."""
         since = self._clock() - self._plane.sessions.settings.grace_ms / 1000
         return any(lost_at > since for lost_at in self.roster.lost_at.values())
 
@@ -242,20 +240,19 @@ class RoomRouter:
         return -max(skews, key=abs) if 2 * len(skews) > len(self.roster.members) else 0.0
 
     def may_read(self) -> bool:
-        """Return whether this node may handle client messages and room timers, because it knows which rooms it owns.
+        """Return whether this node may handle client messages and room timers, which it must not directly after a stall.
 
-        After a False, `read` is called later.
+        After a result of False, the router calls `read` when they may be handled again.
         """
         if self._stall_detector.check():
             self._recover()
         return self._buffered is None
 
     def may_write(self) -> bool:
-        """Return whether clients may be sent queued data, because the successors have the replicas.
+        """Send pending changes to the successors, and return whether queued data may now be written to clients.
 
-        After a False, `write` is called later.
-
-        Data for remote clients is also sent here: after the replicas, and in the same packet if there is only one other node.
+        After a result of False, the router calls `write` when writing is possible again. Data for remote clients is also sent
+        here: after the replicas, and in the same packet if there is only one other node.
         """
         if not self.may_read():
             return False
@@ -287,18 +284,18 @@ class RoomRouter:
     def begin_above(self, epoch: int) -> None:
         self._plane.sessions.raise_epoch(epoch)
 
-    def open_replica(self, copy: Replica) -> None:
-        known, why = copy.snapshot(), self._takeover_reason(copy.owner)
-        self.hosted_media.release(known.room.id, known.room.media_at)
-        if why != "lost":  # The old owner is still running and delivers its events to observers itself.
-            known = replace(known, undelivered_events={})
-        self._plane.continue_room(known, copy.clock_offset, fell_silent=copy.is_owner_unreachable)
-        self.ownership.opened(known.room.id)
-        self._later(REPLICATION_DELAY_SECONDS, partial(self.replica_sender.opened, known.room.id))
-        self.takeovers.record_takeover(known.room.id, len(known.participants), copy.owner, why)
+    def open_replica(self, replica: Replica) -> None:
+        snapshot, reason = replica.snapshot(), self._takeover_reason(replica.owner)
+        self.hosted_media.release(snapshot.room.id, snapshot.room.media_at)
+        if reason != "lost":  # The old owner is still running and delivers its events to observers itself.
+            snapshot = replace(snapshot, undelivered_events={})
+        self._plane.continue_room(snapshot, replica.clock_offset, fell_silent=replica.is_owner_unreachable)
+        self.ownership.opened(snapshot.room.id)
+        self._later(REPLICATION_DELAY_SECONDS, partial(self.replica_sender.opened, snapshot.room.id))
+        self.takeovers.record_takeover(snapshot.room.id, len(snapshot.participants), replica.owner, reason)
 
-    def merge_replica(self, copy: Replica) -> None:
-        self._merge(copy.snapshot(), copy.clock_offset)
+    def merge_replica(self, replica: Replica) -> None:
+        self._merge(replica.snapshot(), replica.clock_offset)
 
     def _takeover_reason(self, owner: Member) -> TakeoverReason:
         if owner == self.links.me:
@@ -306,9 +303,9 @@ class RoomRouter:
         return "drain" if owner in self.roster.members else "lost"
 
     def is_vacant(self, room: str) -> bool:
-        known = self._plane.sessions.rooms.get(room)  # None: the room is about to be opened.
-        return known is not None and all(
-            participant.session.sink is None for participant in known.participants.values()
+        local_room = self._plane.sessions.rooms.get(room)  # None: the room is about to be opened.
+        return local_room is not None and all(
+            participant.session.sink is None for participant in local_room.participants.values()
         )
 
     def surrender(self, room: str, owner: Member) -> None:
@@ -318,23 +315,23 @@ class RoomRouter:
         self.replica_sender.drop_replicas(room)
 
     def replicate_again(self, room: str) -> None:
-        known = self._plane.sessions.rooms.get(room)
-        if known is not None:
-            self.replica_sender.send_complete(known)
-            self._plane.streams.take_control(known)  # the other owner may have controlled the room's media
+        local_room = self._plane.sessions.rooms.get(room)
+        if local_room is not None:
+            self.replica_sender.send_complete(local_room)
+            self._plane.streams.take_control(local_room)  # the other owner may have controlled the room's media
 
     def return_suspended(self, room: str, owner: Member) -> None:
-        copy = self.replicas.pop(room, None)
-        if copy is not None:
-            self.partition_merger.send(owner, copy.snapshot(), copy.clock_offset)
+        replica = self.replicas.pop(room, None)
+        if replica is not None:
+            self.partition_merger.send(owner, replica.snapshot(), replica.clock_offset)
 
-    def _merge(self, snapshot: Snapshot, ahead: float) -> None:
+    def _merge(self, snapshot: Snapshot, clock_offset: float) -> None:
         """Merge state from the other side of a partition into a room of this node."""
         if snapshot.room.id in self._plane.sessions.rooms:
-            self._plane.merge_rooms(snapshot, ahead)
+            self._plane.merge_rooms(snapshot, clock_offset)
         else:  # The room has no other owner any more.
             self.hosted_media.release(snapshot.room.id, snapshot.room.media_at)
-            self._plane.continue_room(snapshot, ahead)
+            self._plane.continue_room(snapshot, clock_offset)
             self.opened(snapshot.room.id)
 
     @property
@@ -348,10 +345,10 @@ class RoomRouter:
         Return False if there is no other node. Clients connected to other nodes notice nothing, because these nodes
         forward them to the successor.
         """
-        known = self._plane.sessions.rooms.get(room)
-        if known is None or not self.owns(room):
+        local_room = self._plane.sessions.rooms.get(room)
+        if local_room is None or not self.owns(room):
             return False
-        self.replica_sender.begin(known)
+        self.replica_sender.begin(local_room)
         successor = self.replica_sender.successor(room)
         if successor is None:
             return False
@@ -361,13 +358,13 @@ class RoomRouter:
             self.surrender(room, successor)
             return True
         self.replica_sender.stop(room)
-        self.remote_clients.redirect(known)
+        self.remote_clients.redirect(local_room)
         self._release_room(successor, room, "drain")
         return True
 
-    def _release_room(self, owner: Member, room: str, why: ReleaseReason) -> None:
+    def _release_room(self, owner: Member, room: str, reason: ReleaseReason) -> None:
         participants = len(self._plane.sessions.rooms[room].participants)
-        self.takeovers.record_release(room, participants, owner, why)
+        self.takeovers.record_release(room, participants, owner, reason)
         self.media.release_room(room)
         self._plane.sessions.hand_over(room)
 
@@ -385,7 +382,10 @@ class RoomRouter:
             self._soon(self._resume_after_stall)
 
     def _suspend(self, room: str) -> None:
-        """Suspend a room: redirect its participants and keep a replica. The other side of the partition may continue the room."""
+        """Close a room on the smaller side of a partition and keep its state as a replica.
+
+        The other side may continue the room.
+        """
         sessions = self._plane.sessions
         sessions.deliver_all()
         self.replicas.store(self.links.me, take_snapshot(sessions.rooms[room]), self.ownership.term(room))
@@ -470,36 +470,38 @@ class RoomRouter:
             self._dispatch(member, wire.decode(bytes(self._pieces.pop(member))))
 
     def _message_handlers(self) -> dict[type[wire.Message], Callable[[Member, Any], object]]:
-        """Return the handlers by message type. A `match` statement would take up to 16 µs."""
+        """Return the handlers by message type. A table is faster than a `match` statement, which takes up to 16 µs."""
         remote_clients, proxies, ownership = self.remote_clients, self.proxies, self.ownership
         return {
             wire.MessageFragment: self._handle_piece,
-            wire.ClientMessages: lambda member, it: remote_clients.received(member, it.client, it.messages),
-            wire.ClientFrames: lambda member, it: proxies.send_frames(member, it.client, it.frames),
+            wire.ClientMessages: lambda member, message: remote_clients.received(
+                member, message.client, message.messages
+            ),
+            wire.ClientFrames: lambda member, message: proxies.send_frames(member, message.client, message.frames),
             wire.ClientAttached: self._attach_client,
-            wire.ClientDetached: lambda member, it: remote_clients.detach(member, it.client, it.code),
+            wire.ClientDetached: lambda member, message: remote_clients.detach(member, message.client, message.code),
             wire.ClientBackpressure: remote_clients.set_slow,
             wire.CloseClient: proxies.close,
-            wire.ClientRedirected: lambda member, it: proxies.redirect(member, it.client),
-            wire.OwnerQuery: lambda member, it: ownership.handle_query(member, it.room, it.is_wanted),
-            wire.OwnerReply: lambda member, it: ownership.handle_reply(it.room, it.owner),
-            wire.OwnershipClaim: lambda member, it: ownership.handle_claim(member, it.rooms),
+            wire.ClientRedirected: lambda member, message: proxies.redirect(member, message.client),
+            wire.OwnerQuery: lambda member, message: ownership.handle_query(member, message.room, message.is_wanted),
+            wire.OwnerReply: lambda member, message: ownership.handle_reply(message.room, message.owner),
+            wire.OwnershipClaim: lambda member, message: ownership.handle_claim(member, message.rooms),
             wire.ClaimReply: ownership.handle_claim_reply,
-            wire.NotOwner: lambda member, it: ownership.forget_owner(it.room, member),
-            wire.OwnedRooms: lambda member, it: ownership.resolve_conflicts(member, it.rooms, it.vacant),
-            wire.ReplicaRequest: lambda member, it: ownership.send_replica(member, it.room),
-            wire.ReplicaSent: lambda member, it: ownership.replica_received(member, it.room),
-            wire.Handover: lambda member, it: ownership.accept_handover(it.room, member),
+            wire.NotOwner: lambda member, message: ownership.forget_owner(message.room, member),
+            wire.OwnedRooms: lambda member, message: ownership.resolve_conflicts(member, message.rooms, message.vacant),
+            wire.ReplicaRequest: lambda member, message: ownership.send_replica(member, message.room),
+            wire.ReplicaSent: lambda member, message: ownership.replica_received(member, message.room),
+            wire.Handover: lambda member, message: ownership.accept_handover(message.room, member),
             wire.MergeOffer: self.partition_merger.receive,
-            wire.MergeDone: lambda member, it: self.partition_merger.confirmed(member, it.room),
-            wire.ReplicaConflict: lambda member, it: self.replica_sender.mark_rejected(member, it.room),
-            wire.ConfirmationRequest: lambda member, it: self._reply(member, wire.Confirmation(it.number)),
+            wire.MergeDone: lambda member, message: self.partition_merger.confirmed(member, message.room),
+            wire.ReplicaConflict: lambda member, message: self.replica_sender.mark_rejected(member, message.room),
+            wire.ConfirmationRequest: lambda member, message: self._reply(member, wire.Confirmation(message.number)),
             wire.Confirmation: self._handle_confirmation,
             wire.NodeStatus: self._update_status,
             wire.MediaCall: self.hosted_media.handle_call,
             wire.MediaResult: self.media.handle_result,
             wire.MediaEvent: self.media.handle_event,
-            wire.MediaReleased: lambda member, it: self.hosted_media.owner_left(member, it.room),
+            wire.MediaReleased: lambda member, message: self.hosted_media.owner_left(member, message.room),
             wire.RoomRequest: self.owner_requests.handle_request,
             wire.RoomReply: self.owner_requests.handle_reply,
             **dict.fromkeys((wire.BanDigestSums, wire.BanRecordsRequest, wire.BanRecords), self.rulings.handle_message),
@@ -512,16 +514,16 @@ class RoomRouter:
 
     def _attach_client(self, member: Member, message: wire.ClientAttached) -> None:
         if not self.owns(message.room):
-            # This node finds the owner, and the sender will look again next time.
+            # The sender's cached owner is outdated. A new client is still attached, and forwarded from here.
             self._reply(member, wire.NotOwner(message.room))
             if message.last_seq is not None:  # the participant has moved with the room
                 self._reply(member, wire.ClientRedirected(message.client))
                 return
         self.remote_clients.attach(member, message)
 
-    def _update_status(self, member: Member, standing: wire.NodeStatus) -> None:
-        self.media.update_status(member, standing)
-        self.roster.update_status(member, standing)
+    def _update_status(self, member: Member, status: wire.NodeStatus) -> None:
+        self.media.update_status(member, status)
+        self.roster.update_status(member, status)
 
     def _handle_confirmation(self, member: Member, message: wire.Confirmation) -> None:
         if message.number == PROBE_NUMBER:

@@ -18,8 +18,8 @@ from palaver.sharing.replica.replica_store import Replica, ReplicaStore
 
 log = logging.getLogger(__name__)
 
-RENEWED_SECONDS: Final = 5.0
-"""Time after which a returned member has replicated all of its rooms again, in seconds."""
+REREPLICATION_SECONDS: Final = 5.0
+"""Time that a reconnected member gets to replicate its rooms again before its older replicas are deleted, in seconds."""
 
 
 class OrphanedReplicas:
@@ -32,63 +32,71 @@ class OrphanedReplicas:
     def __init__(
         self,
         me: Member,
-        copies: ReplicaStore,
-        asking: OwnerRequests,
+        replicas: ReplicaStore,
+        owner_requests: OwnerRequests,
         later: CallLater,
         return_suspended: Callable[[str, Member], None],
     ) -> None:
         """`return_suspended(room, owner)` sends a room that was suspended here to its new owner."""
         self._me = me
-        self._replicas = copies
-        self._owner_requests = asking
+        self._replicas = replicas
+        self._owner_requests = owner_requests
         self._later = later
         self._return_suspended = return_suspended
         self._members: frozenset[Member] = frozenset()
         self._searches: dict[str, Replica] = {}
 
     def set_members(self, members: frozenset[Member]) -> None:
-        """Find the new owners of rooms whose owner is unreachable.
+        """Start a search for the new owner of each room whose owner is no longer linked.
 
-        Participants reconnect there, or are removed after the grace period.
+        The search makes one node take the room over. Participants reconnect there, or are removed after the grace period.
         """
         self._members = members
-        for room, copy in self._replicas.orphaned(members):
-            if self._searches.get(room) is not copy:
-                self._searches[room] = copy
-                self._owner_requests.send_to_owner(room, b"", partial(self._owner_found, room, copy), by_client=True)
+        for room, replica in self._replicas.orphaned(members):
+            if self._searches.get(room) is not replica:
+                self._searches[room] = replica
+                self._owner_requests.send_to_owner(room, b"", partial(self._owner_found, room, replica), by_client=True)
 
-    def _owner_found(self, room: str, copy: Replica, owner: Member | None, reply: wire.RoomReply | None) -> None:
-        if self._searches.get(room) is copy:
+    def _owner_found(self, room: str, replica: Replica, owner: Member | None, reply: wire.RoomReply | None) -> None:
+        if self._searches.get(room) is replica:
             del self._searches[room]
         # Only the owner's own answer counts, because other members may have outdated information.
-        is_sure = owner == self._me or reply is not None
-        if owner is None or owner in (NO_OWNER, copy.owner) or not is_sure or self._replicas.get(room) is not copy:
+        is_confirmed = owner == self._me or reply is not None
+        if (
+            owner is None
+            or owner in (NO_OWNER, replica.owner)
+            or not is_confirmed
+            or self._replicas.get(room) is not replica
+        ):
             return
-        if copy.owner == self._me:
+        if replica.owner == self._me:
             self._return_suspended(room, owner)
         else:
             del self._replicas[room]
 
     def member_returned(self, member: Member) -> None:
-        """Schedule a check of a returned member's replicas. Its rooms may have ended, or have another successor now."""
-        before = [(room, self._replicas[room]) for room in self._replicas.rooms_of(member)]
-        if before:
-            self._later(RENEWED_SECONDS, partial(self._drop_old, member, before))
+        """Schedule the deletion of replicas that a reconnected member does not renew.
 
-    def _drop_old(self, member: Member, before: list[tuple[str, Replica]]) -> None:
-        for room, copy in before if member in self._members else ():
-            if self._replicas.get(room) is copy:
+        Its rooms may have closed or changed their successor.
+        """
+        replicas = [(room, self._replicas[room]) for room in self._replicas.rooms_of(member)]
+        if replicas:
+            self._later(REREPLICATION_SECONDS, partial(self._drop_old, member, replicas))
+
+    def _drop_old(self, member: Member, replicas: list[tuple[str, Replica]]) -> None:
+        for room, replica in replicas if member in self._members else ():
+            if self._replicas.get(room) is replica:
                 del self._replicas[room]
 
 
 PIECE_BYTES: Final = 1 << 20
-"""Maximum part of a room's encoded state in one message, in bytes."""
+"""Maximum size of the part of a room's snapshot in one message, in bytes."""
 
 
 class PartitionMerger:
-    """Exchange of state between the two owners of a room.
+    """Transfer of a room's state after a partition, from the owner that gives the room up to the owner that keeps it.
 
-    `merge(records, ahead)` merges received state into a room of this node. `clock` returns monotonic seconds.
+    `merge(snapshot, clock_offset)` merges received state into a room of this node. `clock` returns monotonic seconds.
     """
 
     def __init__(
@@ -100,37 +108,40 @@ class PartitionMerger:
         self._clock = clock
         self._incoming: dict[Member, dict[str, bytearray]] = {}
         self._unconfirmed: dict[Member, dict[str, tuple[Snapshot, float]]] = {}
-        """Sent state that is not yet confirmed, with the offset of this node's clock to that of the records."""
+        """Snapshots whose receipt is not confirmed yet, with their clock offsets, by receiver and room."""
 
-    def send(self, owner: Member, known: Snapshot, ahead: float = 0.0) -> None:
-        """Send a room's state to its owner. `ahead` is how many seconds this node's clock is ahead of the records' clock."""
-        room, now = known.room.id, self._clock() - ahead
-        self._unconfirmed.setdefault(owner, {})[room] = known, ahead
-        records = wire.encode(known)
+    def send(self, owner: Member, snapshot: Snapshot, clock_offset: float = 0.0) -> None:
+        """Send a room's snapshot to the room's owner.
+
+        `clock_offset` is this node's clock minus the snapshot's clock, in seconds.
+        """
+        room, now = snapshot.room.id, self._clock() - clock_offset
+        self._unconfirmed.setdefault(owner, {})[room] = snapshot, clock_offset
+        records = wire.encode(snapshot)
         for start in range(0, len(records), PIECE_BYTES):
             end = start + PIECE_BYTES
             piece = wire.MergeOffer(room, now, records[start:end], end >= len(records))
             self._links.send(owner, wire.encode(piece))
 
     def receive(self, member: Member, message: wire.MergeOffer) -> None:
-        coming = self._incoming.setdefault(member, {})
-        records = coming.setdefault(message.room, bytearray())
+        incoming = self._incoming.setdefault(member, {})
+        records = incoming.setdefault(message.room, bytearray())
         records += message.piece
         if not message.is_last:
             return
-        del coming[message.room]
+        del incoming[message.room]
         self._links.send(member, wire.encode(wire.MergeDone(message.room)))
         if not self._ownership.owns(message.room):
             self._links.send(member, wire.encode(wire.NotOwner(message.room)))
-        known = msgspec.msgpack.decode(records, type=Snapshot)
-        on_owner = partial(self._owner_found, known, self._clock() - message.now)
+        snapshot = msgspec.msgpack.decode(records, type=Snapshot)
+        on_owner = partial(self._owner_found, snapshot, self._clock() - message.now)
         self._ownership.find(message.room, on_owner)
 
-    def _owner_found(self, known: Snapshot, ahead: float, owner: Member | None) -> None:
+    def _owner_found(self, snapshot: Snapshot, clock_offset: float, owner: Member | None) -> None:
         if owner == self._links.me:
-            self._merge(known, ahead)
+            self._merge(snapshot, clock_offset)
         elif owner is not None:
-            self.send(owner, known, ahead)
+            self.send(owner, snapshot, clock_offset)
 
     def confirmed(self, member: Member, room: str) -> None:
         self._unconfirmed.get(member, {}).pop(room, None)
@@ -138,13 +149,13 @@ class PartitionMerger:
     def link_lost(self, member: Member) -> None:
         """Send unconfirmed state to the current owner again after a link was lost."""
         self._incoming.pop(member, None)
-        for room, (known, ahead) in self._unconfirmed.pop(member, {}).items():
-            self._ownership.find(room, partial(self._owner_found, known, ahead))
+        for room, (snapshot, clock_offset) in self._unconfirmed.pop(member, {}).items():
+            self._ownership.find(room, partial(self._owner_found, snapshot, clock_offset))
 
 
 COMBINE_SECONDS: Final = 1.0
-"""Time for which events with the same member are combined into one log line, in seconds. A
-failed node may leave a thousand rooms."""
+"""Time for which takeovers from the same member are combined into one log line, in seconds. A failed node may leave a thousand
+rooms."""
 MAX_LOGGED_NAMES: Final = 5
 """Maximum number of room names in a log line."""
 
@@ -162,7 +173,7 @@ RELEASE_MESSAGES: Final[dict[ReleaseReason, str]] = {
     "parted": "handed over rooms to another node that also owned them after a partition",
     "cut": "suspended rooms, because fewer than half of the nodes are reachable",
 }
-"""Log messages by reason."""
+"""Log messages for rooms that this node gives up, by reason."""
 
 
 class TakeoverLog:
@@ -175,15 +186,15 @@ class TakeoverLog:
         self._unlogged: dict[tuple[str, Member], list[tuple[str, int]]] = {}
         """Rooms with their numbers of participants, by log message and member."""
 
-    def record_takeover(self, room: str, participants: int, owner: Member, why: TakeoverReason) -> None:
+    def record_takeover(self, room: str, participants: int, owner: Member, reason: TakeoverReason) -> None:
         """Record a room that this node has taken over from `owner`."""
-        self.takeovers[why] += 1
-        self._queue(TAKEOVER_MESSAGES[why], owner, room, participants)
+        self.takeovers[reason] += 1
+        self._queue(TAKEOVER_MESSAGES[reason], owner, room, participants)
 
-    def record_release(self, room: str, participants: int, owner: Member, why: ReleaseReason) -> None:
+    def record_release(self, room: str, participants: int, owner: Member, reason: ReleaseReason) -> None:
         """Record a room that this node has given up. `owner` is the new owner, or this node if there is none yet."""
-        self.releases[why] += 1
-        self._queue(RELEASE_MESSAGES[why], owner, room, participants)
+        self.releases[reason] += 1
+        self._queue(RELEASE_MESSAGES[reason], owner, room, participants)
 
     def _queue(self, message: str, member: Member, room: str, participants: int) -> None:
         rooms = self._unlogged.setdefault((message, member), [])
@@ -193,10 +204,10 @@ class TakeoverLog:
 
     def _write(self, message: str, member: Member) -> None:
         rooms = self._unlogged.pop((message, member))
-        facts: dict[str, Any] = {
+        fields: dict[str, Any] = {
             "member": member.node,
             "rooms": len(rooms),
             "people": sum(participants for _, participants in rooms),
             "names": [room for room, _ in rooms[:MAX_LOGGED_NAMES]],
         }
-        log.info(message, extra=facts)
+        log.info(message, extra=fields)

@@ -42,12 +42,12 @@ class ClientMessages(Message, frozen=True, tag="Said"):
 
     route = "home", "owner"
     client: int
-    """Number of the client at the node that has its socket (its home)."""
+    """Id of the client's connection at the node that has its socket."""
     messages: list[bytes]
 
 
 class ClientFrames(Message, frozen=True, tag="Told"):
-    """Frames for a client."""
+    """WebSocket frames that the receiver writes to a client's socket."""
 
     route = "owner", "home"
     client: int
@@ -60,7 +60,7 @@ class ClientAttached(Message, frozen=True, tag="Arrived"):
 
     route = "home", "owner"
     client: int
-    """Number of the client at the sender, never reused."""
+    """Id of the client's connection at the sender, never reused."""
     room: str
     address: str
     host: str
@@ -69,7 +69,8 @@ class ClientAttached(Message, frozen=True, tag="Arrived"):
     token: str | None
     """Token that the client has sent. The room's owner verifies it again."""
     last_seq: int | None = None
-    """Last event that the client has received, if it is already in the room and the room has moved to the receiver."""
+    """Sequence number of the last event that the client has received, if the room has moved to the receiver; None before a
+    join."""
 
 
 class ClientDetached(Message, frozen=True, tag="Gone"):
@@ -81,7 +82,7 @@ class ClientDetached(Message, frozen=True, tag="Gone"):
 
 
 class ClientBackpressure(Message, frozen=True, tag="Pace"):
-    """Whether the client reads so slowly that droppable messages are discarded."""
+    """Report that a client has become slow, so that droppable messages must be discarded, or has caught up."""
 
     route = "home", "owner"
     client: int
@@ -105,10 +106,11 @@ class ClientRedirected(Message, frozen=True, tag="SentOn"):
 
 
 class NodeStatus(Message, frozen=True, tag="Standing"):
-    """Share of new rooms that the sender accepts, relative to other nodes; 0 while it starts or drains."""
+    """Capacity, name and client URL of the sender."""
 
     route = "member", "member"
     weight: int
+    """Share of new rooms that the sender accepts, relative to other nodes; 0 while it starts or drains."""
     client_url: str = ""
     """WebSocket URL at which the sender accepts clients. `{host}` stands for the host by which clients know its machine."""
     media_capacity: int = 0
@@ -116,11 +118,11 @@ class NodeStatus(Message, frozen=True, tag="Standing"):
     name: str = ""
     """Display name of the node."""
     reads_answers: bool = False
-    """Whether the sender reads `ReplicatedEvents.answers`. Older releases need a `ReplicatedParticipant` instead."""
+    """Whether the sender understands `ReplicatedEvents.answers`. Older releases need a `ReplicatedParticipant` instead."""
 
 
 class MediaCall(Message, frozen=True, tag="MediaOrder"):
-    """Call of a MediaNode method."""
+    """Remote call of a media node's method."""
 
     route = "owner", "media node"
     room: str
@@ -129,7 +131,7 @@ class MediaCall(Message, frozen=True, tag="MediaOrder"):
     method: str
     arguments: bytes
     number: int = 0
-    """Number for the answer; 0: no answer is expected."""
+    """Request id that the MediaResult repeats; 0 if no result is expected."""
 
 
 class MediaResult(Message, frozen=True, tag="MediaAnswer"):
@@ -147,7 +149,7 @@ class MediaResult(Message, frozen=True, tag="MediaAnswer"):
 
 
 class MediaEvent(Message, frozen=True):
-    """Call of a MediaEvents method."""
+    """Event of the media engine, as a remote call of a MediaEvents method."""
 
     route = "media node", "owner"
     event: str
@@ -178,11 +180,12 @@ class OwnerQuery(Message, frozen=True, tag="Where"):
 
 
 class OwnerReply(Message, frozen=True, tag="There"):
-    """Answer to `OwnerQuery`. None: ask again; `NO_OWNER`: the room does not exist."""
+    """Answer to an `OwnerQuery`."""
 
     route = "first member", "member"
     room: str
     owner: Member | None
+    """Owner of the room; NO_OWNER if the room does not exist; None if the receiver must ask again."""
 
 
 class OwnershipClaim(Message, frozen=True, tag="Claim"):
@@ -193,14 +196,14 @@ class OwnershipClaim(Message, frozen=True, tag="Claim"):
 
 
 class KnownOwner(Struct, frozen=True, array_like=True):
-    """Information of one member about a room that another one claims."""
+    """One member's knowledge about the owner and the replica of a room that another member claims."""
 
     owner: Member | None
-    """Owner as far as the member knows, possibly itself."""
+    """Owner of the room as far as the answering member knows, possibly that member itself."""
     term: int
-    """Term of the latest replica that the member has; 0: none."""
+    """Ownership term of the room if the answering member owns it or has a replica; otherwise 0."""
     seq: int = 0
-    """Last event in that replica."""
+    """Sequence number of the last event in the answering member's replica."""
 
     @property
     def version(self) -> tuple[int, int]:
@@ -209,7 +212,7 @@ class KnownOwner(Struct, frozen=True, array_like=True):
 
 
 class ClaimReply(Message, frozen=True, tag="Answer"):
-    """Answer to a `OwnershipClaim`, with one entry per room."""
+    """Answer to an `OwnershipClaim`, with one entry per room."""
 
     route = "member", "first member"
     rooms: dict[str, KnownOwner]
@@ -236,7 +239,7 @@ class OwnedRooms(Message, frozen=True, tag="Mine"):
 
     route = "owner", "member"
     rooms: dict[str, int]
-    """Terms of the sender by room."""
+    """Ownership terms of the sender, by room."""
     vacant: frozenset[str] = frozenset()
     """Rooms without connected participants."""
 
@@ -247,14 +250,14 @@ class MergeOffer(Message, frozen=True, tag="Parted"):
     route = "former owner", "owner"
     room: str
     now: float
-    """Current time on the clock that the records refer to."""
+    """Current time on the clock that the snapshot's timestamps refer to, in seconds."""
     piece: bytes
     """Part of an encoded Snapshot without events."""
     is_last: bool
 
 
 class MergeDone(Message, frozen=True, tag="Taken"):
-    """Confirmation that all parts of a `MergeOffer` state have arrived."""
+    """Confirmation that all `MergeOffer` parts of a room have arrived."""
 
     route = "owner", "former owner"
     room: str
@@ -268,7 +271,7 @@ class ReplicaChange(Message, frozen=True, tag="Change"):
 
 
 class ReplicatedRoom(Message, frozen=True, tag="RoomCopy"):
-    """State of the room itself. Records are encoded structs of rooms/replica.py."""
+    """State of a room without its participants, messages and events."""
 
     route = "owner", "successor"
     room: str
@@ -278,6 +281,7 @@ class ReplicatedRoom(Message, frozen=True, tag="RoomCopy"):
     is_new: bool
     """Whether a complete new replica starts with this message."""
     record: bytes
+    """Encoded RoomRecord."""
 
 
 class ReplicatedParticipant(Message, frozen=True, tag="SeatCopy"):
@@ -291,18 +295,18 @@ class ReplicatedParticipant(Message, frozen=True, tag="SeatCopy"):
 
 
 class ReplicatedMessage(Message, frozen=True, tag="SaidCopy"):
-    """Message of the room's conversation."""
+    """Chat message that the room retains for participants who join later."""
 
     route = "owner", "successor"
     room: str
     number: int
-    """Number of the message in the conversation."""
+    """Key of the chat message among the room's retained messages. Later messages have greater numbers."""
     record: bytes | None
     """Encoded message; None: the message is no longer stored."""
 
 
 class ReplicatedPeerConnection(Message, frozen=True, tag="LinkCopy"):
-    """State of a connection between two peers."""
+    """Negotiation state of a peer-to-peer connection between two participants."""
 
     route = "owner", "successor"
     room: str
@@ -312,20 +316,21 @@ class ReplicatedPeerConnection(Message, frozen=True, tag="LinkCopy"):
 
 
 class ReplicatedEvents(Message, frozen=True, tag="EventsCopy"):
-    """Events that were not replicated as relays by the native core."""
+    """New events of a room's log, except offers, answers and candidates that the native core replicates itself."""
 
     route = "owner", "successor"
     room: str
     seq: int
-    """Number of the last event."""
+    """Sequence number of the last event in this message."""
     old: int
+    """Sequence number up to which the log drops events at its next periodic cleanup."""
     events: list[bytes]
     undelivered_events: dict[int, bytes] = {}
-    """Events not yet delivered to observers of the room, by number."""
+    """Webhook events that have not reached all receivers yet, by sequence number."""
     delivered: list[int] = []
-    """Numbers of events that have been delivered to all observers."""
+    """Sequence numbers of webhook events that have now reached all receivers."""
     answers: list[tuple[str, str, int]] = []
-    """Replies to `sendMessage` since the sender's last `ReplicatedParticipant`: peer id, message id, time."""
+    """Peer id, message id and time of each recent `sendMessage`, by which a new owner recognizes repeated requests."""
 
 
 class ConfirmationRequest(Message, frozen=True, tag="Mark"):
@@ -346,21 +351,21 @@ class Confirmation(Message, frozen=True, tag="Marked"):
 
 
 class Handover(Message, frozen=True, tag="Yours"):
-    """Transfer of ownership."""
+    """Transfer of a room's ownership to the receiver."""
 
     route = "owner", "successor"
     room: str
 
 
 class ReplicaDropped(Message, frozen=True, tag="Uncopied"):
-    """The replica is no longer needed."""
+    """Request to delete the replica of a room."""
 
     route = "owner", "successor"
     room: str
 
 
 class ReplicaConflict(Message, frozen=True, tag="Unkept"):
-    """The successor has the replica of another owner."""
+    """Rejection of a replica, because the sender has a replica of the same room from another owner."""
 
     route = "successor", "owner"
     room: str
@@ -372,14 +377,14 @@ class RoomRequest(Message, frozen=True, tag="Request"):
     route = "member", "owner"
     number: int
     room: str
-    """Room that the receiver is believed to own; empty: all rooms of the receiver."""
+    """Room that the receiver is believed to own; empty for a request about all rooms of the receiver."""
     body: bytes
     by_client: bool = False
-    """Whether the body is a client's question (see signaling/router.py), not an admin API request."""
+    """Whether the body is a client's query (see signaling/router.py) rather than an admin API request."""
 
 
 class RoomReply(Message, frozen=True, tag="Reply"):
-    """Answer to the request with the same number."""
+    """Answer to the `RoomRequest` with the same number."""
 
     route = "owner", "member"
     number: int
@@ -389,12 +394,12 @@ class RoomReply(Message, frozen=True, tag="Reply"):
 
 
 class BanDigestSums(Message, frozen=True, tag="RulingSums"):
-    """Digest sums of the sender's bans and revocations (see RecordDigests). Nodes with equal sums have the same records."""
+    """Checksums of the sender's bans and revocations by bucket. Nodes with equal sums have the same records."""
 
     route = "member", "member"
     sums: dict[int, int]
     now: float | None = None
-    """Current time on the sender's clock."""
+    """Unix time on the sender's clock in seconds, for detecting clock skew."""
 
 
 class BanRecordsRequest(Message, frozen=True, tag="RulingsWanted"):
@@ -412,25 +417,25 @@ class BanRecords(Message, frozen=True, tag="Ruled"):
     """Current time on the sender's clock, which the expiry times refer to."""
     rulings: list[bytes]
     is_last: bool = False
-    """Whether this message completes an answer."""
+    """Whether this message is the last part of the answer to a `BanRecordsRequest`."""
 
 
 class RegisterDigestSums(Message, frozen=True, tag="EntrySums"):
-    """Digest sums of the sender's prepared rooms and invitations, see `BanDigestSums`."""
+    """Checksums of the sender's prepared rooms and invitations by bucket."""
 
     route = "member", "member"
     sums: dict[int, int]
 
 
 class RegisterEntriesRequest(Message, frozen=True, tag="EntriesWanted"):
-    """Request for prepared rooms and invitations that the sender lacks, see `BanRecordsRequest`."""
+    """Request for prepared rooms and invitations that the sender lacks, with the digests of its own by bucket."""
 
     route = "member", "member"
     digests: dict[int, list[int]]
 
 
 class RegisterEntries(Message, frozen=True, tag="Entries"):
-    """Prepared rooms and invitations, see `BanRecords`."""
+    """Prepared rooms and invitations: new ones, or the answer to `RegisterEntriesRequest`."""
 
     route = "member", "member"
     entries: list[bytes]
@@ -456,12 +461,12 @@ _decode: Final[Callable[[bytes], Message]] = msgspec.msgpack.Decoder(AnyMessage)
 
 def send(links: Links, to: Member, message: Message) -> None:
     """Send a message of any length, split into pieces if necessary."""
-    whole = encode(message)
-    if len(whole) <= MAX_MESSAGE_BYTES:
-        links.send(to, whole)
+    encoded = encode(message)
+    if len(encoded) <= MAX_MESSAGE_BYTES:
+        links.send(to, encoded)
         return
-    for end in range(PIECE_BYTES, len(whole) + PIECE_BYTES, PIECE_BYTES):
-        links.send(to, encode(MessageFragment(whole[end - PIECE_BYTES : end], end >= len(whole))))
+    for end in range(PIECE_BYTES, len(encoded) + PIECE_BYTES, PIECE_BYTES):
+        links.send(to, encode(MessageFragment(encoded[end - PIECE_BYTES : end], end >= len(encoded))))
 
 
 def send_change(links: Links, to: Member, messages: list[Message]) -> None:

@@ -31,10 +31,13 @@ class ReceiverUnavailable(PalaverError):
 
 
 class Delivery(ABC):
-    """Base class for deliveries. `add` queues events, of which the newest `queue_events` are kept; `run` must run in a task."""
+    """Base class that delivers queued events to one receiver, with retries. `run` must run in a task.
+
+    Only the newest `queue_events` events are kept.
+    """
 
     event_description: ClassVar[str]
-    """Description of one event for log messages."""
+    """Noun for one event in log messages, such as "a webhook"."""
 
     def __init__(
         self,
@@ -43,7 +46,10 @@ class Delivery(ABC):
         body: Callable[[int], Awaitable[bytes | None]],
         settle: Callable[[tuple[str, int]], None],
     ) -> None:
-        """`receiver` is the name in the journal. `body` reads an event from there, and `settle` marks it as done."""
+        """`receiver` is the receiver's name in the journal.
+
+        `body` reads an event from the journal, and `settle` marks it as done.
+        """
         self.receiver = receiver
         self.schedule = DeliveryQueue(settings.deadline_seconds, random.random)
         self.sent = 0
@@ -62,19 +68,18 @@ class Delivery(ABC):
     @property
     @abstractmethod
     def receiver_name(self) -> str:
-        """Name of the receiver for log messages. A URL may contain a secret."""
+        """Name of the receiver for log messages, instead of its URL, which may contain a secret."""
 
-    def add(self, number: int, life: str, created: float) -> None:
-        self.schedule.add(number, life, created)
-        if (
-            len(self.schedule) > self._max_queued + self._max_queued // 8
-        ):  # not for every event, because this visits all rooms
+    def add(self, number: int, sid: str, created: float) -> None:
+        self.schedule.add(number, sid, created)
+        # Events are dropped in batches, because `drop_until` visits all rooms.
+        if len(self.schedule) > self._max_queued + self._max_queued // 8:
             self.discarded += self.schedule.drop_until(number - self._max_queued)
         self._wake.set()
 
     @abstractmethod
     async def run(self) -> None:
-        """Prepare the connection and run `_deliver_all`."""
+        """Connect to the receiver and deliver events until cancelled."""
 
     @abstractmethod
     async def _send(self, body: bytes) -> str:
@@ -89,7 +94,7 @@ class Delivery(ABC):
         try:
             while True:
                 self._wake.clear()
-                now = time.monotonic()  # one time for both: between two, a hold could end, and nobody would begin
+                now = time.monotonic()  # read once: a pause that ends between two readings would be missed
                 self._start_due(now)
                 await self._wait_until_due(now)
         finally:
@@ -122,29 +127,29 @@ class Delivery(ABC):
             log.error("a webhook task failed", exc_info=task.exception())
 
     async def _deliver(self, number: int) -> None:
-        about = {"to": self.receiver_name, "number": number}
+        fields = {"to": self.receiver_name, "number": number}
         try:
             body = await self._body(number)
-            why = "" if body is None else await self._send(body)
+            failure = "" if body is None else await self._send(body)
         except ReceiverUnavailable:
             self.failed += 1
             self.schedule.put_back(number)
             return
         except ProtocolError as error:  # the event cannot be read
-            body, why = None, str(error)
+            body, failure = None, str(error)
         except Exception:
-            log.exception("%s could not be sent", self.event_description, extra=about)
-            body, why = None, "internal"
-        self.failure = why
-        if not why:
+            log.exception("%s could not be sent", self.event_description, extra=fields)
+            body, failure = None, "internal"
+        self.failure = failure
+        if not failure:
             self.sent += body is not None
             self.discarded += body is None  # dropped from the journal, which has a limited size
             self.schedule.delivered(number)
             self._settle((self.receiver, number))
             return
         self.failed += 1
-        log.warning("%s was not delivered", self.event_description, extra=about | {"reason": why})
+        log.warning("%s was not delivered", self.event_description, extra=fields | {"reason": failure})
         if self.schedule.failed(number, time.monotonic(), time.time()):
             self.discarded += 1
             self._settle((self.receiver, number))
-            log.error("%s was discarded after too many failed attempts", self.event_description, extra=about)
+            log.error("%s was discarded after too many failed attempts", self.event_description, extra=fields)

@@ -41,17 +41,17 @@ _FIELDS: Final[dict[object, str]] = {
 
 
 class JournalRecord(Struct, frozen=True):
-    """Webhook event for the journal."""
+    """Encoded webhook event with the data that the journal stores about it."""
 
     number: int
     incarnation: RoomIncarnation
-    """Incarnation of the room, with its counter at the time of this event."""
+    """Incarnation of the room (one lifetime from opening to closing), with the sequence number of this event."""
     created: float
     """Time of creation in seconds since the Unix epoch."""
     body: bytes
-    """Encoded event. Empty if the room moved between nodes, which only the journal records."""
+    """Encoded event. Empty if the record only notes that the room has moved between nodes, which receivers are not sent."""
     is_last: bool = False
-    """Whether this is the last event of the incarnation at this node."""
+    """Whether this is the room incarnation's last record at this node, because the room has closed or moved away."""
 
 
 class EventEncoder:
@@ -67,27 +67,31 @@ class EventEncoder:
         self._no_room = RoomIncarnation(self._new_id("ND"), "", 0)
         """Pseudo-incarnation for events that do not belong to an open room."""
 
-    def encode(self, seen: ObservedEvent) -> JournalRecord:
-        incarnation = self._no_room if seen.is_independent else self._incarnations.get(seen.room)
+    def encode(self, observed: ObservedEvent) -> JournalRecord:
+        incarnation = self._no_room if observed.is_independent else self._incarnations.get(observed.room)
         if (
             incarnation is not None
-            and seen.incarnation is not None
-            and seen.incarnation.sid not in ("", incarnation.sid)
+            and observed.incarnation is not None
+            and observed.incarnation.sid not in ("", incarnation.sid)
         ):
-            return self.end([seen.incarnation], seen.reason)[0]  # one of two incarnations that a partition has created
+            return self.end([observed.incarnation], observed.reason)[
+                0
+            ]  # one of two incarnations that a partition has created
         if incarnation is None:
-            incarnation = self._incarnations[seen.room] = seen.incarnation or RoomIncarnation("", seen.room, seen.epoch)
+            incarnation = self._incarnations[observed.room] = observed.incarnation or RoomIncarnation(
+                "", observed.room, observed.epoch
+            )
         incarnation.sid = incarnation.sid or self._new_id("RM")
-        ends = seen.event in ("room_finished", "moved_away")
+        ends = observed.event in ("room_finished", "moved_away")
         if ends:
-            del self._incarnations[seen.room]
-        match seen.event:
+            del self._incarnations[observed.room]
+        match observed.event:
             case "moved_here":
                 return JournalRecord(self.last, copy(incarnation), self._wall(), b"")
             case "moved_away":
                 return self.record_move(copy(incarnation))
             case event:
-                return self._record(incarnation, seen, event, ends or seen.is_independent)
+                return self._record(incarnation, observed, event, ends or observed.is_independent)
 
     def encode_again(self, incarnation: RoomIncarnation, seq: int, event: bytes) -> JournalRecord:
         """Encode an event that the room's former owner may not have sent to all receivers, with a new number of this node."""
@@ -117,21 +121,25 @@ class EventEncoder:
         ]
 
     def record_move(self, incarnation: RoomIncarnation) -> JournalRecord:
-        """Return a record that another node continues the incarnation."""
+        """Return the journal record which notes that another node continues a room incarnation."""
         return JournalRecord(self.last, incarnation, self._wall(), b"", is_last=True)
 
-    def end_all(self, reason: str, goes_on: Callable[[str], bool] = lambda room: False) -> list[JournalRecord]:
-        """End the incarnations of all rooms, except those that continue at another node."""
+    def end_all(self, reason: str, is_continued: Callable[[str], bool] = lambda room: False) -> list[JournalRecord]:
+        """Return the last records of all open rooms: "room_finished", or a move for rooms that another node continues."""
         incarnations, self._incarnations = self._incarnations.values(), {}
-        left = [self.record_move(incarnation) for incarnation in incarnations if goes_on(incarnation.room)]
-        return left + self.end([incarnation for incarnation in incarnations if not goes_on(incarnation.room)], reason)
+        moves = [self.record_move(incarnation) for incarnation in incarnations if is_continued(incarnation.room)]
+        return moves + self.end(
+            [incarnation for incarnation in incarnations if not is_continued(incarnation.room)], reason
+        )
 
-    def _record(self, incarnation: RoomIncarnation, seen: ObservedEvent, event: EventName, ends: bool) -> JournalRecord:
-        room = WebhookRoom(incarnation.sid, seen.room, incarnation.epoch)
-        if isinstance(seen.details, RoomHead):
-            room.attributes, room.max_peers = seen.details.attributes, seen.details.max_peers or None
-        field = _FIELDS.get(type(seen.details))
-        more: dict[str, Any] = {} if field is None else {field: seen.details}
+    def _record(
+        self, incarnation: RoomIncarnation, observed: ObservedEvent, event: EventName, ends: bool
+    ) -> JournalRecord:
+        room = WebhookRoom(incarnation.sid, observed.room, incarnation.epoch)
+        if isinstance(observed.details, RoomHead):
+            room.attributes, room.max_peers = observed.details.attributes, observed.details.max_peers or None
+        field = _FIELDS.get(type(observed.details))
+        details: dict[str, Any] = {} if field is None else {field: observed.details}
         self.last += 1
         incarnation.seq += 1
         created = self._wall()
@@ -143,13 +151,13 @@ class EventEncoder:
             seq=incarnation.seq,
             node=self._node,
             room=room,
-            participant=None if seen.participant is None else _participant(seen.participant),
-            track=None if seen.track is None else _track(seen.track),
-            reason=seen.reason,
-            by=seen.by,
-            note=seen.note,
-            changes=seen.changes,
-            **more,
+            participant=None if observed.participant is None else _participant(observed.participant),
+            track=None if observed.track is None else _track(observed.track),
+            reason=observed.reason,
+            by=observed.by,
+            note=observed.note,
+            changes=observed.changes,
+            **details,
         )
         return JournalRecord(self.last, copy(incarnation), created, msgspec.json.encode(webhook_event), ends)
 

@@ -22,7 +22,7 @@ CONTENT_TYPE: Final = "application/webhook+json"
 SIGNATURE_REJECTED: Final = frozenset({400, 401, 403})
 """Status codes with which receivers reject a signature that they cannot verify."""
 INTERNAL_ERROR: Final = 500
-"""Status code of a receiver that fails to handle an invalid signature. After a first success it means another error."""
+"""Status code of receivers that crash on an invalid signature. Counts as a rejected signature until the first success."""
 
 BUSY: Final = frozenset({HTTPStatus.TOO_MANY_REQUESTS, HTTPStatus.SERVICE_UNAVAILABLE})
 MAX_RETRY_AFTER_SECONDS: Final = 3_600.0
@@ -56,7 +56,7 @@ class HttpDelivery(Delivery):
         self._sign = sign
         self._convert = convert
         self._accepted_variant: int | None = None
-        """Index of the variant that the receiver accepted last."""
+        """Index of the variant of the signing secret (with or without quotes and white space) that the receiver accepted last."""
         self._session: aiohttp.ClientSession
 
     @property
@@ -78,15 +78,15 @@ class HttpDelivery(Delivery):
 
     async def _send_signed(self, body: bytes) -> str:
         signatures = self._sign(body)
-        why = ""
-        for turn in range(len(signatures)):
-            spelling = ((self._accepted_variant or 0) + turn) % len(signatures)
-            status, why = await self._post(body, signatures[spelling])
-            if not why:
-                self._accepted_variant = spelling
+        failure = ""
+        for attempt in range(len(signatures)):
+            variant = ((self._accepted_variant or 0) + attempt) % len(signatures)
+            status, failure = await self._post(body, signatures[variant])
+            if not failure:
+                self._accepted_variant = variant
             if status not in SIGNATURE_REJECTED and (status != INTERNAL_ERROR or self._accepted_variant is not None):
                 break
-        return why
+        return failure
 
     async def _post(self, body: bytes, signature: str) -> tuple[int, str]:
         """Return the status (0: no reply) and the reason of a failure, which is empty after a success."""
@@ -94,12 +94,12 @@ class HttpDelivery(Delivery):
 
         headers = {"Authorization": signature, "Content-Type": CONTENT_TYPE}
         try:
-            async with self._session.post(self.url, data=body, headers=headers, allow_redirects=False) as answer:
-                if answer.status in BUSY and (
-                    rest := parse_retry_after(answer.headers.get("Retry-After", ""), time.time())
+            async with self._session.post(self.url, data=body, headers=headers, allow_redirects=False) as response:
+                if response.status in BUSY and (
+                    delay := parse_retry_after(response.headers.get("Retry-After", ""), time.time())
                 ):
-                    self._pause_until(max(self._paused_until, time.monotonic() + rest))
-                return answer.status, "" if 200 <= answer.status < 300 else f"status {answer.status}"
+                    self._pause_until(max(self._paused_until, time.monotonic() + delay))
+                return response.status, "" if 200 <= response.status < 300 else f"status {response.status}"
         except TimeoutError:
             return 0, "timeout"
         except (aiohttp.ClientError, OSError, ValueError) as error:

@@ -29,17 +29,20 @@ MAX_WAITING_JOINS: Final = 1_000
 a flood of joins would bypass the application."""
 MAX_CONNECTIONS: Final = 64
 MAX_REPLY_BYTES: Final = 64 * 1024
-"""Maximum size of a reply, in bytes. A reply with the maximum of attributes has a third of this."""
+"""Maximum size of the application's reply, in bytes: three times that of a reply with the largest allowed attributes."""
 RETRY_SECONDS: Final = 0.1
 """Delay between attempts, in seconds. Without a delay, all attempts would fail while the application restarts."""
 RETRY_MS: Final = 2_000
-"""Delay after which a client may retry. Palaver's own clients do so until their join times out."""
+"""Delay after which a client may repeat a join that could not be authorized, in milliseconds."""
 FAILURE_REPORT_SECONDS: Final = 600.0
-"""Time for which a failed request counts as a current problem if nobody joins meanwhile, in seconds."""
+"""Time for which a failed request is reported as a health issue if no later request succeeds, in seconds."""
 
 
 class JoinAuthorizer:
-    """Client of the application that authorizes joins. `settings()` returns the current settings. Call `close` at the end."""
+    """HTTP client that asks the application whether to admit a join.
+
+    `settings()` returns the current settings. Call `close` at the end.
+    """
 
     def __init__(self, settings: Callable[[], AuthSettings]) -> None:
         self._settings = settings
@@ -54,15 +57,15 @@ class JoinAuthorizer:
 
     @property
     def application_name(self) -> str:
-        """Name of the application for log messages. The URL may contain a secret."""
+        """Name of the application for log messages, instead of its URL, which may contain a secret."""
         url = self._settings().ask
         return receiver_names([url])[url]
 
     @property
     def failure(self) -> str:
         """Reason why the last request failed; empty if it succeeded or was long ago."""
-        is_lately = time.monotonic() - self._failed_at < FAILURE_REPORT_SECONDS
-        return self._failure if is_lately and self.is_configured else ""
+        is_recent = time.monotonic() - self._failed_at < FAILURE_REPORT_SECONDS
+        return self._failure if is_recent and self.is_configured else ""
 
     async def ask(self, question: JoinQuestion) -> JoinReply:
         """Return the application's decision, or the fallback `auth.ask_away` if no attempt succeeds.
@@ -70,8 +73,8 @@ class JoinAuthorizer:
         Raises ProtocolError unavailable if the fallback is to refuse, or too many joins are waiting.
         """
         if self._waiting >= MAX_WAITING_JOINS:
-            rule = "too many joins are waiting for the application that authorizes them"
-            raise ProtocolError("unavailable", rule, after_ms=RETRY_MS)
+            message = "too many joins are waiting for the application that authorizes them"
+            raise ProtocolError("unavailable", message, after_ms=RETRY_MS)
         self._waiting += 1
         try:
             return await self._ask(question)
@@ -88,12 +91,12 @@ class JoinAuthorizer:
                 self._record_result("")
                 return JoinReply(admit=False)
             if 200 <= status < 300:
-                return self._read(answer)
+                return self._decode_reply(answer)
             self._record_result(f"status {status}" if status else answer.decode())
         if settings.ask_away == "admit":
             return JoinReply(admit=True)
-        rule = "the application that authorizes joins does not answer"
-        raise ProtocolError("unavailable", rule, after_ms=RETRY_MS)
+        message = "the application that authorizes joins does not answer"
+        raise ProtocolError("unavailable", message, after_ms=RETRY_MS)
 
     async def _post(self, settings: AuthSettings, body: bytes) -> tuple[int, bytes]:
         """Return the status and the body of the reply. Without a reply, the status is 0 and the body is the reason."""
@@ -110,17 +113,17 @@ class JoinAuthorizer:
                 self._session.post(settings.ask, data=body, headers=headers, allow_redirects=False) as answer,
             ):
                 reply = bytearray()
-                async for piece in answer.content.iter_any():
-                    reply += piece
+                async for chunk in answer.content.iter_any():
+                    reply += chunk
                     if len(reply) > MAX_REPLY_BYTES:
-                        break  # too long; _read rejects this
+                        break  # too long; _decode_reply rejects this
                 return answer.status, bytes(reply)
         except TimeoutError:
             return 0, b"timeout"
         except (aiohttp.ClientError, OSError, ValueError) as error:
             return 0, type(error).__name__.encode()
 
-    def _read(self, answer: bytes) -> JoinReply:
+    def _decode_reply(self, answer: bytes) -> JoinReply:
         """Decode a reply. Raises ProtocolError unavailable if it is invalid, so that nobody is admitted by mistake."""
         try:
             if len(answer) > MAX_REPLY_BYTES:
@@ -128,17 +131,17 @@ class JoinAuthorizer:
             reply = JSON.decode_object(answer, JoinReply)
         except ProtocolError as error:
             self._record_result(f"the answer is invalid: {error} ({error.extra.get('path', '$')})")
-            rule = "the application that authorizes joins has sent an invalid answer"
-            raise ProtocolError("unavailable", rule, after_ms=RETRY_MS) from None
+            message = "the application that authorizes joins has sent an invalid answer"
+            raise ProtocolError("unavailable", message, after_ms=RETRY_MS) from None
         self._record_result("")
         return reply
 
-    def _record_result(self, why: str) -> None:
-        if why and not self._failure:
-            log.warning("the application does not authorize joins: %s", why, extra={"to": self.application_name})
-        elif self._failure and not why:
+    def _record_result(self, failure: str) -> None:
+        if failure and not self._failure:
+            log.warning("the application does not authorize joins: %s", failure, extra={"to": self.application_name})
+        elif self._failure and not failure:
             log.info("the application authorizes joins again", extra={"to": self.application_name})
-        self._failure, self._failed_at = why, time.monotonic()
+        self._failure, self._failed_at = failure, time.monotonic()
 
     async def close(self) -> None:
         session, self._session = self._session, None

@@ -37,13 +37,13 @@ CREATE INDEX IF NOT EXISTS ended_first ON ended (number);
 """
 
 
-class _Numbered(msgspec.Struct):
+class _EventSeq(msgspec.Struct):
     """Part of an event's body that the journal needs."""
 
     seq: int = 0
 
 
-_seq_of: Final = msgspec.json.Decoder(_Numbered).decode
+_seq_of: Final = msgspec.json.Decoder(_EventSeq).decode
 
 DeliveredEvent = tuple[str, int]
 """Name of a receiver, and number of an event that it no longer needs."""
@@ -91,7 +91,7 @@ class Journal:
         return int(number)
 
     def unfinished(self) -> list[RoomIncarnation]:
-        """Return the room incarnations whose end was not recorded."""
+        """Return the rooms that were still open when the journal was last written, as after a crash."""
         rows = self._database.execute("SELECT sid, room, epoch, seq FROM lives ORDER BY sid").fetchall()
         return [RoomIncarnation(*row) for row in rows]
 
@@ -102,7 +102,7 @@ class Journal:
         ).fetchall()
 
     def body(self, number: int) -> bytes | None:
-        """Return the event, or None if it has been dropped."""
+        """Return the encoded event with this number, or None if it has been dropped."""
         row = self._database.execute("SELECT body FROM events WHERE number = ?", (number,)).fetchone()
         return None if row is None else row[0]
 
@@ -122,55 +122,57 @@ class Journal:
         (oldest,) = self._database.execute("SELECT coalesce(min(number), 0) FROM events").fetchone()
         return rows, int(oldest)
 
-    def incarnation_page(self, life: str, before: int | None, limit: int) -> list[bytes]:
+    def incarnation_page(self, sid: str, before: int | None, limit: int) -> list[bytes]:
         """Return the newest events of a room incarnation, oldest first, optionally only those with a `seq` below `before`."""
         rows = self._database.execute(
             "SELECT body FROM events WHERE life = ? AND number < ? ORDER BY number DESC LIMIT ?",
-            (life, self.last() + 1 if before is None else self._number_of(life, before), limit),
+            (sid, self.last() + 1 if before is None else self._number_of(sid, before), limit),
         ).fetchall()
         return [body for (body,) in reversed(rows)]
 
-    def _number_of(self, life: str, seq: int) -> int:
-        """Return the number of the incarnation's first event whose `seq` is at least this one, or a number above all events."""
-        rows = self._database.execute("SELECT number FROM events WHERE life = ? ORDER BY number", (life,))
+    def _number_of(self, sid: str, seq: int) -> int:
+        """Return the number of a room incarnation's first event with at least this `seq`, or a number above all events."""
+        rows = self._database.execute("SELECT number FROM events WHERE life = ? ORDER BY number", (sid,))
         numbers = [number for (number,) in rows]
-        at = bisect_left(numbers, seq, key=lambda number: _seq_of(self.body(number) or b"{}").seq)
-        return numbers[at] if at < len(numbers) else self.last() + 1
+        index = bisect_left(numbers, seq, key=lambda number: _seq_of(self.body(number) or b"{}").seq)
+        return numbers[index] if index < len(numbers) else self.last() + 1
 
     def last_incarnation(self, room: str) -> str | None:
         """Return the `sid` of a room's last closed incarnation, or None if unknown."""
         row = self._database.execute("SELECT life FROM ended WHERE room = ?", (room,)).fetchone()
         return None if row is None else row[0]
 
-    def write(self, records: Sequence[JournalRecord], settled: Sequence[DeliveredEvent]) -> None:
+    def write(self, records: Sequence[JournalRecord], delivered: Sequence[DeliveredEvent]) -> None:
         """Store events and update the queues in one transaction. Can be repeated safely. Raises OSError on failure."""
         database = self._database
         try:
             with database:  # commits or rolls back
                 database.execute("BEGIN IMMEDIATE")
-                self._write(records, settled)
+                self._write(records, delivered)
         except sqlite3.Error as error:
             raise OSError(errno.EIO, str(error)) from error
 
-    def _write(self, records: Sequence[JournalRecord], settled: Sequence[DeliveredEvent]) -> None:
+    def _write(self, records: Sequence[JournalRecord], delivered: Sequence[DeliveredEvent]) -> None:
         database = self._database
         for record in records:
-            life = record.incarnation
+            incarnation = record.incarnation
             if record.body:
                 database.execute(
                     "INSERT OR IGNORE INTO events VALUES (?, ?, ?, ?)",
-                    (record.number, life.sid, record.created, record.body),
+                    (record.number, incarnation.sid, record.created, record.body),
                 )
                 database.executemany(
                     "INSERT OR IGNORE INTO pending VALUES (?, ?)", [(url, record.number) for url in self._urls]
                 )
             if record.is_last:
-                database.execute("DELETE FROM lives WHERE sid = ?", (life.sid,))
-                database.execute("INSERT OR REPLACE INTO ended VALUES (?, ?, ?)", (life.room, life.sid, record.number))
+                database.execute("DELETE FROM lives WHERE sid = ?", (incarnation.sid,))
+                database.execute(
+                    "INSERT OR REPLACE INTO ended VALUES (?, ?, ?)", (incarnation.room, incarnation.sid, record.number)
+                )
             else:
-                row = (life.sid, life.room, life.epoch, life.seq)
+                row = (incarnation.sid, incarnation.room, incarnation.epoch, incarnation.seq)
                 database.execute("INSERT OR REPLACE INTO lives VALUES (?, ?, ?, ?)", row)
-        database.executemany("DELETE FROM pending WHERE url = ? AND number = ?", settled)
+        database.executemany("DELETE FROM pending WHERE url = ? AND number = ?", delivered)
         if records:
             oldest = records[-1].number - self._keep
             database.execute("DELETE FROM events WHERE number <= ?", (oldest,))

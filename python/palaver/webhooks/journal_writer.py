@@ -16,7 +16,7 @@ log = logging.getLogger(__name__)
 T = TypeVar("T")
 
 MAX_BATCH: Final = 1000
-"""Maximum number of events per transaction. Each needs only one fsync for all events that arrived during the previous one."""
+"""Maximum number of events per transaction. All events that arrive during one transaction share the fsync of the next."""
 RETRY_SECONDS: Final = 1.0
 
 
@@ -36,7 +36,7 @@ class JournalWriter:
         self._written = written
         self._thread = ThreadPoolExecutor(1, "events")
         self._buffer: deque[JournalRecord] = deque()
-        self._settled: list[DeliveredEvent] = []
+        self._delivered: list[DeliveredEvent] = []
         self._wake = asyncio.Event()
         self._closed = False
 
@@ -47,27 +47,27 @@ class JournalWriter:
         self._buffer.append(record)
         self._wake.set()
 
-    def mark_done(self, settled: DeliveredEvent) -> None:
-        self._settled.append(settled)
+    def mark_done(self, delivered: DeliveredEvent) -> None:
+        self._delivered.append(delivered)
         self._wake.set()
 
     async def read(self, read: Callable[[Journal], T]) -> T:
-        """Call a function with the journal in the journal's thread."""
+        """Call a function with the journal on the writer's thread, and return its result."""
         return await asyncio.get_running_loop().run_in_executor(self._thread, read, self._journal)
 
     async def run(self) -> None:
         while True:
             await self._wake.wait()
             self._wake.clear()
-            while self._buffer or self._settled:
+            while self._buffer or self._delivered:
                 if not await self._write():
                     await asyncio.sleep(RETRY_SECONDS)
 
     async def _write(self) -> bool:
         batch = [self._buffer[index] for index in range(min(MAX_BATCH, len(self._buffer)))]
-        settled = list(self._settled)
+        delivered = list(self._delivered)
         try:
-            await self.read(lambda journal: journal.write(batch, settled))
+            await self.read(lambda journal: journal.write(batch, delivered))
         except OSError as error:
             if self.problem is None:
                 log.error("events cannot be stored", extra={"reason": error.strerror})
@@ -76,7 +76,7 @@ class JournalWriter:
         if self.problem is not None:
             log.info("events can be stored again")
             self.problem = None
-        del self._settled[: len(settled)]
+        del self._delivered[: len(delivered)]
         for _ in batch:
             self._buffer.popleft()
         self._written([record for record in batch if record.body])
@@ -87,7 +87,7 @@ class JournalWriter:
         if self._closed:
             return
         self._closed = True
-        while (self._buffer or self._settled) and await self._write():
+        while (self._buffer or self._delivered) and await self._write():
             pass
         if self._buffer:
             log.error("events are lost", extra={"count": len(self._buffer)})

@@ -40,10 +40,10 @@ class _EventHeader(Struct):
 
     event: str
     seq: int
-    room: _Room
+    room: _RoomId
 
 
-class _Room(Struct):
+class _RoomId(Struct):
     sid: str
 
 
@@ -63,8 +63,8 @@ class NatsDelivery(Delivery):
         """Raise StartError if the NATS client is not installed."""
         require_client("events", events)
         super().__init__(NATS_RECEIVER, settings, body, settle)
-        self.waiting_reason = "it has not been asked yet"
-        """Reason why events are waiting; empty if they are not."""
+        self.waiting_reason = "the first connection attempt has not finished"
+        """Reason why events cannot be published right now; empty while the stream accepts them."""
         self._events = events
         self._node = node
         self._stream: JetStreamContext
@@ -82,20 +82,20 @@ class NatsDelivery(Delivery):
             group.create_task(connected, name="events nats connection")
             group.create_task(self._deliver_all(), name="events to nats")
 
-    async def _serve(self, client: Client, over: ConnectionEnd) -> None:
-        self._stream, self._connection_ended = client.jetstream(timeout=self._timeout), over
+    async def _serve(self, client: Client, ended: ConnectionEnd) -> None:
+        self._stream, self._connection_ended = client.jetstream(timeout=self._timeout), ended
         self._max_payload = client.max_payload
         self._report_connected()
         self._pause_until(0.0)
-        await over
+        await ended
 
-    def _handle_loss(self, server: NatsServer, why: str) -> None:
-        self._wait(f"{server.url}: {why}", math.inf)
+    def _handle_loss(self, server: NatsServer, reason: str) -> None:
+        self._pause(f"{server.url}: {reason}", math.inf)
 
-    def _wait(self, why: str, until: float) -> None:
-        if why != self.waiting_reason:  # log only when the reason changes
-            log.warning("events wait: %s", why, extra={"to": self.receiver_name})
-        self.waiting_reason = why
+    def _pause(self, reason: str, until: float) -> None:
+        if reason != self.waiting_reason:  # log only when the reason changes
+            log.warning("events wait: %s", reason, extra={"to": self.receiver_name})
+        self.waiting_reason = reason
         self._pause_until(until)
 
     def _report_connected(self) -> None:
@@ -104,35 +104,35 @@ class NatsDelivery(Delivery):
         self.waiting_reason = ""
 
     async def _send(self, body: bytes) -> str:
-        heading, over = msgspec.json.decode(body, type=_EventHeader), self._connection_ended
-        subject = f"{self._events.nats_subject}.{heading.event}"
-        headers = {MESSAGE_ID: f"{heading.room.sid}.{heading.seq}"}
+        header, ended = msgspec.json.decode(body, type=_EventHeader), self._connection_ended
+        subject = f"{self._events.nats_subject}.{header.event}"
+        headers = {MESSAGE_ID: f"{header.room.sid}.{header.seq}"}
         size = _size(headers, body)
         if size > self._max_payload:  # the library checks only the body, and the server would close the connection
             return f"the event has {size} bytes, but the max_payload of NATS is {self._max_payload}"
         publishing = asyncio.create_task(self._stream.publish(subject, body, headers=headers), name="event")
         try:  # The client library would wait for a reply even after the connection is lost.
-            either: set[asyncio.Future[Any]] = {publishing, over}
-            await asyncio.wait(either, return_when=asyncio.FIRST_COMPLETED)
-            trouble = publishing.exception() if publishing.done() else None
-            if trouble is None and publishing.done():
+            futures: set[asyncio.Future[Any]] = {publishing, ended}
+            await asyncio.wait(futures, return_when=asyncio.FIRST_COMPLETED)
+            error = publishing.exception() if publishing.done() else None
+            if error is None and publishing.done():
                 self._report_connected()
                 return ""
         finally:
             publishing.cancel()
-        if trouble is None or over.done():
+        if error is None or ended.done():
             raise ReceiverUnavailable  # the connection is lost, and _handle_loss logs the reason
-        if _is_refusal(trouble):
-            return str(trouble)
-        self._wait(self._advice(subject, trouble), time.monotonic() + RETRY_SECONDS)
+        if _is_too_large(error):
+            return str(error)
+        self._pause(self._advice(subject, error), time.monotonic() + RETRY_SECONDS)
         raise ReceiverUnavailable
 
-    def _advice(self, subject: str, trouble: BaseException) -> str:
+    def _advice(self, subject: str, error: BaseException) -> str:
         """Return why no stream accepts events, and how to create one."""
         from nats.js.errors import NoStreamResponseError
 
-        if not isinstance(trouble, NoStreamResponseError):
-            return f"no stream has accepted {subject}: {trouble}"
+        if not isinstance(error, NoStreamResponseError):
+            return f"no stream has accepted {subject}: {error}"
         return f"no stream captures {subject}; to create one: {stream_command(self._events.nats_subject)}"
 
     def metrics(self) -> list[Metric]:
@@ -163,11 +163,14 @@ def _size(headers: dict[str, str], body: bytes) -> int:
     return sum(len(line) + 2 for line in lines) + len(body)
 
 
-def _is_refusal(trouble: BaseException) -> bool:
-    """Return whether an error concerns only this event. Raises unexpected errors."""
+def _is_too_large(error: BaseException) -> bool:
+    """Return whether the stream has rejected just this event, for its size.
+
+    Errors other than those of NATS or the OS are raised.
+    """
     from nats.errors import Error
     from nats.js.errors import APIError
 
-    if not isinstance(trouble, Error | OSError):
-        raise trouble
-    return isinstance(trouble, APIError) and trouble.err_code in EVENT_TOO_LARGE_CODES
+    if not isinstance(error, Error | OSError):
+        raise error
+    return isinstance(error, APIError) and error.err_code in EVENT_TOO_LARGE_CODES

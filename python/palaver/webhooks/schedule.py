@@ -29,7 +29,7 @@ class DeliveryQueue:
         self._rooms: dict[str, deque[tuple[int, float]]] = {}
         """Number and creation time of the queued events by room incarnation, oldest first."""
         self._ready: deque[str] = deque()
-        self._waiting: list[tuple[float, str]] = []
+        self._retries: list[tuple[float, str]] = []
         self._failures: dict[str, int] = {}
         self._in_progress: dict[int, str] = {}
         self._length = 0
@@ -52,8 +52,8 @@ class DeliveryQueue:
 
     def take_next(self, now: float) -> int | None:
         """Return the number of the next event to send, or None if none is due."""
-        while self._waiting and self._waiting[0][0] <= now:
-            self._ready.append(heapq.heappop(self._waiting)[1])
+        while self._retries and self._retries[0][0] <= now:
+            self._ready.append(heapq.heappop(self._retries)[1])
         while self._ready:
             incarnation = self._ready.popleft()
             queue = self._rooms[incarnation]
@@ -66,7 +66,7 @@ class DeliveryQueue:
 
     def next_due(self) -> float | None:
         """Return the time of the next retry, or None if there is none."""
-        return self._waiting[0][0] if self._waiting else None
+        return self._retries[0][0] if self._retries else None
 
     def delivered(self, number: int) -> None:
         """Remove an event that has arrived or must not be sent any more."""
@@ -88,7 +88,7 @@ class DeliveryQueue:
             return True
         del self._in_progress[number]
         failures = self._failures[incarnation] = self._failures.get(incarnation, 0) + 1
-        heapq.heappush(self._waiting, (now + backoff(failures, self._random()), incarnation))
+        heapq.heappush(self._retries, (now + backoff(failures, self._random()), incarnation))
         return False
 
     def put_back(self, number: int) -> None:
@@ -96,10 +96,10 @@ class DeliveryQueue:
         self._ready.appendleft(self._in_progress.pop(number))
 
     def drop_until(self, number: int) -> int:
-        """Drop events up to this number that are not being sent. Return how many were dropped."""
-        before, under_way = self._length, set(self._in_progress.values())
+        """Drop the events up to the given number, except those being sent. Return how many were dropped."""
+        before, in_progress = self._length, set(self._in_progress.values())
         for incarnation, queue in self._rooms.items():
-            head = queue.popleft() if incarnation in under_way else None
+            head = queue.popleft() if incarnation in in_progress else None
             while queue and queue[0][0] <= number:
                 queue.popleft()
                 self._length -= 1
@@ -117,5 +117,5 @@ def backoff(failures: int, random: float) -> float:
 
     The delay doubles with each failure, and half of it is random, so that rooms do not retry simultaneously.
     """
-    longest = min(MAX_BACKOFF_SECONDS, MIN_BACKOFF_SECONDS * 2.0 ** min(failures - 1, 30))
-    return longest * (0.5 + random / 2)
+    limit = min(MAX_BACKOFF_SECONDS, MIN_BACKOFF_SECONDS * 2.0 ** min(failures - 1, 30))
+    return limit * (0.5 + random / 2)

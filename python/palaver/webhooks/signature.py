@@ -9,7 +9,7 @@ from typing import Final
 import jwt
 
 LIFE_SECONDS: Final = 300
-"""Validity of a signature before and after its creation, in seconds. Allows for clocks that differ by minutes."""
+"""Time for which a webhook's signature is valid before and after its creation, in seconds. Allows for clock skew."""
 
 
 def sign(body: bytes, key_id: str, secret: str, now: float) -> str:

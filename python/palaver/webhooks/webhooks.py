@@ -30,7 +30,7 @@ from palaver.webhooks.nats_delivery import NATS_RECEIVER, NatsDelivery
 from palaver.webhooks.signature import sign
 
 MAX_UNCONFIRMED_SECONDS: Final = 10.0
-"""Time after which all unconfirmed events are sent, in seconds. Duplicates are better than long delays."""
+"""Maximum time for which unsent events from before a crash are held back, in seconds. Duplicates are better than long delays."""
 
 
 T = TypeVar("T")
@@ -51,14 +51,15 @@ HELP: Final = {
 
 MAX_RETAINED_EVENTS: Final = 10_000
 MAX_RETAINED_BYTES: Final = 16 << 20
-"""Maximum total size for all rooms, in bytes. During a long outage of a receiver, older events exist only on this node's disk."""
+"""Maximum total size of the undelivered events that are replicated with their rooms, in bytes. During a long outage of a
+receiver, older events exist only on this node's disk."""
 
 
-class _Event(Struct):
+class _EventId(Struct):
     id: str
 
 
-_id_of: Final = msgspec.json.Decoder(_Event).decode
+_id_of: Final = msgspec.json.Decoder(_EventId).decode
 
 
 class UnconfirmedEvents:
@@ -74,30 +75,30 @@ class UnconfirmedEvents:
         self._body = body
         self._settle = settle
         self._waiting: dict[str, list[tuple[Delivery, int, float]]] = {}
-        """Unsent events by incarnation of the room, oldest first for each receiver."""
+        """Held-back events by the `sid` of their room incarnation, oldest first for each receiver."""
 
-    def add(self, delivery: Delivery, number: int, life: str, created: float) -> None:
-        self._waiting.setdefault(life, []).append((delivery, number, created))
+    def add(self, delivery: Delivery, number: int, sid: str, created: float) -> None:
+        self._waiting.setdefault(sid, []).append((delivery, number, created))
 
-    async def drop_sent(self, life: str, sent: Collection[str]) -> None:
-        """Drop the events that another node has sent. The caller must then call `release` for the others."""
-        for event in self._waiting.get(life, [])[:]:
+    async def drop_sent(self, sid: str, sent: Collection[str]) -> None:
+        """Drop the events of a room incarnation that another node has sent. The caller must then call `release` for the rest."""
+        for event in self._waiting.get(sid, [])[:]:
             delivery, number, _ = event
             body = await self._body(number)
-            if body is not None and _id_of(body).id in sent and event in self._waiting.get(life, ()):
-                self._waiting[life].remove(event)
+            if body is not None and _id_of(body).id in sent and event in self._waiting.get(sid, ()):
+                self._waiting[sid].remove(event)
                 self._settle((delivery.receiver, number))
 
-    def release(self, life: str) -> None:
-        """Send the remaining events of an incarnation."""
-        for delivery, number, created in self._waiting.pop(life, ()):
-            delivery.add(number, life, created)
+    def release(self, sid: str) -> None:
+        """Queue the held-back events of a room incarnation for delivery."""
+        for delivery, number, created in self._waiting.pop(sid, ()):
+            delivery.add(number, sid, created)
 
-    def release_all(self, but: Collection[str] = ()) -> None:
-        """Send all events, except those of some incarnations."""
-        for life in [*self._waiting]:
-            if life not in but:
-                self.release(life)
+    def release_all(self, exceptions: Collection[str] = ()) -> None:
+        """Queue all held-back events for delivery, except those of the room incarnations in `exceptions`."""
+        for sid in [*self._waiting]:
+            if sid not in exceptions:
+                self.release(sid)
 
 
 class _RetainedEvent(Struct):
@@ -105,14 +106,19 @@ class _RetainedEvent(Struct):
     seq: int
     size: int
     missing_confirmations: int
-    """Number of confirmations that are missing, from receivers and the local disk."""
+    """Number of destinations (receivers, and the local disk) that do not have the event yet."""
 
 
 class EventRetention:
+    """Retention of events in their room's replicated state until they are on disk and at every receiver.
+
+    If this node fails, the room's next owner sends the retained events.
+    """
+
     def __init__(self, receivers: int) -> None:
         self._confirmations = receivers + 1
         self._retained: dict[int, _RetainedEvent] = {}
-        """Replicated events by their number at this node, oldest first."""
+        """Retained events by their number at this node, oldest first."""
         self._bytes = 0
 
     def add(self, number: int, seq: int, event: bytes, room: UndeliveredEvents) -> None:
@@ -136,7 +142,7 @@ class EventRetention:
         event.room.remove(event.seq)
 
 
-async def _sent_nowhere(life: RoomIncarnation) -> Collection[str]:
+async def _sent_nowhere(incarnation: RoomIncarnation) -> Collection[str]:
     return ()
 
 
@@ -150,10 +156,10 @@ class ReceiverStatus(NamedTuple):
 
 
 class Webhooks:
-    """Event service of a node. `observe` is the observer for the session manager.
+    """Service that stores a node's room events and delivers them to webhook URLs and NATS. Events come in through `observe`.
 
-    `secret()` returns the secret of the signing key and is called for each attempt. Without a state directory, events are kept
-    in memory. Raises StartError if they cannot be stored, or if `events.nats` is set without an installed client.
+    `secret()` returns the secret of the signing key and is called for each attempt. Without a state directory, events are kept in
+    memory. Raises StartError if they cannot be stored, or if `events.nats` is set without an installed client.
     """
 
     def __init__(
@@ -197,12 +203,13 @@ class Webhooks:
             *self._http_deliveries,
             *([self._nats_delivery] if self._nats_delivery else []),
         ]
-        self._interrupted = {life.room: life for life in journal.unfinished()}
-        """Room incarnations that were open when the node crashed, until it is known whether another node continues them."""
+        self._interrupted = {incarnation.room: incarnation for incarnation in journal.unfinished()}
+        """Room incarnations that were open when the node crashed, by room. Kept until it is known whether another node
+        continues them."""
         self._unconfirmed = UnconfirmedEvents(self._body, self._mark_done)
         for delivery in self._deliveries:
-            for number, life, created in journal.pending(delivery.receiver):
-                self._unconfirmed.add(delivery, number, life, created)
+            for number, sid, created in journal.pending(delivery.receiver):
+                self._unconfirmed.add(delivery, number, sid, created)
         self._retention = EventRetention(len(self._deliveries))
         self._tasks: list[asyncio.Task[None]] = []
         self._former_workers = [
@@ -213,35 +220,38 @@ class Webhooks:
     def _signatures(self, body: bytes) -> list[str]:
         return [sign(body, self._key, secret, time.time()) for secret in secret_variants(self._secret())]
 
-    def observe(self, seen: ObservedEvent) -> None:
-        """Queue an event without blocking."""
-        if (left := self._interrupted.get(seen.room)) is not None and not seen.is_independent:
-            self._resolve_interrupted(left, goes_on=seen.incarnation is not None and seen.incarnation.sid == left.sid)
-        room = seen.undelivered_events
-        if seen.event == "moved_here" and seen.incarnation is not None and room is not None:
+    def observe(self, observed: ObservedEvent) -> None:
+        """Queue a room event for the journal and the receivers, without blocking."""
+        if (interrupted := self._interrupted.get(observed.room)) is not None and not observed.is_independent:
+            self._resolve_interrupted(
+                interrupted,
+                is_continued=observed.incarnation is not None and observed.incarnation.sid == interrupted.sid,
+            )
+        room = observed.undelivered_events
+        if observed.event == "moved_here" and observed.incarnation is not None and room is not None:
             for seq, event in sorted(room.events.items()):
-                self._store(self._encoder.encode_again(seen.incarnation, seq, event), room)
-        self._store(self._encoder.encode(seen), room)
+                self._store(self._encoder.encode_again(observed.incarnation, seq, event), room)
+        self._store(self._encoder.encode(observed), room)
 
     def _store(self, record: JournalRecord, room: UndeliveredEvents | None) -> None:
         if room is not None and record.body:
             self._retention.add(record.number, record.incarnation.seq, record.body, room)
         self._journal_writer.add(record)
 
-    def _resolve_interrupted(self, left: RoomIncarnation, goes_on: bool) -> None:
-        """End an incarnation that was open during a crash, unless another node continues it."""
-        if self._interrupted.pop(left.room, None) is None:
+    def _resolve_interrupted(self, incarnation: RoomIncarnation, is_continued: bool) -> None:
+        """Emit "room_finished" for a room that was open during a crash, unless another node continues the room."""
+        if self._interrupted.pop(incarnation.room, None) is None:
             return
-        self._unconfirmed.release(left.sid)
+        self._unconfirmed.release(incarnation.sid)
         encoder = self._encoder
-        for record in [encoder.record_move(left)] if goes_on else encoder.end([left], "restart"):
+        for record in [encoder.record_move(incarnation)] if is_continued else encoder.end([incarnation], "restart"):
             self._journal_writer.add(record)
 
     async def _check_interrupted(self, is_elsewhere: IsElsewhere, sent_elsewhere: SentElsewhere) -> None:
-        for left in [*self._interrupted.values()]:
-            if goes_on := await is_elsewhere(left):
-                await self._unconfirmed.drop_sent(left.sid, await sent_elsewhere(left))
-            self._resolve_interrupted(left, goes_on)
+        for incarnation in [*self._interrupted.values()]:
+            if is_continued := await is_elsewhere(incarnation):
+                await self._unconfirmed.drop_sent(incarnation.sid, await sent_elsewhere(incarnation))
+            self._resolve_interrupted(incarnation, is_continued)
 
     async def _release_unconfirmed(self) -> None:
         await asyncio.sleep(MAX_UNCONFIRMED_SECONDS)
@@ -284,28 +294,28 @@ class Webhooks:
         `is_elsewhere(life)` returns whether another node has continued a room incarnation after a crash of this node, as soon
         as this is known. `sent_elsewhere(life)` returns the ids of its events that other nodes have stored.
         """
-        doubtful = set() if is_elsewhere is None else {life.sid for life in self._interrupted.values()}
-        self._unconfirmed.release_all(but=doubtful)
-        works = [
+        held_back = set() if is_elsewhere is None else {incarnation.sid for incarnation in self._interrupted.values()}
+        self._unconfirmed.release_all(exceptions=held_back)
+        coroutines = [
             ("events", self._journal_writer.run()),
             *(("webhooks", delivery.run()) for delivery in self._deliveries),
         ]
         if is_elsewhere is not None:
-            works.append(("rooms of before", self._check_interrupted(is_elsewhere, sent_elsewhere)))
-            works.append(("events of before", self._release_unconfirmed()))
+            coroutines.append(("interrupted rooms", self._check_interrupted(is_elsewhere, sent_elsewhere)))
+            coroutines.append(("unconfirmed events", self._release_unconfirmed()))
         else:
-            for left in [*self._interrupted.values()]:
-                self._resolve_interrupted(left, goes_on=False)
-        self._tasks = [asyncio.create_task(work, name=name) for name, work in works]
+            for incarnation in [*self._interrupted.values()]:
+                self._resolve_interrupted(incarnation, is_continued=False)
+        self._tasks = [asyncio.create_task(coroutine, name=name) for name, coroutine in coroutines]
         for webhooks in self._former_workers:
             await webhooks.start(is_elsewhere, sent_elsewhere)
 
-    async def close(self, goes_on: Callable[[str], bool] = lambda room: False) -> None:
+    async def close(self, is_continued: Callable[[str], bool] = lambda room: False) -> None:
         """End all tasks, and store unsent events for the next start.
 
         Can be called repeatedly. Sends "room_finished" for every room that does not continue at another node.
         """
-        for record in self._encoder.end_all("shutdown", goes_on):
+        for record in self._encoder.end_all("shutdown", is_continued):
             self._journal_writer.add(record)
         tasks, self._tasks = self._tasks, []
         for task in tasks:
@@ -323,15 +333,15 @@ class Webhooks:
         return await self._read(lambda journal: journal.page(after, limit, most_bytes))
 
     async def wait_beyond(self, number: int) -> None:
-        """Wait until an event with a greater number has been stored."""
+        """Wait until the journal contains an event with a number above the given one."""
         while self.newest <= number:
             await self._events_stored.wait()
 
     async def events_of(self, room: str, life: str, before: int | None, limit: int) -> list[bytes]:
-        """Return the newest events of a room incarnation, oldest first, including those just created.
+        """Return the newest events of a room incarnation, oldest first, including those that are not on disk yet.
 
-        See `Journal.incarnation_page`. `life` is its `sid`. Empty: the current incarnation, or the last one if the room is
-        closed.
+        `life` is the incarnation's `sid`, or empty for the room's current or last incarnation. With `before`, only events with a
+        lower `seq` are returned.
         """
         incarnation = life or self._encoder.incarnation_of(room)
         with suppress(TimeoutError):  # a failing disk must not prevent reading
@@ -365,7 +375,7 @@ class Webhooks:
             "lost_events": self._journal_writer.lost,
         }
         return [
-            *gauges("webhooks", {"pending": (sum(len(each.schedule) for each in deliveries), HELP["pending"])}),
+            *gauges("webhooks", {"pending": (sum(len(delivery.schedule) for delivery in deliveries), HELP["pending"])}),
             Metric("webhooks_oldest_seconds", "gauge", HELP["oldest_seconds"], ages, ("receiver",)),
             *counters("webhooks", {name: (count, HELP[name]) for name, count in counts.items()}),
             *(self._nats_delivery.metrics() if self._nats_delivery else []),

@@ -80,7 +80,9 @@ def test_an_invitation_makes_a_node_that_stays_the_same(authority: Authority, tm
 def test_a_token_file_may_be_deleted_once_it_was_used(authority: Authority, tmp_path: Path) -> None:
     token, state = tmp_path / "a.token", tmp_path / "a"
     settings = ClusterSettings(invitation=f"file:{token}")
-    with pytest.raises(SettingsError, match=f"cannot be read: No such file.*{state} keeps none of an earlier start"):
+    with pytest.raises(
+        SettingsError, match=f"cannot be read: No such file.*{state} has no credentials from an earlier start"
+    ):
         CredentialKeeper(settings, state)
     token.write_text(authority.invite(name="a", ttl_seconds=YEAR).token())
     first = CredentialKeeper(settings, state)
@@ -122,7 +124,7 @@ def test_an_invited_public_key_needs_no_secret_in_the_token(authority: Authority
 
 
 def test_a_file_that_is_named_as_if_it_were_the_token_is_told_from_it(tmp_path: Path) -> None:
-    with pytest.raises(SettingsError, match="in a file, name it as file:PATH"):
+    with pytest.raises(SettingsError, match="for a token in a file, write file:PATH"):
         read_invitation("a.token")
 
 
@@ -184,9 +186,9 @@ def test_a_revoked_key_counts_no_more(authority: Authority, tmp_path: Path) -> N
         keeper.take(notice)
     assert keeper.authorities == (bytes.fromhex(authority.ledger.keys[0].public_key),)
     forged = sign_notice(AuthoritySet(99, (stolen.public_key,)), stolen, "test")
-    with pytest.raises(NoticeError, match="nobody whose word counts"):
+    with pytest.raises(NoticeError, match="not signed by a known authority"):
         keeper.take(forged)
-    with pytest.raises(SettingsError, match="is the key that signs"):
+    with pytest.raises(SettingsError, match="is the active signing key"):
         authority.revoke_key(authority.ledger.keys[0].id)
 
 
@@ -249,7 +251,7 @@ def test_a_ticket_that_has_run_out_says_what_to_do(authority: Authority, tmp_pat
 def test_a_ticket_that_comes_before_the_key_that_signed_it_is_taken_later(authority: Authority, tmp_path: Path) -> None:
     keeper = invited(authority, tmp_path / "a")
     *sets, ticket = authority.rotate()
-    with pytest.raises(NoticeError, match="nobody whose word counts"):
+    with pytest.raises(NoticeError, match="not signed by a known authority"):
         keeper.take(ticket)
     assert keeper.take(sets[0]) == "authorities, set 2"
     assert keeper.retry() == ["ticket"]

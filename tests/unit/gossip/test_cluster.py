@@ -87,7 +87,7 @@ def test_rounds_by_another_clock_than_that_of_the_nodes_are_refused() -> None:
     stray = ProductionNode("b")
     cluster.add_node(stray)
     for _ in range(2):
-        with pytest.raises(ArgumentError, match=r"the clock of b is at .* make nodes with `now` of the same"):
+        with pytest.raises(ArgumentError, match=r"the clock of b is at .* create nodes with `now` of the same"):
             cluster.gossip_round(now=now)
     cluster.remove_node(stray)
     cluster.add_node(ProductionNode("c", now=now))

@@ -90,7 +90,7 @@ async def test_who_waits_gets_what_comes_later(make: Make) -> None:
 @pytest.mark.parametrize("verb", ["send", "receive"])
 async def test_an_unknown_node_is_an_error(make: Make, verb: str) -> None:
     a, _ = await pair(make)
-    with pytest.raises(TransportError, match="'z' is no peer"):
+    with pytest.raises(TransportError, match="'z' is not a peer"):
         await (a.send("z", b"x") if verb == "send" else a.receive("z"))
 
 
@@ -108,9 +108,9 @@ async def test_who_is_removed_is_unknown_and_whoever_waits_is_told(make: Make) -
     waiting = asyncio.create_task(b.receive("a"))
     await asyncio.sleep(0)
     b.remove_peer("a")
-    with pytest.raises(TransportError, match="is no peer"):
+    with pytest.raises(TransportError, match="is not a peer"):
         await soon(waiting)
-    with pytest.raises(TransportError, match="is no peer"):
+    with pytest.raises(TransportError, match="is not a peer"):
         await b.send("a", b"x")
 
 
@@ -158,7 +158,7 @@ async def test_the_oldest_are_lost_when_nobody_receives() -> None:
 async def test_a_taken_port_is_named() -> None:
     one = await UdpTransport.open("a")
     host, port = one.address
-    with pytest.raises(TransportError, match=f"127.0.0.1 port {port} cannot be bound: it is taken"):
+    with pytest.raises(TransportError, match=f"127.0.0.1 port {port} cannot be bound: it is in use"):
         await UdpTransport.open("b", host, port)
     await one.close()
 

@@ -38,7 +38,7 @@ class Wire:
             configure_socket(end)
 
     async def greet(
-        self, dialler: Handshaker, other: Handshaker, *, sends: bool = True
+        self, dialler: Handshaker, other: Handshaker, *, is_outgoing: bool = True
     ) -> tuple[LinkConnection, LinkConnection]:
         async def welcome() -> LinkConnection:
             assert await asyncio.get_running_loop().sock_recv(self.other, 4) == MAGIC
@@ -46,7 +46,7 @@ class Wire:
 
         node = other.pairwise.node_id
         async with asyncio.timeout(10), asyncio.TaskGroup() as group:
-            there = group.create_task(dialler.connect(self.dialler, node, 5, sends=sends))
+            there = group.create_task(dialler.connect(self.dialler, node, 5, is_outgoing=is_outgoing))
             here = group.create_task(welcome())
         return there.result(), here.result()
 
@@ -59,11 +59,11 @@ def stack() -> Iterator[ExitStack]:
 
 async def test_two_that_greet_agree_on_who_they_are_and_on_the_numbers(stack: ExitStack) -> None:
     a, b = greeter(life=7), greeter(life=9)
-    for sends in (True, False):
-        dialled, welcomed = await Wire(stack).greet(a, b, sends=sends)
+    for is_outgoing in (True, False):
+        dialled, welcomed = await Wire(stack).greet(a, b, is_outgoing=is_outgoing)
         assert dialled.member == Member(b.pairwise.node_id, 9)
         assert welcomed.member == Member(a.pairwise.node_id, 7)
-        assert (dialled.sends, welcomed.sends) == (sends, not sends)
+        assert (dialled.is_outgoing, welcomed.is_outgoing) == (is_outgoing, not is_outgoing)
         assert dialled.number == welcomed.number
         assert dialled.link == welcomed.link == 5
 
@@ -143,8 +143,8 @@ class Owner:
 async def test_a_silent_member_is_given_up_and_signs_of_life_keep_it(stack: ExitStack) -> None:
     a, b = greeter(), greeter()
     there, back = Wire(stack), Wire(stack)
-    a_out, b_in = await there.greet(a, b, sends=True)
-    a_in, b_out = await back.greet(a, b, sends=False)
+    a_out, b_in = await there.greet(a, b, is_outgoing=True)
+    a_in, b_out = await back.greet(a, b, is_outgoing=False)
     a_owner, b_owner = Owner(), Owner()
     here = Link(a_owner, a.pairwise, a_out, a_in, MAX_QUEUED_BYTES)
     other = Link(b_owner, b.pairwise, b_out, b_in, MAX_QUEUED_BYTES)

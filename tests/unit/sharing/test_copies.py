@@ -230,9 +230,9 @@ def test_a_small_change_copies_no_seat(method: str) -> None:
     alice.call("createProducer", id="mic", transport="t", kind="audio", source="microphone")
     alice.call("networkQuality", rttMs=10)  # the first report is news to the others
     copy = cluster.nodes[cluster.successor()].router.replicas["room"]
-    before = copy.seats[alice.peer]
+    before = copy.participants[alice.peer]
     alice.call(method, **SMALL_CHANGES[method])
-    assert copy.seats[alice.peer] is before
+    assert copy.participants[alice.peer] is before
     copy_is_whole(cluster)
 
 
@@ -269,7 +269,7 @@ def test_a_successor_of_an_older_release_gets_the_replies_to_messages_with_the_s
     older = wire.NodeStatus(1, reads_answers=False)
     cluster.nodes[cluster.owner()].router.roster.update_status(successor.member, older)
     alice.call("sendMessage", topic="chat", data="hello", id="m1")
-    record = successor.router.replicas["room"].seats[alice.peer]
+    record = successor.router.replicas["room"].participants[alice.peer]
     assert [*msgspec.msgpack.decode(record, type=replica.ParticipantRecord).sent_messages] == ["m1"]
 
 
@@ -280,9 +280,9 @@ def test_whoever_only_looks_costs_the_successor_nothing(method: str) -> None:
     for kind, source in (("audio", "microphone"), ("video", "camera")):
         alice.call("createProducer", id=source, transport="t", kind=kind, source=source)
     copy = cluster.nodes[cluster.successor()].router.replicas["room"]
-    before = copy.seats[alice.peer]
+    before = copy.participants[alice.peer]
     alice.call(method, **LOOKS[method] or {"token": cluster.token("alice")})
-    assert copy.seats[alice.peer] is before
+    assert copy.participants[alice.peer] is before
     copy_is_whole(cluster)
 
 

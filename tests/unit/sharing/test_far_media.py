@@ -15,7 +15,7 @@ from palaver.rooms.participant import Participant, TransportHandle
 from palaver.rooms.room import Room
 from palaver.sharing import wire
 from palaver.sharing.media.hosted_media import OWNERLESS_SECONDS
-from palaver.sharing.media.media_nodes import STALL_GRACE_SECONDS
+from palaver.sharing.media.media_nodes import REMOVAL_DELAY_AFTER_STALL_SECONDS
 
 
 class Call(SimulatedMeeting):
@@ -227,7 +227,7 @@ def test_a_media_node_that_has_started_again_outlives_the_doubt_about_its_earlie
     media.unlinked(before, has_ended=False, has_stalled=True)
     media.update_status(again, wire.NodeStatus(1, media_capacity=500))
     engine = media.by_node[again.node]
-    call.cluster.advance(10 * STALL_GRACE_SECONDS)
+    call.cluster.advance(10 * REMOVAL_DELAY_AFTER_STALL_SECONDS)
     assert media.by_node[again.node] is engine
 
 

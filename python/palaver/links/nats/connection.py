@@ -47,14 +47,17 @@ class NatsConnection:
     """Connection to the NATS server. Call `start` first, then `check_server` every HEARTBEAT_SECONDS, and `close` at the end."""
 
     def __init__(
-        self, settings: ClusterSettings, name: str, subjects: tuple[str, ...], owner: NatsConnectionListener
+        self, settings: ClusterSettings, name: str, subjects: tuple[str, ...], listener: NatsConnectionListener
     ) -> None:
-        """Subscribe to `subjects`. The last one must end with `*` and also receives the marks that confirm earlier messages."""
+        """`subjects` are subscribed to.
+
+        The last one must end with `*`, because it also receives this client's confirmation marks.
+        """
         self._settings = settings
         self._name = name
         self._subjects = subjects
         self._confirmation_subject = subjects[-1].removesuffix("*") + "mark"
-        self._owner = owner
+        self._listener = listener
         self.is_connected = False
         self.max_payload = 0
         """Maximum message size of the server, in bytes."""
@@ -62,7 +65,7 @@ class NatsConnection:
         """Number of messages passed to `publish`."""
         self.confirmed = 0
         """Number of published messages that the server has confirmed."""
-        self.disconnect_reason = "it has not been asked yet"
+        self.disconnect_reason = "the first connection attempt has not finished"
         """Reason why there is no connection."""
         self._outbox: deque[tuple[str, bytes]] = deque()
         self._has_work = asyncio.Event()
@@ -70,18 +73,19 @@ class NatsConnection:
         self._client: Client | None = None
         self._ended: ConnectionEnd
         self._mark = b""
-        """Random message to this client itself, whose return proves that the server has received all earlier ones."""
+        """Random message that this client has sent to itself. Its arrival proves that the server has received all earlier
+        messages."""
         self._published_before_mark = 0
         self._wants_mark = False
         self._heartbeats_since_mark = 0
         self._connection_task: asyncio.Task[None] | None = None
 
     def start(self) -> None:
-        keeping = stay_connected(self._settings, f"palaver {self._name}", self._serve, self._handle_loss)
-        self._connection_task = asyncio.create_task(keeping, name="cluster nats connection")
+        reconnect_loop = stay_connected(self._settings, f"palaver {self._name}", self._serve, self._handle_loss)
+        self._connection_task = asyncio.create_task(reconnect_loop, name="cluster nats connection")
 
     async def close(self) -> None:
-        """Close the connection after the server has received all published messages, or after FAREWELL_SECONDS."""
+        """Close the connection once the server has received all published messages, or after CLOSE_SECONDS."""
         if self.is_connected and self.confirmed < self.published:
             self.request_confirmation()
             with suppress(TimeoutError):
@@ -99,7 +103,7 @@ class NatsConnection:
         self._has_work.set()
 
     def request_confirmation(self) -> None:
-        """Call the owner's `messages_confirmed` once the server has received everything so far. `check_server` does so, too."""
+        """Ask the server to confirm all messages published so far. The listener's `messages_confirmed` is then called."""
         self._wants_mark = True
         self._has_work.set()
 
@@ -114,19 +118,19 @@ class NatsConnection:
 
     # --- the connection ---
 
-    def _handle_loss(self, server: NatsServer, why: str) -> None:
+    def _handle_loss(self, server: NatsServer, reason: str) -> None:
         if self.is_connected:
-            log.warning("the connection to NATS was lost: %s", why, extra={"server": server.url})
-        elif why != self.disconnect_reason:  # log only when the reason changes
-            log.warning("NATS cannot be reached: %s", why, extra={"server": server.url})
-        self.disconnect_reason, self._client = why, None
+            log.warning("the connection to NATS was lost: %s", reason, extra={"server": server.url})
+        elif reason != self.disconnect_reason:  # log only when the reason changes
+            log.warning("NATS cannot be reached: %s", reason, extra={"server": server.url})
+        self.disconnect_reason, self._client = reason, None
         self._outbox.clear()
         self.confirmed = self.published
         if self.is_connected:
             self.is_connected = False
-            self._owner.lost()
+            self._listener.lost()
 
-    async def _serve(self, client: Client, over: ConnectionEnd) -> None:
+    async def _serve(self, client: Client, ended: ConnectionEnd) -> None:
         """Publish queued messages until the connection ends, then raise the reason."""
         self.max_payload = client.max_payload
         if self.max_payload < MIN_PAYLOAD_BYTES:
@@ -135,14 +139,14 @@ class NatsConnection:
             )
         self._mark, self._heartbeats_since_mark = b"", 0
         self._outbox.clear()
-        self._client, self._ended = client, over
+        self._client, self._ended = client, ended
         for subject in self._subjects:
             await client.subscribe(subject, cb=partial(self._receive, client))
         self.request_confirmation()
         writing = asyncio.create_task(self._write(client), name="cluster nats writer")
         try:
-            await asyncio.wait({writing, over}, return_when=asyncio.FIRST_COMPLETED)
-            (writing if writing.done() else over).result()
+            await asyncio.wait({writing, ended}, return_when=asyncio.FIRST_COMPLETED)
+            (writing if writing.done() else ended).result()
         finally:
             writing.cancel()
             await asyncio.gather(writing, return_exceptions=True)
@@ -163,7 +167,7 @@ class NatsConnection:
         if client is not self._client or self._ended.done():
             return
         if message.subject != self._confirmation_subject:
-            self._owner.received(message.subject, message.data)
+            self._listener.received(message.subject, message.data)
         elif self._mark and message.data == self._mark:
             self._mark, self._heartbeats_since_mark, self.confirmed = b"", 0, self._published_before_mark
             if self.published == self.confirmed:
@@ -173,5 +177,5 @@ class NatsConnection:
             if not self.is_connected:
                 self.is_connected, self.disconnect_reason = True, ""
                 log.info("connected to NATS", extra={"maxPayload": self.max_payload})
-                self._owner.connected()
-            self._owner.messages_confirmed()
+                self._listener.connected()
+            self._listener.messages_confirmed()

@@ -28,8 +28,8 @@ from palaver.links.port import Member
 log = logging.getLogger(__name__)
 
 
-CALL_RETRY_HEARTBEATS: Final = 4
-"""Time until an unanswered call is repeated, in heartbeats."""
+REQUEST_RETRY_HEARTBEATS: Final = 4
+"""Time until an unanswered link request may be repeated, in heartbeats."""
 GREETINGS_PER_HEARTBEAT: Final = 256
 """Maximum number of greetings processed per heartbeat. Anybody can send them, and verifying a signature takes 50 µs."""
 ANNOUNCE_HEARTBEATS: Final = 20
@@ -41,27 +41,29 @@ REFUSAL_LOG_SECONDS: Final = 60.0
 
 
 class NatsSubjects:
-    """Subjects of one cluster. A NATS administrator can restrict everything below `prefix` to its nodes."""
+    """Names of a cluster's NATS subjects. A NATS administrator can restrict everything below `prefix` to the cluster's nodes."""
 
     def __init__(self, cluster: str) -> None:
         self.prefix = f"palaver.{quote(cluster, safe='').replace('.', '%2E')}"
         self.all_members = f"{self.prefix}.all"
 
     def of(self, member: Member, what: str) -> str:
-        """Return a subject of one process. `what` is "greeting", "call", "packet", or "*" for all of them."""
+        """Return a member's subject for one kind of message: "greeting", "call" (a LinkRequest), "packet", or "*" for all."""
         return f"{self.prefix}.{member.node}.{member.life}.{what}"
 
 
 class LinkRegistry(Protocol):
+    """Operations of NatsLinks that the discovery needs to open and replace links."""
+
     connection: NatsConnection
 
     def link_with(self, node: str) -> NatsLink | None: ...
-    def end_replaced_link(self, link: NatsLink, why: str) -> None: ...
+    def end_replaced_link(self, link: NatsLink, reason: str) -> None: ...
     def open_link(self, member: Member, greeting: Greeting, introduction: Introduction) -> None: ...
 
 
-class _PendingCall(Struct):
-    """Call that has not been answered yet."""
+class _PendingRequest(Struct):
+    """Link request that has not been answered yet."""
 
     member: Member
     greeting: Greeting
@@ -70,7 +72,10 @@ class _PendingCall(Struct):
 
 
 class NatsDiscovery:
-    """Handshakes with other members. The `handle_…` methods raise CoreError or DecodeError for invalid messages."""
+    """Discovery of other members over NATS, and the handshakes that open links with them.
+
+    The `handle_…` methods raise CoreError or DecodeError for invalid messages.
+    """
 
     def __init__(
         self, keeper: CredentialKeeper, banned: Container[str], me: Member, name: str, links: LinkRegistry
@@ -81,7 +86,7 @@ class NatsDiscovery:
         self._me = me
         self._name = name
         self._links = links
-        self._pending_calls: dict[str, _PendingCall] = {}
+        self._pending_requests: dict[str, _PendingRequest] = {}
         self._greeting_count = 0
         """Number of greetings processed since the last heartbeat."""
         self._heartbeats_since_announcement = 0
@@ -89,24 +94,27 @@ class NatsDiscovery:
         self._refusal_logged_at = float("-inf")
 
     def tick(self, has_missing_members: bool) -> None:
-        """Repeat greetings and calls that are due. Must be called every HEARTBEAT_SECONDS while connected."""
+        """Expire unanswered link requests, and greet all members if that is due.
+
+        Must be called every HEARTBEAT_SECONDS while connected.
+        """
         self._greeting_count = 0
         self._heartbeats_since_announcement += 1
-        for pending_call in list(self._pending_calls.values()):
-            pending_call.heartbeats += 1
-            if pending_call.heartbeats > CALL_RETRY_HEARTBEATS:
-                del self._pending_calls[pending_call.member.node]
+        for pending in list(self._pending_requests.values()):
+            pending.heartbeats += 1
+            if pending.heartbeats > REQUEST_RETRY_HEARTBEATS:
+                del self._pending_requests[pending.member.node]
         if self._heartbeats_since_announcement >= (SEARCH_HEARTBEATS if has_missing_members else ANNOUNCE_HEARTBEATS):
             self.announce()
 
     def reset(self) -> None:
-        """Forget pending calls after the connection was lost."""
-        self._pending_calls.clear()
+        """Forget pending link requests after the connection to NATS was lost."""
+        self._pending_requests.clear()
 
     # --- greetings ---
 
     def announce(self) -> None:
-        """Send a greeting to all members. Those without a link to this process reply."""
+        """Send a greeting to all members. Members without a link to this process reply."""
         self._heartbeats_since_announcement = 0
         self._links.connection.publish(self.subjects.all_members, encode(self.admission.greeting))
 
@@ -125,17 +133,17 @@ class NatsDiscovery:
             self._greet(member)
 
     def handle_greeting(self, greeting: Greeting) -> None:
-        """Process a greeting to this node. The node with the smaller id sends a call, the other one a greeting to request it."""
+        """Process a greeting to this node: request a link if this node has the smaller id, or else greet back."""
         member = self._admit(greeting)
         if member is None or self._is_linked(member):
             return
         if self._me.node > member.node:
             self._greet(member)
             return
-        pending_call = self._pending_calls.get(member.node)
-        if pending_call is None or pending_call.member != member:
+        pending = self._pending_requests.get(member.node)
+        if pending is None or pending.member != member:
             self._establish(member, greeting)
-            self._call(member, greeting)
+            self._request_link(member, greeting)
 
     def _admit(self, greeting: Greeting) -> Member | None:
         """Return the sender of a greeting, or None if it is not admitted or the rate limit is exceeded."""
@@ -151,14 +159,14 @@ class NatsDiscovery:
             return None
         return member
 
-    def _log_refusal(self, member: Member, why: str) -> None:
+    def _log_refusal(self, member: Member, reason: str) -> None:
         now = asyncio.get_running_loop().time()
         if now - self._refusal_logged_at >= REFUSAL_LOG_SECONDS:
             self._refusal_logged_at = now
-            log.warning("refused a link to a node that may not be a member: %s", why, extra={"member": member.node})
+            log.warning("refused a link to a node that may not be a member: %s", reason, extra={"member": member.node})
 
     def _is_linked(self, member: Member) -> bool:
-        """Return whether there is a link with this process or a newer one of the same node."""
+        """Return whether there is a link with the member, or with a newer process of the same node."""
         link = self._links.link_with(member.node)
         return link is not None and link.member.life >= member.life
 
@@ -169,23 +177,23 @@ class NatsDiscovery:
         if link is not None and link.member != member:
             self._links.end_replaced_link(link, "the other node has restarted")
 
-    # --- calls ---
+    # --- link requests ---
 
-    def _call(self, member: Member, greeting: Greeting) -> None:
+    def _request_link(self, member: Member, greeting: Greeting) -> None:
         link = secrets.randbits(63)
-        self._pending_calls[member.node] = _PendingCall(member, greeting, link)
-        call = LinkRequest(self.admission.greeting, self._introduction(member, link))
-        self._links.connection.publish(self.subjects.of(member, "call"), encode(call))
+        self._pending_requests[member.node] = _PendingRequest(member, greeting, link)
+        request = LinkRequest(self.admission.greeting, self._introduction(member, link))
+        self._links.connection.publish(self.subjects.of(member, "call"), encode(request))
 
     def _introduction(self, member: Member, link: int) -> bytes:
         return self.pairwise.seal(member.node, encode(Introduction(link, self._name)), type=INTRODUCTION)
 
-    def handle_call(self, call: LinkRequest) -> None:
-        member = self._admit(call.greeting)
+    def handle_request(self, request: LinkRequest) -> None:
+        member = self._admit(request.greeting)
         if member is None or member.node > self._me.node:
             return
-        self._establish(member, call.greeting)
-        opened = self.pairwise.open(call.introduction)
+        self._establish(member, request.greeting)
+        opened = self.pairwise.open(request.introduction)
         if opened is None or (opened.sender_id, opened.type) != (member.node, INTRODUCTION):
             return
         introduction = decode(opened.payload, type=Introduction)
@@ -194,16 +202,16 @@ class NatsDiscovery:
             self._links.end_replaced_link(link, "the other node has opened another link")
         answer = self._introduction(member, introduction.link)
         self._links.connection.publish(self.subjects.of(member, "packet"), answer)
-        self._links.open_link(member, call.greeting, introduction)
+        self._links.open_link(member, request.greeting, introduction)
 
     def handle_answer(self, opened: Opened) -> None:
-        """Open the link after the called member has sent its introduction."""
+        """Open a link after the other member has answered this node's link request with its introduction."""
         introduction = decode(opened.payload, type=Introduction)
-        pending_call = self._pending_calls.get(opened.sender_id)
-        if pending_call is None or pending_call.link != introduction.link:
+        pending = self._pending_requests.get(opened.sender_id)
+        if pending is None or pending.link != introduction.link:
             return
-        del self._pending_calls[opened.sender_id]
-        if (refusal := self.admission.refusal_reason(pending_call.greeting)) is None:
-            self._links.open_link(pending_call.member, pending_call.greeting, introduction)
-        else:  # banned since the call
-            self._log_refusal(pending_call.member, refusal)
+        del self._pending_requests[opened.sender_id]
+        if (refusal := self.admission.refusal_reason(pending.greeting)) is None:
+            self._links.open_link(pending.member, pending.greeting, introduction)
+        else:  # banned since the request
+            self._log_refusal(pending.member, refusal)

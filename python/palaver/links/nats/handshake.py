@@ -23,12 +23,12 @@ VERSION: Final = 1
 INTRODUCTION: Final = 5
 AUTHORITY_NOTICE: Final = 6
 TICKET_RENEWAL: Final = 7
-"""Types of encrypted messages besides the packets of a NatsLink: introductions, statements of the authority, and greetings with
-a renewed ticket. Renewals are encrypted, because a replayed greeting with an old ticket would end the link."""
+"""Types of encrypted messages other than link packets: introductions, notices of an authority, and greetings with a renewed
+ticket. Renewals are encrypted, because a replayed greeting with an old ticket would end the link."""
 
 
 class Greeting(Struct, frozen=True):
-    """Public identity of a node. Later versions may add fields."""
+    """Announcement of a node over NATS, with its public key and admission ticket. Later versions may add fields."""
 
     hello: bytes
     """Signed greeting of PairwiseLinks (docs/internals/pairwise-links.md)."""
@@ -37,14 +37,18 @@ class Greeting(Struct, frozen=True):
 
 
 class LinkRequest(Struct, frozen=True):
+    """Request to open a link, sent by the node with the smaller id."""
+
     greeting: Greeting
     introduction: bytes
     """Encrypted Introduction."""
 
 
 class Introduction(Struct, frozen=True):
+    """Encrypted message by which each side of a new link proves its identity."""
+
     link: int
-    """Random link id, chosen by the caller. Messages with another id are ignored."""
+    """Random link id, chosen by the node that requests the link. Packets with another id are ignored."""
     name: str = ""
     """Name of the node."""
 
@@ -53,14 +57,13 @@ class MemberAdmission:
     """Admission of members by the same rules as in the gossip (rust/gossip/src/engine/admission.rs)."""
 
     def __init__(self, keeper: CredentialKeeper, life: int, banned: Container[str] = ()) -> None:
-        """`banned` contains node ids."""
+        """`banned` contains the ids of banned nodes."""
         self._keeper = keeper
         self._banned = banned
         self.pairwise = PairwiseLinks(keeper.keys, cluster=keeper.cluster, epoch=life)
 
     @property
     def greeting(self) -> Greeting:
-        """Greeting of this node."""
         credentials = self._keeper.credentials
         return Greeting(self.pairwise.hello, b"" if credentials is None else credentials.ticket)
 
@@ -83,7 +86,7 @@ class MemberAdmission:
         if len(ticket) != TICKET_BYTES:
             return "it has no ticket"
         if int.from_bytes(ticket[:8], "little") < time.time():
-            return "its ticket has run out"
+            return "its ticket has expired"
         if is_signed(ticket, public_key, tag, rules["authorities"], keeper.keys):
             return None
-        return "its ticket is signed by no authority known here"
+        return "its ticket is not signed by a known authority"

@@ -34,7 +34,7 @@ LINK_CLOSED: Final = 2
 LINK_ABORTED: Final = 3
 """Packet type: the link has ended, and some messages were not sent."""
 NODE_LEFT: Final = 4
-"""Packet type: same as FAREWELL, and the node is leaving the cluster."""
+"""Packet type: the link has ended, everything was sent, and the node is leaving the cluster."""
 PacketType = Literal[1, 2, 3, 4]
 
 
@@ -43,7 +43,7 @@ class PacketStreamError(CoreError):
 
 
 def window_bytes(links: int) -> int:
-    """Return the maximum number of unacknowledged bytes per link, if every member has this many links."""
+    """Return the maximum number of unacknowledged bytes on one link, given the number of links that each member has."""
     return min(WINDOW_BYTES, MAX_UNACKNOWLEDGED_BYTES // max(1, links))
 
 
@@ -74,12 +74,12 @@ class NatsLink:
         """Whether everything that the other side had sent was received before the end."""
         self.must_report_drained = False
         self._publish = publish
-        self._links = links
+        self._count_links = links
         self._max_piece = min(max_payload, MAX_SEALED_BYTES) - SEAL_BYTES - HEADER.size
         self._queued = bytearray()
         self._sent = self._acknowledged = self._packets_sent = 0
         self._last_published = 0
-        """Number of published messages up to the last packet with data."""
+        """Value of `NatsConnection.published` after this link's last packet with data."""
         self._has_sent = False
         self._incomplete = bytearray()
         """Received part of an incomplete message."""
@@ -98,7 +98,7 @@ class NatsLink:
         """Number of bytes that are queued and not sent yet."""
         return len(self._queued)
 
-    # --- out ---
+    # --- sending ---
 
     def queue(self, message: bytes) -> None:
         self._queued += len(message).to_bytes(LENGTH_BYTES, "little")
@@ -107,15 +107,15 @@ class NatsLink:
 
     def send_queued(self) -> None:
         """Publish queued bytes as far as the window permits."""
-        most = window_bytes(self._links())
-        while self._queued and (free := most - (self._sent - self._acknowledged)) > 0:
+        window = window_bytes(self._count_links())
+        while self._queued and (free := window - (self._sent - self._acknowledged)) > 0:
             piece = self._queued[: min(self._max_piece, free)]
             del self._queued[: len(piece)]
             self._sent += len(piece)
             self._last_published = self._send_packet(DATA, piece)
 
     def is_confirmed(self, confirmed: int) -> bool:
-        """Return whether nothing is queued and the server has everything. `confirmed`: number of confirmed messages."""
+        """Return whether the NATS server has received all data of this link, given `NatsConnection.confirmed`."""
         return not self._queued and self._last_published <= confirmed
 
     def send_close(self, kind: PacketType) -> None:
@@ -125,13 +125,13 @@ class NatsLink:
         self._queued.clear()
 
     def _send_packet(self, kind: PacketType, piece: bytes | bytearray = b"") -> int:
-        head = HEADER.pack(self.number, self._packets_sent, self._received)
+        header = HEADER.pack(self.number, self._packets_sent, self._received)
         self._packets_sent += 1
         self._received_reported = self._received
         self._has_sent = True
-        return self._publish(kind, head + piece)
+        return self._publish(kind, header + piece)
 
-    # --- in ---
+    # --- receiving ---
 
     def receive(self, payload: bytes) -> list[bytes] | None:
         """Process a packet, and return the messages that are now complete, or None if the packet belongs to another link.
@@ -139,7 +139,7 @@ class NatsLink:
         Raises CoreError if the packet is invalid. The link must then be ended.
         """
         if len(payload) < HEADER.size:
-            raise PacketStreamError("a packet of another form")
+            raise PacketStreamError("a packet is malformed")
         link, number, acknowledged = HEADER.unpack_from(payload)
         if link != self.number:
             return None
@@ -153,22 +153,22 @@ class NatsLink:
             self._acknowledged = acknowledged
             self.send_queued()
         messages = self._complete_messages()
-        if self._received - self._received_reported >= window_bytes(self._links()) // 4:
+        if self._received - self._received_reported >= window_bytes(self._count_links()) // 4:
             self._send_packet(DATA)
         return messages
 
     def _complete_messages(self) -> list[bytes]:
-        messages, begun, at = [], self._incomplete, 0
-        while len(begun) >= at + LENGTH_BYTES:
-            length = int.from_bytes(begun[at : at + LENGTH_BYTES], "little")
+        messages, buffer, offset = [], self._incomplete, 0
+        while len(buffer) >= offset + LENGTH_BYTES:
+            length = int.from_bytes(buffer[offset : offset + LENGTH_BYTES], "little")
             if length > MAX_MESSAGE_BYTES:
-                raise PacketStreamError("a message that is too long")
-            end = at + LENGTH_BYTES + length
-            if len(begun) < end:
+                raise PacketStreamError("a message is too long")
+            end = offset + LENGTH_BYTES + length
+            if len(buffer) < end:
                 break
-            messages.append(bytes(memoryview(begun)[at + LENGTH_BYTES : end]))
-            at = end
-        del begun[:at]
+            messages.append(bytes(memoryview(buffer)[offset + LENGTH_BYTES : end]))
+            offset = end
+        del buffer[:offset]
         self._messages_in += len(messages)
         return messages
 

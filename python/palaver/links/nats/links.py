@@ -1,6 +1,6 @@
 """Links with all other members over a NATS server.
 
-    links = NatsLinks(settings, keeper, life, name, roster, banned, on_notice)
+    links = NatsLinks(settings=…, keeper=…, …)
     links.listen(listener)        # opens links from now on
     await links.stop()
 
@@ -48,7 +48,7 @@ ADMISSION_HEARTBEATS: Final = 240
 
 
 class NatsLinks(OpenLinks[NatsLink]):
-    """Implementation of `palaver.links.port.Links` over NATS. Not thread-safe: all calls must come from the event loop."""
+    """Links with all other members over a NATS server. All calls must come from the event loop."""
 
     def __init__(
         self,
@@ -64,7 +64,7 @@ class NatsLinks(OpenLinks[NatsLink]):
     ) -> None:
         """Create the NATS connection of this node, without opening it.
 
-        `roster` is notified of links that begin and end, and `on_notice` receives statements of the authority. `banned`
+        `roster` is notified of links that begin and end, and `on_notice` receives notices of the authority. `banned`
         contains signed bans by node id. These nodes get no link, and the bans are sent to every new member.
         """
         super().__init__()
@@ -75,8 +75,8 @@ class NatsLinks(OpenLinks[NatsLink]):
         self._max_waiting = max_waiting
         self.discovery = NatsDiscovery(keeper, banned, self.me, name, self)
         subjects = self.discovery.subjects
-        ours = subjects.all_members, subjects.of(self.me, "*")
-        self.connection = NatsConnection(settings, name, ours, self)
+        own_subjects = subjects.all_members, subjects.of(self.me, "*")
+        self.connection = NatsConnection(settings, name, own_subjects, self)
         self._unsent: dict[str, NatsLink] = {}
         self._heartbeats = 0
         self._heartbeat_timer: asyncio.TimerHandle | None = None
@@ -169,7 +169,7 @@ class NatsLinks(OpenLinks[NatsLink]):
                 case "greeting":
                     self.discovery.handle_greeting(decode(payload, type=Greeting))
                 case "call":
-                    self.discovery.handle_call(decode(payload, type=LinkRequest))
+                    self.discovery.handle_request(decode(payload, type=LinkRequest))
         except (CoreError, DecodeError) as error:
             log.debug("ignored an invalid message over NATS: %s", error)
 
@@ -206,10 +206,10 @@ class NatsLinks(OpenLinks[NatsLink]):
         self._roster.linked(member, introduction.name)
         self._notify(self._listener.linked, member)
 
-    # --- what an authority says ---
+    # --- notices of an authority ---
 
     def send_notice(self, notice: bytes) -> None:
-        """Send a statement of the authority to all members."""
+        """Send a signed notice of an authority to all members."""
         for link in self._links.values():
             self._send(link.member, AUTHORITY_NOTICE, notice)
 
@@ -223,7 +223,7 @@ class NatsLinks(OpenLinks[NatsLink]):
         sealed = self.discovery.pairwise.seal(member.node, payload, type=kind)
         self.connection.publish(self.discovery.subjects.of(member, "packet"), sealed)
 
-    # --- what a link carries ---
+    # --- packets and heartbeats ---
 
     def _handle_packet(self, packet: bytes) -> None:
         opened = self.discovery.pairwise.open(packet)
@@ -276,10 +276,13 @@ class NatsLinks(OpenLinks[NatsLink]):
             if refusal is not None:
                 self._end_link(link, refusal, LINK_CLOSED)
 
-    # --- the end ---
+    # --- closing ---
 
     def _end_link(self, link: NatsLink, why: str, packet_type: PacketType | None = None) -> None:
-        """End a link, and notify the listener in the next turn of the event loop, because it may be the caller."""
+        """Close a link.
+
+        The listener is notified in the next loop iteration, because the listener may be the one that closes it.
+        """
         if link.end_reason:
             return
         if packet_type is not None:

@@ -31,6 +31,8 @@ MAX_BANS: Final = 65_536
 
 
 class NatsAuthorityNotices:
+    """Receiver of an authority's signed notices and bans in a cluster over NATS. Verifies them, and stores the bans on disk."""
+
     def __init__(self, keeper: CredentialKeeper, directory: Path | None) -> None:
         """Load the bans from `directory`, if given. Raises SettingsError if they cannot be read."""
         self._keeper = keeper
@@ -68,9 +70,9 @@ class NatsAuthorityNotices:
     def _banned_by(self, ban: bytes) -> str:
         """Return the banned node id. Raises NoticeError if the ban is malformed, forged or for another cluster."""
         if len(ban) != BAN_BYTES or ban[48:56] != self._tag:
-            raise NoticeError("this is no ban from this cluster")
+            raise NoticeError("the ban is malformed, or belongs to another cluster")
         if not self._is_signed(ban):
-            raise NoticeError("the signature of the ban is false")
+            raise NoticeError("the signature of the ban is invalid")
         return ban[32:48].hex()
 
     def _is_signed(self, ban: bytes) -> bool:
@@ -81,7 +83,7 @@ log = logging.getLogger(__name__)
 
 
 class NatsMember:
-    """Replacement for ClusterMember with the parts that rooms need."""
+    """Membership of a node in a cluster over NATS. Takes the place of ClusterMember, which uses gossip."""
 
     may_know_others = True
 
@@ -128,8 +130,8 @@ class NatsMember:
         )
 
     def open_links(self) -> NatsLinks:
-        """Return the links. Must be called once, after `start`."""
-        assert self._links is not None, "it has started"
+        """Return this node's links with the other members. Must be called once, after `start`."""
+        assert self._links is not None, "links exist only after `start`"
         return self._links
 
     def on_event(self, watcher: Callable[[cluster_events.Event], None]) -> None:
@@ -150,7 +152,7 @@ class NatsMember:
         return [as_gossip_member(self._links.me, self.name, True), *self._roster.members()]
 
     def member(self, node: str) -> cluster_events.Member | None:
-        return next((each for each in self.members() if each.node_id == node), None)
+        return next((member for member in self.members() if member.node_id == node), None)
 
     def why_alone(self) -> str | None:
         """Return why the node is isolated (no connection, or banned), or None. The node serves clients in any case."""
@@ -168,16 +170,14 @@ class NatsMember:
     def take_notice(self, payload: bytes) -> None:
         """Apply a notice or ban of the authority and forward it to all members. Raises NoticeError and SettingsError."""
         changed = self._notices.apply(payload)
-        assert self._links is not None, "it has started"
+        assert self._links is not None, "links exist only after `start`"
         self._links.send_notice(payload)
         self._log_change(changed)
 
     def _handle_notice(self, notice: bytes) -> None:
         try:
             self._log_change(self._notices.apply(notice))
-        except (
-            NoticeError
-        ) as error:  # keys of several authorities may sign the same statement, and some may be unknown here
+        except NoticeError as error:  # several authorities sign the same notice, and some may be unknown here
             log.debug("ignored an invalid notice of an authority: %s", error)
         except SettingsError as error:
             log.error("a notice of an authority cannot be stored: %s", error)

@@ -31,13 +31,13 @@ class _KnownMember(Struct):
 
 
 class NatsRoster:
-    """List of members that NatsLinks updates. `changed` receives the same events as from a ClusterDriver."""
+    """Members of a cluster over NATS, derived from their links. `changed` receives the same events as from the gossip."""
 
     def __init__(self, changed: Callable[[cluster_events.Event], None]) -> None:
         self._changed = changed
         self._known: dict[str, _KnownMember] = {}
         self._heartbeats_left: int | None = None
-        """Number of heartbeats until the first report, or None before the first connection."""
+        """Number of heartbeats until the members are first reported; None before the first connection to NATS."""
 
     @property
     def has_missing_members(self) -> bool:
@@ -67,7 +67,7 @@ class NatsRoster:
         self._known.pop(member.node, None)
 
     def tick(self) -> None:
-        """Report the initial members, and forget those missing for long. Must be called every HEARTBEAT_SECONDS."""
+        """Report the initial members, and forget members that have long been missing. Must be called every HEARTBEAT_SECONDS."""
         if self._heartbeats_left:
             self._heartbeats_left -= 1
             if not self._heartbeats_left:
@@ -84,9 +84,9 @@ class NatsRoster:
             self._changed(cluster_events.ViewChanged(()) if self._known else cluster_events.Alone())
 
 
-def as_gossip_member(member: Member, name: str, is_here: bool) -> cluster_events.Member:
+def as_gossip_member(member: Member, name: str, is_linked: bool) -> cluster_events.Member:
     """Return a member in the format of the gossip, with default values for unknown fields."""
-    status: Status = "alive" if is_here else "unreachable"
+    status: Status = "alive" if is_linked else "unreachable"
     return cluster_events.Member(
         node_id=member.node,
         status=status,
@@ -99,7 +99,7 @@ def as_gossip_member(member: Member, name: str, is_here: bool) -> cluster_events
         load=0,
         sessions=0,
         draining=False,
-        last_heartbeat=time.monotonic() if is_here else 0.0,
+        last_heartbeat=time.monotonic() if is_linked else 0.0,
         rtt=None,
         takes_links=True,
     )

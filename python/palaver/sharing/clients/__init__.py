@@ -1,1 +1,1 @@
-"""Clients whose rooms are on another node: the part at the client's home, and the part at the room's owner."""
+"""Clients whose room another node owns: a proxy at the node with the socket, and a stand-in connection at the owner."""

@@ -26,14 +26,15 @@ from palaver.signaling.ports import Connection, ForwardedClient
 
 RETRY_MS: Final = 500
 MAX_BUFFERED_BYTES: Final = 4 << 20
-"""Maximum size of messages buffered while a room's owner is searched, in bytes. An owner accepts about as many at once."""
+"""Maximum size of a client's messages that are buffered during the search for its room's owner, in bytes. An owner accepts
+about as much at once."""
 
 HEARTBEAT_FORWARD_SECONDS: Final = 60.0
-"""Interval at which heartbeats are forwarded to the room's owner, in seconds, so that its log can drop acknowledged events.
-HeartbeatCache answers the others."""
+"""Interval at which a client's heartbeats are forwarded to the room's owner, in seconds, so that the owner can drop
+acknowledged events. This node answers all other heartbeats itself."""
 MIN_HEARTBEAT_SECONDS: Final = 1.0
-"""Minimum interval between heartbeats that are answered here, in seconds. More frequent ones go to the
-owner, which enforces rate limits."""
+"""Minimum interval between heartbeats that this node answers itself, in seconds. More frequent ones go to the room's owner,
+which enforces the rate limits."""
 
 ProcessHandoff = Callable[[Member, wire.ClientAttached, Connection, list[bytes]], bool]
 """Function that passes a client with its socket and buffered messages to another process on this machine.
@@ -41,7 +42,7 @@ Returns False if the client stays here."""
 
 
 class BufferedMessages(list[bytes]):
-    """Messages buffered while the owner of the client's room is searched."""
+    """Client messages that wait for the search for the room's owner. Closes the connection above MAX_BUFFERED_BYTES."""
 
     __slots__ = ("_size",)
 
@@ -57,19 +58,19 @@ class BufferedMessages(list[bytes]):
             connection.close(CloseCode.RATE_LIMITED, "the client sends faster than its room can receive")
 
 
-class _Proxy:
+class _ProxiedClient:
     """Forwarding state of one client."""
 
     __slots__ = (
-        "at",
         "buffered",
         "connection",
         "heartbeats",
         "is_slow",
+        "last_token",
         "link",
+        "owner",
         "resume_point",
         "room",
-        "shown",
         "span",
         "token",
     )
@@ -78,12 +79,13 @@ class _Proxy:
         self.connection = client.connection
         self.room = client.room
         self.token = client.token
-        self.shown = client.shown or client.token
-        """Token that the room's previous owner has received."""
+        self.last_token = client.shown or client.token
+        """Token that the client has sent most recently, which a new owner of the room must verify."""
         self.buffered = BufferedMessages(client.messages)
         self.resume_point = ResumePoint(client.session, client.connection.binary)
         self.heartbeats = HeartbeatCache(caches, self.resume_point, self.connection.binary)
-        self.at: Member | None = None
+        self.owner: Member | None = None
+        """Node to which the client is forwarded; None during the search for the room's owner."""
         self.link: ClientLink | None = None
         """Native link to the room's owner, which forwards the client's messages."""
         self.is_slow = False
@@ -94,7 +96,7 @@ class _Proxy:
 
 
 class ClientProxies:
-    """Implementation of signaling's Forwarding. A client's `number` is the id of its connection."""
+    """Proxy between this node's clients and the nodes that own their rooms. A client's `number` is the id of its connection."""
 
     def __init__(
         self,
@@ -114,7 +116,7 @@ class ClientProxies:
         self._client_links = client_links
         self._ownership = ownership
         self._signaling = signaling
-        self._proxies: dict[int, _Proxy] = {}
+        self._proxies: dict[int, _ProxiedClient] = {}
         self._slow: set[int] = set()
 
     def __len__(self) -> int:
@@ -123,7 +125,7 @@ class ClientProxies:
     # --- from the client ---
 
     def forward(self, client: ForwardedClient) -> None:
-        proxy = self._proxies[client.connection.id] = _Proxy(client, self._caches)
+        proxy = self._proxies[client.connection.id] = _ProxiedClient(client, self._caches)
         proxy.connection.fast_path = None  # the fast path led to peers in a previous room
         find = partial(self._ownership.find, proxy.room, partial(self._owner_found, proxy))
         if self._hand_off is None:
@@ -131,7 +133,7 @@ class ClientProxies:
         else:  # Messages received together with the request must arrive first.
             self._soon(find)
 
-    def _owner_found(self, proxy: _Proxy, owner: Member | None) -> None:
+    def _owner_found(self, proxy: _ProxiedClient, owner: Member | None) -> None:
         connection, resume_point = proxy.connection, proxy.resume_point
         if proxy.span is not None:
             proxy.span.end(resume_point.session, proxy.room)
@@ -151,7 +153,7 @@ class ClientProxies:
             else:
                 self._signaling.received_together(connection, buffered)
         else:
-            arrived = wire.ClientAttached(
+            attached = wire.ClientAttached(
                 connection.id,
                 proxy.room,
                 connection.address,
@@ -161,18 +163,18 @@ class ClientProxies:
                 proxy.token,
                 resume_point.last_seq,
             )
-            if self._hand_off is not None and self._hand_off(owner, arrived, connection, buffered):
+            if self._hand_off is not None and self._hand_off(owner, attached, connection, buffered):
                 self._forget(proxy)
                 return
-            proxy.at = owner
-            self._links.send(owner, wire.encode(arrived))
+            proxy.owner = owner
+            self._links.send(owner, wire.encode(attached))
             if proxy.is_slow:
                 self._report_backpressure(proxy, True)
             for message in buffered:  # one at a time, because there may be many
                 self.received_together(connection, [message])
             self._open_fast_path(proxy, owner)
 
-    def _open_fast_path(self, proxy: _Proxy, owner: Member) -> None:
+    def _open_fast_path(self, proxy: _ProxiedClient, owner: Member) -> None:
         """Let the native core forward the client's messages from now on, if they are JSON."""
         connection, link = proxy.connection, self._client_links.get(owner)
         if link is not None and connection.is_open and not connection.binary:
@@ -180,12 +182,12 @@ class ClientProxies:
             native = ClientProxy(link, connection.id, connection, proxy.resume_point, proxy.heartbeats)
             link.proxies[connection.id] = connection.fast_path = native
 
-    def _close_fast_path(self, proxy: _Proxy) -> None:
+    def _close_fast_path(self, proxy: _ProxiedClient) -> None:
         if proxy.link is not None:
             proxy.link.proxies.pop(proxy.connection.id)
             proxy.link = proxy.connection.fast_path = None
 
-    def _forget(self, proxy: _Proxy) -> None:
+    def _forget(self, proxy: _ProxiedClient) -> None:
         del self._proxies[proxy.connection.id]
         self._slow.discard(proxy.connection.id)
 
@@ -193,7 +195,7 @@ class ClientProxies:
         proxy = self._proxies.get(connection.id)
         if proxy is None:
             return
-        if proxy.at is None:
+        if proxy.owner is None:
             proxy.buffered.add(connection, messages)
             return
         if len(messages) == 1 and (reply := proxy.heartbeats.answer(messages[0])) is not None:
@@ -201,7 +203,7 @@ class ClientProxies:
             return
         for message in messages:
             proxy.resume_point.record_request(message)
-        wire.send(self._links, proxy.at, wire.ClientMessages(connection.id, messages))
+        wire.send(self._links, proxy.owner, wire.ClientMessages(connection.id, messages))
 
     def disconnected(self, connection: Connection, code: int) -> None:
         proxy = self._proxies.get(connection.id)
@@ -209,15 +211,15 @@ class ClientProxies:
             return
         self._forget(proxy)
         self._close_fast_path(proxy)
-        if proxy.at is not None:
-            self._links.send(proxy.at, wire.encode(wire.ClientDetached(connection.id, code)))
+        if proxy.owner is not None:
+            self._links.send(proxy.owner, wire.encode(wire.ClientDetached(connection.id, code)))
 
     # --- from the room's owner ---
 
     def send_frames(self, member: Member, number: int, frames: bytes) -> None:
         """Send one or several frames to a client."""
         proxy = self._proxies.get(number)
-        if proxy is None or proxy.at != member:
+        if proxy is None or proxy.owner != member:
             return
         connection = proxy.connection
         for frame in split_frames(frames):
@@ -229,28 +231,28 @@ class ClientProxies:
 
     def close(self, member: Member, message: wire.CloseClient) -> None:
         proxy = self._proxies.get(message.client)
-        if proxy is not None and proxy.at == member:
+        if proxy is not None and proxy.owner == member:
             proxy.connection.close(message.code, message.reason)
 
     def redirect(self, member: Member, number: int) -> None:
         """Forward a client to the new owner of its room."""
         proxy = self._proxies.get(number)
-        if proxy is not None and proxy.at == member:
+        if proxy is not None and proxy.owner == member:
             self._links.send(member, wire.encode(wire.ClientDetached(number, CloseCode.STATE_GAP)))
             self._find_new_owner(proxy)
 
     def link_lost(self, member: Member) -> None:
         """Forward the clients of a lost node to the new owners of their rooms."""
-        for proxy in [proxy for proxy in self._proxies.values() if proxy.at == member]:
+        for proxy in [proxy for proxy in self._proxies.values() if proxy.owner == member]:
             self._find_new_owner(proxy)
 
-    def _find_new_owner(self, proxy: _Proxy) -> None:
+    def _find_new_owner(self, proxy: _ProxiedClient) -> None:
         """Find the current owner of a client's room, and repeat unanswered requests there."""
         self._close_fast_path(proxy)
-        proxy.at, proxy.buffered, proxy.token = (
+        proxy.owner, proxy.buffered, proxy.token = (
             None,
             BufferedMessages(proxy.resume_point.take_unanswered()),
-            proxy.shown,
+            proxy.last_token,
         )
         proxy.heartbeats = HeartbeatCache(self._caches, proxy.resume_point, proxy.connection.binary)
         proxy.room = proxy.resume_point.room or proxy.room  # the client may have asked for another room first
@@ -262,13 +264,13 @@ class ClientProxies:
             self._slow.remove(number)
             self._report_backpressure(self._proxies[number], False)
 
-    def _report_backpressure(self, proxy: _Proxy, is_slow: bool) -> None:
+    def _report_backpressure(self, proxy: _ProxiedClient, is_slow: bool) -> None:
         proxy.is_slow = is_slow
-        if proxy.at is not None:
-            self._links.send(proxy.at, wire.encode(wire.ClientBackpressure(proxy.connection.id, is_slow)))
+        if proxy.owner is not None:
+            self._links.send(proxy.owner, wire.encode(wire.ClientBackpressure(proxy.connection.id, is_slow)))
 
     def _reject_requests(self, connection: Connection, messages: list[bytes]) -> None:
-        """Reject requests whose room is unreachable. Clients of an isolated node are told to try another one."""
+        """Reject requests whose room is unreachable. If this node is isolated, the error advises clients to try another node."""
         reject_requests(connection, messages, "elsewhere" if self._ownership.is_cut_off else "same")
 
 

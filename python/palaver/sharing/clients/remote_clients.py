@@ -19,12 +19,12 @@ from palaver.signaling.ports import FastPathHandler
 log = logging.getLogger(__name__)
 
 LONG_QUEUE_BYTES: Final = 1 << 20
-"""Bytes queued for one client within a loop iteration, above which `admit_frame` is asked."""
+"""Bytes queued for one client within a loop iteration, above which each further frame must pass `admit_frame`."""
 PIECE_BYTES: Final = 128 * 1024
 
 
 class RemoteClient(Outbox):
-    """Implementation of signaling's Connection. Frames are sent to the client's home at the end of the loop iteration."""
+    """Connection of a client whose socket is at another node, its home. Frames go there at the end of the loop iteration."""
 
     __slots__ = (
         "_final_message",
@@ -41,42 +41,42 @@ class RemoteClient(Outbox):
         "number",
     )
 
-    def __new__(cls, boxes: Outboxes[RemoteClient], **_: object) -> Self:
-        return super().__new__(cls, boxes)
+    def __new__(cls, outboxes: Outboxes[RemoteClient], **_: object) -> Self:
+        return super().__new__(cls, outboxes)
 
     def __init__(
         self,
         *,
-        boxes: Outboxes[RemoteClient],
+        outboxes: Outboxes[RemoteClient],
         links: Links,
         link: ClientLink,
         home: Member,
         id: int,
-        arrived: wire.ClientAttached,
+        attached: wire.ClientAttached,
     ) -> None:
         self.id = id
         self.home = home
-        self.number = arrived.client
-        """Number of the client at its home."""
-        self.address = arrived.address
-        self.bearer = arrived.token
-        self.host = arrived.host
-        self.binary = arrived.binary
+        self.number = attached.client
+        """Id of the client's connection at the node that has its socket."""
+        self.address = attached.address
+        self.bearer = attached.token
+        self.host = attached.host
+        self.binary = attached.binary
         self.authenticated = False
         self.fast_path: FastPathHandler | None = None
         self.is_open = True
         self._link = link
         self._links = links
         self._final_message: wire.Message | None = None
-        """Message to the client's home that follows all queued frames."""
+        """Close or redirect message that is sent to the client's node after all queued frames."""
 
     def send(self, message: bytes, droppable: bool = False) -> bool:
         return self.send_frame(data_frame(BINARY if self.binary else TEXT, message), droppable)
 
     def admit_frame(self, size: int, droppable: bool) -> bool:
-        """Return whether a frame is accepted while the client is slow or has much queued data.
+        """Return whether to queue another frame for a client that is slow or has a long queue.
 
-        Its home limits the total amount.
+        Only droppable frames are refused here. The node with the client's socket limits the total amount.
         """
         return self.is_open and not (droppable and self.is_slow)
 
@@ -105,16 +105,16 @@ class RemoteClient(Outbox):
         self.close(CloseCode.INTERNAL_ERROR, "internal error")
 
     def discard(self) -> None:
-        """Discard everything that has not been sent."""
+        """Mark the connection as closed and drop all unsent frames."""
         self._mark_closed()
         self._final_message = None
         self.drop_frames()
 
-    def _close_with(self, word: wire.Message) -> None:
+    def _close_with(self, message: wire.Message) -> None:
         """Close with a final message, sent after all queued frames once the successor has the replicas."""
         if self.is_open:
             self._mark_closed()
-            self._final_message = word
+            self._final_message = message
             self.flush_soon()
 
     def _mark_closed(self) -> None:
@@ -123,7 +123,7 @@ class RemoteClient(Outbox):
 
 
 class RemoteClients:
-    """Remote clients by home. `soon` calls a function at the end of the loop iteration; `next_id` numbers connections."""
+    """Clients of other nodes in this node's rooms. `soon` schedules a call in the event loop; `next_id` numbers connections."""
 
     def __init__(
         self,
@@ -135,7 +135,7 @@ class RemoteClients:
         next_id: Callable[[], int],
         write: Callable[[], object],
     ) -> None:
-        """`write` is called at the end of an iteration with queued data for remote clients, and must call `put`."""
+        """`write` is called at the end of a loop iteration that has queued data for remote clients, and must call `flush`."""
         self._links = links
         self._client_links = client_links
         self._signaling = signaling
@@ -148,7 +148,7 @@ class RemoteClients:
     def attach(self, home: Member, message: wire.ClientAttached) -> None:
         link = self._client_links[home]
         client = RemoteClient(
-            boxes=self._outboxes, links=self._links, link=link, home=home, id=self._next_id(), arrived=message
+            outboxes=self._outboxes, links=self._links, link=link, home=home, id=self._next_id(), attached=message
         )
         link.remote_clients[message.client] = client
         self._signaling.connected(client, message.session, message.last_seq)
@@ -167,13 +167,13 @@ class RemoteClients:
             client.set_slow(message.is_slow)
 
     def detach(self, home: Member, number: int, code: int) -> None:
-        """End a client whose socket has closed or that was forwarded to another node."""
+        """Disconnect a remote client whose socket has closed, or that is now forwarded to another node."""
         client = self._clients_of(home).pop(number, None)
         if client is not None:
             self._disconnect(client, code)
 
     def home_lost(self, home: Member, code: int) -> None:
-        """End all clients of a node whose link has closed."""
+        """Disconnect all clients of a node whose link has closed."""
         clients = self._clients_of(home)
         disconnected = [*clients.values()]
         clients.clear()
@@ -187,7 +187,7 @@ class RemoteClients:
                 participant.session.sink.redirect()
 
     def close_fast_paths(self) -> None:
-        """Pass all client messages to `received` until the next successful request of each client."""
+        """Turn the native fast path off for every remote client, until that client's next successful request."""
         for link in self._client_links.values():
             for client in link.remote_clients.values():
                 client.fast_path = None
@@ -198,7 +198,7 @@ class RemoteClients:
             client.flush()
 
     def _clients_of(self, home: Member) -> dict[int, RemoteClient]:
-        """Return the clients of a home by their numbers there."""
+        """Return the remote clients of one node, by their connection ids at that node."""
         return self._client_links[home].remote_clients
 
     def _disconnect(self, client: RemoteClient, code: int) -> None:

@@ -1,7 +1,4 @@
-"""Progress of a client's conversation with its room's owner, kept at the node that has the client's socket (its home).
-
-If another node takes over the room, the client continues there from its resume point and notices only a pause.
-"""
+"""State that lets a forwarded client continue at a new room owner without reconnecting. The client notices only a pause."""
 
 from __future__ import annotations
 
@@ -26,8 +23,10 @@ class _IdField(Struct):
 
 
 class _Result(Struct):
+    """Part of a reply's result that ResumePoint reads."""
+
     session: _IdField | str | UnsetType = UNSET
-    """An object only in the reply to a join."""
+    """Session; an object with an id only in the reply to a join."""
     room: _IdField | str | UnsetType = UNSET
     seq: int = 0
 
@@ -58,9 +57,10 @@ _READERS: Final[dict[bool, tuple[Any, Any]]] = {
 
 
 class ResumePoint(Dialogue):
-    """Unanswered requests and last event of a client.
+    """Point from which a forwarded client continues when its room moves to another node.
 
-    The native core handles nearly all JSON by its first bytes; this class decodes the rest.
+    Consists of the session, the last event that the client has received, and the requests that must be repeated. The native base
+    class tracks ordinary JSON messages; this class decodes all others.
     """
 
     __slots__ = ("_decode_messages", "_decode_request", "binary", "room", "session")
@@ -68,13 +68,12 @@ class ResumePoint(Dialogue):
     def __init__(self, session: str, binary: bool) -> None:
         self.binary = binary
         self.session = session
-        """Session id."""
         self.room = ""
-        """Room of the session; empty before the join."""
+        """Id of the room that the client has joined; empty before the join."""
         self._decode_request, self._decode_messages = _READERS[binary]
 
     def record_request(self, message: bytes) -> None:
-        """Record a message from the client."""
+        """Remember a message from the client until the requests in it are answered."""
         if self.keep_plain(message):
             return
         try:
@@ -89,7 +88,7 @@ class ResumePoint(Dialogue):
                 self.keep(id if is_id(id) else None, message)
 
     def record_frame(self, frame: bytes) -> None:
-        """Record a frame to the client."""
+        """Update the last event and the unanswered requests from a frame that is sent to the client."""
         if self.hear_plain(frame):
             return
         messages = self._decode_messages(payload_of(frame))

@@ -20,13 +20,13 @@ from palaver.signaling.ports import BadSdp, MediaEvents, MediaNode, MediaUnavail
 log = logging.getLogger(__name__)
 
 OWNERLESS_SECONDS: Final = 30.0
-"""Time for which media continue without an owner, in seconds. The room's next owner takes over much sooner."""
+"""Time for which this node keeps forwarding the media of a room without an owner, in seconds. A takeover is much faster."""
 
-MAX_UNREAD: Final = 8 << 20
+MAX_BUFFERED_BYTES: Final = 8 << 20
 """Maximum total size of the data channel messages of a room that wait for its next owner, in bytes: two seconds of a file that a
 client sends at the maximum rate."""
-UNREAD_COST: Final = 100
-"""Size added to each of these messages, in bytes, so that small messages cannot take much more memory than they count."""
+MESSAGE_OVERHEAD_BYTES: Final = 100
+"""Size that is counted for each buffered message in addition to its payload, in bytes. Bounds the memory for tiny messages."""
 
 EngineFactory = Callable[[MediaEvents], MediaNode | None]
 """Function that creates this node's media engine, or returns None if there is none. The engine reports to the MediaEvents."""
@@ -37,14 +37,14 @@ class _HostedRoom:
 
     def __init__(self) -> None:
         self.owner: Member | None = None
-        """Member that controls the media; None after it has stopped."""
+        """Node that owns the room and controls its media; None until the next owner takes over."""
         self.term = 0
         self.transports: set[TransportHandle] = set()
-        self.pauses = 0
-        """Number of times that the owner or the last transport was lost, which identifies the latest timer."""
+        self.timer_generation = 0
+        """Generation counter of the timer that closes unused media. A timer of an earlier generation does nothing."""
 
 
-class _UnreadData:
+class _BufferedData:
     """Data channel messages that arrived while a room had no owner."""
 
     def __init__(self) -> None:
@@ -53,20 +53,20 @@ class _UnreadData:
 
 
 class HostedMedia:
-    """Access to this node's media engine for the owners of other rooms.
+    """Server side of RemoteMediaNode: runs the commands of other nodes on this node's media engine, and sends them its events.
 
-    `begin` must be called once there are links. Reports about this node's own rooms (`is_mine`) go to its signaling.
+    `begin` must be called once there are links. Events about rooms that this node `owns` go to its own signaling.
     """
 
-    def __init__(self, later: CallLater, soon: CallSoon, is_mine: Callable[[str], bool], engine: EngineFactory) -> None:
+    def __init__(self, later: CallLater, soon: CallSoon, owns: Callable[[str], bool], engine: EngineFactory) -> None:
         self.engine = engine(cast("MediaEvents", self))
         self._later = later
         self._soon = soon
-        self._is_mine = is_mine
+        self._owns = owns
         self._links: Links
         self._plane: SignalingPlane
         self._rooms: dict[str, _HostedRoom] = {}
-        self._unread: dict[str, _UnreadData] = {}
+        self._buffered_data: dict[str, _BufferedData] = {}
         """Data channel messages for the next owner, by room."""
 
     def __len__(self) -> int:
@@ -83,8 +83,10 @@ class HostedMedia:
         hosted = None if call is None else self._room_for(member, message)
         if call is None or hosted is None:
             if message.number:
-                why = "the media node does not know this command" if call is None else "another node owns the room"
-                self._reply(member, wire.MediaResult(message.number, b"", MediaUnavailable.__name__, why))
+                error_message = (
+                    "the media node does not know this command" if call is None else "another node owns the room"
+                )
+                self._reply(member, wire.MediaResult(message.number, b"", MediaUnavailable.__name__, error_message))
             return
         self._track_transports(message.room, hosted, message.method, call)
         if message.number:
@@ -95,11 +97,11 @@ class HostedMedia:
                 self._deliver_soon(message.room)
 
     def _room_for(self, member: Member, message: wire.MediaCall) -> _HostedRoom | None:
-        """Return the room's state, or None if another member controls the media.
+        """Return the hosted room that a command is for, or None if the sender must not control the room's media.
 
-        A new owner starts with `keep_only`. Any other first command starts with new media.
+        A new owner continues existing media with the command `keep_only`. Any other first command starts with new media.
         """
-        if self.engine is None or self._is_mine(message.room):
+        if self.engine is None or self._owns(message.room):
             return None
         hosted = self._rooms.get(message.room)
         if hosted is None or (hosted.owner is None and message.method != "keep_only"):
@@ -129,17 +131,17 @@ class HostedMedia:
             log.info("the media node did not carry out a command: %s", error, extra={"verb": method})
 
     async def _call_and_reply(self, member: Member, message: wire.MediaCall, call: Struct) -> None:
-        refusal, why, line, result = "", "", None, b""
+        error_class, error_message, line, result = "", "", None, b""
         try:
             result = wire.encode(await self._plane.within(getattr(self.engine, message.method)(*astuple(call))))
         except (BadSdp, MediaUnavailable) as error:
-            refusal, why, line = type(error).__name__, str(error), getattr(error, "line", None)
+            error_class, error_message, line = type(error).__name__, str(error), getattr(error, "line", None)
         except TimeoutError:
-            refusal, why = MediaUnavailable.__name__, "the media node does not answer"
+            error_class, error_message = MediaUnavailable.__name__, "the media node does not answer"
         except Exception:
             log.exception("the media node failed", extra={"verb": message.method, "room": message.room})
-            refusal, why = MediaUnavailable.__name__, "the media node failed"
-        self._reply(member, wire.MediaResult(message.number, result, refusal, why, line))
+            error_class, error_message = MediaUnavailable.__name__, "the media node failed"
+        self._reply(member, wire.MediaResult(message.number, result, error_class, error_message, line))
 
     def _reply(self, member: Member, message: wire.Message) -> None:
         wire.send(self._links, member, message)
@@ -157,7 +159,7 @@ class HostedMedia:
             self.owner_left(member, room)
 
     def release(self, room: str, media_at: str) -> None:
-        """Release a room that this node takes over. `media_at` is the node with the room's media."""
+        """Stop hosting a room because this node becomes its owner. Close its media unless `media_at` names this node."""
         if media_at == self._links.me.node:
             self._rooms.pop(room, None)
             self._deliver_soon(room)
@@ -165,8 +167,8 @@ class HostedMedia:
             self.close_room(room)
 
     def close_room(self, room: str) -> None:
-        """Close all media of a room that nobody continues, or whose name a new room has."""
-        self._unread.pop(room, None)
+        """Close all transports of a hosted room, because no owner has continued the room or a new room has the same name."""
+        self._buffered_data.pop(room, None)
         hosted = self._rooms.pop(room, None)
         for handle in () if hosted is None else hosted.transports:
             self._call_engine("close_transport", COMMANDS["close_transport"].arguments(handle))
@@ -180,11 +182,11 @@ class HostedMedia:
         self._start_timeout(room, hosted)
 
     def _start_timeout(self, room: str, hosted: _HostedRoom) -> None:
-        hosted.pauses = this = hosted.pauses + 1
+        hosted.timer_generation = generation = hosted.timer_generation + 1
 
         def close_if_unused() -> None:
-            is_over = hosted.owner is None or not hosted.transports
-            if self._rooms.get(room) is hosted and hosted.pauses == this and is_over:
+            is_unused = hosted.owner is None or not hosted.transports
+            if self._rooms.get(room) is hosted and hosted.timer_generation == generation and is_unused:
                 self.close_room(room)
 
         self._later(OWNERLESS_SECONDS, close_if_unused)
@@ -194,44 +196,44 @@ class HostedMedia:
     def __getattr__(self, event: str) -> Callable[..., None]:
         if event not in EVENTS:
             raise AttributeError(f"{type(self).__name__} has no {event}")
-        tell = partial(self._forward_event, event)
-        setattr(self, event, tell)
-        return tell
+        forward = partial(self._forward_event, event)
+        setattr(self, event, forward)
+        return forward
 
-    def _forward_event(self, event: str, *arguments: Any, **named: Any) -> None:
-        call = EVENTS[event].arguments(*arguments, **named)
+    def _forward_event(self, event: str, *arguments: Any, **keywords: Any) -> None:
+        call = EVENTS[event].arguments(*arguments, **keywords)
         room = room_of(call)
         hosted = self._rooms.get(room)
-        has_no_owner = hosted is not None and hosted.owner is None and not self._is_mine(room)
-        if event == "data" and (has_no_owner or room in self._unread):
-            self._keep_data(room, call)
+        has_no_owner = hosted is not None and hosted.owner is None and not self._owns(room)
+        if event == "data" and (has_no_owner or room in self._buffered_data):
+            self._buffer_data(room, call)
         else:
             self._deliver(event, room, call)
 
     def _deliver(self, event: str, room: str, call: Struct) -> None:
         hosted = self._rooms.get(room)
-        if hosted is None or self._is_mine(room):
+        if hosted is None or self._owns(room):
             getattr(self._plane.media_reports, event)(*astuple(call))
         elif hosted.owner is not None:
             self._reply(hosted.owner, wire.MediaEvent(event, wire.encode(call)))
 
     # --- data channel messages between two owners ---
 
-    def _keep_data(self, room: str, call: Any) -> None:
-        """Keep a message for the room's next owner, unless it is a lossy one, which would be outdated."""
-        unread = self._unread.setdefault(room, _UnreadData())
-        if call.label != LOSSY_CHANNEL and unread.size <= MAX_UNREAD:
-            unread.size += len(call.data) + UNREAD_COST
-            unread.calls.append(call)
-            if unread.size > MAX_UNREAD:
+    def _buffer_data(self, room: str, call: Any) -> None:
+        """Buffer a data channel message for the room's next owner. Lossy messages are dropped, because they would be outdated."""
+        buffered = self._buffered_data.setdefault(room, _BufferedData())
+        if call.label != LOSSY_CHANNEL and buffered.size <= MAX_BUFFERED_BYTES:
+            buffered.size += len(call.data) + MESSAGE_OVERHEAD_BYTES
+            buffered.calls.append(call)
+            if buffered.size > MAX_BUFFERED_BYTES:
                 log.warning("data channel messages are lost until the room has an owner", extra={"room": room})
 
     def _deliver_soon(self, room: str) -> None:
-        """Deliver the kept messages to the new owner, after the engine has reported the open data channels."""
+        """Deliver the buffered data channel messages to the new owner, after the engine has reported the open channels."""
 
         def deliver() -> None:
-            unread = self._unread.pop(room, None)
-            for call in () if unread is None else unread.calls:
+            buffered = self._buffered_data.pop(room, None)
+            for call in () if buffered is None else buffered.calls:
                 self._deliver("data", room, call)
 
         self._soon(partial(self._soon, deliver))

@@ -18,17 +18,17 @@ from palaver.signaling.plane import SignalingPlane
 from palaver.signaling.ports import MediaNode
 
 MIN_FREE_CAPACITY: Final = 100
-"""Free capacity below which an engine counts as full, in thousandths."""
-STALL_GRACE_SECONDS: Final = 1.0
-"""Delay after a stall of this node before it gives up an unreachable media node, in seconds. Other nodes
-may own its rooms and their media."""
+"""Free capacity below which a media engine counts as full, in thousandths of its total capacity."""
+REMOVAL_DELAY_AFTER_STALL_SECONDS: Final = 1.0
+"""Time that a disconnected media node gets to reconnect if this process has just stalled, in seconds. The stall has probably
+closed the link, and the media node still works."""
 
 RESTART_GRACE_SECONDS: Final = 5.0
 """Delay before clients are notified of a lost media node if there is no other, in seconds. The node may be restarting."""
 
 
 class MediaNodes:
-    """Media nodes by node id (`by_node`), shared with StreamRouter. The rooms of a lost node are notified."""
+    """Registry of the cluster's reachable media nodes. Chooses one for each room, and notifies the rooms when theirs is lost."""
 
     def __init__(
         self,
@@ -59,48 +59,48 @@ class MediaNodes:
         """Lost nodes whose clients have not been notified, because there is no other media node yet."""
 
     def choose_node(self, client: object) -> str:
-        """Return the media node for a room whose first offer this client sends.
+        """Return the id of the media node for a room, given the client that sends the room's first offer.
 
-        Prefer the client's home, which a load balancer may have chosen for its proximity, then its machine, then the
-        engine with the most free capacity.
+        Prefer the node that has the client's socket, which a load balancer may have chosen for its proximity, then a node on the
+        same machine, then the engine with the most free capacity.
         """
         home = client.home.node if isinstance(client, RemoteClient) else self._links.me.node
         machine = self._machines.get(home, home)
 
         def rank(node: str) -> tuple[bool, bool, bool, int, str]:
-            share = self._free_capacities.get(node, 0)
-            if share < MIN_FREE_CAPACITY:
-                return True, False, False, -share, node
-            return False, node != home, self._machines.get(node, node) != machine, -share, node
+            free_capacity = self._free_capacities.get(node, 0)
+            if free_capacity < MIN_FREE_CAPACITY:
+                return True, False, False, -free_capacity, node
+            return False, node != home, self._machines.get(node, node) != machine, -free_capacity, node
 
         return min(self.by_node, key=rank)
 
     # --- membership ---
 
     def set_machines(self, machines: Mapping[str, str]) -> None:
-        """Set the machines of nodes by node id, as far as known."""
+        """Record on which machine each node runs, by node id."""
         self._machines = machines
 
-    def set_own_capacity(self, share: int) -> None:
-        self._free_capacities[self._links.me.node] = share
+    def set_own_capacity(self, free_capacity: int) -> None:
+        self._free_capacities[self._links.me.node] = free_capacity
 
-    def update_status(self, member: Member, standing: wire.NodeStatus) -> None:
-        """Update a member's capacity. Leave a draining member immediately if there is another media node."""
-        self._free_capacities[member.node] = standing.media_capacity
-        if not standing.media_capacity:
+    def update_status(self, member: Member, status: wire.NodeStatus) -> None:
+        """Record a member's free media capacity. Stop using a draining member at once if there is another media node."""
+        self._free_capacities[member.node] = status.media_capacity
+        if not status.media_capacity:
             if len(self.by_node) > 1:
                 self._remove(member)
         elif member not in self._remote_nodes:
-            for earlier in [former for former in self._remote_nodes if former.node == member.node]:
-                self._remove(earlier)
-            remote_node = RemoteMediaNode(self._links, member, standing.name, self._ownership.term, self._promise)
+            for former_process in [former for former in self._remote_nodes if former.node == member.node]:
+                self._remove(former_process)
+            remote_node = RemoteMediaNode(self._links, member, status.name, self._ownership.term, self._promise)
             self._remote_nodes[member] = remote_node
             self.by_node[member.node] = cast("MediaNode", remote_node)
             for node in [*self._unreported_losses]:
                 self._report_loss(node)
 
     def linked(self, member: Member) -> None:
-        """Repeat all commands to a member that was unreachable for a moment."""
+        """Restore control of the rooms' media at a reconnected media node, and repeat its unanswered commands."""
         if member in self._unreachable:
             self._unreachable.remove(member)
             for room in self._plane.sessions.rooms.values():
@@ -109,12 +109,17 @@ class MediaNodes:
             self._remote_nodes[member].retry_pending()
 
     def unlinked(self, member: Member, has_ended: bool, has_stalled: bool) -> None:
-        """Handle a closed link. `has_stalled` says that this node was suspended and may have lost its rooms."""
+        """Remove a media node whose link has closed.
+
+        `has_ended`: its process has exited. `has_stalled`: this process has just stalled.
+        """
         if has_ended:
             self._remove(member)
         elif member in self._remote_nodes:
             self._unreachable.add(member)
-            self._later(STALL_GRACE_SECONDS if has_stalled else 0.0, lambda: self._remove_unreachable(member))
+            self._later(
+                REMOVAL_DELAY_AFTER_STALL_SECONDS if has_stalled else 0.0, lambda: self._remove_unreachable(member)
+            )
 
     def _remove_unreachable(self, member: Member) -> None:
         if member in self._unreachable:
@@ -143,10 +148,10 @@ class MediaNodes:
     def release_room(self, id: str) -> None:
         """Stop controlling a room's media. The next owner may continue with the same media node."""
         room = self._plane.sessions.rooms[id]
-        there = self.by_node.get(room.media.media_at)
-        if isinstance(there, RemoteMediaNode):
-            there.release_room(id)
-        elif there is not None:
+        media_node = self.by_node.get(room.media.media_at)
+        if isinstance(media_node, RemoteMediaNode):
+            media_node.release_room(id)
+        elif media_node is not None:
             participants = room.participants.values()
             self._hosted_media.keep_room(
                 id,

@@ -38,13 +38,13 @@ class Promise(Protocol):
 
 
 class RemoteMediaNode:
-    """Implementation of MediaNode for another member.
+    """Client stub for the media node of another member: sends each call of the MediaNode interface over a link.
 
     `term_of(room)` returns this node's term as owner; `promise` creates an awaitable result.
     """
 
     data_channels = True
-    """Always true, because an engine without data channels rejects only their media section."""
+    """Whether data channels may be offered. Always true, because an engine without them rejects only their media section."""
 
     def __init__(
         self, links: Links, member: Member, name: str, term_of: Callable[[str], int], promise: Callable[[], Promise]
@@ -68,7 +68,7 @@ class RemoteMediaNode:
         return call
 
     def stats(self) -> dict[str, int]:
-        """Return nothing, because the other node reports its own metrics."""
+        """Return no statistics, because the other node reports its own metrics."""
         return {}
 
     # --- methods with local state ---
@@ -107,9 +107,9 @@ class RemoteMediaNode:
 
     def close_transport(self, handle: TransportHandle) -> None:
         self._call("close_transport", handle)
-        book = self._sections_of(handle.room)
-        book.close_transport(handle)
-        if not book.transports:
+        sections = self._sections_of(handle.room)
+        sections.close_transport(handle)
+        if not sections.transports:
             del self._sections[handle.room]
 
     def release_room(self, room: str) -> None:
@@ -124,12 +124,12 @@ class RemoteMediaNode:
 
     # --- sending ---
 
-    def _call(self, method: str, *arguments: Any, **named: Any) -> None:
-        self._send(method, COMMANDS[method].arguments(*arguments, **named))
+    def _call(self, method: str, *arguments: Any, **keywords: Any) -> None:
+        self._send(method, COMMANDS[method].arguments(*arguments, **keywords))
 
-    async def _call_and_wait(self, method: str, *arguments: Any, **named: Any) -> Any:
+    async def _call_and_wait(self, method: str, *arguments: Any, **keywords: Any) -> Any:
         answer = self._promise()
-        self._send(method, COMMANDS[method].arguments(*arguments, **named), answer)
+        self._send(method, COMMANDS[method].arguments(*arguments, **keywords), answer)
         return await answer
 
     def _send(self, method: str, call: Struct, answer: Promise | None = None) -> None:
@@ -137,8 +137,8 @@ class RemoteMediaNode:
         if answer is not None:
             number = next(self._numbers)
             self._pending[number] = answer, method, call
-        order = wire.MediaCall(room, self._term_of(room), method, wire.encode(call), number)
-        wire.send(self._links, self.member, order)
+        message = wire.MediaCall(room, self._term_of(room), method, wire.encode(call), number)
+        wire.send(self._links, self.member, message)
 
     # --- answers ---
 

@@ -16,14 +16,14 @@ from palaver.signaling.ports import MediaEvents, MediaNode, TransportHandle
 
 
 class MethodSignature(Struct, frozen=True):
-    """Signature of a method, for calls from another process."""
+    """Argument and result types of a method, by which a remote call is encoded and decoded."""
 
     arguments: type[Struct]
     result: Any
     has_result: bool
 
     def decode(self, arguments: bytes) -> Struct | None:
-        """Decode the arguments. Return None if a later release has encoded them differently."""
+        """Decode the arguments of a call. Return None if a newer release has encoded them differently."""
         try:
             call: Struct = msgspec.msgpack.decode(arguments, type=self.arguments)
         except msgspec.ValidationError:
@@ -31,10 +31,10 @@ class MethodSignature(Struct, frozen=True):
         return call
 
 
-def method_signatures(port: type) -> dict[str, MethodSignature]:
+def method_signatures(interface: type) -> dict[str, MethodSignature]:
     """Return the methods of an interface by name. The first argument of each must be a room or a transport handle."""
     methods = {}
-    for name, function in inspect.getmembers(port, inspect.isfunction):
+    for name, function in inspect.getmembers(interface, inspect.isfunction):
         parameters = [*inspect.signature(function).parameters.values()][1:]
         if name.startswith("_") or not parameters:
             continue
@@ -47,8 +47,8 @@ def method_signatures(port: type) -> dict[str, MethodSignature]:
             )
             for parameter in parameters
         ]
-        record = msgspec.defstruct(name, fields, frozen=True, array_like=True)
-        methods[name] = MethodSignature(record, hints["return"], inspect.iscoroutinefunction(function))
+        arguments = msgspec.defstruct(name, fields, frozen=True, array_like=True)
+        methods[name] = MethodSignature(arguments, hints["return"], inspect.iscoroutinefunction(function))
     return methods
 
 

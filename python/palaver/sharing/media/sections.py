@@ -1,4 +1,4 @@
-"""Media sections on which clients receive, as far as the room's owner knows them without asking the media node.
+"""Prediction of the SDP media sections on which clients receive, so that a room's owner need not wait for a remote media node.
 
 A media node assigns free sections to consumers in the order of their creation, by the rules of `palaver.sdp.streams`. So the
 owner can predict the next consumer's section, unless an offer is pending or a consumer waits for a section. The client then sends
@@ -12,7 +12,7 @@ from palaver.signaling.ports import Answer, Kind, TransportHandle
 
 
 class TransportSections:
-    """Media sections of one transport."""
+    """Assignment of consumers to the SDP media sections of one transport."""
 
     def __init__(self) -> None:
         self.offers = 0
@@ -22,11 +22,12 @@ class TransportSections:
         self._groups: dict[str, str] = {}
         """Sync groups by consumer id."""
         self._streams: dict[str, str] = {}
-        """Streams by mid."""
+        """MediaStream ids by mid."""
         self._is_uncertain = False
-        """Whether the media node may have assigned sections in another way since the last answer."""
+        """Whether predictions are suspended, because the media node's assignment may differ from this one until its next
+        answer."""
         self._sections: dict[str, Kind] = {}
-        """Kinds by mid, in the order of assignment."""
+        """Media kinds by mid, in the order in which the media node assigns the sections."""
 
     def apply_answer(self, answer: Answer) -> None:
         self._sections, self._streams = answer.sections, answer.streams
@@ -51,12 +52,14 @@ class TransportSections:
     def _find_section(self, kind: Kind, sync_group: str) -> str | None:
         if self.offers or self._is_uncertain or (kind, None) in self.consumers.values():
             return None
-        taken = {mid: self._groups[consumer] for consumer, (_, mid) in self.consumers.items() if mid is not None}
-        return find_section(kind, sync_group, self._sections, self._streams, taken)
+        groups_by_mid = {
+            mid: self._groups[consumer] for consumer, (_, mid) in self.consumers.items() if mid is not None
+        }
+        return find_section(kind, sync_group, self._sections, self._streams, groups_by_mid)
 
 
 class RoomSections:
-    """Media sections of one room."""
+    """Assignment of consumers to SDP media sections, for all transports of one room."""
 
     def __init__(self) -> None:
         self.transports: dict[TransportHandle, TransportSections] = {}
@@ -69,10 +72,10 @@ class RoomSections:
         return self.transports.setdefault(handle, TransportSections())
 
     def consume(self, handle: TransportHandle, consumer: str, producer: str, kind: Kind, sync_group: str) -> str | None:
-        line = self.transport(handle)
+        sections = self.transport(handle)
         self._producers[consumer] = producer
-        self._consumers.setdefault(producer, {})[consumer] = line
-        return line.consume(consumer, kind, sync_group)
+        self._consumers.setdefault(producer, {})[consumer] = sections
+        return sections.consume(consumer, kind, sync_group)
 
     def close_consumer(self, consumer: str) -> None:
         producer = self._producers.pop(consumer, None)
@@ -87,6 +90,6 @@ class RoomSections:
             self.close_consumer(consumer)
 
     def close_transport(self, handle: TransportHandle) -> None:
-        line = self.transports.pop(handle, None)
-        for consumer in [*(() if line is None else line.consumers)]:
+        sections = self.transports.pop(handle, None)
+        for consumer in [*(() if sections is None else sections.consumers)]:
             self.close_consumer(consumer)

@@ -1,8 +1,8 @@
-"""Replication of this node's rooms to their successors. The successor is the first of the other members for a room.
+"""Replication of this node's rooms to their successors, which rendezvous hashing chooses among the other members.
 
-Changes of a loop iteration are sent together, before clients see them: `run` must be called before writing to sockets. So a
-crashed process has never sent a client anything that the successor lacks. Relays are nearly all of the traffic; the native core
-collects them as they arrive. All other changes are collected once per iteration.
+The changes of a loop iteration are sent together, before clients see them: `send_changes` must be called before writing to
+sockets. So a crashed process has never sent a client anything that the successor lacks. Relays are nearly all of the traffic; the
+native core collects them as they arrive. All other changes are collected once per iteration.
 """
 
 from __future__ import annotations
@@ -33,17 +33,14 @@ ConfirmedCallback = Callable[[], None]
 
 
 class PendingConfirmations:
-    """Callbacks that wait until a successor has applied the changes of a room.
-
-    Replies to clients are sent from these callbacks.
-    """
+    """Callbacks that wait until a successor has applied the changes of a room, such as the sending of a reply to a client."""
 
     def __init__(self, links: Links) -> None:
         self._links = links
         self.waiting: list[tuple[str, ConfirmedCallback]] = []
-        """Rooms with unsent changes, and callbacks that wait for these."""
+        """Rooms and callbacks for which no confirmation has been requested yet."""
         self._sent: dict[Member, dict[int, list[tuple[str, ConfirmedCallback]]]] = {}
-        """Rooms and callbacks by successor and confirmation number."""
+        """Rooms and callbacks of unanswered confirmation requests, by successor and request number."""
         self._last_number = 0
 
     def wait(self, room: str, confirmed: ConfirmedCallback) -> None:
@@ -69,12 +66,9 @@ class PendingConfirmations:
             confirmed()
 
     def confirm_all(self, room: str) -> None:
-        """Confirm all changes of a room that was transferred to its successor.
-
-        The successor receives the changes before the ownership.
-        """
+        """Run all callbacks of a room that was handed over, because the successor receives the changes before the ownership."""
         for waiting in (self.waiting, *(rooms for sent in self._sent.values() for rooms in sent.values())):
-            done = [confirmed for of, confirmed in waiting if of == room]
+            done = [confirmed for waiting_room, confirmed in waiting if waiting_room == room]
             waiting[:] = [entry for entry in waiting if entry[0] != room]
             for confirmed in done:
                 confirmed()
@@ -89,22 +83,22 @@ class PendingConfirmations:
 class _ReplicationState:
     """Replication state of one room."""
 
-    def __init__(self, successor: Member, formers: frozenset[Member]) -> None:
+    def __init__(self, successor: Member, former_successors: frozenset[Member]) -> None:
         self.successor = successor
-        self.formers = formers
+        self.former_successors = former_successors
         """Previous successors, which keep their replicas until the new one is complete."""
         self.room = b""
-        """Last sent record of the room itself."""
-        self.is_kept = True
-        """Whether the successor accepts the replica. After a partition, it may have that of another owner instead."""
+        """Encoded RoomRecord that was sent last, for detecting changes."""
+        self.is_accepted = True
+        """Whether the successor accepts the replica. After a partition, the successor may prefer another owner's replica."""
 
     @property
-    def all(self) -> frozenset[Member]:
-        return self.formers | {self.successor}
+    def holders(self) -> frozenset[Member]:
+        return self.former_successors | {self.successor}
 
 
 class ReplicaSender:
-    """Sender of replicas. `clock` is the rooms' clock, `term_of(room)` returns this node's term as owner."""
+    """Sender of this node's room changes to the successors. `term_of(room)` returns this node's term as the room's owner."""
 
     def __init__(
         self,
@@ -129,11 +123,11 @@ class ReplicaSender:
         self._changed: list[str] = []
         self._states: dict[str, _ReplicationState] = {}
         self._relays: dict[Member, RelayCopies] = {}
-        """Native collectors of relays by successor."""
+        """Native buffers of relayed offers, answers and candidates that still have to be replicated, by successor."""
         self._unflushed: set[Member] = set()
         """Successors with queued messages."""
         self.blocked: set[Member] = set()
-        """Successors whose link cannot accept more data. Until they can, clients must not be sent anything."""
+        """Successors whose link cannot accept more data. While there are any, nothing may be written to clients."""
         self._tracebacks = RateLimiter(rate=1.0, burst=10.0)
 
     # --- successors ---
@@ -161,34 +155,34 @@ class ReplicaSender:
         if successor is None:
             self.drop_replicas(room.id)
         else:
-            known = self._states.get(room.id)
-            formers = frozenset[Member]() if known is None else known.all - {successor}
-            self._states[room.id] = _ReplicationState(successor, formers)
+            state = self._states.get(room.id)
+            former_successors = frozenset[Member]() if state is None else state.holders - {successor}
+            self._states[room.id] = _ReplicationState(successor, former_successors)
             room.log.stir()
 
     def send_complete(self, room: Room) -> None:
-        """Send a complete replica again."""
+        """Schedule a complete replica of a room instead of its next changes."""
         if room.id in self._states:
-            self._states[room.id].is_kept = True
+            self._states[room.id].is_accepted = True
             room.log.follow(None, room.id)
             room.log.stir()
 
     def mark_rejected(self, successor: Member, room: str) -> None:
         """Record that the successor has rejected the replica in favour of another owner's."""
         if self.successor(room) == successor:
-            self._states[room].is_kept = False
+            self._states[room].is_accepted = False
 
     def is_accepted(self, room: str) -> bool:
         """Return whether the successor can take over the room, as far as this node knows."""
-        return room in self._states and self._states[room].is_kept
+        return room in self._states and self._states[room].is_accepted
 
     def successor(self, room: str) -> Member | None:
         """Return the member that has a replica of the room, or is receiving one."""
-        copied = self._states.get(room)
-        return None if copied is None else copied.successor
+        state = self._states.get(room)
+        return None if state is None else state.successor
 
     def next_successor(self, room: str) -> Member | None:
-        """Return the member that would be the successor now."""
+        """Return the member that rendezvous hashing selects as the room's successor with the current membership."""
         return self._members_by_node[rendezvous(room, self._weights)[0]] if self._weights else None
 
     def opened(self, room: str) -> None:
@@ -201,17 +195,17 @@ class ReplicaSender:
         self._states.pop(room, None)
 
     def drop_replicas(self, room: str) -> None:
-        """Stop replicating a closed room, and have all replicas deleted."""
-        known = self._states.pop(room, None)
-        self._send_drops(room, () if known is None else known.all)
+        """Stop replicating a room, and ask its current and former successors to delete their replicas."""
+        state = self._states.pop(room, None)
+        self._send_drops(room, () if state is None else state.holders)
 
-    def _drop_previous(self, room: str, formers: frozenset[Member]) -> None:
-        """Have the replicas of previous successors deleted after the new one has confirmed."""
-        copied = self._states.get(room)
-        if copied is not None:
-            copied.formers -= formers
-            formers -= {copied.successor}
-        self._send_drops(room, formers)
+    def _drop_previous(self, room: str, former_successors: frozenset[Member]) -> None:
+        """Ask former successors to delete their replicas, now that the new successor has confirmed a complete one."""
+        state = self._states.get(room)
+        if state is not None:
+            state.former_successors -= former_successors
+            former_successors -= {state.successor}
+        self._send_drops(room, former_successors)
 
     def _send_drops(self, room: str, members: Iterable[Member]) -> None:
         for member in members:
@@ -230,15 +224,15 @@ class ReplicaSender:
             confirmed()
 
     def send_changes(self) -> bool:
-        """Send all changes.
+        """Send the pending changes of all rooms to their successors.
 
-        Return False if a link is full; clients must then not be sent anything until the link is `drained`.
+        Return False if a link is full. Nothing may then be written to clients until the link is `drained`.
         """
         self.queue_changes()
         return self.flush()
 
     def queue_changes(self) -> None:
-        """Queue all changes on the links, before any messages queued later."""
+        """Queue the pending changes of all rooms on the links, without writing to the sockets."""
         for successor, relays in self._relays.items():
             if relays.leave():
                 self._unflushed.add(successor)
@@ -250,12 +244,12 @@ class ReplicaSender:
             self._changed.clear()
             for room in rooms:
                 if room.id in self._states:
-                    self._replicate_isolated(room, self._states[room.id])
+                    self._try_replicate(room, self._states[room.id])
         if self.confirmations.waiting:
             self.confirmations.send(self.successor)
 
     def flush(self) -> bool:
-        """Write the queued messages to the sockets. Return as `run` does."""
+        """Write the queued messages to the sockets. Return False if the link to a successor is full."""
         while self._unflushed:
             member = self._unflushed.pop()
             if not (self._client_links.flush(member) or self._links.flush(member)):
@@ -265,63 +259,63 @@ class ReplicaSender:
     def drained(self, member: Member) -> None:
         self.blocked.discard(member)
 
-    def _replicate_isolated(self, room: Room, copied: _ReplicationState) -> None:
-        """Replicate a room. An internal error affects only this room's replica, not the node's clients."""
-        self._unflushed.add(copied.successor)
+    def _try_replicate(self, room: Room, state: _ReplicationState) -> None:
+        """Replicate a room and log any internal error, so that the error affects only this replica and no clients."""
+        self._unflushed.add(state.successor)
         try:
-            self._replicate(room, copied)
+            self._replicate(room, state)
         except Exception:
             room.log.follow(None, room.id)  # The next change triggers a complete replica.
             if self._tracebacks.admit(self._clock()) == 0:
                 log.exception("a room cannot be replicated", extra={"room": room.id})
 
-    def _replicate(self, room: Room, copied: _ReplicationState) -> None:
+    def _replicate(self, room: Room, state: _ReplicationState) -> None:
         log = room.log
         log.settle()
-        assert room.dirty_records is not None, "it reports since its copy began"
-        seats, links, said, answers = room.dirty_records.take()
-        if answers and copied.successor in self._without_answers:
-            seats = [*dict.fromkeys([*seats, *(peer for peer, _, _ in answers)])]
-        conversation = room.messages.retained.messages
+        assert room.dirty_records is not None, "changes are tracked since `begin`"
+        peers, connections, message_numbers, answers = room.dirty_records.take()
+        if answers and state.successor in self._without_answers:
+            peers = [*dict.fromkeys([*peers, *(peer for peer, _, _ in answers)])]
+        retained = room.messages.retained.messages
         is_new = log.copied is None
         if is_new:
-            seats, links, said = (
+            peers, connections, message_numbers = (
                 list(room.participants),
                 list(room.negotiation.connections.values()),
-                list(conversation),
+                list(retained),
             )
         messages: list[wire.Message] = []
-        if seats or is_new:
+        if peers or is_new:
             record = wire.encode(replica.room_record(room))
-            if is_new or record != copied.room:
-                copied.room = record
+            if is_new or record != state.room:
+                state.room = record
                 messages.append(wire.ReplicatedRoom(room.id, self._term_of(room.id), self._clock(), is_new, record))
-        for peer in filter(None, seats):
-            seat = room.participants.get(peer)
-            copy = None if seat is None else wire.encode(replica.participant_record(seat))
-            messages.append(wire.ReplicatedParticipant(room.id, peer, copy))
-        for link in links:
-            copy = None if link.is_over else wire.encode(replica.connection_record(link))
-            messages.append(wire.ReplicatedPeerConnection(room.id, link.key, copy))
-        for number in said:
-            message = conversation.get(number)
+        for peer in filter(None, peers):
+            participant = room.participants.get(peer)
+            encoded = None if participant is None else wire.encode(replica.participant_record(participant))
+            messages.append(wire.ReplicatedParticipant(room.id, peer, encoded))
+        for connection in connections:
+            encoded = None if connection.is_over else wire.encode(replica.connection_record(connection))
+            messages.append(wire.ReplicatedPeerConnection(room.id, connection.key, encoded))
+        for number in message_numbers:
+            message = retained.get(number)
             messages.append(wire.ReplicatedMessage(room.id, number, None if message is None else wire.encode(message)))
         messages += _events(room, log.copied or 0)
-        added, taken = room.undelivered_events.changes()
+        added, delivered = room.undelivered_events.changes()
         if is_new:
-            added, taken = room.undelivered_events.events, []
-        answers = [answer for answer in answers if answer[0] not in seats]
-        if added or taken or answers:
+            added, delivered = room.undelivered_events.events, []
+        answers = [answer for answer in answers if answer[0] not in peers]
+        if added or delivered or answers:
             last = messages.pop() if messages and isinstance(messages[-1], wire.ReplicatedEvents) else None
             events = last or wire.ReplicatedEvents(room.id, log.seq, log.old, [])
-            messages.append(replace(events, undelivered_events=added, delivered=taken, answers=answers))
-        wire.send_change(self._links, copied.successor, messages)
-        relays = self._relays.get(copied.successor)
+            messages.append(replace(events, undelivered_events=added, delivered=delivered, answers=answers))
+        wire.send_change(self._links, state.successor, messages)
+        relays = self._relays.get(state.successor)
         if relays is None:
-            relays = self._relays[copied.successor] = RelayCopies(self._client_links[copied.successor])
+            relays = self._relays[state.successor] = RelayCopies(self._client_links[state.successor])
         log.follow(relays, room.id)
-        if is_new and copied.formers:
-            self.confirmations.wait(room.id, partial(self._drop_previous, room.id, copied.formers))
+        if is_new and state.former_successors:
+            self.confirmations.wait(room.id, partial(self._drop_previous, room.id, state.former_successors))
 
 
 def _events(room: Room, seq: int) -> Iterator[wire.ReplicatedEvents]:

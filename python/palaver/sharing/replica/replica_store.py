@@ -32,24 +32,25 @@ class Replica:
     def __init__(self, owner: Member, limits: LimitSettings) -> None:
         self.owner = owner
         self.is_owner_unreachable = False
-        """Whether the owner has become unreachable, rather than shut down."""
+        """Whether the owner has become unreachable without shutting down, so that its last changes may be missing here."""
         self.term = 0
         self.clock_offset = float("inf")
         """Offset of this node's clock from the owner's, in seconds: the minimum over all messages, because
         each includes a transmission delay."""
         self.room = b""
-        self.seats: dict[str, bytes] = {}
-        self.conversation: dict[int, bytes] = {}
+        self.participants: dict[str, bytes] = {}
+        self.messages: dict[int, bytes] = {}
         self.peer_connections: dict[Key, bytes] = {}
         self.progress: dict[str, bytes] = {}
-        """Progress of peer connections since their last records in `connections`. Keys are the
-        connection's key, joined by line ends."""
+        """Negotiation progress of peer connections that is newer than their records in `peer_connections`. The native core
+        writes it, under the parts of the connection's key joined by newlines."""
         self.log = LogTail(0, limits.log_events, limits.log_bytes)
-        """Latest events: relays in their original form, all others as encoded EventRecords."""
+        """Latest events of the room: relayed offers, answers and candidates in their original form, all others as encoded
+        EventRecords."""
         self.old = 0
         self.undelivered_events: dict[int, bytes] = {}
         self.answers: dict[str, dict[str, int]] = {}
-        """Times of replies to `sendMessage` since the participant's last record, by peer id and message id."""
+        """Times of `sendMessage` requests that are newer than the participant's record, by peer id and message id."""
 
     @property
     def seq(self) -> int:
@@ -70,27 +71,28 @@ class Replica:
         self.undelivered_events |= message.undelivered_events
         for number in message.delivered:
             self.undelivered_events.pop(number, None)
-        for peer, id, at in message.answers:
+        for peer, id, sent_at in message.answers:
             answers = self.answers.setdefault(peer, {})
-            answers[id] = at
+            answers[id] = sent_at
             if len(answers) > MAX_REPLIES:
                 del answers[next(iter(answers))]
 
     def put_participant(self, peer: str, record: bytes | None) -> None:
         self.answers.pop(peer, None)
-        _put(self.seats, peer, record)
+        _put(self.participants, peer, record)
 
     def put_peer_connection(self, key: Key, record: bytes | None) -> None:
         self.progress.pop("\n".join(key), None)
         _put(self.peer_connections, key, record)
 
-    def skip_numbers(self, me: Member) -> None:
-        """Continue with unused numbers for events and webhooks, because the owner may have sent more than was replicated.
+    def skip_sequence_numbers(self, me: Member) -> None:
+        """Leave a gap in the numbers of events and webhooks, because the lost owner may have used more than it replicated.
 
-        Clients with other events then get a snapshot. Messages are part of it, so they are also stored after the gap.
+        Clients that resume from within the gap get a snapshot. Chat messages are part of that snapshot, so they are stored again
+        after the gap.
         """
         self.is_owner_unreachable = True
-        known = self.seq
+        last_seq = self.seq
         messages = [wire.encode(event) for event in self._events() if event.kind == Message.method]
         self.log.leap(self.seq + TAKEOVER_SEQ_GAP)
         for event in messages:
@@ -99,19 +101,22 @@ class Replica:
         room = msgspec.msgpack.decode(self.room, type=RoomRecord)
         if room.incarnation is not None:
             room.incarnation.seq += TAKEOVER_SEQ_GAP
-        term_history = add_takeover(room.term_history, f"{me.node}/{me.life}/{known}", known)
+        term_history = add_takeover(room.term_history, f"{me.node}/{me.life}/{last_seq}", last_seq)
         self.room = wire.encode(replace(room, term_history=term_history))
 
     def transfer_messages(self, room: str, now: float) -> Iterator[wire.Message]:
-        """Yield the messages that create the same replica at another member, of any release. `now` is this node's clock."""
+        """Yield the messages that recreate this replica at another member, of any release.
+
+        `now` is this node's monotonic time.
+        """
         yield wire.ReplicatedRoom(room, self.term, now - self.clock_offset, True, self.room)
-        for peer, seat in self.seats.items():
-            record = wire.encode(self._seat(peer)) if peer in self.answers else seat
+        for peer, participant in self.participants.items():
+            record = wire.encode(self._participant(peer)) if peer in self.answers else participant
             yield wire.ReplicatedParticipant(room, peer, record)
-        for number, message in self.conversation.items():
+        for number, message in self.messages.items():
             yield wire.ReplicatedMessage(room, number, message)
-        for link in self._links():
-            yield wire.ReplicatedPeerConnection(room, link.key, wire.encode(link))
+        for connection in self._peer_connections():
+            yield wire.ReplicatedPeerConnection(room, connection.key, wire.encode(connection))
         for number, event in enumerate(self._events(), self.seq - len(self.log) + 1):
             yield wire.ReplicatedEvents(room, number, self.old, [wire.encode(event)])
         yield wire.ReplicatedEvents(room, self.seq, self.old, [], self.undelivered_events)
@@ -119,27 +124,29 @@ class Replica:
     def snapshot(self) -> Snapshot:
         return Snapshot(
             msgspec.msgpack.decode(self.room, type=RoomRecord),
-            [*map(self._seat, self.seats)],
-            [*self._links()],
+            [*map(self._participant, self.participants)],
+            [*self._peer_connections()],
             self.seq,
             self.old,
             [*self._events()],
             messages={
-                number: msgspec.msgpack.decode(message, type=Message) for number, message in self.conversation.items()
+                number: msgspec.msgpack.decode(message, type=Message) for number, message in self.messages.items()
             },
             undelivered_events=self.undelivered_events,
         )
 
-    def _seat(self, peer: str) -> ParticipantRecord:
-        seat = msgspec.msgpack.decode(self.seats[peer], type=ParticipantRecord)
+    def _participant(self, peer: str) -> ParticipantRecord:
+        participant = msgspec.msgpack.decode(self.participants[peer], type=ParticipantRecord)
         answers = self.answers.get(peer)
-        return seat if answers is None else replace(seat, sent_messages=seat.sent_messages | answers)
+        return (
+            participant if answers is None else replace(participant, sent_messages=participant.sent_messages | answers)
+        )
 
-    def _links(self) -> Iterator[PeerConnectionRecord]:
+    def _peer_connections(self) -> Iterator[PeerConnectionRecord]:
         for key, record in self.peer_connections.items():
-            link = msgspec.msgpack.decode(record, type=PeerConnectionRecord)
+            connection = msgspec.msgpack.decode(record, type=PeerConnectionRecord)
             progress = self.progress.get("\n".join(key))
-            yield link if progress is None else replace(link, progress=progress)
+            yield connection if progress is None else replace(connection, progress=progress)
 
     def _events(self) -> Iterator[EventRecord]:
         for entry in self.log.newest(len(self.log)):
@@ -147,10 +154,10 @@ class Replica:
 
 
 class ReplicaStore(dict[str, Replica]):
-    """Replicas by room.
+    """Replicas of other nodes' rooms, by room.
 
-    Must be cleared when this node leaves the cluster, because others then own the rooms. `limits()` returns the current
-    settings, `clock` monotonic seconds.
+    Must be cleared when this node leaves the cluster, because others then own the rooms. `limits()` returns the current settings,
+    `clock` monotonic seconds.
     """
 
     def __init__(self, links: Links, limits: Callable[[], LimitSettings], clock: Callable[[], float]) -> None:
@@ -159,38 +166,39 @@ class ReplicaStore(dict[str, Replica]):
         self._limits = limits
         self._clock = clock
         self._changes: dict[Member, tuple[int, list[wire.Message]]] = {}
-        """Incomplete changes by owner: total number of messages, and those received."""
+        """Atomic changes that have arrived in part, by sender: the expected number of messages, and the messages received so
+        far."""
 
-    def store(self, me: Member, known: Snapshot, term: int) -> None:
+    def store(self, me: Member, snapshot: Snapshot, term: int) -> None:
         """Keep a replica of a room that this node has suspended."""
-        copy = self[known.room.id] = Replica(me, self._limits())
-        copy.term, copy.clock_offset, copy.room = term, 0.0, wire.encode(known.room)
-        copy.seats = {seat.peer: wire.encode(seat) for seat in known.participants}
-        copy.conversation = {number: wire.encode(message) for number, message in known.messages.items()}
-        copy.peer_connections = {link.key: wire.encode(link) for link in known.connections}
+        replica = self[snapshot.room.id] = Replica(me, self._limits())
+        replica.term, replica.clock_offset, replica.room = term, 0.0, wire.encode(snapshot.room)
+        replica.participants = {participant.peer: wire.encode(participant) for participant in snapshot.participants}
+        replica.messages = {number: wire.encode(message) for number, message in snapshot.messages.items()}
+        replica.peer_connections = {connection.key: wire.encode(connection) for connection in snapshot.connections}
         events = wire.ReplicatedEvents(
-            known.room.id, known.seq, known.old, [wire.encode(event) for event in known.events]
+            snapshot.room.id, snapshot.seq, snapshot.old, [wire.encode(event) for event in snapshot.events]
         )
-        copy.add_events(events)
+        replica.add_events(events)
 
     def rooms_of(self, owner: Member) -> list[str]:
-        """Return the rooms of an owner."""
-        return [room for room, copy in self.items() if copy.owner == owner]
+        """Return the names of the rooms whose replicas come from the given owner."""
+        return [room for room, replica in self.items() if replica.owner == owner]
 
     def orphaned(self, members: frozenset[Member]) -> list[tuple[str, Replica]]:
         """Return the replicas whose owner is not among the members."""
-        return [(room, copy) for room, copy in self.items() if copy.owner not in members]
+        return [(room, replica) for room, replica in self.items() if replica.owner not in members]
 
     def unlinked(self, owner: Member, has_ended: bool) -> None:
-        """Handle a closed link. `has_ended`: the owner has shut down and all of its messages have arrived."""
+        """Handle the closed link to an owner. `has_ended`: the owner has shut down and all of its messages have arrived."""
         self._changes.pop(owner, None)
         if not has_ended:
             self.mark_incomplete(owner)
 
     def mark_incomplete(self, owner: Member) -> None:
-        """Mark an owner's replicas as possibly incomplete."""
+        """Record that the replicas from an unreachable owner may lack its last changes."""
         for room in self.rooms_of(owner):
-            self[room].skip_numbers(self._links.me)
+            self[room].skip_sequence_numbers(self._links.me)
 
     def apply(self, owner: Member, message: wire.Message) -> None:
         """Apply a message from a room's owner. Changes that consist of several messages are applied once complete."""
@@ -207,22 +215,22 @@ class ReplicaStore(dict[str, Replica]):
     def _apply(self, owner: Member, message: wire.Message) -> None:
         match message:
             case wire.ReplicatedRoom(room=room):
-                known = self.get(room)
-                # Of two owners, the one with the higher term keeps the room (`resolve_conflicts`). The other has not noticed that
-                # yet.
-                is_higher = known is None or (known.term, known.owner) <= (message.term, owner)
-                if message.is_new and known is not None and known.owner != owner:
-                    self._links.send(known.owner if is_higher else owner, wire.encode(wire.ReplicaConflict(room)))
+                existing = self.get(room)
+                # Of two owners, the one with the higher term keeps the room (`resolve_conflicts`).
+                # The other owner may not have noticed the conflict yet.
+                is_higher = existing is None or (existing.term, existing.owner) <= (message.term, owner)
+                if message.is_new and existing is not None and existing.owner != owner:
+                    self._links.send(existing.owner if is_higher else owner, wire.encode(wire.ReplicaConflict(room)))
                 if message.is_new and is_higher:
                     self[room] = Replica(owner, self._limits())
                 if self._is_from_owner(owner, room):
-                    copy = self[room]
-                    copy.term, copy.room = message.term, message.record
-                    copy.clock_offset = min(copy.clock_offset, self._clock() - message.now)
+                    replica = self[room]
+                    replica.term, replica.room = message.term, message.record
+                    replica.clock_offset = min(replica.clock_offset, self._clock() - message.now)
             case wire.ReplicatedParticipant(room=room, peer=peer, record=record) if self._is_from_owner(owner, room):
                 self[room].put_participant(peer, record)
             case wire.ReplicatedMessage(room=room, number=number, record=record) if self._is_from_owner(owner, room):
-                _put(self[room].conversation, number, record)
+                _put(self[room].messages, number, record)
             case wire.ReplicatedPeerConnection(room=room, link=link, record=record) if self._is_from_owner(owner, room):
                 self[room].put_peer_connection(link, record)
             case wire.ReplicatedEvents(room=room) if self._is_from_owner(owner, room):
@@ -231,8 +239,8 @@ class ReplicaStore(dict[str, Replica]):
                 del self[room]
 
     def _is_from_owner(self, owner: Member, room: str) -> bool:
-        copy = self.get(room)
-        return copy is not None and copy.owner == owner
+        replica = self.get(room)
+        return replica is not None and replica.owner == owner
 
 
 def _put(records: dict[Any, bytes], key: str | int | Key, record: bytes | None) -> None:
