@@ -654,6 +654,8 @@ export interface OwnProducer {
   pausedBy: PauseBits;
   label?: string | undefined;
   mid?: string | null | undefined;
+  /** Identities that may receive the track. Missing if everybody may. */
+  allow?: string[] | null | undefined;
 }
 
 export interface ParticipantView {
@@ -807,6 +809,7 @@ export interface ProducerAdded {
   source: "camera" | "data" | "microphone" | "screen" | "screenAudio";
   paused: boolean;
   label?: string | undefined;
+  sizes?: Resolution[] | undefined;
 }
 
 export interface ProducerClosed {
@@ -824,6 +827,8 @@ export interface ProducerInfo {
   paused: boolean;
   label?: string | undefined;
   mid?: string | null | undefined;
+  /** Sizes of the simulcast layers of a video, the smallest first, if the publisher has named them. */
+  sizes?: Resolution[] | undefined;
 }
 
 /** Event for subscribers when a publisher has changed the simulcast layers of a track. */

@@ -10,7 +10,7 @@ from typing import Any, ClassVar, Literal
 
 from msgspec import Struct
 
-from palaver.protocol.types import Candidate, Encoding, Kind, LayerReason, Role, Source
+from palaver.protocol.types import Candidate, Encoding, Kind, LayerReason, Resolution, Role, Source
 
 LeaseEnd = Literal["released", "expired", "disconnected", "left", "forbidden"]
 """Reason why a lease ended. "disconnected": the holder lost the connection; "forbidden": the holder lost the right to send
@@ -77,6 +77,8 @@ class ProducerAdded(Event):
     source: Source
     paused: bool
     label: str = ""
+    sizes: list[Resolution] = []
+    """Sizes of the simulcast layers of a video, the smallest first, if the publisher has named them."""
 
 
 class ProducerClosed(Event):

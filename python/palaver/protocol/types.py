@@ -103,6 +103,17 @@ class Encoding(Params):
     scale_resolution_down_to: Resolution | UnsetType = UNSET
 
 
+def layer_sizes(encodings: list[Encoding]) -> list[Resolution]:
+    """Return the sizes of the active encodings, or an empty list if one of the sizes is unknown."""
+    sizes = []
+    for encoding in encodings:
+        if encoding.active is not False:
+            if encoding.scale_resolution_down_to is UNSET:
+                return []
+            sizes.append(encoding.scale_resolution_down_to)
+    return sizes
+
+
 class IceServer(Result):
     urls: list[str]
     username: str | None = None

@@ -17,7 +17,7 @@ from palaver.protocol.methods.consumer import CreateConsumerResult
 from palaver.protocol.methods.producer import CreateProducerResult, PauseBits, ProducerInfo
 from palaver.protocol.methods.session import PeerInfo
 from palaver.protocol.methods.transport import SdpOfferResult
-from palaver.protocol.types import Candidate, Encoding, Kind, Params, Resolution, Role, Source
+from palaver.protocol.types import Candidate, Encoding, Kind, Params, Resolution, Role, Source, layer_sizes
 from palaver.rooms.jobs import AgentReport
 from palaver.rooms.rights import RANK, Grants, MediaRights, is_moderator
 from palaver.rooms.timers import Timer, TimerQueue
@@ -215,7 +215,8 @@ class Producer(Struct, eq=False):
 
     @property
     def info(self) -> ProducerInfo:
-        return ProducerInfo(self.id, self.peer, self.kind, self.source, self.paused, self.label, self.mid)
+        sizes = layer_sizes(self.encodings)
+        return ProducerInfo(self.id, self.peer, self.kind, self.source, self.paused, self.label, self.mid, sizes)
 
     @property
     def top_layer(self) -> int:

@@ -7,7 +7,7 @@ from typing import TYPE_CHECKING
 
 from palaver.protocol import events
 from palaver.protocol.errors import ProtocolError
-from palaver.protocol.types import Encoding, LayerReason, Source
+from palaver.protocol.types import Encoding, LayerReason, Source, layer_sizes
 from palaver.rooms.participant import (
     LOSSY_CHANNEL,
     Consumer,
@@ -311,6 +311,7 @@ class RoomMedia:
 
 
 def _added(producer: Producer) -> events.ProducerAdded:
+    sizes = layer_sizes(producer.encodings)
     return events.ProducerAdded(
-        producer.id, producer.peer, producer.kind, producer.source, producer.paused, producer.label
+        producer.id, producer.peer, producer.kind, producer.source, producer.paused, producer.label, sizes
     )

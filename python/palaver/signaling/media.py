@@ -401,6 +401,7 @@ class ProducerManager:
                 paused_by=producer.pause_bits,
                 label=producer.label,
                 mid=producer.mid,
+                allow=None if producer.allow is None else sorted(producer.allow),
             )
             for producer in owner.producers.values()
         ]

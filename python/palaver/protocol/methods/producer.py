@@ -6,7 +6,12 @@ from typing import Annotated
 
 from msgspec import Meta
 
-from palaver.protocol.types import Count, Encoding, Generation, Kind, Name, Params, Result, Source, Text
+from palaver.protocol.types import Count, Encoding, Generation, Kind, Name, Params, Resolution, Result, Source, Text
+
+LayerSizes = Annotated[
+    list[Resolution],
+    Meta(description="Sizes of the simulcast layers of a video, the smallest first, if the publisher has named them."),
+]
 
 
 class CreateProducer(Params):
@@ -29,6 +34,7 @@ class ProducerInfo(Result):
     paused: Annotated[bool, Meta(description="Whether the owner or a moderator has paused the producer.")]
     label: str = ""
     mid: str | None = None
+    sizes: LayerSizes = []
 
 
 class CreateProducerResult(Result):
@@ -54,6 +60,9 @@ class OwnProducer(CreateProducerResult, kw_only=True):
     paused_by: PauseBits
     label: str = ""
     mid: str | None = None
+    allow: Annotated[
+        list[str] | None, Meta(description="Identities that may receive the track. Missing if everybody may.")
+    ] = None
 
 
 class CloseProducer(Params):
