@@ -9,6 +9,7 @@ from http import HTTPStatus
 from typing import Final
 
 from aiohttp import web
+from aiohttp.http import HttpProcessingError
 
 from palaver.gateway.handshake import MAX_HEAD_BYTES
 
@@ -16,19 +17,21 @@ log = logging.getLogger(__name__)
 
 MAX_BODY_BYTES: Final = 1 << 20
 """Maximum size of a request body, in bytes. The largest are SDP offers, and messages to a room."""
+SERVER: Final = "palaver"
+"""Value of the Server header, in place of the versions of Python and aiohttp."""
 CLOSE_SECONDS: Final = 1.0
 """Time that pending requests may take when the node closes, in seconds."""
 
 
 class DoorServer:
-    """Server for requests whose path belongs to a door. The gateway passes them on with their sockets.
+    """HTTP server without a listening socket. The gateway hands over each connection whose request path belongs to a door.
 
-    Each connection serves one request, because the gateway limits the number of connections that have not joined a room, and
-    the time that they may take. `release` ends this supervision for a connection, once a session counts in its place.
+    A connection serves one request, because the gateway limits the number and the duration of connections that have not joined
+    a room. A WebSocket whose client has joined leaves these limits with `DoorRequest.release`.
     """
 
     def __init__(self, paths: Iterable[str], routes: Iterable[web.AbstractRouteDef]) -> None:
-        """`paths` are the first parts of all paths, such as "/whip"."""
+        """Create the server. `paths` are the first path segments of the routes, such as "/whip"."""
         self._paths = frozenset(path.encode() for path in paths)
         self._app = web.Application(client_max_size=MAX_BODY_BYTES)
         self._app.add_routes(routes)
@@ -48,7 +51,7 @@ class DoorServer:
         return b"/" + path[1:].partition(b"/")[0] in self._paths
 
     def handle_request(self, transport: asyncio.Transport, data: bytes, released: Callable[[], None]) -> None:
-        """Serve a request whose first bytes the gateway has read. `released` is called once the connection needs no deadline."""
+        """Serve a request whose first bytes the gateway has read. Call `released` once the connection is released or closed."""
         assert self._runner.server is not None, "the gateway starts after the doors"
         connection = DoorRequest(self._runner.server, released)
         transport.pause_reading()  # uvloop checks the type of the protocol when reading starts
@@ -59,7 +62,7 @@ class DoorServer:
 
 
 class DoorRequest(web.RequestHandler):
-    """Connection of the server, which reports when it ends."""
+    """HTTP connection to a door. Notifies the gateway when the connection is closed or released."""
 
     def __init__(self, server: web.Server, released: Callable[[], None]) -> None:
         super().__init__(
@@ -72,8 +75,19 @@ class DoorRequest(web.RequestHandler):
         self._released = released
 
     def release(self) -> None:
-        """End the gateway's supervision, because a session of the gateway now stands for this connection."""
+        """Exempt the connection from the gateway's handshake limits. The gateway counts its InProcessClient instead."""
         self._released()
+
+    def handle_error(
+        self, request: web.BaseRequest, status: int = 500, exc: BaseException | None = None, message: str | None = None
+    ) -> web.StreamResponse:
+        """Answer a malformed request without aiohttp's message, which quotes the request and with it a token."""
+        if not isinstance(exc, HttpProcessingError):
+            return super().handle_error(request, status, exc, message)
+        log.debug("a request to a door was not valid HTTP: %s", type(exc).__name__)
+        response = web.Response(status=status, text="the request is not valid HTTP\n", headers={"Server": SERVER})
+        response.force_close()
+        return response
 
     def connection_lost(self, exc: BaseException | None) -> None:
         super().connection_lost(exc)
@@ -81,7 +95,7 @@ class DoorRequest(web.RequestHandler):
 
 
 async def _close_after_response(request: web.Request, response: web.StreamResponse) -> None:
-    response.headers["Server"] = "palaver"
+    response.headers["Server"] = SERVER
     if response.status != HTTPStatus.SWITCHING_PROTOCOLS:
         response.force_close()
         response.headers["Connection"] = "close"  # aiohttp has prepared the headers before this call
