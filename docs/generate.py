@@ -21,7 +21,7 @@ from palaver.sharing.wire import Message
 sys.path.append(str(Path(__file__).resolve().parent.parent / "tests"))
 
 from compat.surface import PACKAGES, exported
-from harness.livekit.scenarios import FEATURES
+from harness.livekit.scenarios import BROWSER_FEATURES, FEATURES
 from harness.livekit.server_scenarios import SERVER_FEATURES
 from harness.livekit.server_sdks import SERVER_SDKS
 
@@ -79,7 +79,11 @@ def node_messages() -> str:
 def livekit_features() -> str:
     """Return a table of the features of LiveKit that tests try, with the SDKs."""
     lines = ["| feature | SDKs |", "|---|---|"]
-    for features, sdks in ((FEATURES, CLIENT_SDKS), (SERVER_FEATURES, SERVER_SDKS)):
+    for features, sdks in (
+        (FEATURES, CLIENT_SDKS),
+        (BROWSER_FEATURES, CLIENT_SDKS[:1]),
+        (SERVER_FEATURES, SERVER_SDKS),
+    ):
         lines += [f"| {feature} | {', '.join(f'`{sdk}`' for sdk in sdks)} |" for feature in features]
     return "\n".join(lines)
 

@@ -8,17 +8,22 @@ import pytest
 from playwright.async_api import Browser
 
 from harness.livekit.client import javascript_client
-from harness.livekit.scenarios import FEATURES, survive_the_loss_of_a_node
+from harness.livekit.scenarios import BROWSER_FEATURES, FEATURES, survive_the_loss_of_a_node
 from harness.node import running_node
 
+SCENARIOS = FEATURES | BROWSER_FEATURES
 
-@pytest.mark.parametrize("feature", FEATURES)
-@pytest.mark.parametrize("has_two_connections", [False, True], ids=["one connection", "two connections"])
+# With two peer connections, the SDK behaves like those for phones.
+pytestmark = pytest.mark.parametrize("has_two_connections", [False, True], ids=["one connection", "two connections"])
+
+
+@pytest.mark.parametrize("feature", SCENARIOS)
 async def test_a_page_made_for_livekit_works(browser: Browser, feature: str, has_two_connections: bool) -> None:
-    """With two peer connections, the SDK behaves as those for phones."""
     async with running_node(doors={"livekit": True}) as node:
-        await FEATURES[feature](node, lambda: javascript_client(browser, has_two_connections))
+        await SCENARIOS[feature](node, lambda: javascript_client(browser, has_two_connections))
 
 
-async def test_a_call_continues_when_a_node_is_killed(browser: Browser, tmp_path: Path) -> None:
-    await survive_the_loss_of_a_node(tmp_path, lambda: javascript_client(browser))
+async def test_a_call_continues_when_a_node_is_killed(
+    browser: Browser, tmp_path: Path, has_two_connections: bool
+) -> None:
+    await survive_the_loss_of_a_node(tmp_path, lambda: javascript_client(browser, has_two_connections))

@@ -3,37 +3,20 @@
 from __future__ import annotations
 
 import asyncio
-from collections.abc import AsyncIterator, Callable
-from contextlib import asynccontextmanager
+import logging
 
 import pytest
-from aiohttp import ClientSession, ClientWebSocketResponse, WSMsgType, WSServerHandshakeError
+from aiohttp import ClientSession, WSMsgType, WSServerHandshakeError
 from livekit.protocol.models import DisconnectReason
-from livekit.protocol.rtc import LeaveRequest, Ping, SignalRequest, SignalResponse, UpdateParticipantMetadata
+from livekit.protocol.rtc import LeaveRequest, Ping, SignalRequest, UpdateParticipantMetadata
 
-from harness.node import RunningNode, running_node, wait_until
+from harness.livekit.raw_client import joined, receive, send
+from harness.node import running_node, wait_until
+from harness.whip import endpoint_url
 from palaver.client import connect
-from palaver.doors.livekit import participant, signal_socket
+from palaver.doors.livekit import participant, signal_socket, subscriptions
 
 LIVEKIT = {"livekit": True}
-
-
-@asynccontextmanager
-async def joined(node: RunningNode, token: str, path: str = "/rtc") -> AsyncIterator[ClientWebSocketResponse]:
-    url = node.url.removesuffix("/v1").replace("ws:", "http:") + path
-    async with ClientSession() as http, http.ws_connect(url, params={"access_token": token}) as socket:
-        yield socket
-
-
-async def receive(
-    socket: ClientWebSocketResponse, kind: str, condition: Callable[[SignalResponse], bool] = lambda _: True
-) -> SignalResponse:
-    """Return the next message of a kind that fulfils a condition, and skip others."""
-    async with asyncio.timeout(30):
-        while True:
-            message = SignalResponse.FromString(await socket.receive_bytes())
-            if message.WhichOneof("message") == kind and condition(message):
-                return message
 
 
 async def test_a_phone_gets_an_offer_in_an_empty_room() -> None:
@@ -58,6 +41,45 @@ async def test_a_client_learns_why_its_token_is_refused() -> None:
                 with pytest.raises(WSServerHandshakeError) as refused:
                     await http.ws_connect(f"{root}/rtc", params={"access_token": token})
                 assert refused.value.status == status
+
+
+async def test_a_client_learns_that_the_node_is_full_or_draining() -> None:
+    async with running_node(doors=LIVEKIT, gateway={"max_connections": 2}) as node, ClientSession() as http:
+
+        async def validate() -> set[tuple[int, str, str]]:
+            answers = set()
+            for path in ("/rtc/validate", "/rtc/v1/validate"):
+                async with http.get(
+                    endpoint_url(node, path), params={"access_token": node.token("cid", "r")}
+                ) as answer:
+                    answers.add((answer.status, await answer.text(), answer.headers["Access-Control-Allow-Origin"]))
+            return answers
+
+        async with joined(node, node.token("ann", "r")), joined(node, node.token("ben", "r")):
+            assert await validate() == {(503, "this node is full", "*")}
+        await wait_until(lambda: not node.node.gateway.table.is_full())
+        node.node.gateway.set_draining(True)
+        assert await validate() == {(503, "this node is draining", "*")}
+
+
+async def test_each_kind_of_unknown_request_is_logged_once(
+    caplog: pytest.LogCaptureFixture, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    monkeypatch.setattr(participant, "_unknown_requests", set())
+    caplog.set_level(logging.INFO, participant.__name__)
+    of_a_newer_sdk = b"\xc2\x3e\x00"  # an empty message in field 1000
+    async with running_node(doors=LIVEKIT) as node:
+        for identity in ("ann", "ben"):
+            async with joined(node, node.token(identity, "r")) as client:
+                for _ in range(2):
+                    await send(client, simulate={"node_failure": True})
+                    await send(client, trickle={"candidateInit": "{}"})
+                    await client.send_bytes(of_a_newer_sdk)
+                await send(client, ping=1)
+                await receive(client, "pong")
+    assert [record.getMessage() for record in caplog.records if record.name == participant.__name__] == [
+        f"LiveKit clients send the request '{kind}', which has no effect here" for kind in ("simulate", "unknown")
+    ]
 
 
 async def test_a_locked_room_and_a_lost_seat_are_reasons_to_leave() -> None:
@@ -88,7 +110,7 @@ async def test_requests_without_effect_are_ignored_and_refused_ones_are_answered
 
 
 async def test_tracks_beyond_the_limit_of_one_request_are_received_too(monkeypatch: pytest.MonkeyPatch) -> None:
-    monkeypatch.setattr(participant, "MAX_CONSUMERS_PER_REQUEST", 2)
+    monkeypatch.setattr(subscriptions, "MAX_CONSUMERS_PER_REQUEST", 2)
     async with running_node(doors=LIVEKIT) as node, connect(node.url, node.token("bob", "r")) as bob:
         await bob.join("r")
         for _ in range(5):

@@ -2,6 +2,8 @@
 
 from __future__ import annotations
 
+import base64
+import hmac
 from pathlib import Path
 from urllib.parse import urljoin
 
@@ -57,6 +59,24 @@ async def test_every_simulcast_layer_of_obs_is_accepted() -> None:
         assert video.attributes["rid"] == ["0 recv", "1 recv", "2 recv"]
         assert video.attributes["simulcast"] == ["recv 0;1;2"]
         assert [producer.source for producer in people(node)[0].producers.values()] == ["microphone", "camera"]
+
+
+async def test_the_link_header_lists_stun_and_turn_servers() -> None:
+    secret = "a secret that the TURN server knows, too"
+    servers = {"ice_servers": ("stun:127.0.0.1:3478",), "turn_servers": ("turn:127.0.0.1:3478?transport=tcp",)}
+    async with running_node(doors=WHIP_ENABLED, media={**servers, "turn_secret": secret}) as node:
+        for path, body in (("/whip/studio", ENCODER), ("/whep/studio", PLAYER)):
+            begun = await ask(endpoint_url(node, path), body=body, token=node.token("anna"))
+            stun, turn = begun.headers["Link"].split(", ")
+            assert stun == '<stun:127.0.0.1:3478>; rel="ice-server"'
+            url, *parameters = turn.split("; ")
+            assert url == "<turn:127.0.0.1:3478?transport=tcp>"
+            link = {name: value.strip('"') for name, _, value in (parameter.partition("=") for parameter in parameters)}
+            assert (link["rel"], link["credential-type"]) == ("ice-server", "password")
+            assert base64.b64decode(link["credential"]) == hmac.digest(
+                secret.encode(), link["username"].encode(), "sha1"
+            )
+            assert "link" in begun.headers["Access-Control-Expose-Headers"]
 
 
 async def test_candidates_are_accepted_and_new_credentials_restart_ice() -> None:

@@ -54,6 +54,10 @@ class LiveKitClient:
                 lambda state, key=key: state["received"].get(key, 0) > before.get(key, 0) + 2, f"received {key}"
             )
 
+    async def sees_height(self, identity: str, height: int) -> None:
+        """Wait until the video of another participant has this height, in pixels."""
+        await self.until(lambda state: state["heights"].get(identity) == height, f"sees {identity} with {height} lines")
+
 
 Sdk = Callable[[], AbstractAsyncContextManager[LiveKitClient]]
 """Function that starts a participant with one of the SDKs, who has not joined yet."""

@@ -1,9 +1,10 @@
-// Participant with livekit-client. It has the commands of python_sdk.py.
+// Participant with livekit-client. It has the commands of python_sdk.py, and `display` for the CSS of a video element.
 globalThis.participant = (() => {
-  const { Room, RoomEvent, Track, DisconnectReason } = LivekitClient;
+  const { Room, RoomEvent, Track, DisconnectReason, VideoQuality } = LivekitClient;
   const room = new Room({ singlePeerConnection: true });
   const messages = [];
   const received = {};
+  const heights = {};
   const log = [];
   const names = { camera: "camera", microphone: "microphone", screen_share: "screen", screen_share_audio: "screenAudio" };
   const hex = async (bytes) =>
@@ -13,9 +14,11 @@ globalThis.participant = (() => {
     const element = track.attach();
     document.body.append(element);
     const key = `${identity} ${track.kind}`;
-    const count = () => {
+    const count = (_, frame) => {
       received[key] = (received[key] ?? 0) + 1;
-      if (track.kind === "video") element.requestVideoFrameCallback(count);
+      if (track.kind !== "video") return;
+      heights[identity] = frame.height;
+      element.requestVideoFrameCallback(count);
     };
     if (track.kind === "video") element.requestVideoFrameCallback(count);
     else element.addEventListener("timeupdate", count);
@@ -34,8 +37,8 @@ globalThis.participant = (() => {
   });
 
   // Chromium's synthetic camera sometimes delivers nothing after two pages have restarted it at once.
-  const film = () => {
-    const canvas = Object.assign(document.createElement("canvas"), { width: 320, height: 180 });
+  const film = (height) => {
+    const canvas = Object.assign(document.createElement("canvas"), { width: (height * 16) / 9, height });
     const context = canvas.getContext("2d");
     let number = 0;
     setInterval(() => {
@@ -47,28 +50,45 @@ globalThis.participant = (() => {
 
   const me = room.localParticipant;
   const publication = (source) => me.getTrackPublication(Object.keys(names).find((name) => names[name] === source));
+  const camera = (identity) => room.remoteParticipants.get(identity).getTrackPublication(Track.Source.Camera);
   const commands = {
     async join(url, token, options) {
       room.options.singlePeerConnection = options.singlePeerConnection ?? true;
+      room.options.adaptiveStream = options.adaptiveStream ?? false;
+      room.options.dynacast = options.dynacast ?? false;
       me.registerRpcMethod("greet", async ({ callerIdentity, payload }) => `${callerIdentity} says ${payload}`);
       await room.connect(url, token, { autoSubscribe: options.autoSubscribe ?? true });
     },
     state() {
       const everybody = [me, ...room.remoteParticipants.values()];
-      const participants = everybody.map(({ identity, name, metadata, attributes, trackPublications }) => [identity, {
-        name, metadata: metadata ?? "", attributes,
+      const participants = everybody.map(({ identity, sid, name, metadata, attributes, trackPublications }) => [identity, {
+        sid, name, metadata: metadata ?? "", attributes,
         tracks: Object.fromEntries([...trackPublications.values()].map((track) => [names[track.source], !track.isMuted])),
       }]);
-      return { participants: Object.fromEntries(participants), received, messages, log };
+      const speakers = room.activeSpeakers.map(({ identity }) => identity);
+      return { participants: Object.fromEntries(participants), received, heights, speakers, messages, log };
     },
     async publish() {
-      await me.publishTrack(film(), { source: Track.Source.Camera, name: "picture" });
+      await me.publishTrack(film(180), { source: Track.Source.Camera, name: "picture" });
       await me.setMicrophoneEnabled(true);
+    },
+    speak() {
+      // The beeps of Chromium's synthetic microphone are too short to count as speech.
+      const context = new AudioContext();
+      const [tone, output] = [context.createOscillator(), context.createMediaStreamDestination()];
+      tone.connect(output);
+      tone.start();
+      return me.publishTrack(output.stream.getAudioTracks()[0], { source: Track.Source.Microphone });
+    },
+    simulcast: () => me.publishTrack(film(540), { source: Track.Source.Camera, degradationPreference: "maintain-resolution" }),
+    quality: (identity, name) => camera(identity).setVideoQuality(VideoQuality[name]),
+    display(identity, style) {
+      camera(identity).track.attachedElements[0].style = style;
     },
     unpublish: (source) => me.unpublishTrack(publication(source).track),
     mute: (source, isMuted) => publication(source)[isMuted ? "mute" : "unmute"](),
     restrict: (identities) =>
-      me.setTrackSubscriptionPermissions(false, identities.map((participantIdentity) => ({ participantIdentity, allowAll: true }))),
+      me.setTrackSubscriptionPermissions(!identities, identities?.map((participantIdentity) => ({ participantIdentity, allowAll: true }))),
     async describe(name, metadata, attributes) {
       await me.setName(name);
       await me.setMetadata(metadata);

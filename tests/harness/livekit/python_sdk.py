@@ -32,12 +32,16 @@ class Participant:
         self.messages: list[list[Any]] = []
         self.received: dict[str, int] = {}
         """Frames by identity and kind of media."""
+        self.heights: dict[str, int] = {}
+        """Height of the last video frame by identity, in pixels."""
+        self.speakers: list[str] = []
         self.log: list[str] = []
         """Names of connection events, in order."""
         self._tasks: set[asyncio.Task[None]] = set()
         self._published: dict[str, rtc.LocalTrackPublication] = {}
         self.room.on("track_subscribed", lambda track, _, who: self._start(self._count(track, who.identity)))
         self.room.on("data_received", self._note_data)
+        self.room.on("active_speakers_changed", self._note_speakers)
         for event in ("reconnecting", "reconnected"):
             self.room.on(event, lambda event=event: self.log.append(event))
         self.room.on("disconnected", self._note_end)
@@ -47,8 +51,11 @@ class Participant:
     # --- commands ---
 
     async def join(self, url: str, token: str, options: dict[str, Any]) -> None:
-        single = options.get("singlePeerConnection", True)
-        settings = rtc.RoomOptions(single_peer_connection=single, auto_subscribe=options.get("autoSubscribe", True))
+        settings = rtc.RoomOptions(
+            single_peer_connection=options.get("singlePeerConnection", True),
+            auto_subscribe=options.get("autoSubscribe", True),
+            dynacast=options.get("dynacast", False),
+        )
         await self.room.connect(url, token, settings)
         self.room.local_participant.register_rpc_method("greet", self._greet)
 
@@ -57,6 +64,7 @@ class Participant:
         return {
             "participants": {
                 who.identity: {
+                    "sid": who.sid,
                     "name": who.name,
                     "metadata": who.metadata,
                     "attributes": who.attributes,
@@ -65,20 +73,45 @@ class Participant:
                 for who in everybody.values()
             },
             "received": self.received,
+            "heights": self.heights,
+            "speakers": self.speakers,
             "messages": self.messages,
             "log": self.log,
         }
 
     async def publish(self) -> None:
-        video, audio = rtc.VideoSource(320, 180), rtc.AudioSource(RATE, 1)
+        video = rtc.VideoSource(320, 180)
+        self._start(self._film(video, 320, 180))
         camera = rtc.LocalVideoTrack.create_video_track("picture", video)
-        microphone = rtc.LocalAudioTrack.create_audio_track("sound", audio)
-        self._start(self._film(video))
+        options = rtc.TrackPublishOptions(source=rtc.TrackSource.SOURCE_CAMERA)
+        self._published["camera"] = await self.room.local_participant.publish_track(camera, options)
+        await self.speak()
+
+    async def speak(self) -> None:
+        """Publish a microphone with a steady tone."""
+        audio = rtc.AudioSource(RATE, 1)
         self._start(self._speak(audio))
-        for track, source in ((camera, "camera"), (microphone, "microphone")):
-            number = next(number for number, name in SOURCES.items() if name == source)
-            options = rtc.TrackPublishOptions(source=number)
-            self._published[source] = await self.room.local_participant.publish_track(track, options)
+        microphone = rtc.LocalAudioTrack.create_audio_track("sound", audio)
+        options = rtc.TrackPublishOptions(source=rtc.TrackSource.SOURCE_MICROPHONE)
+        self._published["microphone"] = await self.room.local_participant.publish_track(microphone, options)
+
+    async def simulcast(self) -> None:
+        """Publish a camera with three simulcast layers, of 180, 360 and 540 lines."""
+        video = rtc.VideoSource(960, 540)
+        self._start(self._film(video, 960, 540))
+        options = rtc.TrackPublishOptions(
+            source=rtc.TrackSource.SOURCE_CAMERA,
+            simulcast=True,
+            degradation_preference=rtc.DegradationPreference.MAINTAIN_RESOLUTION,
+        )
+        await self.room.local_participant.publish_track(
+            rtc.LocalVideoTrack.create_video_track("camera", video), options
+        )
+
+    async def quality(self, identity: str, name: str) -> None:
+        """Request the LOW, MEDIUM or HIGH layer of a participant's only track."""
+        (camera,) = self.room.remote_participants[identity].track_publications.values()
+        camera.set_video_quality(rtc.VideoQuality.Value(f"VIDEO_QUALITY_{name}"))
 
     async def unpublish(self, source: str) -> None:
         await self.room.local_participant.unpublish_track(self._published.pop(source).sid)
@@ -88,13 +121,14 @@ class Participant:
         assert isinstance(track, rtc.LocalAudioTrack | rtc.LocalVideoTrack)
         track.mute() if is_muted else track.unmute()
 
-    async def restrict(self, identities: list[str]) -> None:
-        """Let only these participants receive the tracks."""
+    async def restrict(self, identities: list[str] | None) -> None:
+        """Let only these participants receive the tracks. None lifts the restriction."""
         permissions = [
-            rtc.ParticipantTrackPermission(participant_identity=identity, allow_all=True) for identity in identities
+            rtc.ParticipantTrackPermission(participant_identity=identity, allow_all=True)
+            for identity in identities or ()
         ]
         self.room.local_participant.set_track_subscription_permissions(
-            allow_all_participants=False, participant_permissions=permissions
+            allow_all_participants=identities is None, participant_permissions=permissions
         )
 
     async def describe(self, name: str, metadata: str, attributes: dict[str, str]) -> None:
@@ -135,6 +169,9 @@ class Participant:
         identity = packet.participant.identity if packet.participant else ""
         self.messages.append([identity, packet.topic, packet.data.decode()])
 
+    def _note_speakers(self, speakers: list[rtc.Participant]) -> None:
+        self.speakers = [speaker.identity for speaker in speakers]
+
     def _note_end(self, reason: int) -> None:
         self.log.append(f"disconnected {rtc.DisconnectReason.Name(reason)}")
 
@@ -155,11 +192,11 @@ class Participant:
 
     # --- media ---
 
-    async def _film(self, source: rtc.VideoSource) -> None:
+    async def _film(self, source: rtc.VideoSource, width: int, height: int) -> None:
         number = 0
         while True:
-            picture = np.full((180, 320, 4), number % 256, np.uint8)
-            source.capture_frame(rtc.VideoFrame(320, 180, rtc.VideoBufferType.RGBA, picture.tobytes()))
+            picture = np.full((height, width, 4), number % 256, np.uint8)
+            source.capture_frame(rtc.VideoFrame(width, height, rtc.VideoBufferType.RGBA, picture.tobytes()))
             number += 10
             await asyncio.sleep(0.1)
 
@@ -172,8 +209,10 @@ class Participant:
         is_video = track.kind == rtc.TrackKind.KIND_VIDEO
         frames = rtc.VideoStream(track) if is_video else rtc.AudioStream(track)
         key = f"{identity} {'video' if is_video else 'audio'}"
-        async for _ in frames:
+        async for event in frames:
             self.received[key] = self.received.get(key, 0) + 1
+            if is_video:
+                self.heights[identity] = event.frame.height
 
     def _start(self, work: Any) -> None:
         task = asyncio.ensure_future(work)

@@ -1,6 +1,6 @@
 """Features that applications with LiveKit's SDKs use, each as a scenario that every SDK runs against a node.
 
-`FEATURES` has a name for each scenario. The table in docs/livekit.md is made from these names and from `SDKS`.
+`FEATURES` and `BROWSER_FEATURES` name the scenarios. The table in docs/coming-from-livekit.md is generated from these names.
 """
 
 from __future__ import annotations
@@ -15,12 +15,11 @@ from typing import Any
 from playwright.async_api import Error
 
 from harness.browser import DEADLINE
-from harness.cluster import process_cluster
+from harness.cluster import process_cluster, wait_until_clients_know_all_nodes
 from harness.livekit.balancer import balancer
 from harness.livekit.client import LiveKitClient, Sdk
 from harness.media import LOOPBACK, Sink, eventually
-from harness.node import RunningNode
-from harness.process import poll_until
+from harness.node import RunningNode, wait_until
 from harness.settings import KEY_ID, SECRET
 from harness.video_measurements import NATIVE
 from palaver.client import Client, connect
@@ -119,8 +118,8 @@ async def obey_a_moderator(node: RunningNode, sdk: Sdk) -> None:
 
 
 async def restrict_who_receives_tracks(node: RunningNode, sdk: Sdk) -> None:
-    async with sdk() as lena, ours(node, "otto") as otto, ours(node, "nora") as nora:
-        await join(lena, node, "lena")
+    async with sdk() as lena, ours(node, "otto") as otto, ours(node, "nora") as nora, balancer(node.url) as proxy:
+        await join(lena, node, "lena", url=proxy.url)
         await lena.run("publish")
         await eventually(lambda: len(otto.room.producers) == len(nora.room.producers) == 2, "both see tracks")
         await lena.run("restrict", ["otto"])
@@ -128,6 +127,60 @@ async def restrict_who_receives_tracks(node: RunningNode, sdk: Sdk) -> None:
         await eventually(lambda: len(otto.room.producers) == 2, "Otto still does")
         for producer in list(otto.room.producers.values()):
             await Sink((await otto.subscribe(producer.id)).track).wait_for_frames()
+
+        proxy.gate.clear()
+        proxy.cut()
+        await lena.until(lambda state: state["log"] == ["reconnecting"], "notices the lost connection")
+        await lena.run("restrict", None)
+        proxy.gate.set()
+        await eventually(lambda: len(nora.room.producers) == 2, "the resumed session lifts the restriction")
+
+
+async def select_a_simulcast_layer(node: RunningNode, sdk: Sdk) -> None:
+    """With dynacast, the publisher stops the layers that nobody receives, and must start one of them again."""
+    async with sdk() as lena, sdk() as mike:
+        await join(lena, node, "lena")
+        await join(mike, node, "mike", dynacast=True)
+        await mike.run("simulcast")
+        await lena.sees_height("mike", 540)
+        for quality, height in (("LOW", 180), ("MEDIUM", 360)):
+            await lena.run("quality", "mike", quality)
+            await lena.sees_height("mike", height)
+
+
+async def adapt_to_the_video_element(node: RunningNode, sdk: Sdk) -> None:
+    async with sdk() as lena, sdk() as mike:
+        await join(lena, node, "lena", adaptiveStream=True)
+        await join(mike, node, "mike", dynacast=True)
+        await mike.run("simulcast")
+        await lena.receives("mike", "video")
+        large, small = "width: 640px; height: 360px", "width: 160px; height: 90px"
+        for style, height in ((large, 360), (small, 180)):
+            await lena.run("display", "mike", style)
+            await lena.sees_height("mike", height)
+
+        room = node.node.plane.sessions.rooms[ROOM]
+        (consumer,) = room.participants[room.peer_of["lena"]].consumers.values()
+        await lena.run("display", "mike", "display: none")
+        await wait_until(lambda: consumer.paused)
+        await lena.run("display", "mike", large)
+        await lena.sees_height("mike", 360)
+        await lena.run("quality", "mike", "LOW")  # the SDK compares the size of this layer with that of the element
+        await lena.sees_height("mike", 180)
+
+
+async def see_active_speakers(node: RunningNode, sdk: Sdk) -> None:
+    async with sdk() as lena, ours(node, "otto") as otto:
+        announced: list[str] = []
+        otto.on("activeSpeakers", lambda event: announced.extend(event["peers"]))
+        await join(lena, node, "lena")
+        microphone = await otto.publish(TestTone(), source="microphone")
+        await lena.until(lambda state: state["speakers"] == ["otto"], "sees that Otto speaks")
+        await otto.call("pauseProducer", id=microphone.id)
+        await lena.until(lambda state: not state["speakers"], "sees that Otto is silent")
+        await lena.run("speak")
+        (peer,) = otto.room.peers
+        await eventually(lambda: peer in announced, "Otto sees that Lena speaks")
 
 
 async def receive_a_changing_set_of_tracks(node: RunningNode, sdk: Sdk) -> None:
@@ -203,19 +256,42 @@ async def resume_after_a_lost_connection(node: RunningNode, sdk: Sdk) -> None:
 
 
 async def survive_the_loss_of_a_node(directory: Path, sdk: Sdk) -> None:
-    """Two participants behind a load balancer, on two nodes. Each node is lost once."""
-    with process_cluster(directory, "ab", *NATIVE, "--set", "doors.livekit=true") as cluster:
-        async with sdk() as lena, sdk() as mike, balancer(*(node.running.url for node in cluster.alive)) as proxy:
+    """Two participants behind a load balancer, on two nodes. Each node is killed once.
+
+    The first node owns the room but has no media engine, so both participants keep their seats. The second node forwards the
+    media, so they join again.
+    """
+    with process_cluster(directory, "", "--set", "doors.livekit=true") as cluster:
+        owner = cluster.start("a")
+        owner.post(f"/v1/rooms/{ROOM}/open", {"waitS": 300})
+        media_node = cluster.start("b", *NATIVE)
+        await wait_until_clients_know_all_nodes(cluster)
+        async with sdk() as lena, sdk() as mike, balancer(owner.running.url, media_node.running.url) as proxy:
             for identity, client in (("lena", lena), ("mike", mike)):
                 token = mint(KEY_ID, SECRET, identity=identity, room=ROOM, now=time.time())
                 await client.join(proxy.url, token)
                 await client.run("publish")
             await _talk(lena, mike)
-            for name in "ab":
-                cluster.nodes[name].process.kill()
-                await _talk(lena, mike)
-                proxy.add(cluster.start(name).running.url)
-                await asyncio.to_thread(poll_until, cluster.is_settled)
+            assert cluster.owners(ROOM) == [owner]
+            seats = await _sids(lena)
+
+            owner.running.kill()
+            await lena.until(lambda state: state["log"][-1:] == ["reconnected"], "has resumed")
+            await _talk(lena, mike)
+            assert await _sids(lena) == await _sids(mike) == seats, "a participant has joined again"
+
+            # In a thread, because this event loop runs the balancer.
+            restarted = await asyncio.to_thread(cluster.start, "a", *NATIVE)
+            proxy.add(restarted.running.url)
+            await wait_until_clients_know_all_nodes(cluster)
+            media_node.running.kill()
+            await _talk(lena, mike)
+
+
+async def _sids(client: LiveKitClient) -> dict[str, str]:
+    """Return the sid of each participant that a client knows, by identity."""
+    participants = (await client.run("state"))["participants"]
+    return {identity: participant["sid"] for identity, participant in participants.items()}
 
 
 async def _talk(lena: LiveKitClient, mike: LiveKitClient) -> None:
@@ -243,8 +319,14 @@ FEATURES: dict[str, Callable[[RunningNode, Sdk], Awaitable[None]]] = {
     "metadata and attributes": change_name_metadata_and_attributes,
     "mute and removal by a moderator": obey_a_moderator,
     "permission to receive tracks": restrict_who_receives_tracks,
+    "simulcast, `setVideoQuality` and dynacast": select_a_simulcast_layer,
+    "active speakers": see_active_speakers,
     "tracks that come and go": receive_a_changing_set_of_tracks,
     "messages": exchange_messages_with_other_clients,
     "data, RPC, text streams and files": exchange_data_packets,
     "resume after a lost connection": resume_after_a_lost_connection,
 }
+BROWSER_FEATURES: dict[str, Callable[[RunningNode, Sdk], Awaitable[None]]] = {
+    "adaptive stream": adapt_to_the_video_element,
+}
+"""Features that only livekit-client has."""

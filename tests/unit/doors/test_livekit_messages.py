@@ -6,7 +6,7 @@ import base64
 import gzip
 
 import pytest
-from livekit.protocol.models import ParticipantInfo, TrackSource
+from livekit.protocol.models import ParticipantInfo, TrackSource, VideoQuality
 from livekit.protocol.rtc import JoinRequest, SignalResponse, WrappedJoinRequest
 
 from palaver.doors.livekit.ids import producer_of, track_sid
@@ -18,11 +18,13 @@ from palaver.doors.livekit.media_sections import (
     name_tracks,
     sent_tracks,
     shown_tracks,
+    sort_layers,
 )
 from palaver.doors.livekit.room_view import RoomView
 from palaver.protocol import events
 from palaver.protocol.methods.producer import ProducerInfo
 from palaver.protocol.methods.session import JoinResult, PeerInfo, RoomHead, SessionInfo, You
+from palaver.protocol.types import Resolution
 
 
 def wrapped(data: bytes) -> dict[str, str]:
@@ -58,6 +60,14 @@ def test_tracks_of_an_offer_are_those_that_the_client_sends() -> None:
         )
     )
     assert sent_tracks(offer) == {"1": SentTrack("video", "camera-1"), "3": SentTrack("appli", "")}
+
+
+@pytest.mark.parametrize(
+    ("offered", "forwarded"), [("f;h;q", "q;h;f"), ("~h;q", "q;~h"), ("q;h;f", "q;h;f"), ("h;q1", "h;q1")]
+)
+def test_simulcast_layers_with_livekits_rids_are_sorted_by_size(offered: str, forwarded: str) -> None:
+    before, after = (section("video", "0", "sendonly", f"a=simulcast:send {rids}") for rids in (offered, forwarded))
+    assert sort_layers(before) == after
 
 
 def test_an_answer_names_tracks_and_deactivates_free_sections() -> None:
@@ -131,6 +141,24 @@ def test_each_event_becomes_an_update_with_a_higher_version(view: RoomView) -> N
         versions.append(participant.version)
     assert participant.state == ParticipantInfo.DISCONNECTED
     assert versions == sorted(set(versions))
+
+
+@pytest.mark.parametrize(
+    ("heights", "layers"),
+    [
+        ((), {}),
+        ((90,), {"HIGH": 90}),
+        ((90, 180), {"LOW": 90, "MEDIUM": 180}),
+        ((9, 18, 36, 72), {"LOW": 9, "MEDIUM": 18, "HIGH": 72}),
+    ],
+)
+def test_subscribers_learn_size_and_layers_of_a_video(
+    view: RoomView, heights: tuple[int, ...], layers: dict[str, int]
+) -> None:
+    sizes = [Resolution(2 * height, height) for height in heights]
+    track = updated([*view.apply(events.ProducerAdded("cam", "p1", "video", "camera", False, sizes=sizes))]).tracks[1]
+    assert {VideoQuality.Name(layer.quality): layer.height for layer in track.layers} == layers
+    assert (track.height, track.simulcast) == (max(heights, default=0), len(heights) > 1)
 
 
 def test_participants_who_stop_speaking_are_reported(view: RoomView) -> None:

@@ -18,19 +18,26 @@ _MID: Final = re.compile(r"^a=mid:(\S+)", re.MULTILINE)
 _SENDS: Final = re.compile(r"^a=(?:sendonly|sendrecv)\b", re.MULTILINE)
 _MSID: Final = re.compile(r"^a=msid:(\S+) +(\S+)", re.MULTILINE)
 _STREAM_LINES: Final = re.compile(r"^a=(?:msid:|ssrc:\d+ msid:).*\n", re.MULTILINE)
+_SIMULCAST: Final = re.compile(r"^(a=simulcast:send )(~?[qhf](?:;~?[qhf])*)(?=\s)", re.MULTILINE)
+_RIDS: Final = "qhf"
+"""LiveKit's rids of simulcast layers, the smallest first: quarter, half and full."""
 
 
 class SentTrack(NamedTuple):
+    """Track that a client sends, as its offer describes it."""
+
     kind: str
     id: str
-    """Id that the client has given to the track, and also sends in its request to publish the track."""
+    """Client's own id of the track, which is `cid` in its `add_track` request."""
 
 
 class ShownTrack(NamedTuple):
+    """Track that a client receives, as the node's SDP names it."""
+
     peer: str
     producer: str
     sync_group: str = ""
-    """Name that the tracks of a participant share if browsers are to play them in sync. Empty: none."""
+    """Name shared by the tracks of a participant that browsers must play in sync, or an empty string."""
 
     @property
     def sid(self) -> str:
@@ -38,7 +45,7 @@ class ShownTrack(NamedTuple):
 
     @property
     def stream(self) -> str:
-        """Id of the MediaStream. The id of the track takes the place of a missing sync group."""
+        """Id of the MediaStream: the participant's sid, followed by the sync group or else the track's sid."""
         return f"{participant_sid(self.peer)}|{self.sync_group or self.sid}"
 
 
@@ -53,6 +60,18 @@ def receiving_sections(offer: str) -> Counter[str]:
     """Return the number of sections on which the client wants to receive, by kind of media."""
     sections = _SECTIONS.split(offer)[1:]
     return Counter(section[2:7] for section in sections if "\na=recvonly" in section)
+
+
+def sort_layers(offer: str) -> str:
+    """Return an offer with the smallest simulcast layer first, as the media node expects.
+
+    LiveKit's Python SDK lists the largest layer first.
+    """
+
+    def sort(line: re.Match[str]) -> str:
+        return line[1] + ";".join(sorted(line[2].split(";"), key=lambda rid: _RIDS.index(rid[-1])))
+
+    return _SIMULCAST.sub(sort, offer)
 
 
 def sent_tracks(offer: str) -> dict[str, SentTrack]:
@@ -108,26 +127,25 @@ def name_tracks(sdp: str, tracks: Mapping[str, ShownTrack]) -> str:
 
 
 class ReceivingSections:
-    """Assignment of the producers that a client receives to its media sections, and what the client knows about it.
+    """Assignment of received producers to a client's media sections. Detects when the client's SDP is out of date.
 
-    Call `assign` and `release` for each change, `answer` for each offer of the client, and `needed` after each of these calls.
+    Call `assign` and `release` when a consumer is created or closed, `answer` for each negotiation, and `needed` afterwards.
     """
 
     def __init__(self) -> None:
         self.assigned: dict[str, str | None] = {}
         """Mid by producer, for all producers that the client receives. None: the client must offer another section first."""
         self._shown: dict[str, str] = {}
-        """Producer by mid, as the client knows it."""
+        """Producer by mid in the last SDP that the client was sent."""
         self._may_request = False
-        """Whether the client has got an answer since the last request for an offer."""
+        """Whether a negotiation has followed the last request for an offer. Only one request may be pending."""
         self._offered = Counter[str]()
         """Number of sections in the client's last offer, by kind."""
         self._requested = Counter[str]()
-        """Number of requested sections that no offer has contained yet, by kind. The client may have offered before it got the
-        request."""
+        """Number of requested sections that no offer has contained yet, by kind. An offer can cross a request in transit."""
 
     def restore(self, shown: Mapping[str, str]) -> None:
-        """Continue with a client that has got its last answer from another connection."""
+        """Set the producers by mid that a resuming client knows from its previous connection."""
         self._shown = {**shown}
 
     def assign(self, producer: str, mid: str | None) -> None:
@@ -137,10 +155,10 @@ class ReceivingSections:
         self.assigned.pop(producer, None)
 
     def answer(self, assigned: Mapping[str, str], offered: Counter[str] | None = None) -> dict[str, str]:
-        """Return the producer by mid that the answer to an offer has to name.
+        """Record a negotiation, and return the producers by mid that the node's SDP must name.
 
-        `assigned` is from the media node's answer, and `offered` is the result of `receiving_sections` for the offer. Without
-        `offered`, the node offers, and adds all missing sections itself.
+        `assigned` has the mids by producer that the media node has chosen. `offered` is the result of `receiving_sections` for
+        the client's offer, or None if the node makes the offer and adds all missing sections itself.
 
         Browsers report a new track only for a section that was inactive before. A section whose producer has changed is
         therefore inactive in one answer.
@@ -158,7 +176,7 @@ class ReceivingSections:
         return self._shown
 
     def needed(self, kind_of: Callable[[str], str]) -> NeededSections | None:
-        """Return what the client must add to another offer, or None if no offer is needed or one is on its way."""
+        """Return the sections that the next offer must add, or None if no offer is needed or one is already requested."""
         if not self._may_request:
             return None
         waiting = Counter(kind_of(producer) for producer, mid in self.assigned.items() if mid is None)

@@ -1,4 +1,4 @@
-"""LiveKit client in a room: its requests become those of our protocol, and events become LiveKit's messages."""
+"""LiveKit client in a room. Translates the client's requests to the signaling protocol, and events to LiveKit's messages."""
 
 from __future__ import annotations
 
@@ -11,9 +11,9 @@ from collections.abc import Awaitable, Callable, Mapping
 from http import HTTPStatus
 from typing import Any, Final, NamedTuple
 
-import msgspec
+from google.protobuf.message import DecodeError
 from livekit.protocol import rtc
-from livekit.protocol.models import Codec, DisconnectReason, ParticipantInfo, ServerInfo, TrackInfo
+from livekit.protocol.models import Codec, DisconnectReason, ParticipantInfo, ServerInfo, VideoLayer
 from livekit.protocol.rtc import LeaveRequest, RequestResponse, SignalResponse
 
 from palaver.doors.client import InProcessClient, RequestRefused
@@ -27,26 +27,19 @@ from palaver.doors.livekit.media_sections import (
     receiving_sections,
     sent_tracks,
     shown_tracks,
+    sort_layers,
 )
 from palaver.doors.livekit.room_view import MIME_TYPES, RoomView, Track, mute_request
-from palaver.doors.livekit.seat import GENERATION_STEP, VERSION_STEP, Seat, add_seat
+from palaver.doors.livekit.seat import GENERATION_STEP, MAX_ANNOUNCED, VERSION_STEP, Seat, add_seat, fit_into_token
 from palaver.doors.livekit.signal_socket import PING_SECONDS, SILENT_SECONDS, SignalSocket
 from palaver.doors.livekit.subscriber_connection import SUBSCRIBER, SubscriberConnection
+from palaver.doors.livekit.subscriptions import Subscriptions
 from palaver.doors.livekit.track_sources import FROM_LIVEKIT
 from palaver.doors.requests import HTTP_STATUS, claims_of
 from palaver.gateway import ClientGateway
 from palaver.protocol import events
 from palaver.protocol.close_codes import CloseCode
 from palaver.protocol.methods.agent import ReportAgent
-from palaver.protocol.methods.consumer import (
-    MAX_CONSUMERS_PER_REQUEST,
-    ByIds,
-    ConsumerItem,
-    CreateConsumer,
-    CreateConsumersResult,
-    PreferredLayers,
-    PreferredLayersResult,
-)
 from palaver.protocol.methods.conversation import UpdatePeer, UpdatePeerResult
 from palaver.protocol.methods.producer import (
     ById,
@@ -58,21 +51,21 @@ from palaver.protocol.methods.producer import (
 )
 from palaver.protocol.methods.session import Empty, Join, JoinResult, Resume
 from palaver.protocol.methods.transport import SdpOffer, SdpOfferResult
-from palaver.protocol.types import LIVEKIT_METADATA, Encoding, Kind, Resolution, Source
+from palaver.protocol.types import LIVEKIT_METADATA, Encoding, Kind, Resolution, Source, layer_sizes
 
 log = logging.getLogger(__name__)
 
 TRANSPORT: Final = "livekit"
-"""Id of the transport that publishes, and also receives for clients with one peer connection."""
+"""Id of the transport on which clients publish. Clients with one peer connection also receive on it."""
 SERVER_INFO: Final = ServerInfo(version="1.13.5", protocol=17, agent_protocol=1)
-"""Version of LiveKit whose behaviour this door has. With protocol 17, clients open their data channels themselves."""
+"""Version of LiveKit's server that this door imitates. With protocol 17, clients open their data channels themselves."""
 AGENT_STORE: Final = "palaver.state"
 """Attribute in which an agent stores text for the next agent of its job. Other participants do not see it."""
 LEAVE_SECONDS: Final = 0.5
 """Time between the end of a client's media connection and the request to join again, in seconds."""
 DROPPABLE: Final = (events.ActiveSpeakers, events.PeerQuality)
 IGNORED: Final = frozenset({"trickle", "update_layers"})
-"""Requests that need no action. The node has one address and finds that of the client, so candidates add nothing."""
+"""Requests that need no action. Candidates are useless because the node learns the client's address from ICE checks."""
 
 _DISCONNECT, _RESUME = LeaveRequest.DISCONNECT, LeaveRequest.RESUME
 LEAVE_REASONS: Final[Mapping[int, DisconnectReason]] = {
@@ -81,7 +74,7 @@ LEAVE_REASONS: Final[Mapping[int, DisconnectReason]] = {
     CloseCode.REPLACED: DisconnectReason.DUPLICATE_IDENTITY,
     CloseCode.ROOM_CLOSED: DisconnectReason.ROOM_DELETED,
 }
-"""Reasons by close code, for clients that must not return by themselves."""
+"""LiveKit's disconnect reason for each close code after which a client must not reconnect."""
 REFUSALS: Final = {
     "forbidden": RequestResponse.NOT_ALLOWED,
     "not_found": RequestResponse.NOT_FOUND,
@@ -89,16 +82,14 @@ REFUSALS: Final = {
     "too_large": RequestResponse.LIMIT_EXCEEDED,
     "invalid_params": RequestResponse.INVALID_REQUEST,
 }
-"""Reasons of refused requests, by the reason in our protocol."""
-MAX_ANNOUNCED: Final = 32
-"""Maximum number of tracks that a client has announced but not offered yet. The oldest ones are forgotten first."""
+"""LiveKit's reason for a refused request, by the reason in the signaling protocol."""
 
 _unknown_requests: set[str] = set()
 """Kinds of requests that have been logged as unknown."""
 
 
 class Announcement(NamedTuple):
-    """Track that a client will publish."""
+    """Track that a client has announced with `add_track`. The track is published once an offer contains it."""
 
     id: str
     """Id of the future producer."""
@@ -106,7 +97,11 @@ class Announcement(NamedTuple):
 
 
 class LiveKitParticipant:
-    """LiveKit client from its join to its end. `serve` handles its requests after `enter`."""
+    """One signaling connection of a LiveKit client. Call `enter`, and then `serve` if the client may stay.
+
+    A resume creates a new instance, possibly at another node. State that must outlast a connection is therefore restored from
+    the room, from the client's `sync_state`, or from the `Seat` in the client's token.
+    """
 
     def __init__(
         self,
@@ -117,7 +112,7 @@ class LiveKitParticipant:
         host: str,
         has_two_connections: bool,
     ) -> None:
-        """`has_two_connections`: the client receives on a second peer connection, on which the node makes the offers."""
+        """Connect to the node. With `has_two_connections`, the client receives media on a second peer connection."""
         self.client = InProcessClient(gateway, self, address=address, host=host)
         self._socket = socket
         self._sections = ReceivingSections()
@@ -133,20 +128,19 @@ class LiveKitParticipant:
         self._is_agent = False
         """Whether the client has a job of the room."""
         self._seat: Seat | None = None
-        """Seat in the client's token."""
+        """Seat in the last token that the client was sent."""
         self._generation = 0
+        """Generation of the client's last offer."""
         self._auto_subscribe = True
         self._syncs_tracks = True
-        """Whether the client finds the id of a track that shares its stream with others."""
+        """Whether tracks may share a MediaStream for lip sync. Firefox cannot tell the ids of such tracks apart."""
         self._first_producers: dict[str, str] = {}
         """First producer of each section, by mid."""
         self._announced: dict[str, Announcement] = {}
-        """Tracks that the client will publish, by the client's track id. They are published once an offer contains them."""
+        """Announced tracks that no offer has contained yet, by the client's track id."""
         self._permission: rtc.SubscriptionPermission | None = None
         """Participants who may receive the client's tracks; None for everybody."""
-        self._subscriptions: dict[str, bool] = {}
-        """Whether the client wants to receive a producer, for producers that differ from the client's default."""
-        self._subscribing: asyncio.Task[None] | None = None
+        self._subscriptions: Subscriptions | None = None
         self._handlers: dict[str, Callable[[Any], Awaitable[None]]] = {
             "offer": self._accept_offer,
             "answer": self._accept_answer,
@@ -166,10 +160,15 @@ class LiveKitParticipant:
         assert self._view is not None, "the client has joined"
         return self._view
 
-    async def enter(self, room: str, token: str, seat: Seat | None, request: rtc.JoinRequest) -> bool:
-        """Join the room or resume in it. Queue the first messages for the client, and return whether it may stay.
+    @property
+    def subscriptions(self) -> Subscriptions:
+        assert self._subscriptions is not None, "the client has joined"
+        return self._subscriptions
 
-        Raise RequestRefused with an invalid token, and if another node may know the session.
+    async def enter(self, room: str, token: str, seat: Seat | None, request: rtc.JoinRequest) -> bool:
+        """Join the room or resume a session, and queue the first messages. Return whether the client may stay.
+
+        Raise RequestRefused if the token is invalid, or if the client should try to resume at another node.
         """
         self._token = token
         claims = claims_of(token)
@@ -211,7 +210,7 @@ class LiveKitParticipant:
                 joined = await self.client.join(Join(room, token=self._token, resume=Resume(ticket, 0)))
         if joined is None:
             joined = await self.client.join(Join(room, token=self._token, attributes=attributes or None))
-        view = self._view = RoomView(joined)
+        view = self._open_view(RoomView(joined))
         response = rtc.JoinResponse(
             room=view.room,
             participant=view.participant(view.me, ParticipantInfo.JOINED),
@@ -224,10 +223,10 @@ class LiveKitParticipant:
             ice_servers=_ice_servers(joined),
         )
         self._socket.send(SignalResponse(join=response))
-        self._start_subscribing()
+        self.subscriptions.update()
 
     async def _resume(self, room: str, seat: Seat, sid: str) -> bool:
-        """Continue a session. Return False if the client must join again, because it cannot be told what it has missed."""
+        """Resume a session. Return False if the client must join again, because missed events or its media are lost."""
         point = Resume(seat.ticket, seat.last_seq, seat.epoch)
         joined = await self.client.join(Join(room, token=self._token, resume=point))
         if participant_sid(joined.you.peer) != sid or not isinstance(joined.missed, list):
@@ -237,38 +236,77 @@ class LiveKitParticipant:
         self._generation = seat.generation + GENERATION_STEP
         if self._second is not None:
             self._second.restart = "ice"
-        view = self._view = RoomView(joined, first_version=seat.version + VERSION_STEP)
+        self._open_view(RoomView(joined, first_version=seat.version + VERSION_STEP, joined_at=seat.joined_at))
+        self._restore_publishing(seat)
         response = rtc.ReconnectResponse(ice_servers=_ice_servers(joined), server_info=SERVER_INFO)
         self._socket.send(SignalResponse(reconnect=response))
-        for event in joined.missed:
-            if event["method"] == events.PeerLeft.method:
-                left = msgspec.convert(event["params"], events.PeerLeft)
-                self._socket.send(view.departure(left.peer, left.identity))
-        self._socket.send(view.update(view.participants))
-        for producer in joined.you.producers:
-            if producer.paused_by.moderator:
-                self._socket.send(mute_request(producer.id))
+        for message in self.view.catch_up(joined.missed, joined.you.producers):
+            self._socket.send(message)
         return True
 
+    def _open_view(self, view: RoomView) -> RoomView:
+        self._view = view
+        self._subscriptions = Subscriptions(
+            self.client,
+            view,
+            self._sections,
+            transport=TRANSPORT if self._second is None else SUBSCRIBER,
+            auto_subscribe=self._auto_subscribe,
+            on_updated=self._request_offer,
+        )
+        return view
+
+    def _restore_publishing(self, seat: Seat) -> None:
+        """Restore the announced tracks, and the permission for tracks that the client publishes from now on."""
+        # The last token may not have reached the client, so the allow-lists of published tracks count, too.
+        allow_lists = [track.allow for track in self.view.tracks.values() if track.allow is not None]
+        if seat.audience is not None:
+            allow_lists.append(frozenset(seat.audience))
+        if allow_lists:
+            self._permission = rtc.SubscriptionPermission(
+                track_permissions=[
+                    rtc.TrackPermission(participant_identity=identity, all_tracks=True)
+                    for identity in frozenset.intersection(*allow_lists)
+                ]
+            )
+        for id, serialized in seat.announced:
+            if id not in self.view.tracks:
+                with contextlib.suppress(DecodeError):
+                    request = rtc.AddTrackRequest.FromString(serialized)
+                    self._announced[request.cid] = Announcement(id, request)
+
     def _restart(self) -> None:
-        """Make the client join again, with new connections. Its next connection takes over the identity."""
+        """Ask the client to join again with new peer connections. The new session replaces the current one."""
         self._leave(DisconnectReason.STATE_MISMATCH, LeaveRequest.RECONNECT)
         # A client that is just resuming would ignore the message, and its data channels would not work.
         self._socket.finish()
 
     def _refresh_token(self) -> None:
-        """Send a token with the current seat, unless the client has got that one."""
+        """Send the client a token with the current seat, if the seat has changed."""
         point = self.client.resume_point
         if point is None or point.epoch is None:
             return
-        seat = Seat(point.ticket, point.last_seq, point.epoch, self.view.last_version, self._generation)
+        audience = self._allowed_for(None)
+        announced = [(id, request.SerializeToString()) for id, request in self._announced.values()]
+        seat = Seat(
+            point.ticket,
+            point.last_seq,
+            point.epoch,
+            self.view.last_version,
+            self._generation,
+            joined_at=self.view.joined_at,
+            audience=None if audience is None else fit_into_token(sorted(audience)),
+            announced=fit_into_token(announced[::-1])[::-1],
+        )
         if seat != self._seat:
             self._seat = seat
             self._socket.send(SignalResponse(refresh_token=add_seat(self._token, seat)))
             self.client.seen = point.last_seq
 
     async def serve(self, request: rtc.JoinRequest) -> None:
-        """Handle the requests of the client until it leaves, disconnects or is removed."""
+        """Handle requests until the client leaves, disconnects or is removed."""
+        if request.HasField("sync_state"):
+            await self._handle("sync_state", request.sync_state)
         for track in request.add_track_requests:
             await self._handle("add_track", track)
         if request.publisher_offer.sdp:
@@ -291,9 +329,9 @@ class LiveKitParticipant:
             self._socket.send(message, droppable=isinstance(event, DROPPABLE))
         match event:
             case events.ProducerAdded():
-                self._start_subscribing()
+                self.subscriptions.update()
             case events.ProducerClosed():
-                self._subscriptions.pop(event.id, None)
+                self.subscriptions.forget(event.id)
             case events.ConsumerClosed():
                 self._sections.release(event.producer)
                 self._request_offer()
@@ -303,12 +341,12 @@ class LiveKitParticipant:
             case events.TransportState(state="connected"):
                 self._socket.send(self._view.update([self._view.me]))
             case events.TransportState() if _is_failure(event):
-                # Clients that leave close their media connections before they say so.
+                # A leaving client closes its peer connections before it sends `leave`, and must not be asked to rejoin.
                 asyncio.get_running_loop().call_later(LEAVE_SECONDS, self._restart)
 
     def on_close(self, code: int, reason: str) -> None:
-        if self._subscribing is not None:
-            self._subscribing.cancel()
+        if self._subscriptions is not None:
+            self._subscriptions.close()
         if self._second is not None:
             self._second.close()
         if code in LEAVE_REASONS:
@@ -370,12 +408,13 @@ class LiveKitParticipant:
     # --- publishing ---
 
     async def _add_track(self, request: rtc.AddTrackRequest) -> None:
-        """Announce the id of a track. The track is published once an offer contains it."""
+        """Assign an id to a track that the client is about to offer."""
         if len(self._announced) >= MAX_ANNOUNCED:
             del self._announced[next(iter(self._announced))]
         announced = self._announced[request.cid] = Announcement(secrets.token_hex(8), request)
         track = _track_of(announced, self.view.me)
         response = rtc.TrackPublishedResponse(cid=request.cid, track=track.info)
+        self._refresh_token()  # first, so that a client that knows the id can resume with the announcement
         self._socket.send(SignalResponse(track_published=response))
 
     async def _mute(self, request: rtc.MuteTrackRequest) -> None:
@@ -395,10 +434,10 @@ class LiveKitParticipant:
     async def _accept_offer(self, offer: rtc.SessionDescription) -> None:
         """Answer an offer, and publish and unpublish tracks according to its sections."""
         if self._second is None:
-            await asyncio.wait([self._subscribing or self._start_subscribing()])
+            await self.subscriptions.wait()
         self._generation += 1
         answer = await self.client.call(
-            "sdpOffer", SdpOffer(TRANSPORT, "send", offer.sdp, self._generation), SdpOfferResult
+            "sdpOffer", SdpOffer(TRANSPORT, "send", sort_layers(offer.sdp), self._generation), SdpOfferResult
         )
         await self._publish(sent_tracks(offer.sdp))
         description = rtc.SessionDescription(type="answer", sdp=answer.sdp, id=offer.id)
@@ -408,6 +447,8 @@ class LiveKitParticipant:
             description.sdp = name_tracks(answer.sdp, tracks)
             description.mid_to_track_id.update({mid: track.sid for mid, track in tracks.items()})
         self._socket.send(SignalResponse(answer=description))
+        if self._seat is not None and self._seat.announced:
+            self._refresh_token()
         self._request_offer()
 
     async def _publish(self, sent: Mapping[str, SentTrack]) -> None:
@@ -424,7 +465,7 @@ class LiveKitParticipant:
                 continue
             track = _track_of(announcement, view.me)
             track.mid = mid
-            track.allow = self._allowed_for(track)
+            track.allow = self._allowed_for(track.id)
             try:
                 await self._create_producer(track)
                 view.tracks[track.id] = track
@@ -452,10 +493,11 @@ class LiveKitParticipant:
         await self.client.call("createProducer", producer, CreateProducerResult)
 
     async def _change_permission(self, permission: rtc.SubscriptionPermission) -> None:
-        """Change who may receive the client's tracks. A changed track is published again, because its audience is fixed."""
+        """Change who may receive the client's tracks. The allow-list of a producer is fixed, so producers are replaced."""
         self._permission = permission
+        self._refresh_token()
         for track in [track for track in self.view.tracks.values() if track.peer == self.view.me]:
-            allow = self._allowed_for(track)
+            allow = self._allowed_for(track.id)
             if allow != track.allow:
                 track.allow = allow
                 await self.client.call("closeProducer", CloseProducer(track.id), Changed)
@@ -467,11 +509,14 @@ class LiveKitParticipant:
                     self._socket.send(SignalResponse(track_unpublished=ended))
                     raise
 
-    def _allowed_for(self, track: Track) -> frozenset[str] | None:
-        """Return the identities that may receive one of the client's tracks. None: everybody."""
+    def _allowed_for(self, producer: str | None) -> frozenset[str] | None:
+        """Return the identities that may receive one of the client's producers, or None if everybody may.
+
+        Without a producer, return the identities that may receive all of them.
+        """
         if self._permission is None or self._permission.all_participants:
             return None
-        sid, participants = track_sid(track.id), self.view.participants
+        sid, participants = producer and track_sid(producer), self.view.participants
         identities = {participant_sid(peer): known.identity for peer, known in participants.items()}
         return frozenset(
             allowed.participant_identity or identities.get(allowed.participant_sid, "")
@@ -489,52 +534,11 @@ class LiveKitParticipant:
 
     # --- receiving ---
 
-    def _wants(self, producer: str) -> bool:
-        track = self.view.tracks.get(producer)
-        return (
-            track is not None and track.peer != self.view.me and self._subscriptions.get(producer, self._auto_subscribe)
-        )
-
-    def _start_subscribing(self) -> asyncio.Task[None]:
-        if self._subscribing is None or self._subscribing.done():
-            self._subscribing = asyncio.get_running_loop().create_task(self._subscribe(), name="LiveKit subscriptions")
-        return self._subscribing
-
-    async def _subscribe(self) -> None:
-        """Create and close consumers until they match the tracks that the client wants."""
-        assigned = self._sections.assigned
-        transport = TRANSPORT if self._second is None else SUBSCRIBER
-        refused: set[str] = set()
-        try:
-            while True:
-                surplus = [id for id in assigned if not self._wants(id)]
-                missing = [
-                    id for id in self.view.tracks if id not in assigned and id not in refused and self._wants(id)
-                ][:MAX_CONSUMERS_PER_REQUEST]
-                if not surplus and not missing:
-                    break
-                if surplus:
-                    for id in surplus:
-                        self._sections.release(id)
-                    await self.client.call("closeConsumer", ByIds(ids=surplus), Changed)
-                if missing:
-                    items = [ConsumerItem(producer=id, id=id, paused=False) for id in missing]
-                    request = CreateConsumer(transport=transport, items=items)
-                    created = await self.client.call("createConsumer", request, CreateConsumersResult)
-                    for id, result in zip(missing, created.items, strict=True):
-                        if "error" in result:
-                            refused.add(id)
-                        else:
-                            self._sections.assign(id, result.get("mid"))
-        except RequestRefused as error:
-            log.debug("a LiveKit client could not subscribe: %s", error)
-        self._request_offer()
-
     def _tracks_of(self, producers: Mapping[str, str]) -> dict[str, ShownTrack]:
-        """Return the tracks for producers by mid, without those that have ended.
+        """Return the track for each mid of `producers`. Skip producers that have been closed.
 
-        Browsers read the ids of track and stream only when a section is new. The stream of a later track therefore contains
-        the id of the track, where SDKs look first.
+        Browsers read the track id of a media section only once. When a section is used again, the stream id therefore contains
+        the id of the new track instead of a sync group, and SDKs read the id from there.
         """
         shown = {}
         for mid, id in producers.items():
@@ -549,7 +553,7 @@ class LiveKitParticipant:
             self._request_offer()
 
     def _request_offer(self) -> None:
-        """Begin another negotiation if the client has to know about other tracks or needs more media sections."""
+        """Start a negotiation if the received tracks have changed, or if the client needs more media sections."""
         if self._second is not None and self._second.is_busy:
             return
         needed = self._sections.needed(self._kind_of)
@@ -565,43 +569,22 @@ class LiveKitParticipant:
         return "" if track is None else track.kind
 
     async def _change_subscription(self, request: rtc.UpdateSubscription) -> None:
-        sids = [
-            *request.track_sids,
-            *(sid for tracks in request.participant_tracks for sid in tracks.track_sids),
-        ]
-        for id in map(producer_of, sids):
-            if id in self.view.tracks:
-                self._subscriptions[id] = request.subscribe
-        self._start_subscribing()
-
-    async def _restore_subscriptions(self, state: rtc.SyncState) -> None:
-        """Continue with what a resuming client receives. The state lists the tracks that differ from the client's default."""
-        last = state.answer if self._second is None else state.offer
-        self._sections.restore(shown_tracks(last.sdp))
-        self._first_producers = first_tracks(last.sdp)
-        for id in map(producer_of, state.subscription.track_sids):
-            if id in self.view.tracks:
-                self._subscriptions[id] = not self._auto_subscribe
-        self._start_subscribing()
+        self.subscriptions.subscribe(request)
 
     async def _change_track_settings(self, request: rtc.UpdateTrackSettings) -> None:
-        ids = [id for id in map(producer_of, request.track_sids) if id in self._sections.assigned]
-        if not ids:
-            return
-        method = "pauseConsumer" if request.disabled else "resumeConsumer"
-        await self.client.call(method, ByIds(ids=ids), Changed)
-        for id in ids if not request.disabled else ():
-            if self._kind_of(id) != "video":
-                continue
-            if request.width and request.height:
-                layers = PreferredLayers(id, width=request.width, height=request.height)
-            else:
-                layers = PreferredLayers(id, spatial=min(request.quality, 2))
-            await self.client.call("preferredLayers", layers, PreferredLayersResult)
+        self.subscriptions.configure(request)
+
+    async def _restore_subscriptions(self, state: rtc.SyncState) -> None:
+        """Restore the media sections and subscriptions of a resuming client."""
+        last = state.answer if self._second is None else state.offer
+        received = shown_tracks(last.sdp)
+        self._sections.restore(received)
+        self._first_producers = first_tracks(last.sdp)
+        self.subscriptions.restore(state, received)
 
 
 def _is_failure(event: events.Event) -> bool:
-    """Return whether a media connection has ended. ICE cannot restart then, and the data channels are lost."""
+    """Return whether an event reports a failed transport, which an ICE restart cannot repair."""
     return isinstance(event, events.TransportState) and event.state == "failed"
 
 
@@ -616,17 +599,15 @@ def _track_of(announced: Announcement, peer: str) -> Track:
     id, request = announced
     kind: Kind = "video" if request.type else "audio"
     default: Source = "camera" if kind == "video" else "microphone"
-    sent = TrackInfo(
-        width=request.width, height=request.height, layers=request.layers, simulcast=len(request.layers) > 1
-    )
     source = FROM_LIVEKIT.get(request.source, default)
     encodings = _encodings(request)
-    return Track(id, peer, kind, source, request.muted, request.name, sent=sent, encodings=encodings)
+    return Track(id, peer, kind, source, request.muted, request.name, sizes=layer_sizes(encodings), encodings=encodings)
 
 
 def _encodings(request: rtc.AddTrackRequest) -> list[Encoding]:
     """Return the simulcast layers of a video, the smallest first."""
-    layers = sorted((layer for layer in request.layers if layer.height), key=lambda layer: layer.height)
+    announced = request.layers or [VideoLayer(width=request.width, height=request.height)]
+    layers = sorted((layer for layer in announced if layer.height), key=lambda layer: (layer.height, layer.quality))
     return [
         Encoding(
             max_bitrate=layer.bitrate,

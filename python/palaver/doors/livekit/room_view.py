@@ -1,4 +1,4 @@
-"""A room as LiveKit's messages describe it, kept up to date by the events of our protocol."""
+"""State of a room in LiveKit's terms, kept up to date by the events of the signaling protocol."""
 
 from __future__ import annotations
 
@@ -7,6 +7,7 @@ from collections.abc import Iterable, Iterator, Mapping
 from itertools import count
 from typing import Any, Final
 
+import msgspec
 from livekit.protocol.models import (
     ConnectionQuality,
     ParticipantInfo,
@@ -15,6 +16,7 @@ from livekit.protocol.models import (
     SpeakerInfo,
     TrackInfo,
     TrackType,
+    VideoLayer,
     VideoQuality,
 )
 from livekit.protocol.rtc import (
@@ -36,15 +38,17 @@ from palaver.doors.livekit.track_sources import TO_LIVEKIT
 from palaver.protocol import events
 from palaver.protocol.methods.producer import OwnProducer, ProducerInfo
 from palaver.protocol.methods.session import JoinResult, PeerInfo
-from palaver.protocol.types import LIVEKIT_KIND, LIVEKIT_METADATA, Encoding, Kind, Source
+from palaver.protocol.types import LIVEKIT_KIND, LIVEKIT_METADATA, Encoding, Kind, Resolution, Source, layer_sizes
 
 SPEAKING_LEVEL: Final = 0.5
-"""Audio level of all active speakers, because our protocol reports their order only."""
+"""Audio level that is reported for every active speaker, from 0 to 1. The signaling protocol has only their order."""
 GOOD_SCORE: Final = 3.0
 EXCELLENT_SCORE: Final = 4.0
-"""Mean opinion scores from which LiveKit calls a connection good or excellent."""
+"""Minimum mean opinion scores of a good and an excellent connection."""
 MIME_TYPES: Final = {"audio": "audio/opus", "video": "video/VP8"}
-"""Codecs that LiveKit clients are told to publish with."""
+"""Codecs that LiveKit clients must publish with, by kind of media."""
+QUALITIES: Final = (VideoQuality.LOW, VideoQuality.MEDIUM, VideoQuality.HIGH)
+"""LiveKit's names for simulcast layers, the smallest first."""
 
 
 class Track(Struct):
@@ -57,8 +61,8 @@ class Track(Struct):
     is_muted: bool
     label: str = ""
     mid: str | None = None
-    sent: TrackInfo = TrackInfo()
-    """Size and simulcast layers, as far as the publisher is a LiveKit client of this connection."""
+    sizes: list[Resolution] = []
+    """Sizes of a video's simulcast layers, the smallest first. Empty if the publisher has not named them."""
     encodings: list[Encoding] = []
     """Simulcast layers of the client's own video, the smallest first."""
     allow: frozenset[str] | None = None
@@ -66,7 +70,15 @@ class Track(Struct):
 
     @classmethod
     def of(cls, producer: ProducerInfo | events.ProducerAdded) -> Track:
-        return cls(producer.id, producer.peer, producer.kind, producer.source, producer.paused, producer.label)
+        return cls(
+            producer.id,
+            producer.peer,
+            producer.kind,
+            producer.source,
+            producer.paused,
+            producer.label,
+            sizes=producer.sizes,
+        )
 
     @classmethod
     def own(cls, peer: str, producer: OwnProducer) -> Track:
@@ -78,7 +90,9 @@ class Track(Struct):
             producer.paused_by.self,
             producer.label,
             producer.mid,
+            sizes=layer_sizes(producer.layers),
             encodings=producer.layers,
+            allow=None if producer.allow is None else frozenset(producer.allow),
         )
 
     @property
@@ -98,15 +112,26 @@ class Track(Struct):
             mime_type=MIME_TYPES[self.kind],
             mid=self.mid or "",
         )
-        info.MergeFrom(self.sent)
+        if self.sizes:
+            largest = self.sizes[-1]
+            info.width, info.height, info.simulcast = largest.max_width, largest.max_height, len(self.sizes) > 1
+            qualities = QUALITIES if info.simulcast else [VideoQuality.HIGH]
+            info.layers.extend(
+                VideoLayer(quality=quality, width=size.max_width, height=size.max_height)
+                for quality, size in zip(qualities, [*self.sizes[:-1][:2], largest], strict=False)
+            )
         return info
 
 
 class RoomView:
     """Participants and tracks of a room, as one client sees them. `apply` converts events to messages for the client."""
 
-    def __init__(self, joined: JoinResult, first_version: int = 1) -> None:
-        """`first_version` must exceed all versions that the client has received for the same participants."""
+    def __init__(self, joined: JoinResult, first_version: int = 1, joined_at: int = 0) -> None:
+        """Build the view from the result of a join.
+
+        After a resume, `first_version` must exceed all participant versions that the client has received, and `joined_at` is
+        the time of the original join, in seconds since the Unix epoch.
+        """
         self.me = joined.you.peer
         self.grants: Mapping[str, Any] = joined.you.grants
         self.participants: dict[str, PeerInfo] = {peer.peer: peer for peer in joined.peers}
@@ -125,7 +150,7 @@ class RoomView:
             metadata=joined.room.attributes.get(LIVEKIT_METADATA, ""),
             active_recording=joined.room.recorded is True,
         )
-        self._joined_at = int(time.time())
+        self.joined_at = joined_at or int(time.time())
         self._versions = count(first_version)
         self.last_version = first_version
         self._speakers: list[str] = []
@@ -144,7 +169,7 @@ class RoomView:
             tracks=tracks,
             is_publisher=bool(tracks),
             version=self.last_version,
-            joined_at=self._joined_at,
+            joined_at=self.joined_at,
             permission=permission_of(self.grants if peer == self.me else {}),
             **profile_of(known.attributes),
         )
@@ -153,11 +178,11 @@ class RoomView:
         return [self.participant(peer) for peer in self.participants if peer != self.me]
 
     def update(self, peers: Iterable[str]) -> SignalResponse:
-        """Return the current state of participants who are in the room."""
+        """Return a message with the current state of these participants. Skip participants who have left."""
         return _update(self.participant(peer) for peer in peers if peer in self.participants)
 
     def departure(self, peer: str, identity: str) -> SignalResponse:
-        """Return the message that a participant has left, perhaps before this connection of the client."""
+        """Remove a participant, who may be unknown after a resume, and return the message about the departure."""
         self.participants.pop(peer, None)
         self.tracks = {id: track for id, track in self.tracks.items() if track.peer != peer}
         self.last_version = next(self._versions)
@@ -173,6 +198,38 @@ class RoomView:
         )
 
     # --- events ---
+
+    def catch_up(self, missed: list[Any], own: list[OwnProducer]) -> Iterator[SignalResponse]:
+        """Yield the messages that bring a resuming client up to date.
+
+        `missed` and `own` are the missed events and the client's producers from the result of the join. The view already has
+        the current participants and tracks, so only events whose effect a join result lacks are replayed.
+        """
+        speakers: list[str] | None = None
+        wanted: dict[str, events.ProducerWanted] = {}
+        muted: set[str] = set()
+        for event in missed:
+            params = event["params"]
+            match event["method"]:
+                case events.PeerLeft.method:
+                    left = msgspec.convert(params, events.PeerLeft)
+                    yield self.departure(left.peer, left.identity)
+                case events.ActiveSpeakers.method:
+                    speakers = params["peers"]
+                case events.ProducerWanted.method:
+                    wanted[params["id"]] = msgspec.convert(params, events.ProducerWanted)
+                case events.YouMuted.method:
+                    muted.update(msgspec.convert(params, events.YouMuted).producers)
+        yield self.update(self.participants)
+        yield SignalResponse(room_update=RoomUpdate(room=self.room))
+        self._speakers = [*self.participants]  # the client may show any participant as speaking
+        if speakers is not None:
+            yield self._update_speakers(speakers)
+        for producer in own:
+            if producer.paused_by.moderator or (producer.paused and producer.id in muted):
+                yield mute_request(producer.id)
+            if producer.id in wanted:
+                yield from self.apply(wanted[producer.id])
 
     def apply(self, event: events.Event) -> Iterator[SignalResponse]:
         """Apply an event, and yield the messages for the client."""
@@ -207,11 +264,14 @@ class RoomView:
                 self.grants = event.grants
                 yield self.update([self.me])
             case events.ActiveSpeakers():
-                yield self._speak(event.peers)
+                yield self._update_speakers(event.peers)
             case events.PeerQuality():
                 yield _quality(event)
             case events.ProducerWanted():
                 yield _wanted(event)
+            case events.ProducerLayers() if track := self.tracks.get(event.id):
+                track.sizes = layer_sizes(event.layers)
+                yield self.update([track.peer])
             case events.RoomUpdated() | events.RecordingStarted() | events.RecordingEnded():
                 if isinstance(event, events.RoomUpdated):
                     self.room.metadata = event.attributes.get(LIVEKIT_METADATA, "")
@@ -226,7 +286,7 @@ class RoomView:
         if tracks:
             yield self.update({track.peer: None for track in tracks})
 
-    def _speak(self, peers: list[str]) -> SignalResponse:
+    def _update_speakers(self, peers: list[str]) -> SignalResponse:
         silent = [peer for peer in self._speakers if peer not in peers]
         self._speakers = peers
         speakers = [SpeakerInfo(sid=participant_sid(peer), level=SPEAKING_LEVEL, active=True) for peer in peers]
@@ -244,7 +304,7 @@ def _update(participants: Iterable[ParticipantInfo]) -> SignalResponse:
 
 
 def profile_of(attributes: Mapping[str, str]) -> dict[str, Any]:
-    """Return the fields of a ParticipantInfo that our protocol has as attributes: metadata, kind, and the attributes."""
+    """Split a participant's attributes into the fields `metadata`, `kind` and `attributes` of a ParticipantInfo."""
     others = dict(attributes)
     metadata, kind = others.pop(LIVEKIT_METADATA, ""), others.pop(LIVEKIT_KIND, "").upper()
     is_known = kind in ParticipantInfo.Kind.keys()  # noqa: SIM118 — an EnumTypeWrapper, not a dictionary
@@ -256,7 +316,7 @@ def profile_of(attributes: Mapping[str, str]) -> dict[str, Any]:
 
 
 def permission_of(grants: Mapping[str, Any]) -> ParticipantPermission:
-    """Return the permissions of a participant, by default those of a token without restrictions."""
+    """Convert grants to LiveKit's permissions. Missing grants have the defaults of a token."""
     return ParticipantPermission(
         can_subscribe=grants.get("canSubscribe", True),
         can_publish=grants.get("canPublish", True),
@@ -278,15 +338,12 @@ def _quality(event: events.PeerQuality) -> SignalResponse:
 
 
 def _wanted(event: events.ProducerWanted) -> SignalResponse:
-    """Return which simulcast layers the publisher has to send. LiveKit names the lowest three layers low, medium and high.
+    """Return the message that lists the simulcast layers that a publisher must send (dynacast).
 
-    Layers below the highest one with viewers are needed as well, for viewers whose connection becomes slower.
+    Layers below the highest requested one stay enabled, for subscribers whose bandwidth drops.
     """
     highest = max(event.layers, default=-1)
-    qualities = [
-        SubscribedQuality(quality=quality, enabled=quality <= highest)
-        for quality in (VideoQuality.LOW, VideoQuality.MEDIUM, VideoQuality.HIGH)
-    ]
+    qualities = [SubscribedQuality(quality=quality, enabled=quality <= highest) for quality in QUALITIES]
     update = SubscribedQualityUpdate(
         track_sid=track_sid(event.id),
         subscribed_qualities=qualities,  # for older clients

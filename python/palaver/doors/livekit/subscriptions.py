@@ -1,0 +1,184 @@
+"""Subscriptions of a LiveKit client: which tracks the client receives, and in which quality."""
+
+from __future__ import annotations
+
+import asyncio
+import logging
+from collections.abc import Callable, Iterable, Mapping
+from typing import Final, TypeVar
+
+from livekit.protocol import rtc
+from livekit.protocol.models import VideoQuality
+
+from palaver.doors.client import InProcessClient, RequestRefused
+from palaver.doors.livekit.ids import producer_of
+from palaver.doors.livekit.media_sections import ReceivingSections
+from palaver.doors.livekit.room_view import RoomView
+from palaver.protocol.methods.consumer import (
+    MAX_CONSUMERS_PER_REQUEST,
+    ByIds,
+    ConsumerItem,
+    CreateConsumer,
+    CreateConsumersResult,
+    PreferredLayers,
+    PreferredLayersResult,
+)
+from palaver.protocol.methods.producer import Changed
+from palaver.protocol.types import Params
+from palaver.rooms.participant import MAX_LAYER
+
+log = logging.getLogger(__name__)
+R = TypeVar("R")
+
+SPATIAL_LAYERS: Final[Mapping[int, int]] = {VideoQuality.LOW: 0, VideoQuality.MEDIUM: 1}
+"""Spatial layer for each quality that a client can request. Other qualities select the highest layer."""
+
+
+class Subscriptions:
+    """Client's preferences for the tracks of others, and the task that makes the client's consumers match them.
+
+    Preferences are stored until a track has a consumer, because clients send them as soon as they know of the track. Each
+    consumer has the id of its producer. Call `update` after a producer was added, and `forget` after one was closed.
+    """
+
+    def __init__(
+        self,
+        client: InProcessClient,
+        view: RoomView,
+        sections: ReceivingSections,
+        *,
+        transport: str,
+        auto_subscribe: bool,
+        on_updated: Callable[[], None],
+    ) -> None:
+        """Start without consumers. `on_updated` is called whenever the consumers match the preferences again."""
+        self._client = client
+        self._view = view
+        self._sections = sections
+        self._transport = transport
+        self._auto_subscribe = auto_subscribe
+        self._on_updated = on_updated
+        self._is_subscribed: dict[str, bool] = {}
+        """Explicit choices of the client, by producer. `auto_subscribe` applies to all other producers."""
+        self._is_paused: dict[str, bool] = {}
+        self._layers: dict[str, PreferredLayers] = {}
+        self._unapplied: set[str] = set()
+        """Producers whose consumer does not have the state in `_is_paused` and `_layers` yet."""
+        self._task: asyncio.Task[None] | None = None
+
+    def update(self) -> asyncio.Task[None]:
+        """Return the task that creates, changes and closes consumers. Start the task unless it is running."""
+        if self._task is None or self._task.done():
+            self._task = asyncio.get_running_loop().create_task(self._reconcile(), name="LiveKit subscriptions")
+        return self._task
+
+    async def wait(self) -> None:
+        """Wait until the latest update has finished. Start the first update if there has been none."""
+        await asyncio.wait([self._task or self.update()])
+
+    def close(self) -> None:
+        if self._task is not None:
+            self._task.cancel()
+
+    def forget(self, producer: str) -> None:
+        for preferences in (self._is_subscribed, self._is_paused, self._layers):
+            preferences.pop(producer, None)
+        self._unapplied.discard(producer)
+
+    def subscribe(self, request: rtc.UpdateSubscription) -> None:
+        """Subscribe to the tracks of a request, or unsubscribe from them."""
+        sids = [*request.track_sids, *(sid for tracks in request.participant_tracks for sid in tracks.track_sids)]
+        self._is_subscribed |= dict.fromkeys(self._known_producers(sids), request.subscribe)
+        self.update()
+
+    def configure(self, request: rtc.UpdateTrackSettings) -> None:
+        """Pause or resume tracks, and select simulcast layers by the displayed size or else by quality."""
+        for id in self._known_producers(request.track_sids):
+            self._is_paused[id] = request.disabled
+            self._unapplied.add(id)
+            if self._view.tracks[id].kind != "video" or request.disabled:
+                continue
+            if request.width and request.height:
+                self._layers[id] = PreferredLayers(id, width=request.width, height=request.height)
+            else:
+                self._layers[id] = PreferredLayers(id, spatial=SPATIAL_LAYERS.get(request.quality, MAX_LAYER))
+        self.update()
+
+    def restore(self, state: rtc.SyncState, received: Mapping[str, str]) -> None:
+        """Adopt the preferences of a resuming client, whose last requests may have been lost.
+
+        `received` has the producers that the client has been receiving, by mid.
+        """
+        exceptions = self._known_producers(state.subscription.track_sids)
+        self._is_subscribed |= dict.fromkeys(exceptions, not self._auto_subscribe)
+        disabled = set(self._known_producers(state.track_sids_disabled))
+        for mid, id in received.items():
+            if id in self._view.tracks:
+                self._is_paused[id] = id in disabled
+                if not self._wants(id):
+                    self._sections.assign(id, mid)  # so that the update closes the consumer
+        self._is_paused |= dict.fromkeys(disabled, True)
+        self._unapplied.update(self._is_paused)
+        self.update()
+
+    def _known_producers(self, sids: Iterable[str]) -> list[str]:
+        return [id for id in map(producer_of, sids) if id in self._view.tracks]
+
+    def _wants(self, producer: str) -> bool:
+        track = self._view.tracks.get(producer)
+        if track is None or track.peer == self._view.me:
+            return False
+        return self._is_subscribed.get(producer, self._auto_subscribe)
+
+    async def _reconcile(self) -> None:
+        assigned = self._sections.assigned
+        refused: set[str] = set()
+        while True:
+            if surplus := [id for id in assigned if not self._wants(id)]:
+                for id in surplus:
+                    self._sections.release(id)
+                await self._call("closeConsumer", ByIds(ids=surplus), Changed)
+            elif missing := [
+                id for id in self._view.tracks if id not in assigned and id not in refused and self._wants(id)
+            ]:
+                refused |= await self._create_consumers(missing[:MAX_CONSUMERS_PER_REQUEST])
+            elif changed := self._unapplied & assigned.keys():
+                self._unapplied -= changed
+                await self._apply_preferences(sorted(changed))
+            else:
+                break
+        self._on_updated()
+
+    async def _create_consumers(self, producers: list[str]) -> set[str]:
+        """Create a consumer for each producer. Return the producers for which the node has refused one."""
+        items = [ConsumerItem(producer=id, id=id, paused=self._is_paused.get(id, False)) for id in producers]
+        request = CreateConsumer(transport=self._transport, items=items)
+        created = await self._call("createConsumer", request, CreateConsumersResult)
+        if created is None:
+            return set(producers)
+        refused = set()
+        for id, result in zip(producers, created.items, strict=True):
+            if "error" in result:
+                refused.add(id)
+                continue
+            self._sections.assign(id, result.get("mid"))
+            if id in self._layers:
+                self._unapplied.add(id)
+        return refused
+
+    async def _apply_preferences(self, producers: list[str]) -> None:
+        # Layers come first, so that a resumed video starts with the right one.
+        for id in producers:
+            if (layers := self._layers.get(id)) is not None:
+                await self._call("preferredLayers", layers, PreferredLayersResult)
+        for method, is_paused in (("pauseConsumer", True), ("resumeConsumer", False)):
+            if ids := [id for id in producers if self._is_paused.get(id) == is_paused]:
+                await self._call(method, ByIds(ids=ids), Changed)
+
+    async def _call(self, method: str, params: Params, result: type[R]) -> R | None:
+        """Send a request. Return None if the node refuses it, for example because a producer has just been closed."""
+        try:
+            return await self._client.call(method, params, result)
+        except RequestRefused as error:
+            log.debug("%s for a LiveKit client was refused: %s", method, error)
+            return None

@@ -1,0 +1,223 @@
+"""State of a LiveKit client outlasts a resume, also if the client does not repeat its requests."""
+
+from __future__ import annotations
+
+import asyncio
+from collections.abc import AsyncIterator
+from contextlib import asynccontextmanager
+from typing import Any
+
+import pytest
+from aiohttp import ClientWebSocketResponse
+from livekit.protocol.models import ParticipantInfo, TrackType, VideoQuality
+from livekit.protocol.rtc import SignalResponse
+
+from harness.livekit.raw_client import joined, send
+from harness.node import RunningNode, running_node, wait_until
+from harness.offers import media, offer
+from harness.operator import ADMIN_TOKEN
+from palaver.client import Client, connect
+from palaver.doors.livekit.ids import producer_of
+from palaver.rooms.participant import Participant
+
+LAYERS = [
+    {"quality": VideoQuality.LOW, "width": 320, "height": 180},
+    {"quality": VideoQuality.MEDIUM, "width": 640, "height": 360},
+]
+
+
+class Ann:
+    """LiveKit client that keeps its newest token, as the SDKs do."""
+
+    socket: ClientWebSocketResponse
+
+    def __init__(self, node: RunningNode) -> None:
+        self.token = node.token("ann", "r")
+        self.sid = ""
+        self._node = node
+        self._track_ids: list[str] = []
+
+    @property
+    def participant(self) -> Participant:
+        room = self._node.node.plane.sessions.rooms["r"]
+        return room.participants[room.peer_of["ann"]]
+
+    @asynccontextmanager
+    async def connected(self) -> AsyncIterator[None]:
+        """Join, or resume after an earlier block. The connection is lost at the end of the block."""
+        path = f"/rtc?reconnect=1&sid={self.sid}" if self.sid else "/rtc"
+        async with joined(self._node, self.token, path) as self.socket:
+            first = await self.receive("reconnect" if self.sid else "join")
+            self.sid = self.sid or first.join.participant.sid
+            yield
+            await self.send(ping=1)
+            await self.receive("pong")  # all earlier requests have been handled
+        await wait_until(lambda: self.participant.session.sink is None)
+
+    async def send(self, **request: Any) -> None:
+        await send(self.socket, **request)
+
+    async def receive(self, kind: str) -> SignalResponse:
+        async with asyncio.timeout(30):
+            while True:
+                message = SignalResponse.FromString(await self.socket.receive_bytes())
+                self.token = message.refresh_token or self.token
+                if message.WhichOneof("message") == kind:
+                    return message
+
+    async def announce(self) -> str:
+        """Announce a video with two simulcast layers, and return the id of its producer."""
+        self._track_ids.append(cid := f"video-{len(self._track_ids)}")
+        await self.send(add_track={"cid": cid, "type": TrackType.VIDEO, "layers": LAYERS})
+        return producer_of((await self.receive("track_published")).track_published.track.sid)
+
+    async def offer(self) -> None:
+        sdp = offer(*(media("VP8", "a=sendonly", f"a=msid:- {cid}") for cid in self._track_ids))
+        await self.send(offer={"type": "offer", "sdp": sdp})
+        await self.receive("answer")
+
+    async def publish(self) -> str:
+        id = await self.announce()
+        await self.offer()
+        return id
+
+    async def restrict(self, *identities: str) -> None:
+        permissions = [{"participant_identity": identity, "all_tracks": True} for identity in identities]
+        await self.send(subscription_permission={"track_permissions": permissions})
+
+
+@pytest.fixture
+async def node() -> AsyncIterator[RunningNode]:
+    async with running_node(doors={"livekit": True}, http={"admin_token": ADMIN_TOKEN}) as running:
+        yield running
+
+
+@pytest.fixture
+def ann(node: RunningNode) -> Ann:
+    return Ann(node)
+
+
+@pytest.fixture
+async def bob(node: RunningNode) -> AsyncIterator[Client]:
+    async with connect(node.url, node.token("bob", "r", role="moderator")) as client:
+        await client.join("r")
+        yield client
+
+
+async def create_camera(bob: Client, id: str = "camera") -> None:
+    encodings = [{"scaleResolutionDownTo": {"maxWidth": 16 * n, "maxHeight": 9 * n}} for n in (20, 40, 80)]
+    await bob.call("createProducer", transport="t", kind="video", source="camera", id=id, encodings=encodings)
+
+
+def find_ann(message: SignalResponse) -> ParticipantInfo:
+    return next(participant for participant in message.update.participants if participant.identity == "ann")
+
+
+async def test_a_restriction_applies_to_tracks_published_after_a_resume(ann: Ann) -> None:
+    async with ann.connected():
+        await ann.restrict("bob")
+    async with ann.connected():
+        id = await ann.publish()
+    assert ann.participant.producers[id].allow == {"bob"}
+
+
+async def test_a_restriction_outlasts_the_loss_of_the_last_token(ann: Ann) -> None:
+    async with ann.connected():
+        await ann.publish()
+        earlier_token = ann.token
+        await ann.restrict("bob")
+    ann.token = earlier_token
+    async with ann.connected():
+        id = await ann.publish()
+    assert ann.participant.producers[id].allow == {"bob"}
+
+
+async def test_a_restriction_that_exceeds_a_token_admits_nobody_else(ann: Ann) -> None:
+    identities = {f"a participant with the number {number}" for number in range(500)}
+    async with ann.connected():
+        await ann.restrict(*identities)
+    assert len(ann.token) < 4096
+    async with ann.connected():
+        id = await ann.publish()
+    allow = ann.participant.producers[id].allow
+    assert allow and allow < identities
+
+
+async def test_a_repeated_restriction_keeps_the_producer_and_lifting_it_works(ann: Ann) -> None:
+    async with ann.connected():
+        await ann.restrict("bob")
+        id = await ann.publish()
+    producer = ann.participant.producers[id]
+    async with ann.connected():
+        await ann.restrict("bob")
+    assert ann.participant.producers[id] is producer
+    async with ann.connected():
+        await ann.send(subscription_permission={"all_participants": True})
+    assert ann.participant.producers[id].allow is None
+
+
+async def test_a_track_announced_before_a_resume_is_published_after_it(ann: Ann) -> None:
+    async with ann.connected():
+        id = await ann.announce()
+    async with ann.connected():
+        await ann.offer()
+    assert [*ann.participant.producers] == [id]
+
+
+async def test_a_resumed_client_learns_what_has_changed_meanwhile(node: RunningNode, ann: Ann, bob: Client) -> None:
+    async with ann.connected():
+        id = await ann.publish()
+    await bob.call("createConsumer", transport="t", producer=id, paused=False)
+    await bob.call("updateRoom", attributes={"lk.metadata": "roses"})
+    node.node.plane.media_reports.speakers("r", [bob.room.you.id])
+    muted = await node.ask("/v1/rooms/r/mute", "POST", {"target": {"producer": id}, "lasting": False})
+    assert muted.status == 200
+    async with ann.connected():
+        (track,) = find_ann(await ann.receive("update")).tracks
+        assert [layer.height for layer in track.layers] == [180, 360]
+        assert (await ann.receive("room_update")).room_update.room.metadata == "roses"
+        speakers = (await ann.receive("speakers_changed")).speakers_changed.speakers
+        assert {speaker.sid: speaker.active for speaker in speakers} == {f"PA_{bob.room.you.id}": True, ann.sid: False}
+        assert (await ann.receive("mute")).mute.sid == track.sid
+        wanted = (await ann.receive("subscribed_quality_update")).subscribed_quality_update
+        assert [quality.enabled for quality in wanted.subscribed_qualities] == [True, True, False]
+
+
+async def test_the_sync_state_replaces_requests_that_were_lost(ann: Ann, bob: Client) -> None:
+    names = ("unsubscribed", "disabled", "enabled")
+    for id in names:
+        await create_camera(bob, id)
+    async with ann.connected():
+        last_offer = (await ann.receive("offer")).offer
+        await ann.send(track_setting={"track_sids": ["TR_enabled"], "disabled": True})
+        await wait_until(lambda: ann.participant.consumers["enabled"].paused)
+    async with ann.connected():
+        subscription = {"track_sids": ["TR_unsubscribed"]}
+        await ann.send(
+            sync_state={"offer": last_offer, "subscription": subscription, "track_sids_disabled": ["TR_disabled"]}
+        )
+        consumers = ann.participant.consumers
+        await wait_until(lambda: {id: consumers[id].paused for id in consumers} == {"disabled": True, "enabled": False})
+
+
+@pytest.mark.parametrize(
+    ("setting", "is_paused", "layer"),
+    [
+        ({"quality": VideoQuality.LOW}, False, 0),
+        ({"quality": VideoQuality.MEDIUM}, False, 1),
+        ({"quality": VideoQuality.HIGH, "width": 600, "height": 340}, False, 1),
+        ({"disabled": True}, True, 2),
+    ],
+)
+async def test_track_settings_apply_to_a_consumer_that_is_created_later(
+    ann: Ann, bob: Client, setting: dict[str, Any], is_paused: bool, layer: int
+) -> None:
+    await create_camera(bob)
+    async with ann.connected():
+        await ann.receive("offer")
+        consumers = ann.participant.consumers
+        await ann.send(subscription={"track_sids": ["TR_camera"], "subscribe": False})
+        await wait_until(lambda: not consumers)
+        await ann.send(track_setting={"track_sids": ["TR_camera", "TR_unknown"], **setting})
+        await ann.send(subscription={"track_sids": ["TR_camera"], "subscribe": True})
+        await wait_until(lambda: [(c.paused, min(c.spatial, 2)) for c in consumers.values()] == [(is_paused, layer)])
