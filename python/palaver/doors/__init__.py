@@ -1,4 +1,4 @@
-"""Doors: other protocols, such as WHIP, whose clients join the same rooms. They are translated to the signaling protocol."""
+"""Doors: translators from other protocols, such as WHIP, to the signaling protocol, so that all clients share rooms."""
 
 from palaver.doors.doors import Doors
 

@@ -1,4 +1,4 @@
-"""Client of the signaling protocol inside the node, without a socket. Doors translate other protocols with it."""
+"""Client of the signaling protocol inside the node, without a socket. Doors send their translated requests through it."""
 
 from __future__ import annotations
 
@@ -30,7 +30,7 @@ log = logging.getLogger(__name__)
 R = TypeVar("R")
 
 REPLY_SECONDS: Final = 15.0
-"""Timeout for a reply, in seconds. Longer than every timeout that a request can meet, such as that of a media node."""
+"""Timeout for a reply, in seconds. Longer than the node's own timeouts, such as media.answer_seconds by default."""
 
 
 class RequestRefused(PalaverError):
@@ -74,7 +74,7 @@ for _event in vars(events).values():
 
 
 class ClientListener(Protocol):
-    """Owner of an InProcessClient. The client calls these methods from the event loop, never from within its own methods."""
+    """Receiver of the events of an InProcessClient. Calls come from the event loop, never from within a call to the client."""
 
     def on_event(self, event: events.Event) -> None: ...
 
@@ -83,10 +83,10 @@ class ClientListener(Protocol):
 
 
 class InProcessClient(Outbox):
-    """Connection whose client is part of this process.
+    """Signaling connection without a socket, through which a door acts for one external client.
 
-    Implements signaling's Connection. The same rules and limits therefore apply as for a client with a WebSocket, and rooms
-    of other nodes need no further code. The gateway counts the client among its connections, and closes it when it drains.
+    The class implements signaling's Connection, so the rules, limits and forwarding to other nodes are those of a WebSocket
+    client. The gateway counts the connection, and closes it during a drain.
 
     Send requests with `call`, enter a room with `join`, and end with `leave` or `disconnect`.
     """
@@ -124,9 +124,9 @@ class InProcessClient(Outbox):
         host: str,
         can_resume: bool = True,
     ) -> None:
-        """Connect. `address` is the IP address of the client behind the door, and `host` the host that it connected to.
+        """Connect to the node. `address` is the external client's IP address, and `host` the host name in its request.
 
-        `can_resume` is whether the client behind the door could resume its session with another connection.
+        `can_resume` is whether the external client's protocol can resume a session on another connection.
         """
         table = gateway.table
         self.id = table.next_id()
@@ -138,7 +138,7 @@ class InProcessClient(Outbox):
         self.fast_path: FastPathHandler | None = None
         self.is_open = True
         self.seen: int | None = None
-        """Last event with which the client behind the door could resume. None: the last event that the listener has got."""
+        """Sequence number that heartbeats acknowledge; the room keeps later events. None: that of the last delivered event."""
         self.wheel_slot = -1
         self._can_resume = can_resume
         self._gateway = gateway
@@ -219,13 +219,13 @@ class InProcessClient(Outbox):
             self._listener.on_close(*closing)
 
     def write(self, piece: bytes) -> None:
-        """Never called, because the outbox has no socket."""
+        """Do nothing. Outbox requires this method, but calls it only for connections with a socket."""
 
     def abort(self) -> None:
         self.close(CloseCode.SHUTDOWN, "the node shuts down")
 
     def handle_deadline(self, now: float) -> float | None:
-        """Send a heartbeat. Close a client that has not joined in time."""
+        """Send a heartbeat and return the next deadline, or close the connection if it has not joined a room in time."""
         if self._resume is None:
             self.close(CloseCode.BAD_TOKEN, "no join in time")
             return None

@@ -1,4 +1,4 @@
-"""All doors of a node that the settings open."""
+"""Construction of the doors that a node's settings enable."""
 
 from __future__ import annotations
 
@@ -17,29 +17,31 @@ from palaver.signaling.plane import SignalingPlane
 
 
 class Doors:
-    """Doors of a node behind one HTTP server. Must start before the gateway, and close after it."""
+    """Enabled doors of a node, behind one HTTP server. Start the doors before the gateway, and close them after the gateway."""
 
     def __init__(
         self,
         settings: DoorSettings,
         gateway: ClientGateway,
         plane: SignalingPlane,
+        *,
         node: Callable[[], str],
         ask_node: Callable[[str, bytes], Awaitable[AdminResponse | None]],
         administer: Callable[[AdminRequest], Awaitable[AdminResponse]],
         create_agent_token: Callable[..., str],
     ) -> None:
-        """`node` returns the id of this node, empty without a cluster. `ask_node` sends an admin request to another node.
+        """Create the enabled doors.
 
-        `administer` executes an operation of the admin API on a room, wherever the room is. `create_agent_token`
-        returns a token for an identity, a room and further grants, or raises LookupError.
+        `node` returns the id of this node, or an empty string without a cluster. `ask_node` sends an admin request to another
+        node. `administer` executes an admin operation at the node that owns the room. `create_agent_token` returns a token for
+        an identity, a room and further grants, or raises LookupError.
         """
         paths: list[str] = []
         routes: list[web.RouteDef] = []
         self.operations: tuple[Operation, ...] = ()
         """Operations that nodes request from each other."""
         if settings.livekit:
-            # Protobuf takes 0.3 s and 20 MB.
+            # Imported only here, because LiveKit's Protobuf messages take 0.3 s and 20 MB to load.
             from palaver.doors.livekit.agent_dispatch import AgentDispatchService
             from palaver.doors.livekit.agent_worker import AgentWorkerDoor
             from palaver.doors.livekit.door import LiveKitDoor

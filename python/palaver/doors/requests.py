@@ -30,6 +30,8 @@ Text = Annotated[str, Meta(max_length=128)]
 
 
 class Video(Struct, frozen=True):
+    """Claim `video` of a token, which contains the grants."""
+
     room: Text = ""
     agent: object = None
 
@@ -72,7 +74,7 @@ def bearer_of(request: web.Request) -> str:
 
 
 def address_of(gateway: ClientGateway, request: web.Request) -> str:
-    """Return the client's IP address, as far as gateway.trusted_proxies permits."""
+    """Return the client's IP address. X-Forwarded-For counts only in requests from gateway.trusted_proxies."""
     return gateway.client_address(request.remote or "", request.headers.getall("X-Forwarded-For", []))
 
 

@@ -55,7 +55,7 @@ SOURCES: Final[Mapping[str, tuple[Source, ...]]] = {
 SDP: Final = "application/sdp"
 FRAGMENT: Final = "application/trickle-ice-sdpfrag"
 ENCODER: Final = "whip-encoder"
-"""Own part of the pass with which encoders use an invitation. An encoder that connects again replaces its earlier session."""
+"""Guest suffix that all encoders add to an invitation code, so that a reconnecting encoder replaces its earlier session."""
 STATUS: Final = HTTP_STATUS | {"codec_unsupported": 406, "stale_generation": 412, "limit": 503}
 """HTTP status for each reason of a ProtocolError (RFC 9725 § 4)."""
 
@@ -66,6 +66,8 @@ Producer = ProducerInfo | events.ProducerAdded
 
 
 class PatchBody(Params):
+    """ICE credentials from a PATCH request, as forwarded to the node that has the session."""
+
     ufrag: UsernameFragment
     password: UsernameFragment
     version: Name = "*"
@@ -80,7 +82,7 @@ class PatchResult(Result):
 
 
 class MediaSession:
-    """Encoder or player from its POST to its end. Closes itself when the media connection fails."""
+    """Session of one encoder or player in a room. Ends with a DELETE request, or when the media connection fails."""
 
     def __init__(self, gateway: ClientGateway, address: str, host: str, ended: Callable[[], None]) -> None:
         self.client = InProcessClient(gateway, self, address=address, host=host, can_resume=False)
@@ -90,7 +92,7 @@ class MediaSession:
         self._ended = ended
         self._token = ""
         self._name: str | None = None
-        """Name in the room, if the session chooses one."""
+        """Display name for a guest whose invitation has none."""
         self._offered = ""
         """Offer of the client with its current ICE credentials."""
         self._direction: Literal["send", "recv"] = "send"
@@ -146,7 +148,7 @@ class MediaSession:
         return joined
 
     async def patch(self, ufrag: str, password: str, version: str) -> PatchResult:
-        """Restart ICE if the credentials are new. Raise RequestRefused, also for another ICE session than the current."""
+        """Restart ICE if the credentials are new. Raise RequestRefused, also if `version` is not the current ETag."""
         if version not in ("*", str(self.generation)):
             raise RequestRefused("the ICE session has been restarted since", "stale_generation")
         credentials = {"ice-ufrag": ufrag, "ice-pwd": password}
@@ -190,7 +192,7 @@ class MediaSession:
         task.add_done_callback(self._tasks.discard)
 
     async def _authorize(self, room: str, token: str, kind: str) -> dict[str, Any]:
-        """Authenticate and return the grants. Guests without a name are called after `kind`. Raise RequestRefused."""
+        """Authenticate and return the grants. `kind` becomes the name of a guest without one. Raise RequestRefused."""
         known = await self.client.call("auth", Auth(token), AuthResult)
         self.room = room or known.grants["room"]
         if not self.room:
@@ -240,10 +242,10 @@ class MediaSession:
 
 
 def select_producers(available: Iterable[Producer], sections: Mapping[str, int], shown: Collection[str]) -> list[str]:
-    """Return the ids of the producers that a player shows on its media sections, whose numbers by kind are `sections`.
+    """Return the ids of the producers that a player should receive. `sections` is the number of its media sections by kind.
 
-    Audio and video come from the same participant, with the video that began last. Participants with both are preferred,
-    then those already shown, then the newest.
+    Each selected participant contributes the newest video and one audio track. Participants with both kinds are preferred,
+    then participants with a producer in `shown`, then the newest participants.
     """
     tracks_of: dict[str, dict[str, str]] = {}
     for producer in available:
@@ -265,7 +267,7 @@ def select_producers(available: Iterable[Producer], sections: Mapping[str, int],
 
 
 class WhipDoor:
-    """Routes of WHIP and WHEP, with the sessions that this node has."""
+    """HTTP routes of WHIP and WHEP, and the sessions that were created at this node."""
 
     PATHS: Final = ("/whip", "/whep")
 
@@ -275,7 +277,7 @@ class WhipDoor:
         node: Callable[[], str],
         ask_node: Callable[[str, bytes], Awaitable[AdminResponse | None]],
     ) -> None:
-        """`node` returns the id of this node, empty without a cluster. `ask_node` sends an admin request to another node."""
+        """Create the door. `node` returns this node's id, and `ask_node` sends an admin request to another node."""
         self._gateway = gateway
         self._node = node
         self._ask_node = ask_node
@@ -342,7 +344,7 @@ class WhipDoor:
     async def _answer_patch(self, request: web.Request) -> web.Response:
         """Restart ICE if the client has new credentials.
 
-        Candidates are ignored: the node has one address, and the client checks it first (RFC 8445 § 2.5). Clients that omit
+        Candidates are ignored: the node learns the client's address from ICE checks (RFC 8445 § 2.5). Clients that omit
         If-Match are served, too.
         """
         try:
@@ -406,11 +408,11 @@ class WhipDoor:
 
 
 _BODY_STATUS: Final = {"invalid_request": 415, "too_large": 413, "bad_sdp": 400}
-"""HTTP status for each reason of `_body`."""
+"""HTTP status for each reason of the errors that `_body` raises."""
 
 
 async def _body(request: web.Request, content_type: str) -> str:
-    """Return the body of a request. Raise ProtocolError for another type, a body that is too large, or one that is no text."""
+    """Return the body of a request. Raise ProtocolError if the body has another type, is too large, or is not UTF-8."""
     if request.content_type != content_type:
         raise ProtocolError("invalid_request", f"the Content-Type must be {content_type}")
     try:
@@ -453,6 +455,6 @@ def _refusal(status: int, why: str) -> web.Response:
 
 
 def _refusal_of(answer: AdminResponse) -> web.Response:
-    """Return the refusal of an operation."""
+    """Convert the error response of an admin operation to a WHIP response."""
     error = msgspec.json.decode(answer.body)["error"]
     return _refusal(STATUS.get(error["data"]["reason"], 400), error["message"])

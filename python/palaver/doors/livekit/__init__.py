@@ -1,1 +1,1 @@
-"""LiveKit's protocols: applications that use its SDKs join rooms and manage them."""
+"""Door for LiveKit's protocols, through which applications with LiveKit's SDKs join and manage rooms."""

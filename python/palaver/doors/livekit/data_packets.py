@@ -1,7 +1,7 @@
 """Data packets of LiveKit clients: messages, RPC, and streams of text and files.
 
-Packets travel over data channels from the sender to the node that owns the room, and from there to their recipients. Messages
-reach participants with other clients, too, and their messages reach LiveKit clients.
+Packets travel over data channels from the sender to the node that owns the room, and from there to their recipients. User
+packets are converted to and from messages of the signaling protocol, for participants with other clients.
 """
 
 from __future__ import annotations
@@ -38,7 +38,7 @@ class DataPackets:
     LABELS: Final = (RELIABLE, LOSSY)
 
     def __init__(self, send_message: Callable[[SignalingSession, SendMessage], None]) -> None:
-        """`send_message` sends a message for a participant, if the participant may do so."""
+        """Create the handler. `send_message` checks a participant's rights and sends a message in the participant's name."""
         self._send_message = send_message
         self._agent_sessions = AgentSessions()
 
@@ -97,13 +97,13 @@ class DataPackets:
 
 
 class Binary(Struct):
-    """Data of our message for a payload that is not text."""
+    """Representation of a binary payload in a message of the signaling protocol."""
 
     base64: bytes
 
 
 def data_of(payload: bytes) -> Any:
-    """Return the data of our message for the payload of a LiveKit packet: a JSON object or list, text, or `{"base64": …}`."""
+    """Convert the payload of a LiveKit packet to message data: a JSON object or list, text, or `{"base64": …}`."""
     try:
         text = payload.decode()
     except UnicodeDecodeError:
@@ -117,7 +117,7 @@ def data_of(payload: bytes) -> Any:
 
 
 def payload_of(data: Any) -> bytes:
-    """Return the payload of a LiveKit packet for the data of our message: text itself, bytes, and other data as JSON."""
+    """Convert message data to the payload of a LiveKit packet: text as UTF-8, `Binary` as bytes, and all else as JSON."""
     if isinstance(data, str):
         return data.encode(errors="replace")
     if isinstance(data, dict) and data.keys() == {"base64"}:

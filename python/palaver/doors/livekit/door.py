@@ -1,4 +1,4 @@
-"""Routes by which LiveKit clients join rooms."""
+"""HTTP routes through which LiveKit clients join rooms."""
 
 from __future__ import annotations
 
@@ -49,7 +49,7 @@ class LiveKitDoor:
         ]
 
     async def _join(self, request: web.Request) -> web.StreamResponse:
-        """Connect a client. It asks `validate` for the reason if the response is an HTTP error."""
+        """Serve a client's WebSocket. Browsers cannot read a refusal, so SDKs then request /rtc/validate."""
         token, seat = split_seat(_token_of(request))
         room = claims_of(token).video.room
         if (refusal := self._refusal_of(request, room)) is not None:
@@ -83,7 +83,7 @@ class LiveKitDoor:
             await socket.close()
 
     async def _validate(self, request: web.Request) -> web.Response:
-        """Tell a client why its WebSocket was refused."""
+        """Return the reason why a WebSocket with the same token would be refused, or "success"."""
         token, _ = split_seat(_token_of(request))
         if (refusal := self._refusal_of(request, claims_of(token).video.room)) is not None:
             return refusal
@@ -98,7 +98,7 @@ class LiveKitDoor:
         return web.Response(text="success", headers=CORS)
 
     def _refusal_of(self, request: web.Request, room: str) -> web.Response | None:
-        """Return a response if the node is full, or if the token names no room. The join finds all other reasons."""
+        """Return an error response if the node is full or the token names no room. The join checks everything else."""
         full = self._gateway.capacity_refusal(address_of(self._gateway, request))
         if full is not None:
             return _refusal(full.status, full.reason)

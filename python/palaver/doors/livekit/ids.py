@@ -1,4 +1,4 @@
-"""Ids of participants, tracks and rooms in LiveKit's messages. Each begins with its type."""
+"""Ids of participants, tracks and rooms in LiveKit's messages. Each id has a prefix for its type."""
 
 from __future__ import annotations
 
@@ -14,7 +14,7 @@ def peer_of(sid: str) -> str:
 
 
 def track_sid(producer: str) -> str:
-    """Return the id of a producer as LiveKit's clients know it. Clients may choose ids that SDP cannot contain."""
+    """Return LiveKit's id for a producer, percent-encoded because producer ids may have characters that SDP forbids."""
     return f"TR_{quote(producer, safe='')}"
 
 

@@ -21,7 +21,7 @@ class BadJoinRequest(ValueError):
 
 
 def read_join_request(query: Mapping[str, str]) -> JoinRequest:
-    """Return the join request in the parameter `join_request` of a URL, or that of an older client with single parameters.
+    """Return the join request of a URL: its parameter `join_request`, or else the separate parameters that /rtc has.
 
     Raise BadJoinRequest.
     """

@@ -65,7 +65,7 @@ class _ErrorBody(msgspec.Struct):
 
 
 class AdminApi:
-    """Admin API for LiveKit's services, with Twirp's errors."""
+    """Client of the admin API for LiveKit's services. Converts error responses to TwirpError."""
 
     def __init__(self, administer: Administer) -> None:
         self._administer = administer
@@ -89,7 +89,7 @@ class AdminApi:
 
 
 class AdminTokens:
-    """Verification of tokens for LiveKit's server APIs, which a moderator may use only until the demotion in the room."""
+    """Verifier of tokens for LiveKit's server APIs. The token of a demoted moderator loses the grant roomAdmin."""
 
     def __init__(self, plane: SignalingPlane, administer: Administer) -> None:
         self._verify = plane.auth.verify_server
@@ -141,7 +141,7 @@ class RoomService:
     # --- rooms ---
 
     async def create_room(self, request: api.CreateRoomRequest, claims: Claims) -> Room:
-        """Open a room. If the room is open already, change what the request contains."""
+        """Open a room. If the room is open already, update the fields that the request sets."""
         _require(claims.grants.room_create, "roomCreate")
         body: dict[str, Any] = {"waitS": request.empty_timeout or WAIT_SECONDS}
         if request.metadata:
@@ -238,7 +238,7 @@ class RoomService:
     async def mute_published_track(
         self, request: api.MuteRoomTrackRequest, claims: Claims
     ) -> api.MuteRoomTrackResponse:
-        """Mute a track, which the participant can unmute. After an unmute, microphones and cameras wait for the participant."""
+        """Mute or unmute a track. Unmuting a microphone or camera only asks the participant, who can also undo a mute."""
         require_admin(claims, request.room)
         producer = producer_of(request.track_sid)
         await self._find_track(request, producer)
@@ -277,7 +277,7 @@ class RoomService:
 
 
 def _require(grant: bool, name: str) -> None:
-    """Raise TwirpError without a grant, with the code that LiveKit's server uses."""
+    """Raise TwirpError if a grant is missing, with the code that LiveKit's server uses."""
     if not grant:
         raise TwirpError("unauthenticated", f"the token lacks the grant {name}")
 
@@ -289,7 +289,7 @@ def require_admin(claims: Claims, room: str) -> None:
 
 
 def _require_rank(claims: Claims, participant: ParticipantView) -> None:
-    """Raise TwirpError if the token belongs to a participant with a lower role. Tokens of servers have no identity."""
+    """Raise TwirpError if the participant outranks the token's holder. Tokens of servers have no identity and are exempt."""
     if claims.identity and RANK[participant.role] > RANK[claims.role]:
         raise TwirpError("permission_denied", "the participant has a higher role than the token")
 

@@ -19,7 +19,7 @@ SILENT_SECONDS: Final = 15
 """Time after which a client that has sent nothing counts as disconnected, in seconds."""
 REQUESTS_PER_SECOND: Final = 200
 REQUEST_BURST: Final = 1000
-"""Limits for the requests of one client, like those for clients of our protocol. A faster client is disconnected."""
+"""Sustained rate and burst size of one client's requests. A client that exceeds them is disconnected."""
 CLOSE_SECONDS: Final = 3.0
 """Time that a client has to read the last messages, in seconds."""
 
@@ -32,7 +32,7 @@ class SignalSocket:
     """
 
     def __init__(self, settings: GatewaySettings, heartbeat_seconds: float | None = None) -> None:
-        """With `heartbeat_seconds`, the socket ends if a client does not answer pings of this interval for half of it."""
+        """Create the socket. With `heartbeat_seconds`, send pings at that interval, and close if a pong takes half as long."""
         self._settings = settings
         self._websocket = web.WebSocketResponse(
             receive_timeout=SILENT_SECONDS,
@@ -45,7 +45,7 @@ class SignalSocket:
         self._has_work = asyncio.Event()
         self._is_closing = False
         self._paid_until = 0.0
-        """Time at which the requests so far conform to REQUESTS_PER_SECOND."""
+        """Theoretical arrival time of the next request, as in the generic cell rate algorithm, in monotonic seconds."""
         self._writer: asyncio.Task[None] | None = None
         self._transport: asyncio.Transport | None = None
 

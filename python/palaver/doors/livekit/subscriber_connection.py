@@ -19,14 +19,17 @@ from palaver.protocol.types import Restart
 log = logging.getLogger(__name__)
 
 SUBSCRIBER: Final = "livekit-subscriber"
-"""Id of the transport on which these clients receive."""
+"""Id of the transport on which clients with two peer connections receive."""
 _INACTIVE: Final = re.compile(r"^a=inactive\b", re.MULTILINE)
 
 
 class SubscriberConnection:
-    """Offers of the node, one at a time. `offer` starts one, and `accept` takes the client's answer.
+    """Negotiation of the peer connection on which a client receives media. The node offers, and the client answers.
 
-    The media node never learns that a section is inactive for the client, so it can use the section again.
+    Only one negotiation runs at a time: call `offer` unless `is_busy`, and pass the client's answer to `accept`.
+
+    Offers mark media sections without a track as inactive. `accept` reverts this in the answer, so that the media node can use
+    such a section for a later track.
     """
 
     def __init__(
@@ -36,7 +39,7 @@ class SubscriberConnection:
         tracks_of: Callable[[Mapping[str, str]], dict[str, ShownTrack]],
         send: Callable[[SignalResponse], None],
     ) -> None:
-        """`tracks_of` returns the tracks for producers by mid, without those that have ended."""
+        """Start without an offer. `tracks_of` converts producers by mid to tracks by mid, and skips closed producers."""
         self._client = client
         self._sections = sections
         self._tracks_of = tracks_of
@@ -45,15 +48,16 @@ class SubscriberConnection:
         """Part of the connection that the next offer restarts."""
         self._negotiation: asyncio.Task[None] | None = None
         self._offered: int | None = None
-        """Generation of the last offer until the client has answered. Not all clients repeat it in the answer."""
+        """Generation of the unanswered offer, if any. Not all clients repeat the generation in their answer."""
 
     @property
     def is_new(self) -> bool:
-        """Whether there was no offer yet. Some clients wait for the first one even in an empty room."""
+        """Whether the node has made no offer yet. Android waits for the first offer even in an empty room."""
         return self._negotiation is None
 
     @property
     def is_busy(self) -> bool:
+        """Whether an offer is being created or awaits its answer."""
         return self._offered is not None or (self._negotiation is not None and not self._negotiation.done())
 
     def offer(self) -> None:

@@ -1,4 +1,4 @@
-"""LiveKit's track sources. Like all modules that import `livekit.protocol`, this one takes 0.3 s and 20 MB to import."""
+"""Mapping between the track sources of LiveKit and of the signaling protocol."""
 
 from __future__ import annotations
 

@@ -54,14 +54,14 @@ class Method(NamedTuple):
 
 
 class TwirpServer:
-    """Services of the package `livekit`, by name. All requests need a token that `verify` accepts."""
+    """HTTP handler for the Twirp services of the package `livekit`. Every request needs a valid token."""
 
     PATHS: Final = ("/twirp",)
 
     def __init__(
         self, verify: Callable[[str], Awaitable[Claims]], services: Mapping[str, Mapping[str, Method]]
     ) -> None:
-        """`verify` returns the claims of a token, or raises ProtocolError or TwirpError."""
+        """Serve `services`, by name. `verify` returns the claims of a token, or raises ProtocolError or TwirpError."""
         self._verify = verify
         self._services = services
 

@@ -14,7 +14,7 @@ from palaver.protocol.webhooks import EventName, TrackSource, TrackType, Webhook
 EVENTS: Final = frozenset[EventName](
     {"room_started", "room_finished", "participant_joined", "participant_left", "track_published", "track_unpublished"}
 )
-"""Events that LiveKit has, too. Its applications do not expect others."""
+"""Events that exist in LiveKit. Applications made for LiveKit expect no others."""
 KINDS: Final = frozenset({"INGRESS", "EGRESS", "SIP", "AGENT"})
 DISCONNECT_REASONS: Final = {
     "left": "CLIENT_INITIATED",
