@@ -11,7 +11,7 @@ export PYTHONDONTWRITEBYTECODE :=
 SIGNALING_BENCHES := $(filter-out benches/test_core.py benches/test_media.py,$(wildcard benches/test_*.py))
 RUST_SOURCES := Cargo.toml $(wildcard Cargo.lock) $(shell find rust -name '*.rs' -o -name '*.toml')
 
-.PHONY: help run setup engine tools wheel dist container cluster cluster-hosts test lint format bench bench-cluster bench-core bench-gateway bench-media bench-networks bench-rooms bench-people bench-start fuzz sim soak soak-cluster soak-media soak-rooms soak-sessions upgrade-test site autobahn bench-signaling rolling-restart client docs pictures newest clean
+.PHONY: help run setup engine tools wheel dist container cluster cluster-hosts test lint format bench bench-cluster bench-core bench-gateway bench-livekit bench-media bench-networks bench-rooms bench-people bench-start fuzz sim soak soak-cluster soak-media soak-rooms soak-sessions upgrade-test site autobahn bench-signaling rolling-restart client docs pictures newest clean
 help: ## list the targets
 	@grep -hE '^[a-z-]+:.*##' $(MAKEFILE_LIST) | sed 's/:.*## /\t/' | expand -t 18
 
@@ -128,6 +128,9 @@ bench-rooms: $(VENV)/.release ## rooms that span nodes: what a killed node and a
 bench-people: $(VENV)/.release ## what 15,000 people in calls cost one node, and four; ARGS=--write writes docs/internals/benchmarks.md
 	$(MEASURE) $(BIN)/python benches/people.py $(ARGS)
 	$(if $(findstring write,$(ARGS)),$(BIN)/python docs/generate.py)
+
+bench-livekit: $(VENV)/.release ## what a join by LiveKit's protocol costs beside one by Palaver's; ARGS=--write writes docs/internals/benchmarks.md
+	$(MEASURE) $(BIN)/python benches/livekit_joins.py $(ARGS)
 
 bench-start: $(VENV)/.release ## how long the first `make run` of a clone takes, and what its node can do; ARGS=--write writes docs/internals/benchmarks.md
 	$(MEASURE) $(BIN)/python benches/first_start.py $(ARGS)

@@ -1,8 +1,7 @@
-"""CPU time of a node per join: LiveKit's protocol beside ours, with the same first offer, and without media.
+"""Benchmark of a node's processor time for a join by LiveKit's protocol, compared with a join by Palaver's protocol.
 
-    .venv/bin/python benches/livekit_joins.py [JOINS]
-
-Goal: a LiveKit join takes at most twice the time of a join by our own protocol.
+make bench-livekit                  # a minute; prints the table
+make bench-livekit ARGS="--write"   # and puts it into docs/internals/benchmarks.md
 """
 
 from __future__ import annotations
@@ -11,18 +10,19 @@ import asyncio
 import base64
 import gzip
 import json
-import os
 import sys
 import tempfile
 import time
 from collections.abc import Awaitable, Callable
 from itertools import count
 from pathlib import Path
+from statistics import median
 
 sys.path.append(str(Path(__file__).parents[1] / "tests"))
 
 from aiohttp import ClientSession
 from livekit.protocol.rtc import JoinRequest, SessionDescription, SignalRequest, SignalResponse, WrappedJoinRequest
+from page import describe_origin, options, table, write_section
 
 from harness.offers import data_channel, media, offer
 from harness.process import NodeProcess, serving_process
@@ -30,7 +30,11 @@ from harness.settings import KEY_ID, SECRET
 from harness.video_measurements import NATIVE
 from palaver.signaling.tokens import mint
 
-BATCHES = 5
+ROUNDS = 10
+JOINS = 200
+"""Number of joins of each protocol in one round."""
+BAR = 2
+"""Maximum ratio between the processor times of a LiveKit join and a Palaver join."""
 LIMITS = ("--set", "limits.requests_per_second=100000", "--set", "limits.request_burst=100000")
 OFFER = offer(*[media("opus", "a=recvonly")] * 3, *[media("VP8", "a=recvonly")] * 3, data_channel())
 """First offer of LiveKit's SDKs."""
@@ -70,38 +74,54 @@ async def join_livekit(http: ClientSession, url: str, token: str, has_media: boo
 
 def cpu_seconds(node: NodeProcess) -> float:
     """Return the CPU time of all threads of a node so far, in seconds."""
-    user, system = Path(f"/proc/{node.process.pid}/stat").read_text().rpartition(")")[2].split()[11:13]
-    return (int(user) + int(system)) / os.sysconf("SC_CLK_TCK")
+    # /proc/PID/stat counts in steps of 10 ms, which is too coarse for one round.
+    threads = Path(f"/proc/{node.process.pid}/task").glob("*/schedstat")
+    return sum(int(thread.read_text().split()[0]) for thread in threads) / 1e9
 
 
-async def measure(node: NodeProcess, join: Join, joins: int, has_media: bool, numbers: count[int]) -> float:
+async def measure(node: NodeProcess, join: Join, has_media: bool, numbers: count[int]) -> float:
     """Return the node's CPU time per join, in milliseconds."""
     url = node.url.removesuffix("/v1").replace("ws:", "http:")
     tokens = [
-        mint(KEY_ID, SECRET, identity=f"guest{next(numbers)}", room="bench", now=time.time()) for _ in range(joins)
+        mint(KEY_ID, SECRET, identity=f"guest{next(numbers)}", room="bench", now=time.time()) for _ in range(JOINS)
     ]
     before = cpu_seconds(node)
     async with ClientSession() as http:
         for token in tokens:
             await join(http, url, token, has_media)
-    return (cpu_seconds(node) - before) / joins * 1000
+    return (cpu_seconds(node) - before) / JOINS * 1000
 
 
-async def main(joins: int) -> None:
+async def compare(node: NodeProcess, has_media: bool, numbers: count[int]) -> list[str]:
+    """Measure both protocols in turns, and return a row of the table."""
+    ours, livekit = [], []
+    for _ in range(ROUNDS):
+        ours.append(await measure(node, join_palaver, has_media, numbers))
+        livekit.append(await measure(node, join_livekit, has_media, numbers))
+    ratios = [theirs / own for theirs, own in zip(livekit, ours, strict=True)]
+    return [
+        "join with a first offer" if has_media else "join without media",
+        f"{median(ours):.2f} ms",
+        f"{median(livekit):.2f} ms",
+        f"{median(ratios):.2f} ({min(ratios):.2f} to {max(ratios):.2f})",
+        f"≤ {BAR}",
+        "met" if median(ratios) <= BAR else "**missed**",
+    ]
+
+
+def main() -> None:
+    chosen = options("Measure a node's processor time for joins by LiveKit's protocol and by Palaver's.").parse_args()
     numbers = count()
     with (
         tempfile.TemporaryDirectory() as folder,
         serving_process(Path(folder), "", *NATIVE, *LIMITS, "--set", "doors.livekit=true") as node,
     ):
-        for has_media in (True, False):
-            best = {}
-            for join in [join_palaver, join_livekit] * BATCHES:
-                took = await measure(node, join, joins // BATCHES, has_media, numbers)
-                best[join] = min(took, best.get(join, took))
-            ours, livekit = best[join_palaver], best[join_livekit]
-            name = "with a first offer" if has_media else "without media"
-            print(f"{name}: {ours:.2f} ms, LiveKit {livekit:.2f} ms, {livekit / ours:.1f} times as much")
+        rows = [asyncio.run(compare(node, has_media, numbers)) for has_media in (True, False)]
+    text = table(["", "Palaver", "LiveKit", "ratio", "bar", ""], rows)
+    print(text)
+    if chosen.write:
+        write_section("livekit", f"{describe_origin('bench-livekit')}\n\n{text}")
 
 
 if __name__ == "__main__":
-    asyncio.run(main(int(sys.argv[1]) if len(sys.argv) > 1 else 1000))
+    main()

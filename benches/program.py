@@ -34,6 +34,7 @@ DURATIONS: Final = {
     "bench-cluster": Duration(9, 30),
     "bench-core": Duration(4, 25),
     "bench-gateway": Duration(10, 45),
+    "bench-livekit": Duration(1, 10),
     "bench-media": Duration(8, 40),
     "bench-networks": Duration(5, 20),
     "bench-people": Duration(5, 20),
