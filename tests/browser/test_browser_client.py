@@ -249,7 +249,7 @@ async def test_both_clients_ask_for_new_credentials_at_the_same_times(meeting: M
     script = """async ([sets, seen]) => {
         const { Credentials } = await import("/palaver-credentials.js");
         const credentials = new Credentials("token");
-        return seen.map(([which, now]) => credentials.aging(sets[which], now));
+        return seen.map(([which, now]) => credentials.needsIceServers(sets[which], now));
     }"""
     page = await meeting.page()
     assert await page.evaluate(script, [sets, seen]) == answers

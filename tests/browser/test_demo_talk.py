@@ -43,11 +43,11 @@ async def test_who_speaks_stands_out(meeting: Meeting) -> None:
 async def test_no_sound_is_too_short_to_be_heard(meeting: Meeting) -> None:
     """Made-up microphones beep for 20 ms, twice a second: a multiple of the time between two looks at the level."""
     script = """async () => {
-        const { listenTo } = await import("/palaver-voice.js");
+        const { watchLevel } = await import("/palaver-voice.js");
         const [microphone] = (await navigator.mediaDevices.getUserMedia({ audio: true })).getTracks();
         const hears = () => new Promise((done) => {
             const levels = [];
-            listenTo(microphone, (level) => levels.push(level) > 20 && done(levels.some(Boolean)));
+            watchLevel(microphone, (level) => levels.push(level) > 20 && done(levels.some(Boolean)));
         });
         const ears = [];
         for (let ear = 0; ear < 10; ear++) {

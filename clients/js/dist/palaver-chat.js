@@ -1,6 +1,6 @@
-import{Emitter as p}from"./palaver-emitter.js";import{newId as u}from"./palaver-requests.js";const h="chat",y=1e3;export class Chat extends p{messages=[];#s;constructor(s){
-super(),this.#s=s,s.on("message",({topic:e,id:t,from:i,identity:o,data:a,at:n,name:c})=>{e===h&&this.#e(t,i,o,a,n,c)})}async say(s){
-const e=u(),{at:t}=await this.#s.call("sendMessage",{topic:h,data:s,keep:!0,id:e}),{peer:i="",identity:o=""}=this.#s.you??
-{};this.#e(e,i,o,s,t)}#e(s,e,t,i,o,a=""){const{you:n,peers:c}=this.#s,m=e===n?.peer||t===n?.identity,g=(m?n?.name:c.get(
-e)?.name||a)||t,r={id:s,identity:t,name:g,text:typeof i=="string"?i:JSON.stringify(i),at:o,isYou:m};this.messages=[...this.
-messages,r].slice(-y),this.emit("message",r)}}
+import{Emitter as g}from"./palaver-emitter.js";import{newId as u}from"./palaver-requests.js";const h="chat",y=1e3;export const LINK=/(https?:\/\/[^\s<>"]*[^\s<>".,;:!?)\]}'])/;
+export class Chat extends g{messages=[];#s;constructor(s){super(),this.#s=s,s.on("message",({topic:t,id:e,from:o,identity:i,
+data:a,at:n,name:c})=>{t===h&&this.#t(e,o,i,a,n,c)})}async say(s){const t=u(),{at:e}=await this.#s.call("sendMessage",{topic:h,
+data:s,keep:!0,id:t}),{peer:o="",identity:i=""}=this.#s.you??{};this.#t(t,o,i,s,e)}#t(s,t,e,o,i,a=""){const{you:n,peers:c}=this.#s,
+r=t===n?.peer||e===n?.identity,p=(r?n?.name:c.get(t)?.name||a)||e,m={id:s,identity:e,name:p,text:typeof o=="string"?o:JSON.
+stringify(o),at:i,isYou:r};this.messages=[...this.messages,m].slice(-y),this.emit("message",m)}}

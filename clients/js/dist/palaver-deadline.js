@@ -1,2 +1,2 @@
-const i=2e3;export function deadline(e,t){const n=Date.now()+e;let o=setTimeout(()=>{Date.now()-n>2e3?o=setTimeout(t,e):
-t()},e);return()=>clearTimeout(o)}
+const i=2e3;export function deadline(e,t){const o=Date.now()+e;let n=setTimeout(()=>{Date.now()-o>2e3?n=setTimeout(t,e):
+t()},e);return()=>clearTimeout(n)}

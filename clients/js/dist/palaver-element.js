@@ -1,8 +1,9 @@
-import{DEVICES as v,Devices as E}from"./palaver-devices.js";import{PalaverError as T}from"./palaver-errors.js";import{adopt as $,
-control as x,CONTROLS as _,make as c,relabel as y,sheet as L}from"./palaver-look.js";import{keep as N,recall as R}from"./palaver-memory.js";
-import{isInvitation as P}from"./palaver-pass.js";import{DeviceChoice as D,explainDevices as I,fill as u,LOOK as M,PalaverPreview as w}from"./palaver-preview.js";
-import{canShareScreen as q}from"./palaver-sending.js";import{Base as Y,PalaverTile as k,takeGiven as z}from"./palaver-tile.js";
-import{NOBODY as j,Visit as U}from"./palaver-visit.js";export{w as PalaverPreview,k as PalaverTile};const W=L(`
+import{LINK as O}from"./palaver-chat.js";import{DEVICES as w,Devices as T}from"./palaver-devices.js";import{PalaverError as _}from"./palaver-errors.js";
+import{adopt as L,control as x,CONTROL_STYLES as $,make as c,relabel as y,sheet as R}from"./palaver-look.js";import{isInvitation as N}from"./palaver-pass.js";
+import{DeviceChoice as P,explainDevices as I,fill as m,PalaverPreview as b,PREVIEW_STYLES as D}from"./palaver-preview.js";
+import{canShareScreen as M}from"./palaver-sending.js";import{store as Y,load as q}from"./palaver-storage.js";import{ElementBase as z,
+PalaverTile as k,upgradeProperty as U}from"./palaver-tile.js";import{INITIAL_VIEW as S,Visit as W}from"./palaver-visit.js";
+export{b as PalaverPreview,k as PalaverTile};const J=R(`
 :host { display: flex; flex-direction: column; justify-content: safe center; gap: 0.75rem; box-sizing: border-box; paddi\
 ng: 0.75rem;
   min-height: 12rem; max-height: 100vh; max-height: 100dvh; overflow: auto; overflow-wrap: anywhere; font: 1rem/1.4 syst\
@@ -66,8 +67,8 @@ palaver-tile[part~=screen] { width: 100%; order: -1; max-height: 62vh }
 .narrow .beside palaver-tile { width: auto; height: 7rem }
 .narrow [part=panel] { flex: 1 1 16rem; min-height: 11rem }
 [part=chat-panel] { display: flex; flex-direction: column; gap: 0.6rem }
-[part=messages] { flex: 1; display: flex; flex-direction: column-reverse; min-height: 0; overflow: auto } /* which stays\
- at its end */
+[part=messages] { flex: 1; display: flex; flex-direction: column-reverse; min-height: 0; overflow: auto } /* stays scrol\
+led down */
 [part=messages] > ol { flex: 1 0 auto; display: flex; flex-direction: column; justify-content: end; gap: 0.6rem }
 [part~=message] { max-width: 88%; align-self: start; white-space: pre-wrap }
 [part~=own] { align-self: end }
@@ -90,7 +91,7 @@ height: 1px;
 [part=unread] { position: absolute; top: 0; right: calc(50% - 1.7rem); min-width: 1.2rem; padding: 0.05rem 0.25rem; box-\
 sizing: border-box;
   border-radius: 1rem; background: #b8392f; color: #fff; font-weight: 600 }
-`),B=640,J=4,O="palaver.name",K={...w.words,ready:"Ready to join?",name:"Your name",join:"Join",leave:"Leave",screen:"Sh\
+`),V=640,B=4,j="palaver.name",F={...b.words,ready:"Ready to join?",name:"Your name",join:"Join",leave:"Leave",screen:"Sh\
 are screen",sharing:"Sharing screen",chat:"Chat",unread:"{name}, {count} unread",message:"Message",send:"Send",devices:"\
 Devices",participants:"Participants",controls:"Call controls",guest:"{name} would like to come in.",admit:"Let in",dismiss:"\
 Not now",recall:"Show who waits outside",connecting:"Connecting\u2026",reconnecting:"Reconnecting\u2026",knocking:"Someb\
@@ -99,88 +100,88 @@ oin by yourself then.",alone:"Nobody else is here yet.",recorded:"This call is r
 this room.",invitation_over:"This invitation lets nobody in any more.",media_blocked:"Your network lets neither sound no\
 r pictures through. Try another one, such as that of your phone.",kicked:"A moderator removed you from the call.",replaced:"\
 You joined again in another window.",room_closed:"The call is over.",room_full:"The room is full. Try again when somebod\
-y has left.",room_locked:"The room is locked.",token_expired:"Your time in this call is over."},b=[...v,"screen"],m=["ch\
-at","devices"];export class PalaverCall extends Y{static words=K;static observedAttributes=[...v,"token"];view=j;devices=new E;#i=null;#t=null;#s=!1;#r=null;#c="";#n;#p;#d;#u;#o;#h;#a;#l;constructor(){
-super(),this.devices.on("problem",({error:t,missing:e})=>this.#c=I(this.#m,t,e))}get token(){return this.#i}set token(t){
-this.#i=t,this.#g(t)}get client(){return this.#t?.client??null}get call(){return this.#t?.call??null}get#m(){return this.
-constructor.words}connectedCallback(){z(this,"token"),this.#n||(this.#k(),this.hasAttribute("auto")&&this.join()),this.#f()}disconnectedCallback(){
-queueMicrotask(()=>{this.isConnected||(this.leave(),this.devices.close())})}attributeChangedCallback(t,e,s){if(t==="toke\
-n")return this.#g(s);if(!this.call){if(s==="off")return this.devices.close([t]);this.devices.wanted.add(t),this.devices.
-emit("change",{})}}async join(){if(this.#t)return;const[t,e,s]=["url","room","name"].map(a=>this.getAttribute(a)||void 0),
-n=s??this.#a.value.trim(),i=this.#i??this.getAttribute("token")??(()=>this.#x(n));if(!t)return this.#w({...j,state:"clos\
-ed",error:new Error("<palaver-call> needs a url")});this.#s=!1;const o=this.#t=new U({url:t,room:e,token:i,name:n},this.
-devices);o.on("view",a=>this.#w(a)),await o.join()}async leave(){await this.#t?.leave()}async toggle(t){await this.#t?.toggle(
-t)}#g(t){t&&this.#t?.setToken(t),this.#f()}async#x(t){const e=this.getAttribute("token-url");if(e===null)throw new Error(
-"<palaver-call> has neither a token nor a token-url");const s=new URL(e,document.baseURI);return s.searchParams.set("nam\
-e",t),X(s)}#w(t){const[e,{client:s,call:n}]=[this.view,this];this.#s||=t.state==="joined",this.view=t.error?.reason==="t\
-oken_expired"&&!this.#s?{...t,error:this.#y(t.error)}:t;const{state:i,error:o,problem:a}=this.view;i==="closed"&&([this.#t,
+y has left.",room_locked:"The room is locked.",token_expired:"Your time in this call is over."},v=[...w,"screen"],u=["ch\
+at","devices"];export class PalaverCall extends z{static words=F;static observedAttributes=[...w,"token"];view=S;devices=new T;#i=null;#e=null;#s=!1;#r=null;#c="";#n;#p;#d;#m;#o;#h;#a;#l;constructor(){
+super(),this.devices.on("problem",({error:e,missing:t})=>this.#c=I(this.#u,e,t))}get token(){return this.#i}set token(e){
+this.#i=e,this.#g(e)}get client(){return this.#e?.client??null}get call(){return this.#e?.call??null}get#u(){return this.
+constructor.words}connectedCallback(){U(this,"token"),this.#n||(this.#k(),this.hasAttribute("auto")&&this.join()),this.#f()}disconnectedCallback(){
+queueMicrotask(()=>{this.isConnected||(this.leave(),this.devices.close())})}attributeChangedCallback(e,t,s){if(e==="toke\
+n")return this.#g(s);if(!this.call){if(s==="off")return this.devices.close([e]);this.devices.wanted.add(e),this.devices.
+emit("change",{})}}async join(){if(this.#e)return;const[e,t,s]=["url","room","name"].map(a=>this.getAttribute(a)||void 0),
+o=s??this.#a.value.trim(),i=this.#i??this.getAttribute("token")??(()=>this.#x(o));if(!e)return this.#b({...S,state:"clos\
+ed",error:new Error("<palaver-call> needs a url")});this.#s=!1;const n=this.#e=new W({url:e,room:t,token:i,name:o},this.
+devices);n.on("view",a=>this.#b(a)),await n.join()}async leave(){await this.#e?.leave()}async toggle(e){await this.#e?.toggle(
+e)}#g(e){e&&this.#e?.setToken(e),this.#f()}async#x(e){const t=this.getAttribute("token-url");if(t===null)throw new Error(
+"<palaver-call> has neither a token nor a token-url");const s=new URL(t,document.baseURI);return s.searchParams.set("nam\
+e",e),X(s)}#b(e){const[t,{client:s,call:o}]=[this.view,this];this.#s||=e.state==="joined",this.view=e.error?.reason==="t\
+oken_expired"&&!this.#s?{...e,error:this.#y(e.error)}:e;const{state:i,error:n,problem:a}=this.view;i==="closed"&&([this.#e,
 this.#r]=[null,null]),this.#f();const l=(r,h)=>this.dispatchEvent(new CustomEvent(r,{detail:h}));i==="joined"&&!["joined",
-"reconnecting"].includes(e.state)&&l("joined",{client:s,call:n}),a&&a!==e.problem&&l("problem",{error:a}),i==="closed"&&
-e.state!=="closed"&&l("left",{error:o}),l("view",this.view)}#y({message:t}){const e=this.#i===null&&!this.hasAttribute("\
-token")&&this.getAttribute("token-url"),s=e?`${A(new URL(e,document.baseURI))} gave an old token`:"<palaver-call> has an\
- old token";return new T(`${s}: ${t}`,"token_expired")}#k(){const t=this.#m,e=r=>r?.catch(h=>this.call?.problem(h));this.#h=
-Object.assign(new w,{devices:this.devices,words:t}),this.#h.setAttribute("part","preview"),this.#h.toggleAttribute("auto",
-this.hasAttribute("preview")),this.#a=c("input","input"),Object.assign(this.#a,{required:!0,autocomplete:"name",value:R(
-O)});const s=c("form","door","",c("p","title",t.ready),c("label","label",t.name,this.#a),f("join strong",t.join));s.onsubmit=
-r=>{r.preventDefault(),this.#a.disabled||N(O,this.#a.value.trim()),this.join()},this.#p=new V(t,{admit:r=>{e(this.#t?.guests.
-admit(r))},dismiss:r=>this.#t?.guests.dismiss(r),recall:()=>this.#t?.guests.recall()}),this.#d=new G(t,async r=>{await this.#t?.
-chat.say(r).catch(h=>{throw this.call?.problem(h),h})}),this.#u=new D(t,(r,h)=>this.devices.choose(r,h)),this.#o=c("div",
-"tiles"),Object.assign(this.#o,{role:"group",ariaLabel:t.participants,tabIndex:0});const n=c("section","panel","",this.#d.
-element,c("div","devices-panel","",this.#u.element));n.onkeydown=({key:r})=>{r==="Escape"&&this.#r&&this.#b(this.#r)};const i=[
-...b,...m].map(r=>[r,x(r,t[r]??"")]);this.#l=Object.fromEntries(i);for(const r of b)this.#l[r].onclick=()=>{this.toggle(
-r)};for(const r of m)this.#l[r].onclick=()=>this.#b(r);const o=x("leave",t.leave??"");o.onclick=()=>{this.leave()};const a=c(
-"div","controls","",...i.map(([,r])=>r),o);Object.assign(a,{role:"group",ariaLabel:t.controls,tabIndex:-1});const l=c("p",
-"status");l.setAttribute("role","status"),this.#n=c("div","frame","",this.#p.element,c("p","recorded",t.recorded),c("div",
-"stage","",this.#o,n),c("div","lobby","",s),l,a),this.#n.className="frame",this.attachShadow({mode:"open"}).append(this.#n);
-for(const r of[_,M,W])$(this.#n,r);new ResizeObserver(([r])=>this.#n?.classList.toggle("narrow",(r?.contentRect.width??0)<
-B)).observe(this)}#b(t){this.#r=t===this.#r?null:t,this.#f(),this.#r==="chat"?this.#d.focus():this.#r||this.#l[t].focus()}#e(t){
-return this.#n?.querySelector(`[part=${t}]`)}#f(){if(!this.#n)return;const{state:t,recorded:e,guests:s,messages:n,options:i}=this.
-view,[o,a]=[["idle","closed"].includes(t),["joined","reconnecting"].includes(t)],l=this.#i??this.getAttribute("token")??
-"",r=!this.hasAttribute("name")&&(!l||typeof l=="string"&&P(l));this.#a.parentElement.hidden=this.#a.disabled=!r;const h=!a&&
-this.getAttribute("preview")!=="off"&&!(this.hasAttribute("auto")&&t==="connecting");h?this.#h.isConnected||this.#e("lob\
-by").prepend(this.#h):this.#h.remove(),this.#e("recorded").hidden=!e,this.#p.draw(s),this.#p.element.hidden||=!a,this.#C(),
-this.#d.draw(n,this.#r==="chat"),this.#u.draw(i);const p=this.#j();this.#e("status").textContent!==p&&(this.#e("status").
-textContent=p),this.#O(),this.#e("stage").hidden=!a,this.#v(this.#e("door"),!o),this.#e("lobby").hidden=!h&&!o,this.#v(this.#e(
-"controls"),o)}#v(t,e){const s=e&&!t.hidden&&t.contains(this.shadowRoot?.activeElement??null);if(t.hidden=e,!s)return;const n=t===
-this.#e("door")?this.#e("controls"):this.#e("door").querySelector("button");queueMicrotask(()=>n?.focus())}#j(){const{state:t,
-error:e,problem:s,participants:n,you:i}=this.view,o=s?.reason==="no_device"&&!i,[a,l]=[this.#m,e??(o?null:s)];if(!l)return u(
-a[t]??(n.length===1?a.alone:""),{});if(l.reason==="no_device"&&this.#c)return this.#c;if(l.reason==="token_expired"&&!this.#s)
-return l.message;if(t!=="waiting")return a[l.reason??""]??l.message;const r=a[l.reason==="room_not_open"?"room_not_open":
-"waiting"];return u(r,{reason:l.message,time:S(Number(l.data?.opensAt)*1e3)})}#O(){const{you:t}=this.view,e=this.#m;for(const r of b){
-const[h,p,g=""]=[this.#l[r],t?.on[r]??!1,e[r]];h.hidden=!this.#t?.maySend(r)||r==="screen"&&!q(),h.setAttribute("aria-pr\
-essed",String(p)),r==="screen"?y(h,p&&e.sharing||g):y(h,p?g:u(e.off,{name:g}))}const{unread:s}=this.#d,{chat:n,devices:i}=this.#l;
-n.hidden=!t||this.getAttribute("chat")==="off",i.hidden=!t||this.#u.element.hidden;const{chat:o=""}=e;n.setAttribute("ar\
-ia-label",s?u(e.unread,{name:o,count:String(s)}):o);const a=n.querySelector("[part=unread]")??n.appendChild(c("span","un\
-read"));Object.assign(a,{hidden:!s,textContent:s>99?"99+":String(s)});for(const r of m){const h=this.#r===r&&!this.#l[r].
-hidden;this.#l[r].setAttribute("aria-expanded",String(h)),this.#e(`${r}-panel`).hidden=!h}const l=m.some(r=>!this.#e(`${r}\
--panel`).hidden);this.#e("panel").hidden=!l,this.#e("stage").classList.toggle("beside",l)}#C(){const{participants:t,screens:e}=this.
-view,s=(i,o)=>i.map(a=>({who:a,isScreen:o,id:`${o?"screen":"camera"} ${a.peer}`}));C(this.#o,[...s(e,!0),...s(t,!1)],()=>new k,
-(i,{who:o,isScreen:a})=>{i.toggleAttribute("screen",a),i.who=o});const n=Math.ceil(Math.sqrt(t.length))||1;this.#o.style.
-setProperty("--columns",String(n)),this.#o.style.setProperty("--rows",String(Math.ceil(t.length/n))),this.#o.classList.toggle(
-"many",t.length>=J),this.#o.classList.toggle("presenting",e.length>0)}}class V{words;actions;element;#i=c("ul","waiting");#t;constructor(t,e){
-this.words=t,this.actions=e,this.#t=f("recall",t.recall),this.#t.hidden=!0,this.#t.onclick=()=>{this.#t.hidden=!0,e.recall()},
-this.element=c("div","guests","",this.#i,this.#t),this.#i.setAttribute("aria-live","polite")}draw(t){const{words:e,actions:s}=this,
-n=(i,o,{identity:a})=>{const l=f(o,e[i]);return l.onclick=()=>{i==="dismiss"&&(this.#t.hidden=!1),s[i](a)},l};C(this.#i,
-t.map(i=>({...i,id:i.identity})),i=>c("li","guest","",c("span","who",u(e.guest,{name:i.name})),n("admit","admit strong",
-i),n("dismiss","dismiss",i))),this.element.hidden=t.length===0&&this.#t.hidden}}class G{element;unread=0;#i=c("ol","list");#t=c(
-"div","messages","",this.#i);#s=c("input","input");#r=[];#c="";constructor(t,e){Object.assign(this.#s,{required:!0,autocomplete:"\
-off",ariaLabel:t.message,placeholder:t.message});const s=c("form","say","",this.#s,f("send strong",t.send));s.onsubmit=async n=>{
-n.preventDefault();const i=this.#s.value.trim();i&&(this.#s.value="",await e(i).catch(()=>this.#s.value||=i))},this.element=
-c("div","chat-panel","",this.#t,s),Object.assign(this.#t,{role:"log",ariaLabel:t.chat,tabIndex:0})}focus(){this.#s.focus()}draw(t,e){
-e&&(this.#c=t.at(-1)?.id??this.#c);const s=t.findIndex(({id:o})=>o===this.#c);if(this.unread=t.slice(s+1).filter(({isYou:o})=>!o).
-length,t===this.#r)return;const n=t.slice(t.indexOf(this.#r.at(-1))+1);let i=t[t.length-n.length-1];for(const o of n)this.#i.
-append(H(o,o.identity===i?.identity)),i=o;for(;this.#i.children.length>t.length;)this.#i.firstChild?.remove();this.#r=t,
-n.at(-1)?.isYou&&(this.#t.scrollTop=0)}}const F=/(https?:\/\/[^\s<>"]*[^\s<>".,;:!?)\]}'])/;function H({name:d,text:t,at:e,
-isYou:s},n){const i=t.split(F).map((a,l)=>l%2===0?new Text(a):Object.assign(c("a","link",a),{href:a,target:"_blank",rel:"\
-noopener noreferrer"})),o=c("span","author",`${s?"":`${d} \xB7 `}${S(e)}`);return o.hidden=n,c("li",s?"message own":"mes\
-sage","",o,c("p","text","",...i))}function f(d,t=""){const[e="",s=""]=d.split(" ");return Object.assign(c("button",`butt\
-on ${e}`,t),{className:`plain ${s}`})}function C(d,t,e,s){const n=new Map([...d.children].map(i=>[i.id,i]));for(const i of t){
-const o=n.get(i.id)??Object.assign(e(i),{id:i.id});n.delete(i.id),s?.(o,i),o.isConnected||d.append(o)}for(const i of n.values())
-i.remove()}function S(d){const t=new Date(d);if(Number.isNaN(t.valueOf()))return"";const e=t.toDateString()===new Date().
-toDateString();return t.toLocaleString([],e?{timeStyle:"short"}:{dateStyle:"medium",timeStyle:"short"})}const A=({origin:d,
-pathname:t})=>d+t;async function X(d){const t=A(d),e=await fetch(d).catch(async()=>{const n=await fetch(d,{mode:"no-cors",
-method:"HEAD"}).then(()=>!0,()=>!1);throw new Error(n?`${t} answers, but not to pages from ${location.origin}: it has to\
- send the header Access-Control-Allow-Origin`:`nobody answers at ${t}, which should give a token`)});if(!e.ok)throw new Error(
-`${t} gave no token, but HTTP ${e.status}`);const s=(await e.text()).trim();if(/^[\w.~-]+$/.test(s))return s;throw new Error(
-`${t} has to answer with a token as plain text, and nothing else; it sent ${JSON.stringify(s.slice(0,40))}`)}globalThis.
-customElements?.get("palaver-call")??globalThis.customElements?.define("palaver-call",PalaverCall);
+"reconnecting"].includes(t.state)&&l("joined",{client:s,call:o}),a&&a!==t.problem&&l("problem",{error:a}),i==="closed"&&
+t.state!=="closed"&&l("left",{error:n}),l("view",this.view)}#y({message:e}){const t=this.#i===null&&!this.hasAttribute("\
+token")&&this.getAttribute("token-url"),s=t?`${A(new URL(t,document.baseURI))} gave an old token`:"<palaver-call> has an\
+ old token";return new _(`${s}: ${e}`,"token_expired")}#k(){const e=this.#u,t=r=>r?.catch(h=>this.call?.problem(h));this.#h=
+Object.assign(new b,{devices:this.devices,words:e}),this.#h.setAttribute("part","preview"),this.#h.toggleAttribute("auto",
+this.hasAttribute("preview")),this.#a=c("input","input"),Object.assign(this.#a,{required:!0,autocomplete:"name",value:q(
+j)});const s=c("form","door","",c("p","title",e.ready),c("label","label",e.name,this.#a),f("join",e.join,!0));s.onsubmit=
+r=>{r.preventDefault(),this.#a.disabled||Y(j,this.#a.value.trim()),this.join()},this.#p=new H(e,{admit:r=>{t(this.#e?.guests.
+admit(r))},dismiss:r=>this.#e?.guests.dismiss(r),recall:()=>this.#e?.guests.recall()}),this.#d=new K(e,async r=>{await this.#e?.
+chat.say(r).catch(h=>{throw this.call?.problem(h),h})}),this.#m=new P(e,(r,h)=>this.devices.choose(r,h)),this.#o=c("div",
+"tiles"),Object.assign(this.#o,{role:"group",ariaLabel:e.participants,tabIndex:0});const o=c("section","panel","",this.#d.
+element,c("div","devices-panel","",this.#m.element));o.onkeydown=({key:r})=>{r==="Escape"&&this.#r&&this.#v(this.#r)};const i=[
+...v,...u].map(r=>[r,x(r,e[r]??"")]);this.#l=Object.fromEntries(i);for(const r of v)this.#l[r].onclick=()=>{this.toggle(
+r)};for(const r of u)this.#l[r].onclick=()=>this.#v(r);const n=x("leave",e.leave??"");n.onclick=()=>{this.leave()};const a=c(
+"div","controls","",...i.map(([,r])=>r),n);Object.assign(a,{role:"group",ariaLabel:e.controls,tabIndex:-1});const l=c("p",
+"status");l.setAttribute("role","status"),this.#n=c("div","frame","",this.#p.element,c("p","recorded",e.recorded),c("div",
+"stage","",this.#o,o),c("div","lobby","",s),l,a),this.#n.className="frame",this.attachShadow({mode:"open"}).append(this.#n);
+for(const r of[$,D,J])L(this.#n,r);new ResizeObserver(([r])=>this.#n?.classList.toggle("narrow",(r?.contentRect.width??0)<
+V)).observe(this)}#v(e){this.#r=e===this.#r?null:e,this.#f(),this.#r==="chat"?this.#d.focus():this.#r||this.#l[e].focus()}#t(e){
+return this.#n?.querySelector(`[part=${e}]`)}#f(){if(!this.#n)return;const{state:e,recorded:t,guests:s,messages:o,options:i}=this.
+view,[n,a]=[["idle","closed"].includes(e),["joined","reconnecting"].includes(e)],l=this.#i??this.getAttribute("token")??
+"",r=!this.hasAttribute("name")&&(!l||typeof l=="string"&&N(l));this.#a.parentElement.hidden=this.#a.disabled=!r;const h=!a&&
+this.getAttribute("preview")!=="off"&&!(this.hasAttribute("auto")&&e==="connecting");h?this.#h.isConnected||this.#t("lob\
+by").prepend(this.#h):this.#h.remove(),this.#t("recorded").hidden=!t,this.#p.draw(s),this.#p.element.hidden||=!a,this.#C(),
+this.#d.draw(o,this.#r==="chat"),this.#m.draw(i);const p=this.#S();this.#t("status").textContent!==p&&(this.#t("status").
+textContent=p),this.#j(),this.#t("stage").hidden=!a,this.#w(this.#t("door"),!n),this.#t("lobby").hidden=!h&&!n,this.#w(this.#t(
+"controls"),n)}#w(e,t){const s=t&&!e.hidden&&e.contains(this.shadowRoot?.activeElement??null);if(e.hidden=t,!s)return;const o=e===
+this.#t("door")?this.#t("controls"):this.#t("door").querySelector("button");queueMicrotask(()=>o?.focus())}#S(){const{state:e,
+error:t,problem:s,participants:o,you:i}=this.view,n=s?.reason==="no_device"&&!i,[a,l]=[this.#u,t??(n?null:s)];if(!l)return m(
+a[e]??(o.length===1?a.alone:""),{});if(l.reason==="no_device"&&this.#c)return this.#c;if(l.reason==="token_expired"&&!this.#s)
+return l.message;if(e!=="waiting")return a[l.reason??""]??l.message;const r=a[l.reason==="room_not_open"?"room_not_open":
+"waiting"];return m(r,{reason:l.message,time:E(Number(l.data?.opensAt)*1e3)})}#j(){const{you:e}=this.view,t=this.#u;for(const r of v){
+const[h,p,g=""]=[this.#l[r],e?.on[r]??!1,t[r]];h.hidden=!this.#e?.maySend(r)||r==="screen"&&!M(),h.setAttribute("aria-pr\
+essed",String(p)),r==="screen"?y(h,p&&t.sharing||g):y(h,p?g:m(t.off,{name:g}))}const{unread:s}=this.#d,{chat:o,devices:i}=this.#l;
+o.hidden=!e||this.getAttribute("chat")==="off",i.hidden=!e||this.#m.element.hidden;const{chat:n=""}=t;o.setAttribute("ar\
+ia-label",s?m(t.unread,{name:n,count:String(s)}):n);const a=o.querySelector("[part=unread]")??o.appendChild(c("span","un\
+read"));Object.assign(a,{hidden:!s,textContent:s>99?"99+":String(s)});for(const r of u){const h=this.#r===r&&!this.#l[r].
+hidden;this.#l[r].setAttribute("aria-expanded",String(h)),this.#t(`${r}-panel`).hidden=!h}const l=u.some(r=>!this.#t(`${r}\
+-panel`).hidden);this.#t("panel").hidden=!l,this.#t("stage").classList.toggle("beside",l)}#C(){const{participants:e,screens:t}=this.
+view,s=(n,a)=>n.map(l=>({who:l,isScreen:a,id:`${a?"screen":"camera"} ${l.peer}`})),o=[...s(t,!0),...s(e,!1)];C(this.#o,o,
+()=>new k,(n,{who:a,isScreen:l})=>{n.toggleAttribute("screen",l),n.who=a});const i=Math.ceil(Math.sqrt(e.length))||1;this.#o.
+style.setProperty("--columns",String(i)),this.#o.style.setProperty("--rows",String(Math.ceil(e.length/i))),this.#o.classList.
+toggle("many",e.length>=B),this.#o.classList.toggle("presenting",t.length>0)}}class H{words;actions;element;#i=c("ul","w\
+aiting");#e;constructor(e,t){this.words=e,this.actions=t,this.#e=f("recall",e.recall),this.#e.hidden=!0,this.#e.onclick=
+()=>{this.#e.hidden=!0,t.recall()},this.element=c("div","guests","",this.#i,this.#e),this.#i.setAttribute("aria-live","p\
+olite")}draw(e){const{words:t,actions:s}=this,o=(i,{identity:n})=>{const a=f(i,t[i],i==="admit");return a.onclick=()=>{i===
+"dismiss"&&(this.#e.hidden=!1),s[i](n)},a};C(this.#i,e.map(i=>({...i,id:i.identity})),i=>c("li","guest","",c("span","who",
+m(t.guest,{name:i.name})),o("admit",i),o("dismiss",i))),this.element.hidden=e.length===0&&this.#e.hidden}}class K{element;unread=0;#i=c(
+"ol","list");#e=c("div","messages","",this.#i);#s=c("input","input");#r=[];#c="";constructor(e,t){Object.assign(this.#s,
+{required:!0,autocomplete:"off",ariaLabel:e.message,placeholder:e.message});const s=c("form","say","",this.#s,f("send",e.
+send,!0));s.onsubmit=async o=>{o.preventDefault();const i=this.#s.value.trim();i&&(this.#s.value="",await t(i).catch(()=>this.#s.
+value||=i))},this.element=c("div","chat-panel","",this.#e,s),Object.assign(this.#e,{role:"log",ariaLabel:e.chat,tabIndex:0})}focus(){
+this.#s.focus()}draw(e,t){t&&(this.#c=e.at(-1)?.id??this.#c);const s=e.findIndex(({id:n})=>n===this.#c);if(this.unread=e.
+slice(s+1).filter(({isYou:n})=>!n).length,e===this.#r)return;const o=e.slice(e.indexOf(this.#r.at(-1))+1);let i=e[e.length-
+o.length-1];for(const n of o)this.#i.append(G(n,n.identity===i?.identity)),i=n;for(;this.#i.children.length>e.length;)this.#i.
+firstChild?.remove();this.#r=e,o.at(-1)?.isYou&&(this.#e.scrollTop=0)}}function G({name:d,text:e,at:t,isYou:s},o){const i=e.
+split(O).map((a,l)=>l%2===0?new Text(a):Object.assign(c("a","link",a),{href:a,target:"_blank",rel:"noopener noreferrer"})),
+n=c("span","author",`${s?"":`${d} \xB7 `}${E(t)}`);return n.hidden=o,c("li",s?"message own":"message","",n,c("p","text",
+"",...i))}const f=(d,e="",t=!1)=>Object.assign(c("button",`button ${d}`,e),{className:t?"plain strong":"plain"});function C(d,e,t,s){
+const o=new Map([...d.children].map(i=>[i.id,i]));for(const i of e){const n=o.get(i.id)??Object.assign(t(i),{id:i.id});o.
+delete(i.id),s?.(n,i),n.isConnected||d.append(n)}for(const i of o.values())i.remove()}function E(d){const e=new Date(d);
+if(Number.isNaN(e.valueOf()))return"";const t=e.toDateString()===new Date().toDateString();return e.toLocaleString([],t?
+{timeStyle:"short"}:{dateStyle:"medium",timeStyle:"short"})}const A=({origin:d,pathname:e})=>d+e;async function X(d){const e=A(
+d),t=await fetch(d).catch(async()=>{const o=await fetch(d,{mode:"no-cors",method:"HEAD"}).then(()=>!0,()=>!1);throw new Error(
+o?`${e} answers, but not to pages from ${location.origin}: it has to send the header Access-Control-Allow-Origin`:`nobod\
+y answers at ${e}, which should give a token`)});if(!t.ok)throw new Error(`${e} gave no token, but HTTP ${t.status}`);const s=(await t.
+text()).trim();if(/^[\w.~-]+$/.test(s))return s;throw new Error(`${e} has to answer with a token as plain text, and noth\
+ing else; it sent ${JSON.stringify(s.slice(0,40))}`)}globalThis.customElements?.get("palaver-call")??globalThis.customElements?.
+define("palaver-call",PalaverCall);

@@ -1,6 +1,6 @@
-const c=200,l=2e3,a=64;export class Preference{#e;#h;#r;#t=null;#i=!1;#s;constructor(t,i,s=1){[this.#e,this.#h,this.#r]=
-[t,i,s]}show(t){clearTimeout(this.#s);const i=this.#t&&!this.#i?200:0;this.#s=setTimeout(()=>this.#a(t),t?i:2e3)}repeat(){
-this.#t&&this.#c()}end(){clearTimeout(this.#s)}#a(t){if(t){const[i=1,s=1]=[t.width,t.height].map(h=>64*Math.ceil(h*this.#r/
-64)),e=i!==this.#t?.width||s!==this.#t.height;this.#t={width:i,height:s},e&&this.#c()}this.#i!==!t&&(this.#i=!t,this.#l(
-t?"resumeConsumer":"pauseConsumer",{}))}#c(){this.#l("preferredLayers",{...this.#t})}#l(t,i){this.#e.call(t,{id:this.#h,
-...i}).catch(()=>{})}}
+const c=200,n=2e3,a=64;export class Preference{client;id;sharpness;#t=null;#s=!1;#i;constructor(t,s,i=1){this.client=t,this.
+id=s,this.sharpness=i}setSize(t){clearTimeout(this.#i);const s=this.#t&&!this.#s?200:0;this.#i=setTimeout(()=>this.#r(t),
+t?s:2e3)}repeat(){this.#t&&this.#e()}end(){clearTimeout(this.#i)}#r(t){if(t){const[s=1,i=1]=[t.width,t.height].map(h=>64*
+Math.ceil(h*this.sharpness/64)),e=s!==this.#t?.width||i!==this.#t.height;this.#t={width:s,height:i},e&&this.#e()}this.#s!==
+!t&&(this.#s=!t,this.#h(t?"resumeConsumer":"pauseConsumer",{}))}#e(){this.#h("preferredLayers",{...this.#t})}#h(t,s){this.
+client.call(t,{id:this.id,...s}).catch(()=>{})}}

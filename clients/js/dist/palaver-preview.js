@@ -1,6 +1,6 @@
-import{Devices as v,DEVICES as c}from"./palaver-devices.js";import{adopt as m,control as f,CONTROLS as u,make as a,relabel as w,
-sheet as g}from"./palaver-look.js";import{Base as b,takeGiven as x}from"./palaver-tile.js";import{listenTo as y}from"./palaver-voice.js";
-const d=[...c,"speaker"],k=8;export const LOOK=g(`
+import{Devices as v,DEVICES as h}from"./palaver-devices.js";import{adopt as m,control as f,CONTROL_STYLES as u,make as n,
+relabel as w,sheet as g}from"./palaver-look.js";import{ElementBase as b,upgradeProperty as x}from"./palaver-tile.js";import{
+createMeter as y}from"./palaver-voice.js";const p=[...h,"speaker"];export const PREVIEW_STYLES=g(`
 :where(palaver-preview) { display: grid; grid-template-columns: minmax(0, 1fr); gap: 0.75rem; min-width: 0;
   font: 1rem/1.4 system-ui, sans-serif }
 :where(palaver-preview > [part=mirror]) { position: relative; display: grid; place-items: center; align-content: center;\
@@ -36,38 +36,36 @@ or 45%, transparent);
 :where(.palaver-choices option) { background: Canvas; color: CanvasText }
 :where(palaver-preview :focus-visible) { outline: 3px solid currentColor; outline-offset: 2px }
 :where(palaver-preview [hidden], .palaver-choices [hidden]) { display: none }
-`);const C={microphone:"Microphone",camera:"Camera",speaker:"Speaker",off:"{name} off",look:"Start preview",later:"Your \
+`);const k={microphone:"Microphone",camera:"Camera",speaker:"Speaker",off:"{name} off",look:"Start preview",later:"Your \
 devices turn on when you join.",camera_off:"Your camera is off.",all_off:"Your camera and microphone are off.",level:"Le\
 vel of your microphone",insecure:"Browsers give a camera only to pages whose address begins with https.",both:"{first} a\
 nd {second}",denied:"The browser does not let this page use your {devices}. Allow it beside the address of the page, and\
  try again.",missing:"The browser finds no {devices}. Plug one in, and try again.",busy:"Another program may be using yo\
-ur {devices}. Close it, and try again."},O={NotAllowedError:"denied",NotFoundError:"missing",OverconstrainedError:"missi\
-ng",NotReadableError:"busy",AbortError:"busy"};export const fill=(o="",e)=>o.replace(/\{(\w+)\}/g,(t,r)=>e[r]??"");export function explainDevices(o,{
-name:e,message:t},r){const[i="",s]=r.map(h=>o[h]?.toLocaleLowerCase()),l=s?fill(o.both,{first:i,second:s}):i,n=navigator.
-mediaDevices?O[e]:"insecure";return n?fill(o[n],{devices:l}):t}export const followChoice=o=>o.on("chosen",({source:e})=>{
-o.tracks[e]&&(o.close([e]),o.open([e]))});export class DeviceChoice{element;#r;#t;constructor(e,t){const r=d.map(i=>{const s=a(
-"select","select");return s.onchange=()=>t(i,s.value),[i,s]});this.#r=Object.fromEntries(r),this.element=a("div","choice\
-s","",...r.map(([i,s])=>a("label","choice",e[i],s))),this.element.className="palaver-choices"}draw(e){if(e!==this.#t){this.#t=
-e;for(const t of d){const r=this.#r[t];r.replaceChildren(...e[t].map(({id:i,label:s,isChosen:l})=>new Option(s,i,l,l))),
-r.parentElement.hidden=e[t].length===0}this.element.hidden=d.every(t=>e[t].length===0)}}}export class PalaverPreview extends b{static words=C;words=this.
-constructor.words;#r;#t;#e;#o;#a;#i;#s;#d;#n=!1;#p;#v=()=>{};#m=[];get devices(){return this.#r??=new v}set devices(e){e!==
-this.#r&&(this.#l(),this.#r=e,this.isConnected&&this.#f())}connectedCallback(){x(this,"devices"),this.#t||this.#g();for(const e of[
-u,LOOK])m(this,e);this.#f()}disconnectedCallback(){this.#l()}async open(){this.#n=!0,this.#c(""),await this.devices.open(
-[...this.devices.wanted])}async toggle(e){const{devices:t}=this;if(t.wanted.has(e))return t.close([e]);this.#n=!0,this.#c(
-""),await t.open([e])}#f(){const{devices:e,words:t}=this;this.#l(),this.#m=[e.on("change",()=>this.#h()),e.on("options",
-()=>this.#h()),e.on("problem",({error:r,missing:i})=>this.#c(explainDevices(t,r,i))),followChoice(e),e.watch()],this.#h(),
-this.hasAttribute("auto")&&!this.#n&&this.open()}#l(){for(const e of this.#m.splice(0))e();this.#u(void 0),this.#e&&(this.#e.
-srcObject=null)}#g(){const{words:e}=this;this.#e=a("video","video"),Object.assign(this.#e,{autoplay:!0,playsInline:!0,muted:!0}),
-this.#o=a("p","hint"),this.#a=a("button","button look",e.look),Object.assign(this.#a,{type:"button",onclick:()=>{this.open()}});
-const t=c.map(i=>{const s=f(i,e[i]??"");return s.onclick=()=>{this.toggle(i)},[i,s]});this.#d=Object.fromEntries(t),this.#i=
-a("div","level"),this.#i.hidden=!0,Object.assign(this.#i,{role:"meter",ariaLabel:e.level,ariaValueMin:"0",ariaValueMax:"\
-100"}),this.#s=a("p","fault"),this.#s.hidden=!0,this.#s.setAttribute("aria-live","polite"),this.#t=new DeviceChoice(e,(i,s)=>this.
-devices.choose(i,s));const r=a("div","switches","",...t.map(([,i])=>i));this.append(a("div","mirror","",this.#e,this.#o,
-this.#a,r,this.#i),this.#s,this.#t.element)}#h(){const{devices:e,words:t}=this,{camera:r,microphone:i}=e.tracks,s=n=>!e.
-wanted.has(n),l=!r&&!i&&e.wanted.size>0;this.#e.srcObject?.getTracks()[0]!==r&&(this.#e.srcObject=r?new MediaStream([r]):
-null),this.#e.hidden=!r,this.#o.hidden=!!r,this.#a.hidden=!l,this.#o.textContent=t[l?"later":s("microphone")?"all_off":"\
-camera_off"]??"";for(const n of c){const[h,p=""]=[this.#d[n],t[n]];h.setAttribute("aria-pressed",String(!s(n))),w(h,s(n)?
-fill(t.off,{name:p}):p)}this.#t?.draw(e.options),this.#u(i)}#u(e){e!==this.#p&&(this.#p=e,this.#v(),this.#v=e?y(e,t=>this.#w(
-t)):()=>{},this.#i.hidden=!e,this.#w(0))}#w(e){const t=Math.min(1,e*k);this.#i.style.setProperty("--level",String(t)),this.#i.
-setAttribute("aria-valuenow",String(Math.round(t*100)))}#c(e){this.#s.textContent=e,this.#s.hidden=!e}}globalThis.customElements?.
-get("palaver-preview")??globalThis.customElements?.define("palaver-preview",PalaverPreview);
+ur {devices}. Close it, and try again."},E={NotAllowedError:"denied",NotFoundError:"missing",OverconstrainedError:"missi\
+ng",NotReadableError:"busy",AbortError:"busy"};export const fill=(o="",e)=>o.replace(/\{(\w+)\}/g,(t,i)=>e[i]??"");export function explainDevices(o,{
+name:e,message:t},i){const[s="",r]=i.map(c=>o[c]?.toLocaleLowerCase()),a=r?fill(o.both,{first:s,second:r}):s,l=navigator.
+mediaDevices?E[e]:"insecure";return l?fill(o[l],{devices:a}):t}export const followChoice=o=>o.on("chosen",({source:e})=>{
+o.tracks[e]&&(o.close([e]),o.open([e]))});export class DeviceChoice{element;#r;#t;constructor(e,t){const i=p.map(s=>{const r=n(
+"select","select");return r.onchange=()=>t(s,r.value),[s,r]});this.#r=Object.fromEntries(i),this.element=n("div","choice\
+s","",...i.map(([s,r])=>n("label","choice",e[s],r))),this.element.className="palaver-choices"}draw(e){if(e!==this.#t){this.#t=
+e;for(const t of p){const i=this.#r[t];i.replaceChildren(...e[t].map(({id:s,label:r,isChosen:a})=>new Option(r,s,a,a))),
+i.parentElement.hidden=e[t].length===0}this.element.hidden=p.every(t=>e[t].length===0)}}}export class PalaverPreview extends b{static words=k;words=this.
+constructor.words;#r;#t;#e;#s;#o;#a;#i;#p;#n=!1;#d=[];get devices(){return this.#r??=new v}set devices(e){e!==this.#r&&(this.#l(),
+this.#r=e,this.isConnected&&this.#v())}connectedCallback(){x(this,"devices"),this.#t||this.#m();for(const e of[u,PREVIEW_STYLES])
+m(this,e);this.#v()}disconnectedCallback(){this.#l()}async open(){this.#n=!0,this.#h(""),await this.devices.open([...this.
+devices.wanted])}async toggle(e){const{devices:t}=this;if(t.wanted.has(e))return t.close([e]);this.#n=!0,this.#h(""),await t.
+open([e])}#v(){const{devices:e,words:t}=this;this.#l(),this.#d=[e.on("change",()=>this.#c()),e.on("options",()=>this.#c()),
+e.on("problem",({error:i,missing:s})=>this.#h(explainDevices(t,i,s))),followChoice(e),e.watch()],this.#c(),this.hasAttribute(
+"auto")&&!this.#n&&this.open()}#l(){for(const e of this.#d.splice(0))e();this.#a?.(),this.#e&&(this.#e.srcObject=null)}#m(){
+const{words:e}=this;this.#e=n("video","video"),Object.assign(this.#e,{autoplay:!0,playsInline:!0,muted:!0}),this.#s=n("p",
+"hint"),this.#o=n("button","button look",e.look),Object.assign(this.#o,{type:"button",onclick:()=>{this.open()}});const t=h.
+map(r=>{const a=f(r,e[r]??"");return a.onclick=()=>{this.toggle(r)},[r,a]});this.#p=Object.fromEntries(t);const i=n("div",
+"level");this.#a=y(i),Object.assign(i,{role:"meter",ariaLabel:e.level,ariaValueMin:"0",ariaValueMax:"100"}),this.#i=n("p",
+"fault"),this.#i.hidden=!0,this.#i.setAttribute("aria-live","polite"),this.#t=new DeviceChoice(e,(r,a)=>this.devices.choose(
+r,a));const s=n("div","switches","",...t.map(([,r])=>r));this.append(n("div","mirror","",this.#e,this.#s,this.#o,s,i),this.#i,
+this.#t.element)}#c(){const{devices:e,words:t}=this,{camera:i,microphone:s}=e.tracks,r=l=>!e.wanted.has(l),a=!i&&!s&&e.wanted.
+size>0;this.#e.srcObject?.getTracks()[0]!==i&&(this.#e.srcObject=i?new MediaStream([i]):null),this.#e.hidden=!i,this.#s.
+hidden=!!i,this.#o.hidden=!a,this.#s.textContent=t[a?"later":r("microphone")?"all_off":"camera_off"]??"";for(const l of h){
+const[c,d=""]=[this.#p[l],t[l]];c.setAttribute("aria-pressed",String(!r(l))),w(c,r(l)?fill(t.off,{name:d}):d)}this.#t?.draw(
+e.options),this.#a?.(s)}#h(e){this.#i.textContent=e,this.#i.hidden=!e}}globalThis.customElements?.get("palaver-preview")??
+globalThis.customElements?.define("palaver-preview",PalaverPreview);

@@ -1,31 +1,31 @@
-export const SOURCES=["microphone","camera","screen","screenAudio"];const A=5e3;export const tracksOf=({tracks:i,more:t=[]},e)=>[
-...i[e]?[i[e]]:[],...t.filter(s=>s.source===e).map(({track:s})=>s)];export function initials(i){return i.split(/[\s._-]+/u).
-filter(Boolean).slice(0,2).map(e=>[...e][0]?.toLocaleUpperCase()).join("")||"?"}export class LiveState{speakers=[];#t;#s=new Map;#i=new Map;#e=new Map;#c=!0;#n;constructor(t){
-this.#t=t,this.#n={participants:[],speakers:[],recorded:!1,changed:()=>this.changed()},t.listen({changed:()=>this.changed(),
-state:()=>this.changed(),peerLeft:({peer:e})=>{this.#i.delete(e)},activeSpeakers:({peers:e})=>{this.speakers=e}}),t.on("\
-track",({peer:e,source:s,producer:n,track:a})=>{const o=this.#s.get(e)??new Map;this.#s.set(e,o.set(n??s,{source:s,producer:n,
-track:a})),this.changed();for(const d of["mute","unmute"])a.addEventListener(d,()=>this.changed())}),t.on("trackEnded",({
-peer:e,source:s,producer:n})=>{const a=this.#s.get(e);a?.delete(n??s),a?.size===0&&this.#s.delete(e),this.#e.delete(n??""),
-this.changed()}),t.on("layers",({peer:e,source:s,producer:n,spatial:a,reason:o})=>{o==="line"?this.#a(n??"",{peer:e,source:s,
-left:a<0?"none":"small",lasts:!1}):o==="codec"?this.#e.set(n??"",{peer:e,source:s,left:"codec",lasts:!0}):this.#e.delete(
-n??""),this.changed()}),t.on("connection",({peer:e,state:s})=>{this.#i.set(e,s),this.changed()})}changed(){this.#c&&(this.#c=
-!1,queueMicrotask(()=>{this.#c=!0,this.#t.closed||this.#t.emit("state",this.#r())}))}#r(){const t=new Map(this.#n.participants.
-map(s=>[s.peer,s])),e=this.participants.map(s=>g(t.get(s.peer),s));return this.#n=g(this.#n,{...this.#n,participants:e,speakers:[
-...this.speakers],recorded:this.recorded})}get recorded(){return this.#t.client.room?.recorded===!0}get participants(){const{
-you:t,peers:e}=this.#t.client;return t?[this.#h(t),...[...e.values()].map(s=>this.#d(s))]:[]}#a(t,e){const s=this.#e.get(
-t);if(s)return void(s.left=e.left);this.#e.set(t,e),setTimeout(()=>{e.lasts=!0,this.changed()},5e3)}#o(t){const{producers:e}=this.#t.
-client,s=({producer:n})=>n===null||e.get(n)?.paused===!1;return new Map([...t,...t.filter(s)].map(n=>[n.source,n]))}#h({
-peer:t,identity:e,name:s,role:n,attributes:a={}}){const{local:o,kind:d}=this.#t,l=r=>r!==void 0&&!r.muted&&!r.held;return{
-id:t,peer:t,identity:e,name:s||e,role:n,attributes:a,isYou:!0,suspended:!1,speaks:this.speakers.includes(t),sends:!0,call:d,
-connection:"connected",reduced:{},on:E(r=>l(o.get(r))),tracks:Object.fromEntries([...o].map(([r,{track:p}])=>[r,p]))}}#d({
-peer:t,identity:e,name:s,role:n,attributes:a,suspended:o}){const{client:d,kind:l}=this.#t,r=[...d.producers.values()].filter(
-c=>c.peer===t),p=[...this.#s.get(t)?.values()??[]],u=this.#o(p),f=Object.fromEntries([...u].map(([c,{track:h}])=>[c,h])),
-M=p.filter(c=>u.get(c.source)!==c).map(({source:c,track:h})=>({source:c,track:h})),v=l==="p2p"&&r.length===0,m=E(c=>v?f[c]?.
-muted===!1&&f[c].enabled:r.some(h=>h.source===c&&!h.paused)),b=r.some(({label:c})=>c==="p2p")?"p2p":"node";return{id:t,peer:t,
-identity:e,name:s||e,role:n,attributes:a,suspended:o,on:m,tracks:f,more:M,isYou:!1,speaks:this.speakers.includes(t),sends:r.
-length>0||Object.values(m).includes(!0),call:a.call??(r.length>0?b:l),connection:this.#i.get(l==="p2p"?t:null),reduced:Object.
-fromEntries(SOURCES.flatMap(c=>{const h=u.get(c)?.producer,k=[...this.#e].find(([O,j])=>j.peer===t&&j.source===c&&(h??O)===
-O)?.[1];return k?.lasts?[[c,k.left]]:[]}))}}}const E=i=>Object.fromEntries(SOURCES.map(t=>[t,i(t)]));function g(i,t){if(i===
-t||!y(i)||!y(t))return t;const e=Object.entries(t).map(([s,n])=>[s,g(i[s],n)]);return e.length===Object.keys(i).length&&
-e.every(([s,n])=>i[s]===n)?i:Array.isArray(t)?t:Object.fromEntries(e)}const y=i=>Array.isArray(i)||typeof i=="object"&&i!==
+export const SOURCES=["microphone","camera","screen","screenAudio"];const b=5e3;export const tracksOf=({tracks:i,more:e=[]},t)=>[
+...i[t]?[i[t]]:[],...e.filter(s=>s.source===t).map(({track:s})=>s)];export function initials(i){return i.split(/[\s._-]+/u).
+filter(Boolean).slice(0,2).map(t=>[...t][0]?.toLocaleUpperCase()).join("")||"?"}export class LiveState{speakers=[];#e;#s=new Map;#i=new Map;#t=new Map;#c=!1;#n;constructor(e){
+this.#e=e,this.#n={participants:[],speakers:[],recorded:!1,changed:()=>this.changed()},e.listen({changed:()=>this.changed(),
+state:()=>this.changed(),peerLeft:({peer:t})=>{this.#i.delete(t)},activeSpeakers:({peers:t})=>{this.speakers=t}}),e.on("\
+track",({peer:t,source:s,producer:n,track:a})=>{const o=this.#s.get(t)??new Map;this.#s.set(t,o.set(n??s,{source:s,producer:n,
+track:a})),this.changed();for(const d of["mute","unmute"])a.addEventListener(d,()=>this.changed())}),e.on("trackEnded",({
+peer:t,source:s,producer:n})=>{const a=this.#s.get(t);a?.delete(n??s),a?.size===0&&this.#s.delete(t),this.#t.delete(n??""),
+this.changed()}),e.on("layers",({peer:t,source:s,producer:n,spatial:a,reason:o})=>{o==="line"?this.#a(n??"",{peer:t,source:s,
+level:a<0?"none":"small",isReported:!1}):o==="codec"?this.#t.set(n??"",{peer:t,source:s,level:"codec",isReported:!0}):this.#t.
+delete(n??""),this.changed()}),e.on("connection",({peer:t,state:s})=>{this.#i.set(t,s),this.changed()})}changed(){this.#c||
+(this.#c=!0,queueMicrotask(()=>{this.#c=!1,this.#e.closed||this.#e.emit("state",this.#r())}))}#r(){const e=new Map(this.#n.
+participants.map(n=>[n.peer,n])),t=this.participants.map(n=>m(e.get(n.peer),n)),s={...this.#n,participants:t,speakers:[...this.
+speakers],recorded:this.recorded};return this.#n=m(this.#n,s)}get recorded(){return this.#e.client.room?.recorded===!0}get participants(){
+const{you:e,peers:t}=this.#e.client;return e?[this.#h(e),...[...t.values()].map(s=>this.#d(s))]:[]}#a(e,t){const s=this.#t.
+get(e);if(s)return void(s.level=t.level);this.#t.set(e,t),setTimeout(()=>{t.isReported=!0,this.changed()},5e3)}#o(e){const{
+producers:t}=this.#e.client,s=({producer:n})=>n===null||t.get(n)?.paused===!1;return new Map([...e,...e.filter(s)].map(n=>[
+n.source,n]))}#h({peer:e,identity:t,name:s,role:n,attributes:a={}}){const{local:o,kind:d}=this.#e,l=r=>r!==void 0&&!r.muted&&
+!r.held;return{id:e,peer:e,identity:t,name:s||t,role:n,attributes:a,isYou:!0,suspended:!1,speaks:this.speakers.includes(
+e),sends:!0,call:d,connection:"connected",reduced:{},on:j(r=>l(o.get(r))),tracks:Object.fromEntries([...o].map(([r,{track:p}])=>[
+r,p]))}}#d({peer:e,identity:t,name:s,role:n,attributes:a,suspended:o}){const{client:d,kind:l}=this.#e,r=[...d.producers.
+values()].filter(c=>c.peer===e),p=[...this.#s.get(e)?.values()??[]],u=this.#o(p),f=Object.fromEntries([...u].map(([c,{track:h}])=>[
+c,h])),M=p.filter(c=>u.get(c.source)!==c).map(({source:c,track:h})=>({source:c,track:h})),y=l==="p2p"&&r.length===0,g=j(
+c=>y?f[c]?.muted===!1&&f[c].enabled:r.some(h=>h.source===c&&!h.paused)),S=r.some(({label:c})=>c==="p2p")?"p2p":"node";return{
+id:e,peer:e,identity:t,name:s||t,role:n,attributes:a,suspended:o,on:g,tracks:f,more:M,isYou:!1,speaks:this.speakers.includes(
+e),sends:r.length>0||Object.values(g).includes(!0),call:a.call??(r.length>0?S:l),connection:this.#i.get(l==="p2p"?e:null),
+reduced:Object.fromEntries(SOURCES.flatMap(c=>{const h=u.get(c)?.producer,k=[...this.#t].find(([E,O])=>O.peer===e&&O.source===
+c&&(h??E)===E)?.[1];return k?.isReported?[[c,k.level]]:[]}))}}}const j=i=>Object.fromEntries(SOURCES.map(e=>[e,i(e)]));function m(i,e){
+if(i===e||!v(i)||!v(e))return e;const t=Object.entries(e).map(([s,n])=>[s,m(i[s],n)]);return t.length===Object.keys(i).length&&
+t.every(([s,n])=>i[s]===n)?i:Array.isArray(e)?e:Object.fromEntries(t)}const v=i=>Array.isArray(i)||typeof i=="object"&&i!==
 null&&Object.getPrototypeOf(i)===Object.prototype;

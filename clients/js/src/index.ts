@@ -1,5 +1,5 @@
 /// <reference lib="dom" preserve="true" />
-/** Public exports of `palaver-rtc`. They need the types of the DOM, which the line above brings into projects for Node, too. */
+/** Public exports of `palaver-rtc`. The reference above adds the DOM types, which the exports need, to projects for Node. */
 
 export * from "./palaver.js";
 export * from "./palaver-media.js";

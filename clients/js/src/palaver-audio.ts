@@ -1,8 +1,8 @@
 /** Audio settings of calls: redundancy against packet loss, and stereo for the audio of shared screens. */
 
 /**
- * Prefer redundant audio (RED, RFC 2198) in all audio sections of a connection. Each packet then brings the one before it again, which
- * replaces a lost packet without waiting for another round trip. Call it before each offer and answer.
+ * Prefer redundant audio (RED, RFC 2198) in all audio transceivers. Must be called before each offer and answer. With RED, each packet
+ * repeats the previous one, which repairs a loss without a retransmission.
  */
 export function preferRedundancy(pc: RTCPeerConnection): void {
   const codecs = globalThis.RTCRtpReceiver?.getCapabilities?.("audio")?.codecs ?? [];
@@ -14,15 +14,14 @@ export function preferRedundancy(pc: RTCPeerConnection): void {
 }
 
 /**
- * Request stereo in the audio sections of a description for which `isStereo` returns true (RFC 7587 § 6.1). `isStereo` gets the `mid` of a
- * section and its index among the audio sections. The receiver of this description then sends two channels. A browser plays two channels
- * only if its own description requests them. Speech stays mono, because stereo would take twice the bandwidth.
+ * Return the SDP with Opus `stereo=1` (RFC 7587 § 6.1) in the audio sections that `isStereo` selects by `mid` or by index among the audio
+ * sections. A browser sends stereo only if its remote description has the parameter, and plays stereo only if its local description does.
  */
-export function withStereo(sdp: string, isStereo: (mid: string, number: number) => boolean): string {
-  let number = 0;
+export function withStereo(sdp: string, isStereo: (mid: string, index: number) => boolean): string {
+  let index = 0;
   return sdp.replace(/^m=audio .*\r\n(?:(?!m=).*\r\n)*/gm, (section) => {
     const mid = /^a=mid:(\S+)/m.exec(section)?.[1] ?? "";
-    if (!isStereo(mid, number++)) return section;
+    if (!isStereo(mid, index++)) return section;
     const opus = /^a=rtpmap:(\d+) opus\//im.exec(section)?.[1];
     return section.replace(new RegExp(`^a=fmtp:${opus} (?!(?:.*;)? *stereo=).*`, "m"), "$&;stereo=1");
   });

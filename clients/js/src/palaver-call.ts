@@ -1,13 +1,14 @@
-/** Base of both kinds of call: the `Transport` around one RTCPeerConnection, and the `Call` with the local tracks. */
+/**
+ * Base classes of SFU calls and peer-to-peer calls. `Transport` wraps one RTCPeerConnection and does its signaling. `Call` manages the
+ * local tracks and announces them in the room as producers.
+ */
 
 import { preferRedundancy, withStereo } from "./palaver-audio.js";
 import { Emitter } from "./palaver-emitter.js";
 import { PalaverError, RequestRefused } from "./palaver-errors.js";
 import { newId } from "./palaver-requests.js";
-import { LiveState, SOURCES, tracksOf } from "./palaver-state.js";
-import type { CallState, Kind } from "./palaver-state.js";
-import { Meter } from "./palaver-stats.js";
-import type { CallStats } from "./palaver-stats.js";
+import { LiveState, SOURCES, tracksOf, type CallState, type Kind } from "./palaver-state.js";
+import { StatsMeter, type CallStats } from "./palaver-stats.js";
 import type { ClientEvents, Palaver } from "./palaver.js";
 import type { ConsumerLayers, CreateProducer, SdpOffer, SdpOfferResult } from "./protocol.js";
 
@@ -15,18 +16,18 @@ export { newId };
 export type Source = "microphone" | "camera" | "screen" | "screenAudio";
 export type Tracks = { [Name in Source]?: MediaStreamTrack | undefined };
 
-/** A local track. `producer` is its id in the room, and empty until the room knows the track. */
+/** A track that you send in a call. `producer` is the id of the track in the room, and empty until the track is announced to the node. */
 export interface Local {
   source: Source;
   kind: "audio" | "video";
   track: MediaStreamTrack;
   muted: boolean;
-  /** Whether a moderator has muted the track. `muted` says whether you have. */
+  /** Whether a moderator has muted the track, independently of your own `muted`. */
   held: boolean;
   producer: string;
 }
 
-/** Origin of a remote track. `producer` is null in a peer-to-peer call. */
+/** Sender, source and producer id of a remote track. `producer` is null in a peer-to-peer call. */
 export interface TrackOf {
   peer: string;
   source: string;
@@ -36,52 +37,52 @@ export interface TrackOf {
 
 type LayerReason = NonNullable<ConsumerLayers["reason"]>;
 
-/** Events that both kinds of call emit. */
+/** Events of `MediaNodeCall` and `PeerToPeerCall`. */
 export interface CallEvents {
   track: TrackOf & { track: MediaStreamTrack };
   trackEnded: Omit<TrackOf, "kind"> & { kind?: string };
-  /** The media node sends another simulcast layer from now on: 0 is the smallest, -1 none. Reason `line` means too little bandwidth. */
+  /** The SFU has switched a video's simulcast layer. `spatial` is 0 for the lowest and -1 for none. Reason `line` is low bandwidth. */
   layers: TrackOf & { spatial: number; reason: LayerReason };
-  /** State of the connection to a peer. `peer` is null in a call over the media node, where one state covers all media. */
+  /** The state of the connection to a peer has changed. In an SFU call, `peer` is null and the state combines all connections. */
   connection: { peer: string | null; state: RTCPeerConnectionState | undefined };
-  /** A moderator has ended what you sent from this source. */
+  /** The node has closed one of your tracks, because a moderator ended the track or you lost the permission to send the source. */
   unpublished: { source: Source };
   problem: { error: any };
-  /** Something that a page shows has changed. Each event has a new object. */
+  /** Participants, their tracks, active speakers or the recording state have changed. Carries a new immutable snapshot. */
   state: CallState;
 }
 
 /** Label of producers in a peer-to-peer call, whose media do not pass through the media node. */
 export const P2P = "p2p";
 /** Maximum number of ICE candidates in one message, a limit of the protocol. */
-const CANDIDATES = 32;
+const MAX_CANDIDATES = 32;
 /** Time to collect ICE candidates for one message, in ms. Browsers find several candidates at once. */
 const BURST_MS = 20;
 
 /** Last track given to each sender. `RTCRtpSender.track` changes only after `replaceTrack` has resolved. */
-const given = new WeakMap<RTCRtpSender, MediaStreamTrack | null>();
+const assignedTracks = new WeakMap<RTCRtpSender, MediaStreamTrack | null>();
 
 /** Return the track that a sender sends, or will send once a pending `replaceTrack` has resolved. */
-export const sentBy = (sender: RTCRtpSender): MediaStreamTrack | null =>
-  given.has(sender) ? (given.get(sender) ?? null) : sender.track;
+export const assignedTrack = (sender: RTCRtpSender): MediaStreamTrack | null =>
+  assignedTracks.has(sender) ? (assignedTracks.get(sender) ?? null) : sender.track;
 
-/** Replace the track of a sender. With null it sends nothing. */
-export function give(sender: RTCRtpSender, track: MediaStreamTrack | null): Promise<void> {
-  given.set(sender, track);
+/** Replace the track of a sender, and record the new track for `assignedTrack`. */
+export function assignTrack(sender: RTCRtpSender, track: MediaStreamTrack | null): Promise<void> {
+  assignedTracks.set(sender, track);
   return sender.replaceTrack(track);
 }
 
-/** Time without received bytes after which a connection counts as cut, in ms. Working ones receive audio or RTCP more often. */
+/** Time without received bytes after which an ICE path counts as lost, in ms. A working path gets audio or RTCP more often. */
 const SILENT_MS = 200;
-/** Interval at which a call looks for new media packets, in ms. After `SILENT_LOOKS` looks without any, the client checks its WebSocket. */
-const LOOK_MS = 200;
-const SILENT_LOOKS = 2;
-/** Shortest time between two checks of the WebSocket, in ms. Static screens and muted participants cause silence, too. */
-const ASK_AGAIN_MS = 5000;
+/** Interval of the check for new RTP packets, in ms. `IDLE_CHECKS` checks in a row without a packet trigger a WebSocket heartbeat. */
+const MEDIA_CHECK_MS = 200;
+const IDLE_CHECKS = 2;
+/** Minimum interval of heartbeats triggered by missing RTP, in ms. Static screens and muted participants send no RTP either. */
+const PROBE_INTERVAL_MS = 5000;
 
 let isPrepared = false;
 
-/** Start the media engine of the browser while the page waits for something else. The first connection takes up to half a second for that. */
+/** Warm up the browser's WebRTC stack with a throwaway connection, because the first RTCPeerConnection takes up to half a second. */
 export function prepareConnections(): void {
   if (isPrepared || !globalThis.RTCPeerConnection) return;
   isPrepared = true;
@@ -95,50 +96,54 @@ export function prepareConnections(): void {
 export const retryMs = (attempt: number): number => Math.min(15_000, 1000 * 2 ** attempt);
 
 /**
- * Convert a candidate of another client for `addIceCandidate`. Clients send an object or a line, and for the end of candidates null or an
- * empty candidate. A candidate that names no section belongs to the first one, which carries everything (BUNDLE).
+ * Convert a peer's ICE candidate (an object, an SDP line, or null or empty for end-of-candidates) for `addIceCandidate`. A candidate
+ * without `sdpMid` and index is assigned to the first media section, which carries all media (BUNDLE).
  */
-function initOf(wire: RTCIceCandidateInit | string | null): RTCIceCandidateInit {
+function toCandidateInit(wire: RTCIceCandidateInit | string | null): RTCIceCandidateInit {
   const init = typeof wire === "string" ? { candidate: wire } : (wire ?? {});
   const sdpMLineIndex = init.sdpMLineIndex ?? (init.sdpMid == null ? 0 : null);
   return { ...init, sdpMLineIndex, candidate: (init.candidate ?? "").trim() };
 }
 
-/** One RTCPeerConnection with its name, its offer generation, and the exchange of ICE candidates. */
+/**
+ * Wrapper of one RTCPeerConnection that sends offers and trickles ICE candidates through the node. `name` identifies the connection in the
+ * protocol.
+ */
 export class Transport {
   readonly address: { transport: string; to?: string };
   readonly pc: RTCPeerConnection;
+  /** Number of the latest offer. Answers and candidates carry this number, so that outdated ones can be dropped. */
   generation = 0;
   /** Whether the next offer must restart ICE, because the connection has lost its path. */
   needsRestart = false;
-  #local: RTCIceCandidateInit[] = [];
+  #localCandidates: RTCIceCandidateInit[] = [];
   #timer: ReturnType<typeof setTimeout> | undefined;
-  #held = true;
-  #ended = false;
+  #isHolding = true;
+  #isGathered = false;
   /** Remote candidates that arrived before the remote description. */
-  #remote: RTCIceCandidateInit[] = [];
-  #over: (why: PalaverError) => void = () => {};
+  #remoteCandidates: RTCIceCandidateInit[] = [];
+  #rejectClosed: (reason: PalaverError) => void = () => {};
   /** Rejects when the connection is closed. */
-  readonly #closed = new Promise<never>((_, reject) => (this.#over = reject));
+  readonly #closed = new Promise<never>((_, reject) => (this.#rejectClosed = reject));
 
-  /** `to` is the other peer of a peer-to-peer call. `isStereo` returns whether the audio section with this index may receive stereo. */
+  /** `to` is the remote peer in a peer-to-peer call. `isStereo` selects, by index, the audio sections that may receive stereo. */
   constructor(readonly client: Palaver, readonly name: string, to?: string, readonly isStereo = (_section: number) => false) {
     this.#closed.catch(() => {}); // avoids an unhandled rejection when no operation is pending
     this.address = to ? { transport: name, to } : { transport: name };
     this.pc = new RTCPeerConnection({ iceServers: client.iceServers, bundlePolicy: "max-bundle" });
     this.pc.onicecandidate = ({ candidate }) => {
-      if (candidate?.candidate) this.#local.push(candidate.toJSON());
-      else if (!candidate) this.#ended = true;
+      if (candidate?.candidate) this.#localCandidates.push(candidate.toJSON());
+      else if (!candidate) this.#isGathered = true;
       this.#timer ??= setTimeout(() => this.#flush(), BURST_MS);
     };
   }
 
-  /** Use the current TURN credentials for candidates that are gathered from the next description on, if the browser supports that. */
+  /** Apply the client's current STUN and TURN servers to the connection, for the next ICE gathering. */
   refresh(): void {
     this.pc.setConfiguration?.({ ...this.pc.getConfiguration(), iceServers: this.client.iceServers });
   }
 
-  /** Create and send an offer. Rejects if the connection closes, and with RequestRefused, after a rollback, if the offer is refused. */
+  /** Create and send an offer, and return the node's reply. Roll the offer back if the node refuses. Reject if the connection closes. */
   offer(params: Pick<SdpOffer, "direction">, options?: RTCOfferOptions): Promise<SdpOfferResult> {
     return this.whileOpen(this.#offer(params, options));
   }
@@ -162,66 +167,66 @@ export class Transport {
     }
   }
 
-  /** Apply a local description, with stereo requested in the sections that may receive it. */
+  /** Set the local description, with stereo requested in the audio sections that `isStereo` selects. */
   protected async describe({ type, sdp = "" }: RTCSessionDescriptionInit): Promise<void> {
-    const marked = withStereo(sdp, (_, number) => this.isStereo(number));
-    // A browser may reject a modified description. Then the call continues in mono.
+    const marked = withStereo(sdp, (_, index) => this.isStereo(index));
+    // A browser may reject munged SDP. The call then continues in mono.
     const refused = marked === sdp || (await this.pc.setLocalDescription({ type, sdp: marked }).then(() => false, () => true));
     if (refused) await this.pc.setLocalDescription({ type, sdp });
   }
 
-  /** Return the result of `work`, or reject on close, which leaves pending description changes unsettled (webrtc-pc § 4.4.1.2). */
+  /** Await an RTCPeerConnection operation, but reject when the connection closes: browsers never settle it (webrtc-pc § 4.4.1.2). */
   whileOpen<Result>(work: Promise<Result>): Promise<Result> {
     return Promise.race([work, this.#closed]);
   }
 
-  /** The local description as it is sent to the other side. */
+  /** SDP of the local description, in the form that is sent to the remote side. */
   get sdp(): string {
     return this.pc.localDescription?.sdp ?? "";
   }
 
-  /** Hold back new candidates until `release`. Drop the present ones: the next description has them, or they are outdated. */
+  /** Queue new local ICE candidates until `release`. Drop the queued candidates, which are outdated or part of the next description. */
   hold(): void {
-    this.#held = true;
-    this.#local = [];
+    this.#isHolding = true;
+    this.#localCandidates = [];
   }
 
-  /** Send held candidates. Call this after the description to which they belong was sent. */
+  /** Start sending local ICE candidates again after `hold`. Must be called after their offer or answer was sent. */
   release(): void {
-    this.#held = false;
+    this.#isHolding = false;
     this.#timer ??= setTimeout(() => this.#flush(), BURST_MS);
   }
 
   #flush(): void {
     this.#timer = undefined;
-    if (this.#held || this.pc.signalingState === "closed") return;
-    while (this.#local.length > 0 || this.#ended) {
-      const candidates = this.#local.splice(0, CANDIDATES);
-      const end = this.#ended && this.#local.length === 0;
-      if (end) this.#ended = false;
+    if (this.#isHolding || this.pc.signalingState === "closed") return;
+    while (this.#localCandidates.length > 0 || this.#isGathered) {
+      const candidates = this.#localCandidates.splice(0, MAX_CANDIDATES);
+      const end = this.#isGathered && this.#localCandidates.length === 0;
+      if (end) this.#isGathered = false;
       const params = { ...this.address, generation: this.generation, candidates, ...(end && { end }) };
       this.client.call("iceCandidate", params).catch(() => {}); // the generation is outdated, or the session has ended
     }
   }
 
-  /** Apply the remote description and the candidates that arrived before it. Rejects when the connection is closed. */
+  /** Set the remote description, then add the buffered remote candidates. Reject if the connection closes. */
   accept(description: RTCSessionDescriptionInit): Promise<void> {
     return this.whileOpen(this.#accept(description));
   }
 
   async #accept(description: RTCSessionDescriptionInit): Promise<void> {
     await this.pc.setRemoteDescription(description);
-    for (const candidate of this.#remote.splice(0)) await this.#add(candidate);
+    for (const candidate of this.#remoteCandidates.splice(0)) await this.#addCandidate(candidate);
   }
 
   async addCandidates(candidates: (RTCIceCandidateInit | string | null)[]): Promise<void> {
-    for (const candidate of candidates.map(initOf)) {
-      if (this.pc.remoteDescription) await this.#add(candidate);
-      else this.#remote.push(candidate);
+    for (const candidate of candidates.map(toCandidateInit)) {
+      if (this.pc.remoteDescription) await this.#addCandidate(candidate);
+      else this.#remoteCandidates.push(candidate);
     }
   }
 
-  #add(candidate: RTCIceCandidateInit): Promise<void> {
+  #addCandidate(candidate: RTCIceCandidateInit): Promise<void> {
     return this.whileOpen(this.pc.addIceCandidate(candidate)).catch((error) => console.debug("candidate refused", error));
   }
 
@@ -230,8 +235,8 @@ export class Transport {
   }
 
   /**
-   * Return whether the connection has lost its path, which the browser itself reports only after seconds. Returns false during an offer,
-   * because that offer restarts ICE or belongs to a new connection. `isSilent` means that media are known to have stopped.
+   * Return whether the ICE path is lost, which the browser reports only after seconds. `isSilent` means that incoming RTP has already
+   * stopped. Return false while an offer is pending, because a pending offer either restarts ICE or sets up a new connection.
    */
   async isCut(isSilent: boolean): Promise<boolean> {
     if (!this.isAnswered || this.pc.signalingState !== "stable") return false;
@@ -251,70 +256,70 @@ export class Transport {
     clearTimeout(this.#timer);
     this.pc.onicecandidate = this.pc.onconnectionstatechange = this.pc.ontrack = null;
     this.pc.close();
-    this.#over(new PalaverError("the connection was closed", "closed"));
+    this.#rejectClosed(new PalaverError("the connection was closed", "closed"));
   }
 }
 
-/** A call in progress: the local tracks and their producers in the room. The subclasses connect to the media node or to each peer. */
+/** Base class of calls, which manages the local tracks and their producers. The subclasses connect to the SFU or to each peer. */
 export class Call extends Emitter<CallEvents> {
   readonly kind: Kind = "node";
-  /** Participants of the call and their media, as a page shows them. */
+  /** Live view of the participants and their tracks, for rendering. */
   readonly state: CallState;
   local = new Map<Source, Local>();
   closed = false;
-  /** Whether no media get through between you and the media node, as after the problem `media_blocked`. */
+  /** Whether no connection to the SFU has succeeded since the problem `media_blocked` was emitted. */
   isBlocked = false;
-  #ears: (() => void)[] = [];
-  #meter = new Meter();
-  /** Timestamp of the newest remote media packet, number of looks without a newer one, and time of the last WebSocket check. */
-  #received = { newest: 0, looks: 0, askedAt: 0 };
+  #cleanups: (() => void)[] = [];
+  #meter = new StatsMeter();
+  /** Timestamp of the newest incoming RTP packet, number of checks without a newer packet, and time of the last triggered heartbeat. */
+  #received = { newest: 0, idleChecks: 0, probedAt: 0 };
 
   constructor(readonly client: Palaver) {
     super();
     this.state = new LiveState(this);
     this.listen({
-      youMuted: ({ producers }) => this.#hold(producers, true),
-      producerResumed: ({ id }) => this.#hold([id], false),
+      youMuted: ({ producers }) => this.#setModeratorMute(producers, true),
+      producerResumed: ({ id }) => this.#setModeratorMute([id], false),
       state: ({ state, resumed }) => state === "joined" && resumed && void this.restoreMedia(),
     });
     const restore = () => this.client.state === "joined" && void this.restoreMedia();
     for (const [network, change] of [[globalThis, "online"], [(globalThis.navigator as any)?.connection, "change"]]) {
       network?.addEventListener?.(change, restore);
-      this.#ears.push(() => network?.removeEventListener?.(change, restore));
+      this.#cleanups.push(() => network?.removeEventListener?.(change, restore));
     }
   }
 
-  /** Start to check regularly whether remote media still arrive. */
+  /** Start the periodic check for incoming RTP, which detects a lost network early. */
   protected watchMedia(): void {
-    const timer = setInterval(() => this.#look(), LOOK_MS);
-    this.#ears.push(() => clearInterval(timer));
+    const timer = setInterval(() => this.#checkMedia(), MEDIA_CHECK_MS);
+    this.#cleanups.push(() => clearInterval(timer));
   }
 
-  /** Whether remote media arrived before and have now stopped. */
+  /** Whether incoming RTP has stopped after flowing earlier. */
   protected get isSilent(): boolean {
-    return this.#received.newest > 0 && this.#received.looks >= SILENT_LOOKS;
+    return this.#received.newest > 0 && this.#received.idleChecks >= IDLE_CHECKS;
   }
 
-  /** Check the WebSocket when remote media stop. Some browsers do not announce a change of network, and this is its first sign. */
-  #look(): void {
-    const { newest, looks, askedAt } = this.#received;
+  /** Probe the WebSocket if incoming RTP has stopped, which in some browsers is the only early sign of a network change. */
+  #checkMedia(): void {
+    const { newest, idleChecks, probedAt } = this.#received;
     const receivers = this.connections.flatMap((pc) => pc.getReceivers());
     const times = receivers.flatMap((receiver) => receiver.getSynchronizationSources?.() ?? []).map(({ timestamp }) => timestamp);
     const latest = Math.max(0, ...times);
-    this.#received = { newest: latest, looks: latest === newest ? looks + 1 : 0, askedAt };
-    if (!this.isSilent || Date.now() - askedAt < ASK_AGAIN_MS) return;
-    this.#received.askedAt = Date.now();
+    this.#received = { newest: latest, idleChecks: latest === newest ? idleChecks + 1 : 0, probedAt };
+    if (!this.isSilent || Date.now() - probedAt < PROBE_INTERVAL_MS) return;
+    this.#received.probedAt = Date.now();
     this.client.checkSocket();
   }
 
-  /** Restart ICE for each connection that has lost its path. Called when the session was resumed or the network has changed. */
+  /** Restart ICE for each connection that has lost its path. Runs after a session resume and after a network change. */
   async restoreMedia(): Promise<void> {}
 
   get connections(): RTCPeerConnection[] {
     return [];
   }
 
-  /** Add local tracks. A new track of a source ends the previous one. */
+  /** Add tracks to `local` without sending them yet. A new track unpublishes the previous track of the same source. */
   take(tracks: Tracks): void {
     for (const source of SOURCES) {
       const track = tracks[source];
@@ -338,40 +343,44 @@ export class Call extends Emitter<CallEvents> {
     local.track = track;
     track.enabled = !local.muted;
     this.state.changed();
-    const senders = this.connections.flatMap((pc) => pc.getSenders()).filter((sender) => sentBy(sender) === old);
-    await Promise.all(senders.map((sender) => give(sender, track)));
+    const senders = this.connections.flatMap((pc) => pc.getSenders()).filter((sender) => assignedTrack(sender) === old);
+    await Promise.all(senders.map((sender) => assignTrack(sender, track)));
   }
 
   /** Stop sending a source. The caller must stop the track. Never rejects. */
   async unpublish(source: Source): Promise<void> {
     const local = this.local.get(source);
     if (!local) return;
-    this.#forget(local);
+    this.#removeLocal(local);
     if (local.producer) await this.client.call("closeProducer", { id: local.producer }).catch((error) => this.problem(error));
   }
 
-  /** Return the quality of all connections since the previous call. Call this every few seconds. */
+  /** Return round-trip time, loss and bitrate of sent media and of each peer's media, measured since the previous `stats()`. */
   async stats(): Promise<CallStats> {
     const owners = new Map<string, string>();
-    for (const who of this.state.participants)
-      for (const track of who.isYou ? [] : SOURCES.flatMap((source) => tracksOf(who, source))) owners.set(track.id, who.peer);
+    for (const participant of this.state.participants.filter(({ isYou }) => !isYou))
+      for (const track of SOURCES.flatMap((source) => tracksOf(participant, source))) owners.set(track.id, participant.peer);
     return this.#meter.read(await Promise.all(this.connections.map((pc) => pc.getStats())), owners);
   }
 
-  #hold(producers: string[], held: boolean): void {
+  #setModeratorMute(producers: string[], held: boolean): void {
     for (const local of this.local.values()) if (producers.includes(local.producer)) local.held = held;
+    this.#localChanged();
+  }
+
+  #localChanged(): void {
     this.mutedChanged();
     this.state.changed();
   }
 
-  #forget(local: Local): void {
+  #removeLocal(local: Local): void {
     this.local.delete(local.source);
-    this.mutedChanged();
-    this.state.changed();
+    this.#localChanged();
   }
 
+  /** Add listeners to the client, and remove them when the call closes. */
   listen(listeners: { [Name in keyof ClientEvents]?: (params: ClientEvents[Name]) => void }): void {
-    for (const [type, listener] of Object.entries(listeners)) this.#ears.push(this.client.on(type as string, listener));
+    for (const [type, listener] of Object.entries(listeners)) this.#cleanups.push(this.client.on(type as string, listener));
   }
 
   /** Announce a local track as a producer in the room. If the node refuses, the track is removed from the call. */
@@ -380,53 +389,56 @@ export class Call extends Emitter<CallEvents> {
     local.producer = newId();
     const { source, kind, muted: paused, producer: id } = local;
     try {
-      const made = await this.client.call("createProducer", { id, kind, source, paused, ...params });
-      local.held = made.paused && !paused;
+      const created = await this.client.call("createProducer", { id, kind, source, paused, ...params });
+      local.held = created.paused && !paused;
       this.state.changed();
     } catch (error) {
       if (local.producer === id) local.producer = "";
-      if (error instanceof RequestRefused) this.#forget(local);
+      if (error instanceof RequestRefused) this.#removeLocal(local);
       throw error;
     }
   }
 
-  /** Mute or unmute a local track. Return whether the other participants can see or hear it now, which a moderator may prevent. */
+  /** Mute or unmute a local track. Return whether other participants receive the track now, which a moderator's mute prevents. */
   async setMuted(source: Source, muted: boolean): Promise<boolean> {
     const local = this.local.get(source);
     if (!local) return false;
     local.muted = muted;
     local.track.enabled = !muted;
-    this.mutedChanged();
-    this.state.changed();
+    this.#localChanged();
     if (!local.producer) return !muted;
     const { paused } = await this.client.call(muted ? "pauseProducer" : "resumeProducer", { id: local.producer });
     local.held = paused.moderator;
-    this.mutedChanged();
-    this.state.changed();
+    this.#localChanged();
     return !(paused.self || paused.moderator);
   }
 
-  /** Make the senders match `local` after a track was muted or removed. */
+  /** Update the RTP senders after a local track was muted, unmuted or removed. Subclasses override this hook. */
   mutedChanged(): void {}
+
+  protected localOf(producer: string): Local | undefined {
+    return [...this.local.values()].find((local) => local.producer === producer);
+  }
 
   /** Remove a local track whose producer was closed by a moderator, or because you lost the right to send it. */
   closedByOther(producer: string): void {
-    const local = [...this.local.values()].find((one) => one.producer === producer);
+    const local = this.localOf(producer);
     if (!local) return;
-    this.#forget(local);
+    this.#removeLocal(local);
     this.emit("unpublished", { source: local.source });
   }
 
+  /** Emit an error as a `problem` event, unless the call is closed. */
   problem(error: any): void {
     // After a lost session the call publishes everything again, so the failed requests of the old session need no report.
     if (!this.closed && error?.reason !== "rejoined") this.emit("problem", { error });
   }
 
-  /** Close all connections and your producers. The local tracks stay open and belong to the caller. */
+  /** Close all connections and your producers. The caller must stop the local tracks. */
   close(): void {
     if (this.closed) return;
     this.closed = true;
-    for (const unlisten of this.#ears) unlisten();
+    for (const cleanup of this.#cleanups) cleanup();
     for (const { producer: id } of this.local.values())
       if (id) this.client.call("closeProducer", { id }).catch(() => {}); // fails only after you have left the room
   }

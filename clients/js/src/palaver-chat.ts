@@ -5,15 +5,17 @@ import { newId } from "./palaver-requests.js";
 import type { Palaver } from "./palaver.js";
 
 const TOPIC = "chat";
-/** Maximum number of messages in `Chat.messages`. Older ones are removed. */
-const KEPT = 1000;
+/** Maximum length of `Chat.messages`. The oldest messages are dropped. */
+const MAX_MESSAGES = 1000;
+/** Pattern of a URL without trailing punctuation. Splitting a message by this pattern leaves the URLs at the odd indexes. */
+export const LINK = /(https?:\/\/[^\s<>"]*[^\s<>".,;:!?)\]}'])/;
 
 export interface ChatMessage {
   id: string;
   identity: string;
   /** Name of the sender when the message arrived, or the identity of a sender without a name. */
   name: string;
-  /** Text as the sender wrote it. Insert it into a page as text, never as HTML. */
+  /** Unescaped user input, which must be inserted into a page as text, never as HTML. */
   text: string;
   /** Time of the message in milliseconds since the Unix epoch. */
   at: number;
@@ -26,7 +28,7 @@ export class Chat extends Emitter<{ message: ChatMessage }> {
   messages: readonly ChatMessage[] = [];
   readonly #client: Palaver;
 
-  /** Create the chat before the client joins, so that it receives earlier messages. */
+  /** The chat must be created before the client joins, because the history arrives with the join. */
   constructor(client: Palaver) {
     super();
     this.#client = client;
@@ -48,7 +50,7 @@ export class Chat extends Emitter<{ message: ChatMessage }> {
     const isYou = from === you?.peer || identity === you?.identity;
     const name = (isYou ? you?.name : peers.get(from)?.name || sender) || identity;
     const message = { id, identity, name, text: typeof data === "string" ? data : JSON.stringify(data), at, isYou };
-    this.messages = [...this.messages, message].slice(-KEPT);
+    this.messages = [...this.messages, message].slice(-MAX_MESSAGES);
     this.emit("message", message);
   }
 }

@@ -2,9 +2,9 @@
 
 import { Emitter } from "./palaver-emitter.js";
 import { PalaverError } from "./palaver-errors.js";
-import { mayGrow, SMALL } from "./palaver-layers.js";
-import { keep, recall } from "./palaver-memory.js";
+import { allowUpgrade, CAMERA_CONSTRAINTS } from "./palaver-layers.js";
 import { canChooseSpeaker, chooseSpeaker } from "./palaver-speaker.js";
+import { store, load } from "./palaver-storage.js";
 
 export const DEVICES = ["microphone", "camera"] as const;
 export type Device = (typeof DEVICES)[number];
@@ -13,7 +13,7 @@ export type DeviceKind = Device | "speaker";
 /** A microphone, camera or speaker that the user can choose. */
 export interface DeviceOption {
   id: string;
-  /** Name of the device from the browser, or from `nameOf` until the user has allowed access to a device. */
+  /** Display name. Browsers hide the names until the user allows access to a device; `Devices.nameOf` supplies a placeholder. */
   label: string;
   isChosen: boolean;
 }
@@ -22,42 +22,43 @@ export type DeviceOptions = Readonly<Record<DeviceKind, readonly DeviceOption[]>
 /** `MediaDeviceInfo.kind` of each kind of device. */
 const KINDS = { microphone: "audioinput", camera: "videoinput", speaker: "audiooutput" } as const;
 /** Key of the chosen devices in localStorage. */
-const MEMORY = "palaver.devices";
+const STORAGE_KEY = "palaver.devices";
 
 interface DeviceEvents {
   /** A track was opened or closed. */
   change: object;
   /** The list of devices or the choice has changed. */
   options: DeviceOptions;
-  /** The user has chosen another device. If the old one is in use, its track must be replaced. */
+  /** The user has chosen another microphone or camera. The listener must replace the open track of that source. */
   chosen: { source: Device };
-  /** The devices in `missing` could not be opened. `error` is the error of the first. */
+  /** `getUserMedia` has failed for the devices in `missing`. `error` is the browser's error for the first of those devices. */
   problem: { error: any; missing: Device[] };
   /** An open device was unplugged. */
   lost: { source: Device };
 }
 
+/** Manager of the local microphone, camera and speaker. Opens and closes tracks, and remembers the user's choice of devices. */
 export class Devices extends Emitter<DeviceEvents> {
   tracks: Partial<Record<Device, MediaStreamTrack>> = {};
   /** Device ids that the user has chosen, stored in the browser. */
-  chosen: Partial<Record<DeviceKind, string>> = recallChoices();
+  chosen: Partial<Record<DeviceKind, string>> = loadChoices();
   options: DeviceOptions = { microphone: [], camera: [], speaker: [] };
-  /** Devices that should be open. A device that is closed while the browser still opens it is stopped as soon as its track arrives. */
+  /** Devices that are switched on, whether or not their tracks are open yet. A track that arrives for any other device is stopped. */
   wanted = new Set(DEVICES);
   /** Return the label for the nth device of a kind while the browser hides the real name. */
   nameOf = (kind: DeviceKind, n: number): string => `${kind} ${n}`;
-  #last: Promise<void> = Promise.resolve();
+  #queue: Promise<void> = Promise.resolve();
   readonly #list = () => void this.list();
 
   /** Keep `options` up to date. Return a function that stops the updates. */
   watch(): () => void {
     if (this.chosen.speaker) chooseSpeaker(this.chosen.speaker);
     globalThis.navigator?.mediaDevices?.addEventListener?.("devicechange", this.#list);
-    const unlisten = this.on("change", this.#list);
+    const unsubscribe = this.on("change", this.#list);
     this.#list();
     return () => {
       navigator.mediaDevices?.removeEventListener?.("devicechange", this.#list);
-      unlisten();
+      unsubscribe();
     };
   }
 
@@ -76,19 +77,21 @@ export class Devices extends Emitter<DeviceEvents> {
     return this.options;
   }
 
-  /** Choose a device and store the choice in the browser. An open device emits `chosen`, so that its track is replaced. */
+  /** Choose a device and store the choice in the browser. Emit `chosen` for a microphone or camera; a speaker is applied at once. */
   choose(kind: DeviceKind, id: string): void {
     this.chosen[kind] = id;
-    keep(MEMORY, JSON.stringify(this.chosen));
+    store(STORAGE_KEY, JSON.stringify(this.chosen));
     if (kind === "speaker") chooseSpeaker(id);
     else this.emit("chosen", { source: kind });
     this.#list();
   }
 
-  /** Open devices with one permission prompt, or one by one if that fails. Never rejects: failures are emitted as `problem`. */
+  /**
+   * Open devices with one `getUserMedia` request, or separately if that request fails. Never rejects: failures are emitted as `problem`.
+   */
   open(sources: Device[]): Promise<void> {
     for (const source of sources) this.wanted.add(source);
-    return (this.#last = this.#last.then(() => this.#open(sources.filter((source) => !this.tracks[source]))));
+    return (this.#queue = this.#queue.then(() => this.#open(sources.filter((source) => !this.tracks[source]))));
   }
 
   /** Stop the tracks of devices, which also turns off the light of a camera. */
@@ -103,37 +106,37 @@ export class Devices extends Emitter<DeviceEvents> {
 
   async #open(sources: Device[]): Promise<void> {
     if (sources.length === 0) return;
-    const ask = (wanted: Device[]) =>
-      this.#ask(wanted).then(() => [], (error: unknown) => wanted.map((source) => ({ source, error })));
-    let failures = await ask(sources);
-    if (failures.length > 1) failures = [...(await ask(["microphone"])), ...(await ask(["camera"]))];
+    const tryOpen = (wanted: Device[]) =>
+      this.#getUserMedia(wanted).then(() => [], (error: unknown) => wanted.map((source) => ({ source, error })));
+    let failures = await tryOpen(sources);
+    if (failures.length > 1) failures = [...(await tryOpen(["microphone"])), ...(await tryOpen(["camera"]))];
     const missing = failures.map(({ source }) => source);
     for (const source of missing) this.wanted.delete(source);
     this.emit("change", {});
     if (failures[0]) this.emit("problem", { error: failures[0].error, missing });
   }
 
-  async #ask(sources: Device[]): Promise<void> {
-    const ask = (ids: Devices["chosen"]) => {
+  async #getUserMedia(sources: Device[]): Promise<void> {
+    const request = (ids: Devices["chosen"]) => {
       const exact = (source: Device) => ids[source] && { deviceId: { exact: ids[source] } };
       return mediaDevices().getUserMedia({
         audio: sources.includes("microphone") && { ...exact("microphone") },
-        video: sources.includes("camera") && { ...exact("camera"), ...SMALL },
+        video: sources.includes("camera") && { ...exact("camera"), ...CAMERA_CONSTRAINTS },
       });
     };
     // If a chosen device is not connected, use the default one. (Chromium ignores an `ideal` microphone, so the request is `exact`.)
-    const stream = await ask(this.chosen).catch((error) =>
-      error.name === "OverconstrainedError" ? ask({}) : Promise.reject(error));
-    stream.getVideoTracks().forEach(mayGrow);
+    const stream = await request(this.chosen).catch((error) =>
+      error.name === "OverconstrainedError" ? request({}) : Promise.reject(error));
+    stream.getVideoTracks().forEach(allowUpgrade);
     for (const track of stream.getTracks()) {
       const source = track.kind === "audio" ? "microphone" : "camera";
       if (!this.wanted.has(source)) track.stop();
       else this.tracks[source] = track;
-      track.onended = () => this.#lost(source, track); // `ended` does not fire after stop()
+      track.onended = () => this.#onUnplugged(source, track); // `ended` does not fire after stop()
     }
   }
 
-  #lost(source: Device, track: MediaStreamTrack): void {
+  #onUnplugged(source: Device, track: MediaStreamTrack): void {
     if (this.tracks[source] !== track) return;
     delete this.tracks[source];
     this.emit("change", {});
@@ -141,9 +144,9 @@ export class Devices extends Emitter<DeviceEvents> {
   }
 }
 
-function recallChoices(): Partial<Record<DeviceKind, string>> {
+function loadChoices(): Partial<Record<DeviceKind, string>> {
   try {
-    return { ...JSON.parse(recall(MEMORY)) };
+    return { ...JSON.parse(load(STORAGE_KEY)) };
   } catch {
     return {}; // the browser stores nothing, or the stored text is damaged
   }

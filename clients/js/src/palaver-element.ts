@@ -7,25 +7,23 @@
  * docs/browser-client.md describes its attributes, events, parts and words.
  */
 
-import { DEVICES, Devices } from "./palaver-devices.js";
-import type { Device } from "./palaver-devices.js";
-import type { ChatMessage } from "./palaver-chat.js";
+import { LINK, type ChatMessage } from "./palaver-chat.js";
 import type { Token } from "./palaver-credentials.js";
+import { DEVICES, Devices, type Device } from "./palaver-devices.js";
 import { PalaverError } from "./palaver-errors.js";
 import type { Guest } from "./palaver-guests.js";
-import { adopt, control, CONTROLS, make, relabel, sheet } from "./palaver-look.js";
-import { keep, recall } from "./palaver-memory.js";
+import { adopt, control, CONTROL_STYLES, make, relabel, sheet } from "./palaver-look.js";
 import { isInvitation } from "./palaver-pass.js";
-import { DeviceChoice, explainDevices, fill, LOOK as PREVIEW, PalaverPreview } from "./palaver-preview.js";
+import { DeviceChoice, explainDevices, fill, PalaverPreview, PREVIEW_STYLES } from "./palaver-preview.js";
 import { canShareScreen } from "./palaver-sending.js";
 import type { Participant } from "./palaver-state.js";
-import { Base, PalaverTile, takeGiven } from "./palaver-tile.js";
-import { NOBODY, Visit } from "./palaver-visit.js";
-import type { View } from "./palaver-visit.js";
+import { store, load } from "./palaver-storage.js";
+import { ElementBase, PalaverTile, upgradeProperty } from "./palaver-tile.js";
+import { INITIAL_VIEW, Visit, type View } from "./palaver-visit.js";
 
 export { PalaverPreview, PalaverTile };
 
-const LOOK = sheet(`
+const STYLES = sheet(`
 :host { display: flex; flex-direction: column; justify-content: safe center; gap: 0.75rem; box-sizing: border-box; padding: 0.75rem;
   min-height: 12rem; max-height: 100vh; max-height: 100dvh; overflow: auto; overflow-wrap: anywhere; font: 1rem/1.4 system-ui, sans-serif;
   border-radius: var(--palaver-radius, 0.5rem); background: var(--palaver-background, #12181f); color: var(--palaver-text, #fff) }
@@ -81,7 +79,7 @@ palaver-tile[part~=screen] { width: 100%; order: -1; max-height: 62vh }
 .narrow .beside palaver-tile { width: auto; height: 7rem }
 .narrow [part=panel] { flex: 1 1 16rem; min-height: 11rem }
 [part=chat-panel] { display: flex; flex-direction: column; gap: 0.6rem }
-[part=messages] { flex: 1; display: flex; flex-direction: column-reverse; min-height: 0; overflow: auto } /* which stays at its end */
+[part=messages] { flex: 1; display: flex; flex-direction: column-reverse; min-height: 0; overflow: auto } /* stays scrolled down */
 [part=messages] > ol { flex: 1 0 auto; display: flex; flex-direction: column; justify-content: end; gap: 0.6rem }
 [part~=message] { max-width: 88%; align-self: start; white-space: pre-wrap }
 [part~=own] { align-self: end }
@@ -103,14 +101,14 @@ palaver-tile[part~=screen] { width: 100%; order: -1; max-height: 62vh }
   border-radius: 1rem; background: #b8392f; color: #fff; font-weight: 600 }
 `);
 
-/** Width in pixels below which the panel moves under the tiles, and the controls lose their captions. */
+/** Width of the element below which the chat or device panel moves under the tiles and the buttons lose their captions, in pixels. */
 const NARROW_PX = 640;
-/** Number of participants from which a narrow call has two columns of tiles. */
-const MANY = 4;
+/** Minimum number of participants for two columns of tiles in the narrow layout. */
+const TWO_COLUMNS_FROM = 4;
 /** Storage key of the visitor's name, shared with the meeting page. */
-const NAME = "palaver.name";
+const NAME_KEY = "palaver.name";
 
-/** All texts of the element, which pages may replace. The text for an error has its `reason` as key. */
+/** User-visible texts of the element by key, which pages may replace. The key of an error text is the `reason` of the error. */
 const WORDS: Record<string, string> = {
   ...PalaverPreview.words,
   ready: "Ready to join?",
@@ -151,24 +149,25 @@ const WORDS: Record<string, string> = {
 const SOURCES = [...DEVICES, "screen"] as const;
 type Source = (typeof SOURCES)[number];
 type Words = typeof WORDS;
-/** Contents of the panel beside the tiles, of which one is visible at a time. */
+/** Side panels next to the tiles. At most one panel is open. */
 const PANELS = ["chat", "devices"] as const;
 type Panel = (typeof PANELS)[number];
 
-export class PalaverCall extends Base {
+export class PalaverCall extends ElementBase {
   static readonly words = WORDS;
   static readonly observedAttributes = [...DEVICES, "token"];
 
-  view: View = NOBODY;
+  /** Current state of the call: connection, participants, chat messages and waiting guests. Replaced after each change. */
+  view: View = INITIAL_VIEW;
   /** Devices of this element, before and during a call. */
   readonly devices = new Devices();
   #token: Token | null = null;
   #visit: Visit | null = null;
-  /** Whether the current or latest visit has entered the room. */
+  /** Whether the latest `join` has succeeded at some time. Decides the message for an expired token. */
   #hasJoined = false;
   #panel: Panel | null = null;
-  /** Message about a device that did not open. */
-  #fault = "";
+  /** Error message for the latest failure to open a device. */
+  #deviceError = "";
   #frame: HTMLElement | undefined;
   #guests!: GuestList;
   #chat!: ChatPanel;
@@ -180,20 +179,22 @@ export class PalaverCall extends Base {
 
   constructor() {
     super();
-    this.devices.on("problem", ({ error, missing }) => (this.#fault = explainDevices(this.#words, error, missing)));
+    this.devices.on("problem", ({ error, missing }) => (this.#deviceError = explainDevices(this.#words, error, missing)));
   }
 
-  /** Token, or a function that returns one. Replaces the attributes. A function is called again before the token expires. */
+  /**
+   * Token, invitation code, or function that returns either. Overrides the attributes `token` and `token-url`, and may change in a call.
+   */
   get token(): Token | null {
     return this.#token;
   }
 
   set token(token: Token | null) {
     this.#token = token;
-    this.#renew(token);
+    this.#applyToken(token);
   }
 
-  /** Client of the current call, for everything that this element does not offer. */
+  /** Underlying `Palaver` client, for requests and events that the element does not expose. Null outside of a call. */
   get client(): Visit["client"] | null {
     return this.#visit?.client ?? null;
   }
@@ -207,7 +208,7 @@ export class PalaverCall extends Base {
   }
 
   connectedCallback(): void {
-    takeGiven(this, "token");
+    upgradeProperty(this, "token");
     if (!this.#frame) {
       this.#build();
       if (this.hasAttribute("auto")) void this.join();
@@ -224,9 +225,9 @@ export class PalaverCall extends Base {
     });
   }
 
-  /** Apply a changed attribute. The attributes of devices only set how a call begins. */
+  /** Apply a changed attribute. `microphone` and `camera` only set the initial state, and are ignored during a call. */
   attributeChangedCallback(name: string, _before: string | null, value: string | null): void {
-    if (name === "token") return this.#renew(value);
+    if (name === "token") return this.#applyToken(value);
     if (this.call) return;
     if (value === "off") return this.devices.close([name as Device]);
     this.devices.wanted.add(name as Device);
@@ -236,11 +237,11 @@ export class PalaverCall extends Base {
   async join(): Promise<void> {
     if (this.#visit) return;
     const [url, room, name] = ["url", "room", "name"].map((attribute) => this.getAttribute(attribute) || undefined);
-    const shown = name ?? this.#name.value.trim();
-    const token = this.#token ?? this.getAttribute("token") ?? (() => this.#ask(shown));
-    if (!url) return this.#changed({ ...NOBODY, state: "closed", error: new Error("<palaver-call> needs a url") });
+    const displayName = name ?? this.#name.value.trim();
+    const token = this.#token ?? this.getAttribute("token") ?? (() => this.#requestToken(displayName));
+    if (!url) return this.#changed({ ...INITIAL_VIEW, state: "closed", error: new Error("<palaver-call> needs a url") });
     this.#hasJoined = false;
-    const visit = (this.#visit = new Visit({ url, room, token, name: shown }, this.devices));
+    const visit = (this.#visit = new Visit({ url, room, token, name: displayName }, this.devices));
     visit.on("view", (view) => this.#changed(view));
     await visit.join();
   }
@@ -254,12 +255,12 @@ export class PalaverCall extends Base {
     await this.#visit?.toggle(source);
   }
 
-  #renew(token: Token | null): void {
+  #applyToken(token: Token | null): void {
     if (token) this.#visit?.setToken(token);
     this.#draw();
   }
 
-  async #ask(name: string): Promise<string> {
+  async #requestToken(name: string): Promise<string> {
     const from = this.getAttribute("token-url");
     if (from === null) throw new Error("<palaver-call> has neither a token nor a token-url");
     const url = new URL(from, document.baseURI);
@@ -274,14 +275,14 @@ export class PalaverCall extends Base {
     const { state, error, problem } = this.view;
     if (state === "closed") [this.#visit, this.#panel] = [null, null];
     this.#draw();
-    const tell = (type: string, detail: object) => this.dispatchEvent(new CustomEvent(type, { detail }));
-    if (state === "joined" && !["joined", "reconnecting"].includes(before.state)) tell("joined", { client, call });
-    if (problem && problem !== before.problem) tell("problem", { error: problem });
-    if (state === "closed" && before.state !== "closed") tell("left", { error });
-    tell("view", this.view);
+    const dispatch = (type: string, detail: object) => this.dispatchEvent(new CustomEvent(type, { detail }));
+    if (state === "joined" && !["joined", "reconnecting"].includes(before.state)) dispatch("joined", { client, call });
+    if (problem && problem !== before.problem) dispatch("problem", { error: problem });
+    if (state === "closed" && before.state !== "closed") dispatch("left", { error });
+    dispatch("view", this.view);
   }
 
-  /** Return an error that names the source of a token that had expired before you joined. */
+  /** Return the error for a token that had expired before the join. The message names the `token-url` or the element as the source. */
   #explainExpired({ message }: Error): PalaverError {
     const url = this.#token === null && !this.hasAttribute("token") && this.getAttribute("token-url");
     const from = url ? `${addressOf(new URL(url, document.baseURI))} gave an old token` : "<palaver-call> has an old token";
@@ -295,12 +296,12 @@ export class PalaverCall extends Base {
     this.#preview.setAttribute("part", "preview");
     this.#preview.toggleAttribute("auto", this.hasAttribute("preview"));
     this.#name = make("input", "input");
-    Object.assign(this.#name, { required: true, autocomplete: "name", value: recall(NAME) });
-    const door = make("form", "door", "", make("p", "title", words["ready"]),
-      make("label", "label", words["name"], this.#name), plain("join strong", words["join"]));
-    door.onsubmit = (event) => {
+    Object.assign(this.#name, { required: true, autocomplete: "name", value: load(NAME_KEY) });
+    const form = make("form", "door", "", make("p", "title", words["ready"]),
+      make("label", "label", words["name"], this.#name), textButton("join", words["join"], true));
+    form.onsubmit = (event) => {
       event.preventDefault();
-      if (!this.#name.disabled) keep(NAME, this.#name.value.trim());
+      if (!this.#name.disabled) store(NAME_KEY, this.#name.value.trim());
       void this.join();
     };
     this.#guests = new GuestList(words, {
@@ -319,12 +320,12 @@ export class PalaverCall extends Base {
     Object.assign(this.#tiles, { role: "group", ariaLabel: words["participants"], tabIndex: 0 }); // allows keyboard users to scroll
     const panel = make("section", "panel", "", this.#chat.element, make("div", "devices-panel", "", this.#choice.element));
     panel.onkeydown = ({ key }) => {
-      if (key === "Escape" && this.#panel) this.#show(this.#panel);
+      if (key === "Escape" && this.#panel) this.#togglePanel(this.#panel);
     };
     const controls = [...SOURCES, ...PANELS].map((name) => [name, control(name, words[name] ?? "")] as const);
     this.#controls = Object.fromEntries(controls) as Record<Source | Panel, HTMLButtonElement>;
     for (const source of SOURCES) this.#controls[source].onclick = () => void this.toggle(source);
-    for (const name of PANELS) this.#controls[name].onclick = () => this.#show(name);
+    for (const name of PANELS) this.#controls[name].onclick = () => this.#togglePanel(name);
     const leave = control("leave", words["leave"] ?? "");
     leave.onclick = () => void this.leave();
     const bar = make("div", "controls", "", ...controls.map(([, button]) => button), leave);
@@ -332,16 +333,15 @@ export class PalaverCall extends Base {
     const status = make("p", "status");
     status.setAttribute("role", "status");
     this.#frame = make("div", "frame", "", this.#guests.element, make("p", "recorded", words["recorded"]),
-      make("div", "stage", "", this.#tiles, panel), make("div", "lobby", "", door), status, bar);
+      make("div", "stage", "", this.#tiles, panel), make("div", "lobby", "", form), status, bar);
     this.#frame.className = "frame";
     this.attachShadow({ mode: "open" }).append(this.#frame);
-    for (const look of [CONTROLS, PREVIEW, LOOK]) adopt(this.#frame, look);
+    for (const styles of [CONTROL_STYLES, PREVIEW_STYLES, STYLES]) adopt(this.#frame, styles);
     new ResizeObserver(([entry]) =>
       this.#frame?.classList.toggle("narrow", (entry?.contentRect.width ?? 0) < NARROW_PX)).observe(this);
   }
 
-  /** Open a panel, or close it if it is open. */
-  #show(panel: Panel): void {
+  #togglePanel(panel: Panel): void {
     this.#panel = panel === this.#panel ? null : panel;
     this.#draw();
     if (this.#panel === "chat") this.#chat.focus();
@@ -355,30 +355,30 @@ export class PalaverCall extends Base {
   #draw(): void {
     if (!this.#frame) return;
     const { state, recorded, guests, messages, options } = this.view;
-    const [isOut, isIn] = [["idle", "closed"].includes(state), ["joined", "reconnecting"].includes(state)];
+    const [isIdle, isJoined] = [["idle", "closed"].includes(state), ["joined", "reconnecting"].includes(state)];
     const token = this.#token ?? this.getAttribute("token") ?? "";
     const asksName = !this.hasAttribute("name") && (!token || (typeof token === "string" && isInvitation(token)));
     (this.#name.parentElement as HTMLElement).hidden = this.#name.disabled = !asksName;
-    const isPreviewed = !isIn && this.getAttribute("preview") !== "off" && !(this.hasAttribute("auto") && state === "connecting");
+    const isPreviewed = !isJoined && this.getAttribute("preview") !== "off" && !(this.hasAttribute("auto") && state === "connecting");
     if (!isPreviewed) this.#preview.remove();
     else if (!this.#preview.isConnected) this.#part("lobby").prepend(this.#preview);
     this.#part("recorded").hidden = !recorded;
     this.#guests.draw(guests);
-    this.#guests.element.hidden ||= !isIn;
+    this.#guests.element.hidden ||= !isJoined;
     this.#drawTiles();
     this.#chat.draw(messages, this.#panel === "chat");
     this.#choice.draw(options);
     const text = this.#status();
     if (this.#part("status").textContent !== text) this.#part("status").textContent = text;
     this.#drawControls();
-    this.#part("stage").hidden = !isIn;
-    this.#swap(this.#part("door"), !isOut);
-    this.#part("lobby").hidden = !isPreviewed && !isOut;
-    this.#swap(this.#part("controls"), isOut);
+    this.#part("stage").hidden = !isJoined;
+    this.#setHidden(this.#part("door"), !isIdle);
+    this.#part("lobby").hidden = !isPreviewed && !isIdle;
+    this.#setHidden(this.#part("controls"), isIdle);
   }
 
-  /** Show or hide the door or the controls. The focus moves from the hidden element to the visible one. */
-  #swap(element: HTMLElement, isHidden: boolean): void {
+  /** Show or hide the join form or the control bar. If the hidden element had the focus, move the focus to the other one. */
+  #setHidden(element: HTMLElement, isHidden: boolean): void {
     const hadFocus = isHidden && !element.hidden && element.contains(this.shadowRoot?.activeElement ?? null);
     element.hidden = isHidden;
     if (!hadFocus) return;
@@ -386,17 +386,17 @@ export class PalaverCall extends Base {
     queueMicrotask(() => next?.focus());
   }
 
-  /** Return the status line: an error, why you wait, or that you are alone. */
+  /** Return the text of the status line: an error, the reason for waiting, or a note that nobody else has joined. */
   #status(): string {
     const { state, error, problem, participants, you } = this.view;
-    const isShown = problem?.reason === "no_device" && !you; // the preview shows this error
-    const [words, wrong] = [this.#words, error ?? (isShown ? null : problem)];
-    if (!wrong) return fill(words[state] ?? (participants.length === 1 ? words["alone"] : ""), {});
-    if (wrong.reason === "no_device" && this.#fault) return this.#fault;
-    if (wrong.reason === "token_expired" && !this.#hasJoined) return wrong.message;
-    if (state !== "waiting") return words[wrong.reason ?? ""] ?? wrong.message;
-    const word = words[wrong.reason === "room_not_open" ? "room_not_open" : "waiting"];
-    return fill(word, { reason: wrong.message, time: timeOf(Number((wrong as any).data?.opensAt) * 1000) });
+    const isInPreview = problem?.reason === "no_device" && !you; // the preview shows this error
+    const [words, failure] = [this.#words, error ?? (isInPreview ? null : problem)];
+    if (!failure) return fill(words[state] ?? (participants.length === 1 ? words["alone"] : ""), {});
+    if (failure.reason === "no_device" && this.#deviceError) return this.#deviceError;
+    if (failure.reason === "token_expired" && !this.#hasJoined) return failure.message;
+    if (state !== "waiting") return words[failure.reason ?? ""] ?? failure.message;
+    const word = words[failure.reason === "room_not_open" ? "room_not_open" : "waiting"];
+    return fill(word, { reason: failure.message, time: formatTime(Number((failure as any).data?.opensAt) * 1000) });
   }
 
   #drawControls(): void {
@@ -427,19 +427,20 @@ export class PalaverCall extends Base {
     this.#part("stage").classList.toggle("beside", isBeside);
   }
 
-  /** Arrange the tiles in about as many rows as columns. Shared screens are large and above the participants. */
+  /** Render the tiles in a roughly square grid, with shared screens at full width above the participants. */
   #drawTiles(): void {
     const { participants, screens } = this.view;
-    const shown = (people: Participant[], isScreen: boolean) =>
+    const tilesOf = (people: Participant[], isScreen: boolean) =>
       people.map((who) => ({ who, isScreen, id: `${isScreen ? "screen" : "camera"} ${who.peer}` }));
-    put(this.#tiles, [...shown(screens, true), ...shown(participants, false)], () => new PalaverTile(), (tile, { who, isScreen }) => {
+    const tiles = [...tilesOf(screens, true), ...tilesOf(participants, false)];
+    reconcile(this.#tiles, tiles, () => new PalaverTile(), (tile, { who, isScreen }) => {
       tile.toggleAttribute("screen", isScreen);
       tile.who = who;
     });
     const columns = Math.ceil(Math.sqrt(participants.length)) || 1;
     this.#tiles.style.setProperty("--columns", String(columns));
     this.#tiles.style.setProperty("--rows", String(Math.ceil(participants.length / columns)));
-    this.#tiles.classList.toggle("many", participants.length >= MANY);
+    this.#tiles.classList.toggle("many", participants.length >= TWO_COLUMNS_FROM);
     this.#tiles.classList.toggle("presenting", screens.length > 0);
   }
 }
@@ -451,7 +452,7 @@ class GuestList {
   readonly #recall: HTMLButtonElement;
 
   constructor(readonly words: Words, readonly actions: { admit(identity: string): void; dismiss(identity: string): void; recall(): void }) {
-    this.#recall = plain("recall", words["recall"]);
+    this.#recall = textButton("recall", words["recall"]);
     this.#recall.hidden = true;
     this.#recall.onclick = () => {
       this.#recall.hidden = true;
@@ -463,17 +464,17 @@ class GuestList {
 
   draw(guests: readonly Guest[]): void {
     const { words, actions } = this;
-    const button = (name: "admit" | "dismiss", look: string, { identity }: Guest) => {
-      const button = plain(look, words[name]);
+    const button = (name: "admit" | "dismiss", { identity }: Guest) => {
+      const button = textButton(name, words[name], name === "admit");
       button.onclick = () => {
         if (name === "dismiss") this.#recall.hidden = false;
         actions[name](identity);
       };
       return button;
     };
-    put(this.#list, guests.map((guest) => ({ ...guest, id: guest.identity })), (guest) =>
+    reconcile(this.#list, guests.map((guest) => ({ ...guest, id: guest.identity })), (guest) =>
       make("li", "guest", "", make("span", "who", fill(words["guest"], { name: guest.name })),
-        button("admit", "admit strong", guest), button("dismiss", "dismiss", guest)));
+        button("admit", guest), button("dismiss", guest)));
     this.element.hidden = guests.length === 0 && this.#recall.hidden;
   }
 }
@@ -481,32 +482,32 @@ class GuestList {
 /** Chat messages of a call, with an input field. */
 class ChatPanel {
   readonly element: HTMLElement;
-  /** Number of messages from others since the panel was closed. */
+  /** Number of messages that other participants have sent since the panel was closed. */
   unread = 0;
   readonly #list = make("ol", "list");
   readonly #log = make("div", "messages", "", this.#list);
-  readonly #line = make("input", "input");
+  readonly #input = make("input", "input");
   #drawn: readonly ChatMessage[] = [];
   /** Id of the newest message that you have seen. */
   #lastRead = "";
 
-  /** `say` sends a message. If it rejects, the text returns to the input field. */
+  /** `say` sends a message. If `say` rejects, the text is put back into the input field. */
   constructor(words: Words, say: (text: string) => Promise<void>) {
-    Object.assign(this.#line, { required: true, autocomplete: "off", ariaLabel: words["message"], placeholder: words["message"] });
-    const form = make("form", "say", "", this.#line, plain("send strong", words["send"]));
+    Object.assign(this.#input, { required: true, autocomplete: "off", ariaLabel: words["message"], placeholder: words["message"] });
+    const form = make("form", "say", "", this.#input, textButton("send", words["send"], true));
     form.onsubmit = async (event) => {
       event.preventDefault();
-      const text = this.#line.value.trim();
+      const text = this.#input.value.trim();
       if (!text) return;
-      this.#line.value = "";
-      await say(text).catch(() => (this.#line.value ||= text));
+      this.#input.value = "";
+      await say(text).catch(() => (this.#input.value ||= text));
     };
     this.element = make("div", "chat-panel", "", this.#log, form);
     Object.assign(this.#log, { role: "log", ariaLabel: words["chat"], tabIndex: 0 });
   }
 
   focus(): void {
-    this.#line.focus();
+    this.#input.focus();
   }
 
   draw(messages: readonly ChatMessage[], isOpen: boolean): void {
@@ -514,41 +515,36 @@ class ChatPanel {
     const lastRead = messages.findIndex(({ id }) => id === this.#lastRead);
     this.unread = messages.slice(lastRead + 1).filter(({ isYou }) => !isYou).length;
     if (messages === this.#drawn) return;
-    const fresh = messages.slice(messages.indexOf(this.#drawn.at(-1) as ChatMessage) + 1);
-    let before = messages[messages.length - fresh.length - 1];
-    for (const message of fresh) {
-      this.#list.append(lineOf(message, message.identity === before?.identity));
-      before = message;
+    const added = messages.slice(messages.indexOf(this.#drawn.at(-1) as ChatMessage) + 1);
+    let previous = messages[messages.length - added.length - 1];
+    for (const message of added) {
+      this.#list.append(messageElement(message, message.identity === previous?.identity));
+      previous = message;
     }
     while (this.#list.children.length > messages.length) this.#list.firstChild?.remove();
     this.#drawn = messages;
-    if (fresh.at(-1)?.isYou) this.#log.scrollTop = 0; // the end, because the log is laid out in reverse
+    if (added.at(-1)?.isYou) this.#log.scrollTop = 0; // the end, because the log is laid out in reverse
   }
 }
 
-/** Web addresses in a text, without the punctuation that follows. */
-const LINK = /(https?:\/\/[^\s<>"]*[^\s<>".,;:!?)\]}'])/;
-
-function lineOf({ name, text, at, isYou }: ChatMessage, isSameAuthor: boolean): HTMLElement {
+function messageElement({ name, text, at, isYou }: ChatMessage, isSameAuthor: boolean): HTMLElement {
   const content = text.split(LINK).map((piece, n) => {
     if (n % 2 === 0) return new Text(piece);
     return Object.assign(make("a", "link", piece), { href: piece, target: "_blank", rel: "noopener noreferrer" });
   });
-  const author = make("span", "author", `${isYou ? "" : `${name} · `}${timeOf(at)}`);
+  const author = make("span", "author", `${isYou ? "" : `${name} · `}${formatTime(at)}`);
   author.hidden = isSameAuthor;
   return make("li", isYou ? "message own" : "message", "", author, make("p", "text", "", ...content));
 }
 
-function plain(name: string, text = ""): HTMLButtonElement {
-  const [part = "", look = ""] = name.split(" ");
-  return Object.assign(make("button", `button ${part}`, text), { className: `plain ${look}` });
-}
+const textButton = (part: string, text = "", isPrimary = false): HTMLButtonElement =>
+  Object.assign(make("button", `button ${part}`, text), { className: isPrimary ? "plain strong" : "plain" });
 
-/** Show one element per item. Existing elements are kept, so that videos continue and buttons keep the focus. */
-function put<Item extends { id: string }, Shown extends HTMLElement>(
-  list: HTMLElement, items: readonly Item[], make: (item: Item) => Shown, update?: (element: Shown, item: Item) => void,
+/** Reconcile the children of `list` with `items` by id. Existing elements are reused, so that videos play on and buttons keep focus. */
+function reconcile<Item extends { id: string }, Child extends HTMLElement>(
+  list: HTMLElement, items: readonly Item[], make: (item: Item) => Child, update?: (element: Child, item: Item) => void,
 ): void {
-  const old = new Map([...list.children].map((element) => [element.id, element as Shown]));
+  const old = new Map([...list.children].map((element) => [element.id, element as Child]));
   for (const item of items) {
     const element = old.get(item.id) ?? Object.assign(make(item), { id: item.id });
     old.delete(item.id);
@@ -558,8 +554,8 @@ function put<Item extends { id: string }, Shown extends HTMLElement>(
   for (const element of old.values()) element.remove();
 }
 
-/** Return a time in the user's format, with the date unless it is today. */
-function timeOf(at: number): string {
+/** Format a Unix time in ms in the user's locale, with the date unless the time is today. */
+function formatTime(at: number): string {
   const time = new Date(at);
   if (Number.isNaN(time.valueOf())) return "";
   const isToday = time.toDateString() === new Date().toDateString();
@@ -568,17 +564,17 @@ function timeOf(at: number): string {
 
 const addressOf = ({ origin, pathname }: URL): string => origin + pathname;
 
-/** Request a token from an address of the application. An error names the address, the response, and the cause. */
+/** Fetch a token from the application's `token-url`. Reject with a message that names the URL, the response and the likely cause. */
 async function fetchToken(url: URL): Promise<string> {
   const address = addressOf(url);
-  const answer = await fetch(url).catch(async () => {
-    const isThere = await fetch(url, { mode: "no-cors", method: "HEAD" }).then(() => true, () => false);
-    throw new Error(isThere
+  const response = await fetch(url).catch(async () => {
+    const isReachable = await fetch(url, { mode: "no-cors", method: "HEAD" }).then(() => true, () => false);
+    throw new Error(isReachable
       ? `${address} answers, but not to pages from ${location.origin}: it has to send the header Access-Control-Allow-Origin`
       : `nobody answers at ${address}, which should give a token`);
   });
-  if (!answer.ok) throw new Error(`${address} gave no token, but HTTP ${answer.status}`);
-  const text = (await answer.text()).trim();
+  if (!response.ok) throw new Error(`${address} gave no token, but HTTP ${response.status}`);
+  const text = (await response.text()).trim();
   if (/^[\w.~-]+$/.test(text)) return text;
   throw new Error(`${address} has to answer with a token as plain text, and nothing else; it sent ${JSON.stringify(text.slice(0, 40))}`);
 }
@@ -598,9 +594,9 @@ export interface CallAttributes {
 }
 
 /** @ts-ignore: projects without React lack these types, and do not need them */
-type InReact<Shown> = import("react").DetailedHTMLProps<import("react").HTMLAttributes<Shown>, Shown>;
+type InReact<Child> = import("react").DetailedHTMLProps<import("react").HTMLAttributes<Child>, Child>;
 
-/** @ts-ignore: as above */
+/** @ts-ignore: projects without React lack this module */
 declare module "react" {
   namespace JSX {
     interface IntrinsicElements {

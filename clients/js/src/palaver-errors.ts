@@ -1,8 +1,9 @@
 /** Errors of the client, and the WebSocket close codes after which it does not reconnect. */
 
-const ASK_MS = 3000;
+/** Timeout of the HTTP request that diagnoses a failed WebSocket handshake, in ms. */
+const PROBE_MS = 3000;
 
-/** Stable reason by WebSocket close code. */
+/** `ConnectionLost.reason` by WebSocket close code. */
 const CLOSE_REASONS: Readonly<Record<number, string>> = Object.freeze({
   1002: "protocol_error", 1003: "protocol_error", 1007: "protocol_error", 1009: "too_large",
   4001: "shutdown", 4002: "slow_consumer", 4003: "no_pong", 4005: "token_expired", 4010: "state_gap",
@@ -17,7 +18,7 @@ export interface WireError {
   data?: ErrorData;
 }
 
-/** What may succeed after an error: nothing, the same request later, the request after a new join, or the request at another node. */
+/** The node's advice on retrying a failed request: never, later on the same connection, after a reconnect, or at another node. */
 export type Retry = "never" | "same" | "reconnect" | "elsewhere";
 
 export interface ErrorData {
@@ -56,8 +57,10 @@ export class RequestRefused extends PalaverError {
 }
 
 /**
- * Refusal by another participant, or by this client because that participant cannot answer. Throw this error in a handler given to
- * `answer`: the asking participant gets its reason, message and data. For any other error that participant only gets the reason `internal`.
+ * Error of `probe`: the called participant has refused the request, has left, or is not allowed to reply.
+ *
+ * A handler given to `answer` throws this error to send `reason`, `message` and `data` to the caller. For any other error, the caller only
+ * gets the reason `internal`.
  */
 export class PeerRefused extends PalaverError {
   constructor(reason: string, message = reason, readonly data?: unknown) {
@@ -65,10 +68,10 @@ export class PeerRefused extends PalaverError {
   }
 }
 
-/** The WebSocket closed or did not open. If `final` is true, reconnecting with the same token is useless. */
+/** Error for a WebSocket that closed or did not open. If `final` is true, reconnecting with the same token is useless. */
 export class ConnectionLost extends PalaverError {
   readonly final: boolean;
-  /** HTTP status of a server that answers but opens no WebSocket. 403 means that it does not allow the origin of this page. */
+  /** HTTP status of a server that refused the WebSocket handshake. 403 means that the origin of the page is not allowed. */
   status: number | undefined;
 
   constructor(readonly code: number, text = "") {
@@ -87,21 +90,21 @@ const CAUSES: Readonly<Record<number, string>> = {
   504: "a proxy does not reach the node",
 };
 
-/** Return an error that says why the WebSocket to `url` did not open. Browsers hide the reason, but the gateway answers plain HTTP requests. */
-export async function askWhy(lost: ConnectionLost, url: string): Promise<ConnectionLost> {
-  const question = new URL(url.replace(/^ws/, "http"), globalThis.location?.href);
+/** Find out why a WebSocket did not open, which browsers hide, by a plain HTTP request to `url`. Return an error with the cause. */
+export async function diagnoseHandshake(lost: ConnectionLost, url: string): Promise<ConnectionLost> {
+  const probeUrl = new URL(url.replace(/^ws/, "http"), globalThis.location?.href);
   const { origin } = globalThis.location ?? {}; // outside of a browser there is no origin
-  if (origin) question.search = String(new URLSearchParams({ origin })); // fetch sends no Origin header to the server of the page itself
-  const ask = (mode: RequestMode) => fetch(question, { mode, cache: "no-store", signal: AbortSignal.timeout(ASK_MS) });
+  if (origin) probeUrl.search = String(new URLSearchParams({ origin })); // fetch sends no Origin header to the server of the page itself
+  const probe = (mode: RequestMode) => fetch(probeUrl, { mode, cache: "no-store", signal: AbortSignal.timeout(PROBE_MS) });
   try {
-    const { status, headers, redirected, url: target } = await ask("cors");
+    const { status, headers, redirected, url: target } = await probe("cors");
     const cause = redirected ? `it redirects to ${target.split("?")[0]}` : CAUSES[status] ?? "it is no gateway";
     const server = headers.get("server") ?? "the server";
     const text = `${url} opens no WebSocket: ${server} answers with HTTP ${status} (${cause})`;
     return Object.assign(new ConnectionLost(lost.code, text), { status });
   } catch {
-    // All pages may read the response of a gateway (CORS). Other servers only show that they answer.
-    const text = await ask("no-cors").then(
+    // A gateway allows all origins to read this response (CORS). An opaque response therefore comes from another server.
+    const text = await probe("no-cors").then(
       () => `${url} opens no WebSocket: a server answers that is no gateway (the path is wrong, or a proxy does not reach the node)`,
       ({ cause }) => `nobody answers at ${url}${cause ? `: ${cause.message || cause.code}` : ""}`, // only Node has a cause
     );

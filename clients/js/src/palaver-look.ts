@@ -1,14 +1,11 @@
-/**
- * Styles, icons and controls of the custom elements. Scripts create the style sheets, because a Content Security Policy may forbid inline
- * ones.
- */
+/** Style sheets, icons and buttons of the custom elements. The style sheets are constructed, since a CSP may forbid inline styles. */
 
-/** Return a style sheet, or null outside of a browser. */
+/** Return a constructed style sheet for CSS text, or null outside of a browser. */
 export function sheet(text: string): CSSStyleSheet | null {
   if (!globalThis.CSSStyleSheet?.prototype.replaceSync) return null;
-  const made = new CSSStyleSheet();
-  made.replaceSync(text);
-  return made;
+  const styles = new CSSStyleSheet();
+  styles.replaceSync(text);
+  return styles;
 }
 
 /** Add a style sheet to the document or shadow tree that contains the element. */
@@ -17,7 +14,7 @@ export function adopt(element: Node, sheet: CSSStyleSheet | null): void {
   if (sheet && !root.adoptedStyleSheets?.includes(sheet)) root.adoptedStyleSheets = [...(root.adoptedStyleSheets ?? []), sheet];
 }
 
-/** Paths of the icons, in a square of 24 units. */
+/** SVG path data of the icons, for a 24 × 24 view box. */
 const ICONS = {
   microphone: "M12 3a3 3 0 0 1 3 3v5a3 3 0 0 1-6 0V6a3 3 0 0 1 3-3zM5.5 11.5a6.5 6.5 0 0 0 13 0M12 18v3",
   camera: "M5.5 6.5H13A2.5 2.5 0 0 1 15.5 9v6a2.5 2.5 0 0 1-2.5 2.5H5.5A2.5 2.5 0 0 1 3 15V9a2.5 2.5 0 0 1 2.5-2.5zM15.5 11l5-3v8l-5-3z",
@@ -25,20 +22,19 @@ const ICONS = {
   chat: "M4 5h16v11H10l-4 4v-4H4z",
   devices: "M4 7h8.3M17.7 7H20M4 17h2.3M11.7 17H20M17.7 7a2.7 2.7 0 1 1-5.4 0 2.7 2.7 0 0 1 5.4 0zM11.7 17a2.7 2.7 0 1 1-5.4 0 2.7 2.7 0 0 1 5.4 0z",
   leave: "M3.5 14.5c5-4.5 12-4.5 17 0L18 17l-3.2-1.6v-2.2c-1.9-.6-3.7-.6-5.6 0v2.2L6 17z",
-  send: "M4 12 20 4l-5 16-3.500-6.500zM11.5 13.5 20 4",
   slash: "M4 4l16 16",
 };
-export type Icon = keyof typeof ICONS;
+type Icon = keyof typeof ICONS;
 
-/** Return an icon in the colour of the text. Icons of devices include a `slash`, which is visible while the device is off. */
-export function icon(name: Icon): SVGSVGElement {
-  const space = "http://www.w3.org/2000/svg";
-  const svg = document.createElementNS(space, "svg");
+/** Return an SVG icon. Microphone and camera icons include a diagonal line, which CSS shows while the device is off. */
+function icon(name: Icon): SVGSVGElement {
+  const namespace = "http://www.w3.org/2000/svg";
+  const svg = document.createElementNS(namespace, "svg");
   for (const [attribute, value] of [["viewBox", "0 0 24 24"], ["aria-hidden", "true"], ["part", "icon"]] as const)
     svg.setAttribute(attribute, value);
   const outlines: Icon[] = name === "microphone" || name === "camera" ? [name, "slash"] : [name];
   for (const outline of outlines) {
-    const path = document.createElementNS(space, "path");
+    const path = document.createElementNS(namespace, "path");
     path.setAttribute("d", ICONS[outline]);
     path.setAttribute("class", outline);
     svg.append(path);
@@ -46,18 +42,18 @@ export function icon(name: Icon): SVGSVGElement {
   return svg;
 }
 
-/** Create an element with this `part` name. The text is inserted as text, never as HTML. */
+/** Create an element with a CSS `part` name, text content and children. */
 export function make<Kind extends keyof HTMLElementTagNameMap>(
-  kind: Kind, part: string, text = "", ...inside: Node[]
+  kind: Kind, part: string, text = "", ...children: Node[]
 ): HTMLElementTagNameMap[Kind] {
   const element = document.createElement(kind);
   element.setAttribute("part", part);
-  element.append(text, ...inside);
+  element.append(text, ...children);
   return element;
 }
 
-/** Style sheet for the buttons from `control`. They use the colour of the surrounding text, and fit any background. */
-export const CONTROLS = sheet(`
+/** Style sheet for the buttons that `control` creates. The buttons inherit the text colour, and so fit any background. */
+export const CONTROL_STYLES = sheet(`
 :where(.palaver-control) { display: grid; justify-items: center; align-content: start; gap: 0.3rem; position: relative; min-width: 5.5rem;
   margin: 0; padding: 0.2rem; border: 0; border-radius: 1rem; background: none; color: inherit; font: inherit; font-size: 0.75rem;
   line-height: 1.2; cursor: pointer }

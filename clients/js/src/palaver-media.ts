@@ -1,11 +1,11 @@
 /**
- * Calls in a room that a Palaver client has joined. Both kinds of call have the same interface:
+ * Entry point for audio and video in a joined room. SFU calls and peer-to-peer calls have the same interface:
  *
  *     const call = callOf(client);                   // a MediaNodeCall or a PeerToPeerCall, as the room requires
  *     call.on("track", ({ peer, source, producer, track }) => …);
  *     call.on("trackEnded", ({ peer, source, producer }) => …);
  *     call.on("connection", ({ peer, state }) => …); // peer is null in a MediaNodeCall
- *     call.on("unpublished", ({ source }) => …);     // a moderator has ended what you sent
+ *     call.on("unpublished", ({ source }) => …);     // a moderator has ended one of your tracks
  *     call.on("problem", ({ error }) => …);
  *     call.start();
  *     await call.publish({ microphone: audioTrack, camera: videoTrack });   // either may be missing, or come later
@@ -24,10 +24,10 @@ import type { Palaver } from "./palaver.js";
 export { MediaNodeCall, PeerToPeerCall };
 
 /**
- * Create the kind of call that the room has, `client.room.call`. Throws `wrong_state` before the client has joined.
+ * Create a `MediaNodeCall` or a `PeerToPeerCall`, as `client.room.call` requires. Throw `wrong_state` before the client has joined.
  *
- * After a reconnect the room may have been created again with the other kind. The call then emits the problem `other_call`: close it and
- * create the next one.
+ * After a reconnect the room may have been created again with the other kind of call. The call then emits the problem `other_call`, and the
+ * application must close the call and create a new one.
  */
 export function callOf(client: Palaver): MediaNodeCall | PeerToPeerCall {
   if (!client.room) throw new PalaverError("the room says what kind of call it has: join first", "wrong_state");

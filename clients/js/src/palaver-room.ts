@@ -1,61 +1,62 @@
-/** Local copy of the room's state, which events keep up to date. */
+/** The client's mirror of the room state, kept up to date from events, replies and snapshots. */
 
 import { Leases } from "./palaver-leases.js";
 import type { Events, JoinResult, MuteTarget, PeerInfo, ProducerInfo, RoomHead, You } from "./protocol.js";
 
-/** A participant. `peer` equals `id`. `muted` lists muted sources without a producer; a producer has its own `paused`. */
+/**
+ * Another participant of the room. `peer` is an alias of `id`. `muted` lists the sources that a moderator muted before they had a producer.
+ */
 export type Peer = PeerInfo & { id: string; attributes: Record<string, string>; suspended: boolean; muted: Source[] };
-/** Your own entry. `peer` equals `id`. */
+/** The local participant. `peer` is an alias of `id`. */
 export type Myself = You & { id: string };
 type Source = ProducerInfo["source"];
 export type Producer = ProducerInfo;
-/** Properties of the room. `locked` is the kind of lock if the room was locked while you were in it. */
+/** Properties of the room. `locked` is a Boolean after a snapshot, and the lock mode after a `roomLocked` event. */
 export type Head = Omit<RoomHead, "locked" | "maxPeers" | "leases"> & { locked: boolean | "closed" | "knock"; maxPeers?: number | null };
 
-/** An event that the client derives from a snapshot. */
-type Told = { [Name in keyof Events]: [type: Name, params: Events[Name]] }[keyof Events];
+/** Name and params of an event that the client synthesizes by comparing a snapshot with the previous state. */
+type RoomEvent = { [Name in keyof Events]: [type: Name, params: Events[Name]] }[keyof Events];
 
-/** Number of message ids to remember, so that a snapshot repeats no message. */
-const SAID = 1000;
+/** Number of recent message ids that are kept to drop duplicates, such as the history in a snapshot. */
+const MAX_MESSAGE_IDS = 1000;
 
 /** Sources that may be muted before their producer exists. */
 const UNANNOUNCED: readonly Source[] = ["microphone", "camera"];
 
-/** Return whether two producers are the same. Clients choose the ids, so an id may belong to another producer by now. */
-const isSame = (one: Producer, other?: Producer): boolean =>
-  one.peer === other?.peer && one.kind === other.kind && one.source === other.source;
+/** Return whether two producers have the same peer, kind and source. Equal ids are not enough, because clients may reuse an id. */
+const isSame = (producer: Producer, other?: Producer): boolean =>
+  producer.peer === other?.peer && producer.kind === other.kind && producer.source === other.source;
 
 /** Return whether two JSON values are equal, regardless of the order of their fields. */
-const isAlike = (one: any, other: any): boolean => {
-  if (typeof one !== "object" || typeof other !== "object" || !one || !other) return one === other;
-  const keys = Object.keys(one);
-  return keys.length === Object.keys(other).length && keys.every((key) => isAlike(one[key], other[key]));
+const isDeepEqual = (value: any, other: any): boolean => {
+  if (typeof value !== "object" || typeof other !== "object" || !value || !other) return value === other;
+  const keys = Object.keys(value);
+  return keys.length === Object.keys(other).length && keys.every((key) => isDeepEqual(value[key], other[key]));
 };
 
 const peerOf = (info: PeerInfo): Peer => ({ attributes: {}, suspended: false, muted: [], ...info, id: info.peer });
 
-/** Copy of the room's state. `peers` excludes you, and `producers` excludes yours. */
+/** Mirror of the room state. `peers` and `producers` contain only other participants and their producers. */
 export class Room {
   you: Myself | null = null;
   head: Head | null = null;
   peers = new Map<string, Peer>();
   producers = new Map<string, Producer>();
   readonly leases = new Leases();
-  #own = new Set<string>();
-  /** Ids of the latest messages, to detect repeated ones. */
-  #said = new Set<string>();
+  #ownProducers = new Set<string>();
+  #messageIds = new Set<string>();
 
-  /** Apply the result of your own request. The node sends no event about the change to the participant who requested it. */
-  replied(method: string, params: any, result: any): void {
-    if (method === "createProducer") this.#own.add(result.id);
-    else if (method === "closeProducer") this.#own.delete(params.id) || this.producers.delete(params.id);
-    else if (method === "sendMessage") this.#hear(result.id);
+  /** Apply the result of a request of this client, because the node sends no event to the participant who caused a change. */
+  applyReply(method: string, params: any, result: any): void {
+    if (method === "createProducer") this.#ownProducers.add(result.id);
+    else if (method === "closeProducer") this.#ownProducers.delete(params.id) || this.producers.delete(params.id);
+    else if (method === "sendMessage") this.#recordMessage(result.id);
     else if (method === "updatePeer") this.apply("peerUpdated", { ...result, peer: params.peer ?? this.you?.peer });
     else if (method === "updateRoom" && this.head) {
       const attributes = Object.entries({ ...this.head.attributes, ...params.attributes }).filter(([, text]) => text !== null);
       const maxPeers = (params.maxPeers ?? this.head.maxPeers) || undefined; // 0 removes the limit
       this.apply("roomUpdated", { attributes: Object.fromEntries(attributes), maxPeers });
-    } else if (method === "mute" || method === "unmute") this.#silence(params.target, method === "mute");
+    } else if (method === "mute" || method === "unmute") this.#applyMute(params.target, method === "mute");
     else if (method === "pauseProducer" || method === "resumeProducer") {
       const producer = this.producers.get(params.id);
       if (producer) producer.paused = result.paused.self || result.paused.moderator;
@@ -67,26 +68,27 @@ export class Room {
   }
 
   /**
-   * Return whether the node will accept a message to these peers. A data channel cannot report a refusal, so other messages take the
-   * WebSocket.
+   * Return whether the node will accept a message to these receivers. A refusal can be reported on the WebSocket, but not a data channel.
    */
-  takesMessage(to: readonly string[] | string | null | undefined): boolean {
+  acceptsMessage(to: readonly string[] | string | null | undefined): boolean {
     const hasReceiver = !to || to === "moderators" || [...to].some((peer) => this.peers.has(peer) || peer === this.you?.peer);
     return hasReceiver && this.you?.grants["canPublishData"] !== false;
   }
 
-  /** Apply your own `mute` or `unmute` of others. After `unmute`, a producer resumes only with an event, when its owner turns it on. */
-  #silence(target: "self" | MuteTarget, isMuted: boolean): void {
+  /**
+   * Apply this client's `mute` or `unmute` request to other participants. Producers stay paused after `unmute` until their owners resume.
+   */
+  #applyMute(target: "self" | MuteTarget, isMuted: boolean): void {
     if (target === "self") return;
     const named = target.producer ? this.producers.get(target.producer) : undefined;
     const [to, only] = [named?.peer ?? target.peer, named?.source ?? target.source];
-    const isMeant = ({ peer, identity }: Peer) =>
+    const isTarget = ({ peer, identity }: Peer) =>
       to ? to === peer : !target.producer && ![peer, identity].some((name) => target.allExcept?.includes(name));
-    for (const peer of [...this.peers.values()].filter(isMeant)) {
+    for (const peer of [...this.peers.values()].filter(isTarget)) {
       const sources = UNANNOUNCED.filter((source) => (only ?? source) === source);
       this.apply(isMuted ? "mediaMuted" : "mediaUnmuted", { peer: peer.peer, sources });
-      for (const one of isMuted ? this.producers.values() : [])
-        if (one.peer === peer.peer && (named ?? one) === one && (only ?? one.source) === one.source) one.paused = true;
+      for (const producer of !isMuted ? [] : named ? [named] : this.producers.values())
+        if (producer.peer === peer.peer && (only ?? producer.source) === producer.source) producer.paused = true;
     }
   }
 
@@ -95,8 +97,8 @@ export class Room {
     const isYou = params.peer === this.you?.peer;
     const peer = this.peers.get(params.peer);
     const producer = this.producers.get(params.id);
-    const maker = this.peers.get(params.from);
-    if (type === "message") return this.#hear(params.id);
+    const sender = this.peers.get(params.from);
+    if (type === "message") return this.#recordMessage(params.id);
     else if (type === "peerJoined" && !isYou) this.peers.set(params.peer, peerOf(params));
     else if (type === "peerLeft") this.peers.delete(params.peer);
     else if (type === "peerSuspended" && peer) peer.suspended = true;
@@ -104,13 +106,13 @@ export class Room {
     else if (type === "peerRole" && peer) peer.role = params.role;
     else if (type === "mediaMuted" && peer) peer.muted = [...new Set([...peer.muted, ...(params.sources ?? [])])];
     else if (type === "mediaUnmuted" && peer) peer.muted = peer.muted.filter((source) => !params.sources?.includes(source));
-    else if ((type === "transportOffer" || type === "transportAnswer") && maker) maker.muted = params.muted ?? [];
+    else if ((type === "transportOffer" || type === "transportAnswer") && sender) sender.muted = params.muted ?? [];
     else if (type === "peerUpdated" && (peer ?? isYou))
       Object.assign(peer ?? this.you ?? {}, { name: params.name ?? "", attributes: params.attributes ?? {} });
     else if (type === "roomUpdated" && this.head)
       Object.assign(this.head, { attributes: params.attributes ?? {}, maxPeers: params.maxPeers });
     else if (type === "producerAdded" && !isYou) this.producers.set(params.id, { paused: false, ...params });
-    else if (type === "producerClosed") (this.producers.delete(params.id), this.#own.delete(params.id));
+    else if (type === "producerClosed") (this.producers.delete(params.id), this.#ownProducers.delete(params.id));
     else if (type === "producerPaused" && producer) producer.paused = params.paused ?? true;
     else if (type === "producerResumed" && producer) producer.paused = false;
     else if (type === "leaseTaken") this.leases.set(params.name, params);
@@ -122,61 +124,61 @@ export class Room {
     return true;
   }
 
-  /** Replace the state by a snapshot. Return the differences as events, so that listeners need no second code path. */
-  replace(reply: JoinResult, fresh: boolean): Told[] {
-    const [peers, producers, own, before] = [this.peers, this.producers, this.#own, this.#shown()];
+  /** Replace the state with the snapshot in a join reply. Return the differences as events, so that listeners need no second code path. */
+  replace(reply: JoinResult, fresh: boolean): RoomEvent[] {
+    const [peers, producers, own, before] = [this.peers, this.producers, this.#ownProducers, this.#propertyEvents()];
     [this.you, this.head] = [{ ...reply.you, id: reply.you.peer }, reply.room];
     this.peers = new Map(reply.peers.map((peer) => [peer.peer, peerOf(peer)]));
     this.producers = new Map(
-      reply.producers.filter(({ peer }) => peer !== reply.you.peer).map((one) => [one.id, { ...one }]),
+      reply.producers.filter(({ peer }) => peer !== reply.you.peer).map((producer) => [producer.id, { ...producer }]),
     );
-    this.#own = new Set((reply.you.producers ?? []).map(({ id }) => id));
-    const told: Told[] = [];
+    this.#ownProducers = new Set((reply.you.producers ?? []).map(({ id }) => id));
+    const events: RoomEvent[] = [];
     if (!fresh && reply.you.producers)
       for (const id of own)
-        if (!this.#own.has(id)) told.push(["producerClosed", { id, peer: reply.you.peer, reason: "missed" }]);
-    told.push(...this.#differences(peers, producers), ...this.leases.replace(reply.room.leases), ...this.#changes(before));
-    for (const message of reply.messages ?? []) if (this.#hear(message.id)) told.push(["message", message]);
-    return told;
+        if (!this.#ownProducers.has(id)) events.push(["producerClosed", { id, peer: reply.you.peer, reason: "missed" }]);
+    events.push(...this.#membershipChanges(peers, producers), ...this.leases.replace(reply.room.leases), ...this.#propertyChanges(before));
+    for (const message of reply.messages ?? []) if (this.#recordMessage(message.id)) events.push(["message", message]);
+    return events;
   }
 
-  /** Remember a message. Return false if it was received before. */
-  #hear(id: string): boolean {
-    if (this.#said.has(id)) return false;
-    this.#said.add(id);
-    if (this.#said.size > SAID) this.#said.delete(this.#said.keys().next().value ?? "");
+  /** Record a message id. Return false for a duplicate. */
+  #recordMessage(id: string): boolean {
+    if (this.#messageIds.has(id)) return false;
+    this.#messageIds.add(id);
+    if (this.#messageIds.size > MAX_MESSAGE_IDS) this.#messageIds.delete(this.#messageIds.keys().next().value ?? "");
     return true;
   }
 
-  /** Return the event that would produce each current property of the room and its participants, by event name and peer. */
-  #shown(): Map<string, Told> {
+  /** Express the current roles, names, attributes, lock and recording state as events, keyed by event name and peer id for comparison. */
+  #propertyEvents(): Map<string, RoomEvent> {
     const { you, head } = this;
     if (!you || !head) return new Map();
     const { attributes, maxPeers, locked, lock, recorded } = head;
     const by = "hidden"; // a snapshot does not say who made the change
-    const shown: Told[] = [
+    const events: RoomEvent[] = [
       ["youRole", { role: you.role, grants: you.grants, by }],
       ["roomUpdated", { attributes, ...(maxPeers && { maxPeers }), by }],
       locked ? ["roomLocked", { mode: lock ?? "closed", by }] : ["roomUnlocked", { by }],
       [recorded ? "recordingStarted" : "recordingEnded", {}],
     ];
-    for (const one of [you, ...this.peers.values()])
-      shown.push(["peerUpdated", { peer: one.peer, name: one.name ?? "", attributes: one.attributes ?? {}, by }]);
-    for (const { peer, role } of this.peers.values()) shown.push(["peerRole", { peer, role, by }]);
-    const whose = (params: object) => ("peer" in params && params.peer !== you.peer ? params.peer : "");
-    return new Map(shown.map((one) => [`${one[0]} ${whose(one[1])}`, one]));
+    for (const member of [you, ...this.peers.values()])
+      events.push(["peerUpdated", { peer: member.peer, name: member.name ?? "", attributes: member.attributes ?? {}, by }]);
+    for (const { peer, role } of this.peers.values()) events.push(["peerRole", { peer, role, by }]);
+    const peerIdOf = (params: object) => ("peer" in params && params.peer !== you.peer ? params.peer : "");
+    return new Map(events.map((event) => [`${event[0]} ${peerIdOf(event[1])}`, event]));
   }
 
-  /** Yield events for properties that differ from `before`. The `peerJoined` of a new participant already contains theirs. */
-  *#changes(before: Map<string, Told>): Generator<Told, void> {
-    for (const [key, told] of before.size ? this.#shown() : []) {
+  /** Yield the events of `#propertyEvents` that differ from `before`. Skip new participants, whose properties are in `peerJoined`. */
+  *#propertyChanges(before: Map<string, RoomEvent>): Generator<RoomEvent, void> {
+    for (const [key, event] of before.size ? this.#propertyEvents() : []) {
       const old = before.get(key);
       const isRoom = key.endsWith(" ");
-      if (old ? !isAlike({ ...old[1], peer: "" }, { ...told[1], peer: "" }) : isRoom) yield told;
+      if (old ? !isDeepEqual({ ...old[1], peer: "" }, { ...event[1], peer: "" }) : isRoom) yield event;
     }
   }
 
-  *#differences(peers: Map<string, Peer>, producers: Map<string, Producer>): Generator<Told, void> {
+  *#membershipChanges(peers: Map<string, Peer>, producers: Map<string, Producer>): Generator<RoomEvent, void> {
     for (const [id, old] of producers)
       if (!isSame(old, this.producers.get(id))) yield ["producerClosed", { id, peer: old.peer }];
     for (const peer of peers.keys()) if (!this.peers.has(peer)) yield ["peerLeft", { peer, reason: "timeout" }];

@@ -1,27 +1,28 @@
 /** Server addresses for reconnecting, in the order in which the client tries them. */
 
-/** The part of an error that matters for the route. */
+/** WebSocket close code and close reason of a lost connection. */
 interface Cause {
   code?: number;
   message: string;
 }
 
-const allowed = (words: readonly string[], home: string): string[] =>
-  words.filter((word) => (home.startsWith("wss:") ? /^wss:\/\// : /^wss?:\/\//).test(word));
+const allowed = (urls: readonly string[], home: string): string[] =>
+  urls.filter((url) => (home.startsWith("wss:") ? /^wss:\/\// : /^wss?:\/\//).test(url));
 
 /**
- * Return the addresses that a close with code 4001 names, best first. If `home` is encrypted, so are they: tokens are never sent in the
- * clear.
+ * Parse the node addresses in the reason of a close with code 4001 (shutdown), best first. If the configured address `home` is encrypted,
+ * drop unencrypted addresses, so that tokens are never sent in the clear.
  */
 export function alternatives(reason: string, home: string): string[] {
   return allowed(reason.split(" "), home);
 }
 
 /**
- * Order in which a client tries the nodes of a cluster. Call `lost` after a loss, then `next` before each attempt.
+ * Selector of the node for each reconnection attempt. Call `lost` after a connection is lost, then `next` before each attempt.
  *
- * A node that shuts down names other nodes: the client tries them first, then `home`, then the node itself. After any other loss it tries
- * the node with the session, then `home`. Other known nodes of the cluster come last. When nothing is `left`, the next round begins.
+ * A node that shuts down names other nodes: the client tries the named nodes first, then the configured address `home`, then the node that
+ * shut down. After any other loss the client tries the node with the session, then `home`. Other known nodes of the cluster come last. When
+ * all addresses have been tried, the next round begins.
  */
 export class Route {
   readonly home: string;
@@ -29,7 +30,7 @@ export class Route {
   /** Addresses not yet tried in this round. */
   left: string[] = [];
   #candidates: string[];
-  /** Address of the node with the session, and of the other nodes that it named. */
+  /** Addresses of the node that has the session and of the other nodes in its cluster. */
   #cluster: string[];
 
   /** `home` is the address of the gateway, with the scheme ws, wss, http or https. */
@@ -38,19 +39,19 @@ export class Route {
     this.#candidates = this.#cluster = [this.home];
   }
 
-  /** Store that the current node has the session, and that these other nodes could continue it. */
+  /** Record that the current node has the session, and that `nodes` are the other members of its cluster. */
   know(nodes: readonly string[]): void {
     this.#cluster = [this.current, ...allowed(nodes, this.home)];
   }
 
   lost({ code, message }: Cause): void {
-    const told = code === 4001 ? alternatives(message, this.home) : [];
-    const order = told.length ? [...told, this.home, this.current] : [this.current, this.home];
+    const suggested = code === 4001 ? alternatives(message, this.home) : [];
+    const order = suggested.length ? [...suggested, this.home, this.current] : [this.current, this.home];
     this.#candidates = [...new Set([...order, ...this.#cluster])];
     this.left = [];
   }
 
-  /** Redirect the client if a node that refused it named other nodes. Return whether it did. */
+  /** Follow a redirect, which is a close with code 4001 that names other nodes. Return whether the error was a redirect. */
   sent(error: Cause): boolean {
     if (error.code !== 4001 || !alternatives(error.message, this.home).length) return false;
     this.lost(error);
@@ -64,16 +65,14 @@ export class Route {
   }
 
   /**
-   * Exclude the current address, which will always refuse the client. Return whether another one is left.
-   *
-   * The rest of its cluster would refuse, too, and is excluded unless `alone` is true.
+   * Exclude the current node after a permanent refusal, and unless `alone` is true also its cluster. Return whether any address is left.
    */
   refused(alone = false): boolean {
-    const gone = !alone && this.#cluster.includes(this.current) ? [this.current, ...this.#cluster] : [this.current];
-    const others = this.#candidates.filter((each) => !gone.includes(each));
+    const excluded = !alone && this.#cluster.includes(this.current) ? [this.current, ...this.#cluster] : [this.current];
+    const others = this.#candidates.filter((url) => !excluded.includes(url));
     if (!this.#candidates.includes(this.current) || !others.length) return false;
     this.#candidates = others;
-    this.left = this.left.filter((each) => !gone.includes(each));
+    this.left = this.left.filter((url) => !excluded.includes(url));
     return true;
   }
 }

@@ -1,15 +1,14 @@
-/** Choice of the speaker that plays a call, in browsers that support it. */
+/** Selection of the audio output device for all media elements of a page, in browsers with `setSinkId`. */
 
 const players = new Set<HTMLMediaElement>();
 let speaker = "";
 
-/** Return whether this browser lets a page choose a speaker. */
 export const canChooseSpeaker = (): boolean => "setSinkId" in (globalThis.HTMLMediaElement?.prototype ?? {});
 
-/** Return the device id of the chosen speaker, or an empty text for the default one. */
+/** Return the device id of the chosen audio output, or an empty string for the default output. */
 export const chosenSpeaker = (): string => speaker;
 
-/** Play an element through the chosen speaker, and follow later choices. Return a function that stops this. */
+/** Route a media element to the chosen audio output, now and after each change. Return a function that unregisters the element. */
 export function playThroughSpeaker(player: HTMLMediaElement): () => void {
   players.add(player);
   restoreSpeaker(player);
@@ -26,7 +25,7 @@ export function chooseSpeaker(id: string): void {
   players.forEach(apply);
 }
 
-/** Set the speaker of an element. If the speaker was unplugged, the element keeps the default one. */
+/** Route a media element to the chosen audio output. If that device was unplugged, the element keeps its current output. */
 function apply(player: HTMLMediaElement): void {
   void player.setSinkId?.(speaker).catch(() => {});
 }

@@ -6,30 +6,32 @@ import type { You } from "./protocol.js";
 
 export const SOURCES = ["microphone", "camera", "screen", "screenAudio"] as const;
 
-/** Time that a video must stay reduced before it is shown as such, in ms. Each call starts with small videos while bandwidth is estimated. */
-const PATIENCE_MS = 5000;
+/**
+ * Time that a video must stay degraded before `reduced` reports it, in ms. Every call starts on low layers while bandwidth is estimated.
+ */
+const REDUCED_DELAY_MS = 5000;
 
-/** Received track of another participant. */
 interface Received {
   source: Source;
   producer: string | null;
   track: MediaStreamTrack;
 }
 
-/** A video that arrives in a lower resolution or not at all. `lasts` is true after `PATIENCE_MS`. */
+/** A video that the SFU sends in a lower resolution or not at all. `isReported` becomes true after `REDUCED_DELAY_MS`. */
 interface Reduced {
   peer: string;
   source: string;
-  left: "small" | "none" | "codec";
-  lasts: boolean;
+  level: "small" | "none" | "codec";
+  isReported: boolean;
 }
 
 /** Kind of call: over the media node, or peer to peer. */
 export type Kind = "node" | "p2p";
 
+/** A participant of a call with the tracks and flags needed to render a tile. */
 export interface Participant {
   id: string;
-  /** Same as `id`. */
+  /** Alias of `id`. */
   peer: string;
   identity: string;
   /** Display name, or the identity of a participant without a name. */
@@ -39,16 +41,17 @@ export interface Participant {
   isYou: boolean;
   /** Whether the participant has lost the connection to the server, and may reconnect. */
   suspended: boolean;
+  /** Whether the participant is an active speaker. */
   speaks: boolean;
-  /** Whether other participants currently receive each source. */
+  /** Whether each source is published and not muted. */
   on: Record<Source, boolean>;
-  /** Tracks by source. A track that is not `on` is frozen or silent. Of several tracks of a source, this is the newest live one. */
+  /** Main track of each source, which is the newest unpaused track. The track of a source that is not `on` is frozen or silent. */
   tracks: Partial<Record<Source, MediaStreamTrack>>;
-  /** Further tracks of these sources, such as music beside a microphone, or a second camera. */
+  /** Additional tracks of a source that has several, such as music beside a microphone, or a second camera. */
   more?: { source: Source; track: MediaStreamTrack }[];
   /** Whether the participant sends or has announced any media. */
   sends: boolean;
-  /** Kind of call of the participant. If it differs from yours, you exchange no media. */
+  /** Kind of call that the participant uses, `node` or `p2p`. Participants with different kinds exchange no media. */
   call: string;
   /** State of the connection that carries the participant's media. */
   connection: RTCPeerConnectionState | undefined;
@@ -56,9 +59,9 @@ export interface Participant {
   reduced?: Partial<Record<Source, "small" | "none" | "codec">>;
 }
 
-/** Return all tracks of a source, first the one in `tracks`. Audio tracks are meant to be played together. */
+/** Return all tracks of one source of a participant, the main track first. All audio tracks should be played together. */
 export const tracksOf = ({ tracks, more = [] }: Participant, source: Source): MediaStreamTrack[] => [
-  ...(tracks[source] ? [tracks[source]] : []), ...more.filter((one) => one.source === source).map(({ track }) => track),
+  ...(tracks[source] ? [tracks[source]] : []), ...more.filter((extra) => extra.source === source).map(({ track }) => track),
 ];
 
 /** Return the initials that a page shows in place of a video. */
@@ -68,23 +71,23 @@ export function initials(name: string): string {
 }
 
 /**
- * Everything that a page shows of a call. `call.state` is always current.
+ * Participants, active speakers and recording state of a call, for rendering. `call.state` is always current.
  *
- * The event `state` has a new, immutable object after each change. Unchanged parts remain the same objects, so views that compare by
- * identity, such as those of React, only redraw what differs.
+ * The event `state` carries a new immutable snapshot after each change. Unchanged parts remain the same objects, so that frameworks that
+ * compare by identity, such as React, only render what has changed.
  */
 export interface CallState {
   /** Participants in the order of arrival, but you first. */
   participants: Participant[];
-  /** Peer ids of participants who speak, the loudest first. */
+  /** Peer ids of the active speakers, the loudest first. */
   speakers: string[];
-  /** Whether somebody records the call. Pages must show this to all participants. */
+  /** Whether the call is being recorded. Applications must show a recording to all participants. */
   recorded: boolean;
-  /** Emit `state` soon. The call does this itself for all changes that it can observe. */
+  /** Schedule a `state` event, to render again after a change outside of the call. The call schedules the event for its own changes. */
   changed(): void;
 }
 
-/** The current state, computed on access. Changes at the same moment cause one `state` event. */
+/** Implementation of `call.state` that computes its properties on access, and batches the changes of one task into one `state` event. */
 export class LiveState implements CallState {
   speakers: string[] = [];
   readonly #call: Call;
@@ -94,7 +97,7 @@ export class LiveState implements CallState {
   #connections = new Map<string | null, RTCPeerConnectionState | undefined>();
   /** Reduced videos by producer id. */
   #reduced = new Map<string, Reduced>();
-  #isTold = true;
+  #isScheduled = false;
   #last: CallState;
 
   constructor(call: Call) {
@@ -120,8 +123,8 @@ export class LiveState implements CallState {
       this.changed();
     });
     call.on("layers", ({ peer, source, producer, spatial, reason }) => {
-      if (reason === "line") this.#reduce(producer ?? "", { peer, source, left: spatial < 0 ? "none" : "small", lasts: false });
-      else if (reason === "codec") this.#reduced.set(producer ?? "", { peer, source, left: "codec", lasts: true });
+      if (reason === "line") this.#reduce(producer ?? "", { peer, source, level: spatial < 0 ? "none" : "small", isReported: false });
+      else if (reason === "codec") this.#reduced.set(producer ?? "", { peer, source, level: "codec", isReported: true });
       else this.#reduced.delete(producer ?? "");
       this.changed();
     });
@@ -132,19 +135,20 @@ export class LiveState implements CallState {
   }
 
   changed(): void {
-    if (!this.#isTold) return;
-    this.#isTold = false;
+    if (this.#isScheduled) return;
+    this.#isScheduled = true;
     queueMicrotask(() => {
-      this.#isTold = true;
-      if (!this.#call.closed) this.#call.emit("state", this.#next());
+      this.#isScheduled = false;
+      if (!this.#call.closed) this.#call.emit("state", this.#snapshot());
     });
   }
 
-  /** Return an immutable copy of the current state. It reuses unchanged parts of the previous one. */
-  #next(): CallState {
-    const before = new Map(this.#last.participants.map((one) => [one.peer, one]));
-    const participants = this.participants.map((one) => kept(before.get(one.peer), one));
-    return (this.#last = kept(this.#last, { ...this.#last, participants, speakers: [...this.speakers], recorded: this.recorded }));
+  /** Return an immutable snapshot of the state that shares unchanged parts with the previous snapshot. */
+  #snapshot(): CallState {
+    const before = new Map(this.#last.participants.map((participant) => [participant.peer, participant]));
+    const participants = this.participants.map((participant) => shareUnchanged(before.get(participant.peer), participant));
+    const snapshot = { ...this.#last, participants, speakers: [...this.speakers], recorded: this.recorded };
+    return (this.#last = shareUnchanged(this.#last, snapshot));
   }
 
   get recorded(): boolean {
@@ -156,69 +160,70 @@ export class LiveState implements CallState {
     return you ? [this.#you(you), ...[...peers.values()].map((peer) => this.#other(peer))] : [];
   }
 
-  #reduce(producer: string, fresh: Reduced): void {
+  #reduce(producer: string, video: Reduced): void {
     const known = this.#reduced.get(producer);
-    if (known) return void (known.left = fresh.left);
-    this.#reduced.set(producer, fresh);
+    if (known) return void (known.level = video.level);
+    this.#reduced.set(producer, video);
     setTimeout(() => {
-      fresh.lasts = true;
+      video.isReported = true;
       this.changed();
-    }, PATIENCE_MS);
+    }, REDUCED_DELAY_MS);
   }
 
   /** Return the track to show for each source: the newest one that is not paused, or else the newest. */
-  #shown(received: Received[]): Map<Source, Received> {
+  #mainTracks(received: Received[]): Map<Source, Received> {
     const { producers } = this.#call.client;
     const isLive = ({ producer }: Received) => producer === null || producers.get(producer)?.paused === false;
-    return new Map([...received, ...received.filter(isLive)].map((one) => [one.source, one]));
+    return new Map([...received, ...received.filter(isLive)].map((entry) => [entry.source, entry]));
   }
 
   #you({ peer, identity, name, role, attributes = {} }: You): Participant {
     const { local, kind } = this.#call;
-    const isOn = (one?: Local) => one !== undefined && !one.muted && !one.held;
+    const isOn = (sent?: Local) => sent !== undefined && !sent.muted && !sent.held;
     return {
       id: peer, peer, identity, name: name || identity, role, attributes, isYou: true, suspended: false,
       speaks: this.speakers.includes(peer), sends: true, call: kind, connection: "connected", reduced: {},
-      on: each((source) => isOn(local.get(source))),
+      on: perSource((source) => isOn(local.get(source))),
       tracks: Object.fromEntries([...local].map(([source, { track }]) => [source, track])),
     };
   }
 
   #other({ peer, identity, name, role, attributes, suspended }: Peer): Participant {
     const { client, kind } = this.#call;
-    const theirs = [...client.producers.values()].filter((one) => one.peer === peer);
+    const producers = [...client.producers.values()].filter((producer) => producer.peer === peer);
     const received = [...(this.#tracks.get(peer)?.values() ?? [])];
-    const shown = this.#shown(received);
-    const tracks: Participant["tracks"] = Object.fromEntries([...shown].map(([source, { track }]) => [source, track]));
-    const more = received.filter((one) => shown.get(one.source) !== one).map(({ source, track }) => ({ source, track }));
-    // In a peer-to-peer call, a client may send without a producer. Then the received tracks decide.
-    const isSilent = kind === "p2p" && theirs.length === 0;
-    const on = each((source) => isSilent
+    const main = this.#mainTracks(received);
+    const tracks: Participant["tracks"] = Object.fromEntries([...main].map(([source, { track }]) => [source, track]));
+    const more = received.filter((entry) => main.get(entry.source) !== entry).map(({ source, track }) => ({ source, track }));
+    // In a peer-to-peer call, a client may send without announcing producers. The received tracks then show which sources are on.
+    const isUnannounced = kind === "p2p" && producers.length === 0;
+    const on = perSource((source) => isUnannounced
       ? tracks[source]?.muted === false && tracks[source].enabled
-      : theirs.some((one) => one.source === source && !one.paused));
-    const seen = theirs.some(({ label }) => label === "p2p") ? "p2p" : "node";
+      : producers.some((producer) => producer.source === source && !producer.paused));
+    const announcedKind = producers.some(({ label }) => label === "p2p") ? "p2p" : "node";
     return {
       id: peer, peer, identity, name: name || identity, role, attributes, suspended, on, tracks, more, isYou: false,
       speaks: this.speakers.includes(peer),
-      sends: theirs.length > 0 || Object.values(on).includes(true),
-      call: attributes["call"] ?? (theirs.length > 0 ? seen : kind),
+      sends: producers.length > 0 || Object.values(on).includes(true),
+      call: attributes["call"] ?? (producers.length > 0 ? announcedKind : kind),
       connection: this.#connections.get(kind === "p2p" ? peer : null),
       reduced: Object.fromEntries(SOURCES.flatMap((source) => {
-        const producer = shown.get(source)?.producer;
-        const reduced = [...this.#reduced].find(([id, one]) => one.peer === peer && one.source === source && (producer ?? id) === id)?.[1];
-        return reduced?.lasts ? [[source, reduced.left]] : [];
+        const producer = main.get(source)?.producer;
+        const reduced = [...this.#reduced].find(([id, video]) =>
+          video.peer === peer && video.source === source && (producer ?? id) === id)?.[1];
+        return reduced?.isReported ? [[source, reduced.level]] : [];
       })),
     };
   }
 }
 
-const each = <Value>(of: (source: Source) => Value): Record<Source, Value> =>
+const perSource = <Value>(of: (source: Source) => Value): Record<Source, Value> =>
   Object.fromEntries(SOURCES.map((source) => [source, of(source)])) as Record<Source, Value>;
 
-/** Return `now`, with equal parts replaced by the objects from `before`. */
-function kept<Value>(before: Value | undefined, now: Value): Value {
+/** Return `now` with each unchanged part replaced by the identical object of `before` (structural sharing). */
+function shareUnchanged<Value>(before: Value | undefined, now: Value): Value {
   if (before === now || !isPlain(before) || !isPlain(now)) return now;
-  const parts = Object.entries(now).map(([name, part]) => [name, kept(before[name], part)] as const);
+  const parts = Object.entries(now).map(([name, part]) => [name, shareUnchanged(before[name], part)] as const);
   if (parts.length === Object.keys(before).length && parts.every(([name, part]) => before[name] === part)) return before;
   return Array.isArray(now) ? now : (Object.fromEntries(parts) as Value);
 }

@@ -3,7 +3,7 @@
 /** Rating of a connection: `weak` is noticeable, `bad` makes conversation difficult. */
 export type Quality = "good" | "weak" | "bad";
 
-/** Measurements of a connection since the previous reading. */
+/** Round-trip time, packet loss, bitrate and rating of a media path, measured since the previous `call.stats()`. */
 export interface Line {
   /** Round-trip time in milliseconds; null before the first measurement. */
   rttMs: number | null;
@@ -15,58 +15,58 @@ export interface Line {
 }
 
 export interface CallStats {
-  /** Media that you send. */
+  /** Statistics of the media that you send. */
   you: Line;
-  /** Media that arrive, by peer id. */
+  /** Statistics of the received media, by peer id. */
   peers: Map<string, Line>;
 }
 
-/** Counters since the start of a connection. */
-interface Count {
+/** Cumulative RTP counters of a media path, and its latest round-trip time in ms. */
+interface Counters {
   packets: number;
   lost: number;
   bytes: number;
   rttMs: number | null;
 }
 
-/** Limits of a good connection: [loss, round trip in ms]. Beyond them, people notice the quality. */
+/** Packet loss (0 to 1) and round-trip time (ms) above which a connection is rated `weak`. */
 const WEAK = [0.03, 300] as const;
-/** Limits of a weak connection: [loss, round trip in ms]. Beyond them, people interrupt each other or miss words. */
+/** Packet loss (0 to 1) and round-trip time (ms) above which a connection is rated `bad`. */
 const BAD = [0.1, 800] as const;
 
 function qualityOf(loss: number, rttMs: number | null): Quality {
-  const isPast = ([most, slowest]: readonly [number, number]) => loss > most || (rttMs ?? 0) > slowest;
+  const isPast = ([maxLoss, maxRttMs]: readonly [number, number]) => loss > maxLoss || (rttMs ?? 0) > maxRttMs;
   return isPast(BAD) ? "bad" : isPast(WEAK) ? "weak" : "good";
 }
 
-const fresh = (): Count => ({ packets: 0, lost: 0, bytes: 0, rttMs: null });
+const zeroCounters = (): Counters => ({ packets: 0, lost: 0, bytes: 0, rttMs: null });
 
-/** Converts the cumulative counters of connections into rates between two readings. */
-export class Meter {
-  #last = new Map<string, Count>();
+/** Converter from the cumulative counters of `getStats` to rates between two readings. */
+export class StatsMeter {
+  #last = new Map<string, Counters>();
   #at = performance.now();
 
   /** Return the statistics since the previous call. `owners` maps the id of each received track to its peer. */
   read(reports: RTCStatsReport[], owners: Map<string, string>): CallStats {
-    const [you, peers] = [fresh(), new Map<string, Count>()];
-    for (const peer of owners.values()) peers.set(peer, fresh());
-    for (const report of reports) count(report, owners, you, peers);
+    const [you, peers] = [zeroCounters(), new Map<string, Counters>()];
+    for (const peer of owners.values()) peers.set(peer, zeroCounters());
+    for (const report of reports) addReport(report, owners, you, peers);
     const seconds = Math.max(0.001, (performance.now() - this.#at) / 1000);
-    const line = (key: string, now: Count): Line => {
-      const then = this.#last.get(key) ?? now;
-      const since = (field: "packets" | "lost" | "bytes") => Math.max(0, now[field] - then[field]);
+    const ratesOf = (key: string, now: Counters): Line => {
+      const before = this.#last.get(key) ?? now;
+      const since = (field: "packets" | "lost" | "bytes") => Math.max(0, now[field] - before[field]);
       const sent = since("packets") + since("lost");
       const loss = sent > 0 ? since("lost") / sent : 0;
       return { rttMs: now.rttMs, loss, bitrate: Math.round((8 * since("bytes")) / seconds), quality: qualityOf(loss, now.rttMs) };
     };
-    const stats = { you: line("", you), peers: new Map([...peers].map(([peer, each]) => [peer, line(peer, each)])) };
+    const stats = { you: ratesOf("", you), peers: new Map([...peers].map(([peer, counters]) => [peer, ratesOf(peer, counters)])) };
     this.#last = new Map([["", you], ...peers]);
     this.#at = performance.now();
     return stats;
   }
 }
 
-function count(report: RTCStatsReport, owners: Map<string, string>, you: Count, peers: Map<string, Count>): void {
+function addReport(report: RTCStatsReport, owners: Map<string, string>, you: Counters, peers: Map<string, Counters>): void {
   const entries: any[] = [...report.values()];
   const pair = entries.find(({ type, state, nominated }) => type === "candidate-pair" && state === "succeeded" && nominated);
   const rttMs = pair?.currentRoundTripTime === undefined ? null : Math.round(1000 * pair.currentRoundTripTime);
@@ -77,12 +77,12 @@ function count(report: RTCStatsReport, owners: Map<string, string>, you: Count, 
       add(peer, entry.packetsReceived, entry.packetsLost, entry.bytesReceived);
       peer.rttMs = rttMs;
     } else if (entry.type === "outbound-rtp") add(you, entry.packetsSent, 0, entry.bytesSent);
-    // Packets that the other side reports as lost are included in those sent.
+    // `packetsSent` includes the packets that the receiver reports as lost.
     else if (entry.type === "remote-inbound-rtp") add(you, -(entry.packetsLost ?? 0), entry.packetsLost, 0);
   }
 }
 
-function add(to: Count, packets = 0, lost = 0, bytes = 0): void {
+function add(to: Counters, packets = 0, lost = 0, bytes = 0): void {
   to.packets += packets;
   to.lost += lost;
   to.bytes += bytes;

@@ -1,7 +1,18 @@
-/** Unicode repair of sent text. Half a surrogate pair, as in `"😀".slice(0, 1)`, becomes U+FFFD, which is also what browsers encode. */
+/** Text encodings: JSON that is valid Unicode, and the parts of a JWT. */
 
-export const whole = (text: string): string => text.replace(/\p{Surrogate}/gu, "\ufffd");
+/** Replace lone UTF-16 surrogates, such as `"😀".slice(0, 1)`, with U+FFFD, because UTF-8 cannot encode them. */
+export const toWellFormed = (text: string): string => text.replace(/\p{Surrogate}/gu, "\ufffd");
 
-/** Encode a value as JSON without lone surrogates, which `JSON.stringify` escapes and few parsers accept. It escapes nothing else above 1f. */
+/** Encode a value as JSON with lone surrogates replaced. `JSON.stringify` writes them as `\ud800` to `\udfff`, which few parsers accept. */
 export const toJson = (value: object): string =>
   JSON.stringify(value).replace(/\\(?:ud[89a-f]..|.)/g, (escape) => (escape.length > 2 ? "\ufffd" : escape));
+
+/** Decode the header or payload of a JWT without verifying the signature. Return an empty object if the part is not a JSON object. */
+export function decodeJwtPart(part = ""): Record<string, any> {
+  try {
+    const bytes = Uint8Array.from(atob(part.replace(/-/g, "+").replace(/_/g, "/")), (letter) => letter.charCodeAt(0));
+    return Object(JSON.parse(new TextDecoder().decode(bytes)));
+  } catch {
+    return {};
+  }
+}

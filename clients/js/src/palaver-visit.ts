@@ -1,42 +1,37 @@
-/** One visit to a call, from waiting outside to leaving. Shared by the React hook, `<palaver-call>` and the meeting page. */
+/** Controller of a whole call, from the waiting room to leaving. Shared by the React hook, `<palaver-call>` and the meeting page. */
 
-import { prepareConnections } from "./palaver-call.js";
-import type { Call, Source } from "./palaver-call.js";
-import { Chat } from "./palaver-chat.js";
-import type { ChatMessage } from "./palaver-chat.js";
-import { DEVICES, Devices } from "./palaver-devices.js";
-import type { Device, DeviceOptions } from "./palaver-devices.js";
+import { prepareConnections, type Call, type Source } from "./palaver-call.js";
+import { Chat, type ChatMessage } from "./palaver-chat.js";
+import { DEVICES, Devices, type Device, type DeviceOptions } from "./palaver-devices.js";
 import { Emitter } from "./palaver-emitter.js";
 import { PalaverError } from "./palaver-errors.js";
 import type { State } from "./palaver-events.js";
-import { WaitingGuests } from "./palaver-guests.js";
-import type { Guest } from "./palaver-guests.js";
+import { WaitingGuests, type Guest } from "./palaver-guests.js";
 import { callOf } from "./palaver-media.js";
 import { Sending } from "./palaver-sending.js";
 import type { CallState, Participant } from "./palaver-state.js";
-import { Palaver } from "./palaver.js";
-import type { JoinRequest } from "./palaver.js";
+import { Palaver, type JoinRequest } from "./palaver.js";
 
-/** Options of a visit: which call to join, under which name, and which devices to turn on. */
+/** Options for joining a call: gateway, room, token, display name, and the devices to turn on. */
 export interface Where extends Pick<JoinRequest, "room" | "token" | "attributes" | "call"> {
   /** Address of the gateway, `wss://…/v1`. */
   url: string;
   /** Display name for the other participants, if the token has none. */
   name?: string | undefined;
-  /** Whether the device is on at the start. The default is on, unless you turned the device off in a preview. */
+  /** Whether microphone and camera are on after the join. The default is on, unless the device was turned off in a preview. */
   microphone?: boolean | undefined;
   camera?: boolean | undefined;
 }
 
-/** Everything that a page shows at one moment. Each change creates a new object that shares all unchanged parts. */
+/** Immutable snapshot of a call for rendering. Each change creates a new snapshot that shares the unchanged parts. */
 export interface View extends Pick<CallState, "participants" | "recorded"> {
-  /** State of the client. `knocking` waits for a moderator to admit you, `waiting` for what `problem` names: an unopened room, or a node. */
+  /** Connection state. `knocking`: a moderator has to admit you. `waiting`: the room is not open or no node answers; see `problem`. */
   state: State | "knocking";
-  /** Reason why the call ended; null if you left. */
+  /** Error that ended the call; null during the call and after `leave`. */
   error: (Error & { reason?: string }) | null;
   /** Last error that did not end the call, such as a denied camera. */
   problem: (Error & { reason?: string }) | null;
-  /** Your own entry, after you have joined. */
+  /** The local participant; null before the join. */
   you: Participant | null;
   /** Other participants who share their screen. */
   screens: Participant[];
@@ -48,47 +43,50 @@ export interface View extends Pick<CallState, "participants" | "recorded"> {
   options: DeviceOptions;
 }
 
-/** View before a call, and on a server. */
-export const NOBODY: View = {
+/** Initial view, used before a call and for server-side rendering. */
+export const INITIAL_VIEW: View = {
   state: "idle", error: null, problem: null, participants: [], you: null, screens: [], recorded: false,
   messages: [], guests: [], options: { microphone: [], camera: [], speaker: [] },
 };
 
 interface VisitEvents {
-  /** The view has changed. */
+  /** The connection state, participants, chat, waiting guests or devices have changed. Carries the new snapshot to render. */
   view: View;
-  /** A call has started. This happens again if the room was created anew with the other kind of call. */
+  /** The media call was created: after the join, and again if the room is recreated with the other kind of call (SFU or peer-to-peer). */
   call: { call: Call; sending: Sending };
 }
 
-/** A single visit; create another one to join again. Devices that a preview has opened in `devices` are published at once. */
+/**
+ * Controller that joins a room once, runs the media call, chat and waiting room, and exposes their state as `view`. Joining again needs a
+ * new `Visit`. Tracks that a preview has opened in `devices` are published right after the join.
+ */
 export class Visit extends Emitter<VisitEvents> {
   view: View;
   readonly chat: Chat;
   readonly guests: WaitingGuests;
-  #where: Where;
-  /** Current call. Null before you have joined, because the room decides the kind of call. */
+  #options: Where;
+  /** Media call and the controller of its local tracks. Null before the join, because the room determines the kind of call. */
   #media: { call: Call; sending: Sending } | null = null;
   #hasLeft = false;
-  readonly #ears: (() => void)[];
+  readonly #cleanups: (() => void)[];
 
-  constructor(where: Where, readonly devices = new Devices(), readonly client = new Palaver(where.url)) {
+  constructor(options: Where, readonly devices = new Devices(), readonly client = new Palaver(options.url)) {
     super();
-    this.#where = where;
+    this.#options = options;
     this.chat = new Chat(client);
     this.guests = new WaitingGuests(client);
-    this.view = { ...NOBODY, options: devices.options };
-    this.chat.on("message", () => this.#show({ messages: this.chat.messages }));
-    this.guests.on("change", (guests) => this.#show({ guests }));
-    this.#ears = [
-      devices.on("problem", ({ error, missing }) => this.#show({ problem: error.reason ? error : noDevice(missing, error) })),
-      devices.on("options", (options) => this.#show({ options })),
+    this.view = { ...INITIAL_VIEW, options: devices.options };
+    this.chat.on("message", () => this.#update({ messages: this.chat.messages }));
+    this.guests.on("change", (guests) => this.#update({ guests }));
+    this.#cleanups = [
+      devices.on("problem", ({ error, missing }) => this.#update({ problem: error.reason ? error : noDevice(missing, error) })),
+      devices.on("options", (options) => this.#update({ options })),
       devices.watch(),
-      client.on("youRole", () => this.#show({})), // new grants change `maySend`, which is not part of the view
+      client.on("youRole", () => this.#update({})), // new grants change `maySend`, which is not part of the view
       client.on("state", ({ state, error = null }) => {
         if (state === "closed") this.#end(this.#hasLeft ? null : error);
-        else if (state === "waiting") this.#wait(error);
-        else if (state !== "connecting" || this.view.state === "idle") this.#enter(state);
+        else if (state === "waiting") this.#onWaiting(error);
+        else if (state !== "connecting" || this.view.state === "idle") this.#onState(state);
       }),
     ];
   }
@@ -97,44 +95,44 @@ export class Visit extends Emitter<VisitEvents> {
     return this.#media?.call ?? null;
   }
 
-  /** Join the room. Never rejects: a failure is the `error` of the view. Does not wait for your devices. */
+  /** Join the room without waiting for the devices to open. Never rejects: a failure appears as `view.error`. */
   async join(): Promise<void> {
-    const { room, token, name, attributes, call } = this.#where;
+    const { room, token, name, attributes, call } = this.#options;
     setTimeout(prepareConnections); // after the join request is on its way
     await this.client.join({ room, token, name: name || undefined, attributes, call, wait: true }).catch(() => {}); // the view has the error
   }
 
   /** Replace the token by a newer one for the same identity and room, in any state of the visit. */
   setToken(token: Where["token"]): void {
-    this.#where = { ...this.#where, token };
+    this.#options = { ...this.#options, token };
     this.client.setToken(token);
   }
 
-  #wait(error: View["error"]): void {
+  #onWaiting(error: View["error"]): void {
     const state = error?.reason === "room_locked" ? "knocking" : "waiting";
     const problem = state === "waiting" ? error : null;
-    if (state !== this.view.state || problem?.reason !== this.view.problem?.reason) this.#show({ state, problem });
+    if (state !== this.view.state || problem?.reason !== this.view.problem?.reason) this.#update({ state, problem });
   }
 
-  #enter(state: State): void {
+  #onState(state: State): void {
     if (state === "joined" && !this.#media) {
-      this.#show({ problem: null });
-      this.#begin(DEVICES.filter((device) => this.#where[device] !== false && this.devices.wanted.has(device)));
+      this.#update({ problem: null });
+      this.#startCall(DEVICES.filter((device) => this.#options[device] !== false && this.devices.wanted.has(device)));
     }
-    this.#show({ state });
+    this.#update({ state });
   }
 
-  /** Create the kind of call that the room has, and publish the wanted devices. */
-  #begin(wanted: Device[]): void {
+  /** Create and start the media call, and publish the `wanted` devices as far as the token allows. */
+  #startCall(wanted: Device[]): void {
     const call = this.makeCall();
     const sending = this.makeSending(call);
     this.#media = { call, sending };
     call.on("problem", ({ error }) => {
-      if (error.reason === "other_call") this.#beginAgain();
-      else this.#show({ problem: error });
+      if (error.reason === "other_call") this.#restartCall();
+      else this.#update({ problem: error });
     });
     call.on("state", ({ participants, recorded }) => {
-      if (participants !== this.view.participants || recorded !== this.view.recorded) this.#show({ ...sorted(participants), recorded });
+      if (participants !== this.view.participants || recorded !== this.view.recorded) this.#update({ ...grouped(participants), recorded });
     });
     this.emit("call", this.#media);
     call.start();
@@ -150,11 +148,11 @@ export class Visit extends Emitter<VisitEvents> {
     return new Sending(call, this.devices);
   }
 
-  /** Create another call after the room was created anew with the other kind. */
-  #beginAgain(): void {
+  /** Replace the media call after the room was recreated with the other kind of call. */
+  #restartCall(): void {
     const wanted = DEVICES.filter((device) => this.view.you?.on[device]);
-    this.#stop();
-    this.#begin(wanted);
+    this.#stopCall();
+    this.#startCall(wanted);
   }
 
   /** Return whether your token and role allow you to send a source. */
@@ -167,7 +165,7 @@ export class Visit extends Emitter<VisitEvents> {
 
   /** Turn your microphone or camera on or off, or start or stop sharing your screen. */
   async toggle(source: Device | "screen"): Promise<void> {
-    if (this.view.problem) this.#show({ problem: null });
+    if (this.view.problem) this.#update({ problem: null });
     await this.#media?.sending.toggle(source);
   }
 
@@ -179,10 +177,10 @@ export class Visit extends Emitter<VisitEvents> {
   }
 
   /**
-   * End the call and close the devices. The next call begins with the devices that were on. Without a call, do nothing, so that a preview
-   * continues.
+   * End the media call and close the devices, but remember for the next call which devices were on. Without a media call, do nothing, so
+   * that a preview keeps its devices.
    */
-  #stop(): void {
+  #stopCall(): void {
     if (!this.#media) return;
     const { devices } = this;
     const wanted = DEVICES.filter((device) => this.view.you?.on[device]);
@@ -190,7 +188,7 @@ export class Visit extends Emitter<VisitEvents> {
     this.#media.call.close();
     this.#media = null;
     devices.close();
-    void devices.open([]).then(() => { // one that was about to open has closed by then
+    void devices.open([]).then(() => { // waits for a pending getUserMedia, whose tracks are stopped
       for (const device of wanted) devices.wanted.add(device);
       devices.emit("change", {});
     });
@@ -198,12 +196,12 @@ export class Visit extends Emitter<VisitEvents> {
 
   #end(error: View["error"]): void {
     if (this.view.state === "closed") return;
-    this.#stop();
-    for (const unlisten of this.#ears) unlisten();
-    this.#show({ ...NOBODY, state: "closed", error, messages: this.view.messages, options: this.view.options });
+    this.#stopCall();
+    for (const cleanup of this.#cleanups) cleanup();
+    this.#update({ ...INITIAL_VIEW, state: "closed", error, messages: this.view.messages, options: this.view.options });
   }
 
-  #show(change: Partial<View>): void {
+  #update(change: Partial<View>): void {
     this.view = { ...this.view, ...change };
     this.emit("view", this.view);
   }
@@ -212,7 +210,7 @@ export class Visit extends Emitter<VisitEvents> {
 const noDevice = (missing: Device[], { message, name }: Error): PalaverError =>
   new PalaverError(`the browser gives no ${missing.join(" and no ")}: ${message || name}`, "no_device");
 
-const sorted = (participants: Participant[]): Partial<View> => ({
+const grouped = (participants: Participant[]): Partial<View> => ({
   participants,
   you: participants.find(({ isYou }) => isYou) ?? null,
   screens: participants.filter(({ isYou, on, tracks }) => !isYou && on.screen && tracks.screen),

@@ -1,6 +1,6 @@
 /**
- * Browser client for version 1 of the palaver protocol. It joins a room, resumes the session after a lost socket, and limits the time that
- * a request may wait. No dependencies.
+ * Browser client for version 1 of the palaver protocol. The client joins a room, sends requests with timeouts, and resumes
+ * the session after a lost socket.
  *
  *     const client = new Palaver("wss://call.example/v1");
  *     client.on("peerJoined", (peer) => …);          // every event of the room, by its name in the protocol
@@ -13,25 +13,20 @@
  * same events, so listeners need no second code path. When a node shuts down, the client continues at another one.
  */
 
-import { Asking } from "./palaver-asking.js";
-import type { Answering } from "./palaver-asking.js";
-import { Credentials } from "./palaver-credentials.js";
-import type { Token } from "./palaver-credentials.js";
-import { Emitter } from "./palaver-emitter.js";
-import type { Known } from "./palaver-emitter.js";
+import { Credentials, type Token } from "./palaver-credentials.js";
+import { Emitter, type KeyOrString } from "./palaver-emitter.js";
+import { diagnoseHandshake, ConnectionLost, PalaverError, PeerRefused, RequestRefused } from "./palaver-errors.js";
 import type { ClientEvents, State, StateChange } from "./palaver-events.js";
-import { askWhy, ConnectionLost, PalaverError, PeerRefused, RequestRefused } from "./palaver-errors.js";
-import { CHANGED_MS, Heartbeat, MEDIA_STOPPED_MS } from "./palaver-heartbeat.js";
-import { openFirst } from "./palaver-opening.js";
-import type { Opened, Socket, SocketClass } from "./palaver-opening.js";
+import { openFirst, type Opened, type Socket, type SocketClass } from "./palaver-happy-eyeballs.js";
+import { NETWORK_CHANGED_MS, Heartbeat, MEDIA_STOPPED_MS } from "./palaver-heartbeat.js";
 import type { Leases } from "./palaver-leases.js";
-import { Lossy } from "./palaver-lossy.js";
-import { newId, Requests } from "./palaver-requests.js";
-import type { CallOptions, Given, Message, Result, Saying } from "./palaver-requests.js";
-import { Room } from "./palaver-room.js";
-import type { Head, Myself, Peer, Producer } from "./palaver-room.js";
+import { PeerRequests, type Answering } from "./palaver-peer-requests.js";
+import { joinRetryMs, Reconnector } from "./palaver-reconnector.js";
+import { newId, PendingRequests } from "./palaver-requests.js";
+import type { CallOptions, CallArguments, Message, Result, Saying } from "./palaver-requests.js";
+import { Room, type Head, type Myself, type Peer, type Producer } from "./palaver-room.js";
 import { Route } from "./palaver-route.js";
-import { waitOutside, WayBack } from "./palaver-way-back.js";
+import { UnreliableChannel } from "./palaver-unreliable-channel.js";
 import type { AuthResult, Join, JoinResult, Verbs } from "./protocol.js";
 
 export { ConnectionLost, Emitter, PalaverError, PeerRefused, RequestRefused };
@@ -42,61 +37,61 @@ export interface JoinRequest extends Omit<Join, "token" | "resume" | "room"> {
   room?: string | undefined;
   /** A token, or the code of an invitation. */
   token: Token;
-  /** Wait outside while the room is locked and nobody has admitted you, while it is not open yet, or while no node answers. */
+  /** Whether to repeat the join until it succeeds while a moderator has to admit you, the room is not open yet, or no node answers. */
   wait?: boolean | undefined;
 }
 
 /** Value of `WebSocket.OPEN`. */
 const OPEN = 1;
-const CALL_MS = 15_000;
-const ASK_MS = 10_000;
-/** Maximum number of redirects in the first attempt. More would mean that the nodes redirect in a circle. */
-const MAX_SENT = 4;
-/** Time for which a waiting client reuses a token, in ms, before it asks the application for another one. */
+const REQUEST_MS = 15_000;
+const PEER_REQUEST_MS = 10_000;
+/** Maximum number of redirects during the first join, which ends redirect loops. */
+const MAX_REDIRECTS = 4;
+/** Time for which repeated joins reuse a token before the application's token function is called again, in ms. */
 const WAITING_TOKEN_MS = 20_000;
 
-/** Session of one participant in one room. It ends with `leave`, or when the node ends it. */
+/** Signaling client for one participant in one room. The session lasts until `leave`, or until the node closes it permanently. */
 export class Palaver extends Emitter<ClientEvents> {
   state: State = "idle";
   iceServers: RTCIceServer[] = [];
-  /** Round-trip time of the last heartbeat. */
+  /** Round-trip time of the last heartbeat, in ms; null before the first heartbeat. */
   rttMs: number | null = null;
 
   #WebSocket: SocketClass | undefined;
   #socket: Socket | null = null;
-  #requests = new Requests();
+  #requests = new PendingRequests();
   #room = new Room();
-  #asking = new Asking((params, options) => this.call("sendMessage", params, options));
-  #lossy = new Lossy((type, params) => this.#event(type, params));
+  #peerRequests = new PeerRequests((params, options) => this.call("sendMessage", params, options));
+  #unreliableChannel = new UnreliableChannel((type, params) => this.#onEvent(type, params));
   /** Whether the media node supports data channels. */
   #hasDataChannels = false;
   #seq = 0;
   #ticket: string | null = null;
-  #ticketFrom = "";
+  #ticketIssuer = "";
   #route: Route;
   #request: Omit<JoinRequest, "token" | "wait"> | null = null;
   readonly #credentials = new Credentials();
   #heartbeat = new Heartbeat();
-  /** Aborts the attempts to open a socket. */
+  /** Controller that aborts the connection attempts in progress. */
   #opening: AbortController | null = null;
   #wake = () => {};
-  /** Check the socket after the network has changed or the page became visible. It may be dead although no event has said so. */
-  readonly #changed = ({ type }: Event) => {
+  /** Probe the socket after a change of network or page visibility, because the socket may be dead without a close event. */
+  readonly #onNetworkChange = ({ type }: Event) => {
     this.#wake();
-    this.#heartbeat.look(type === "online" || type === "offline" ? CHANGED_MS : undefined);
+    this.#heartbeat.probe(type === "online" || type === "offline" ? NETWORK_CHANGED_MS : undefined);
   };
   /** Leave the room when the page closes. A page in the back/forward cache keeps its session, because the user may return. */
-  readonly #hidden = (event: Event) => {
+  readonly #onPageHide = (event: Event) => {
     if ("persisted" in event && event.persisted) return;
     this.#sendLeave();
     this.#end(new ConnectionLost(1000, "the page was closed"));
   };
   #endedBy: Error | null = null;
-  #over: (why: unknown) => void = () => {};
-  /** Rejects with the reason when the client closes, to end other waits. */
-  readonly #ended = new Promise<never>((_, reject) => (this.#over = reject));
+  #rejectEnded: (reason: unknown) => void = () => {};
+  /** Promise that rejects when the client closes. Other waits race against this promise. */
+  readonly #ended = new Promise<never>((_, reject) => (this.#rejectEnded = reject));
 
-  /** `url` is the address of the gateway, `wss://…/v1` or `https://…/v1`. Without a global `WebSocket`, as before Node 22, give a class. */
+  /** `url` is the gateway's address, `wss://…/v1` or `https://…/v1`. The option `WebSocket` replaces the global class, as in Node 20. */
   constructor(url: string, { WebSocket }: { WebSocket?: SocketClass | undefined } = {}) {
     super();
     this.#WebSocket = WebSocket;
@@ -122,7 +117,7 @@ export class Palaver extends Emitter<ClientEvents> {
     return this.#room.peers;
   }
 
-  /** Producers of all other participants. */
+  /** Published tracks of all other participants, by producer id. */
   get producers(): Map<string, Producer> {
     return this.#room.producers;
   }
@@ -147,7 +142,7 @@ export class Palaver extends Emitter<ClientEvents> {
   authenticate(token: Token): Promise<AuthResult> {
     return this.#begin("authenticate", token, async () => {
       const result = await this.#authenticate();
-      this.#become("open");
+      this.#setState("open");
       for (const message of this.#requests.messages) this.#send(message);
       return result;
     });
@@ -162,70 +157,71 @@ export class Palaver extends Emitter<ClientEvents> {
   }
 
   /**
-   * Send a request and return its result. The request waits while the client connects, and is sent again after a resume. That is safe
-   * because all methods of the protocol are idempotent, if you choose the `id` of what you create. If the node asks for a later attempt,
-   * the client makes it within `timeoutMs`.
+   * Send a protocol request and return the result. The request is queued while the client connects, and is sent again after a resume, which
+   * is safe because all methods are idempotent if the caller chooses the `id` of created objects. If the node asks for a retry after a
+   * delay, the client retries within `timeoutMs`.
    */
-  call<Verb extends Known<Verbs>>(method: Verb, ...given: Given<Verb>): Promise<Result<Verb>>;
-  async call(method: string, params: any = {}, { timeoutMs = CALL_MS }: CallOptions = {}): Promise<any> {
-    const ends = Date.now() + timeoutMs;
+  call<Verb extends KeyOrString<Verbs>>(method: Verb, ...args: CallArguments<Verb>): Promise<Result<Verb>>;
+  async call(method: string, params: any = {}, { timeoutMs = REQUEST_MS }: CallOptions = {}): Promise<any> {
+    const expiresAt = Date.now() + timeoutMs;
     for (;;) {
       if (this.state === "closed" || this.state === "idle") {
         const cause = this.#endedBy ? `the session has ended: ${this.#endedBy.message}` : "not in a room";
         throw new PalaverError(`${method}: ${cause}`, "wrong_state");
       }
       try {
-        return await this.#call(method, params, ends - Date.now(), ["joined", "open"].includes(this.state), (result) => {
-          this.#room.replied(method, params, result);
-          if (method === "refreshToken") this.#credentials.keep(result.token ?? params.token);
+        return await this.#call(method, params, expiresAt - Date.now(), ["joined", "open"].includes(this.state), (result) => {
+          this.#room.applyReply(method, params, result);
+          if (method === "refreshToken") this.#credentials.store(result.token ?? params.token);
           if (result.iceServers) this.iceServers = result.iceServers;
           this.emit("changed", {});
           return result;
         });
       } catch (error) {
         const waitMs = error instanceof RequestRefused ? error.waitMs : null;
-        if (waitMs === null || Date.now() + waitMs > ends) throw error;
+        if (waitMs === null || Date.now() + waitMs > expiresAt) throw error;
         await this.#pause(waitMs);
       }
     }
   }
 
   /**
-   * Send text or other JSON to everybody, or to the peers in `to`, and return the id of the message. Receivers get one event `message`,
-   * even if connections fail. With `keep`, participants who join later get it, too. A `lossy` message may be dropped: it takes a data
-   * channel to the media node if there is one. Rejects with RequestRefused if `to` names nobody in the room.
+   * Send a JSON value to all participants, or to the peers in `to`, and return the message id. Receivers get exactly one `message` event,
+   * even if connections fail. With `keep`, participants who join later get the message, too. A `lossy` message may be dropped, and uses
+   * the SFU's data channel if there is one. Reject with RequestRefused if `to` names nobody in the room.
    */
-  async say(data: unknown, { topic = "chat", ...how }: Saying = {}): Promise<string> {
-    const message = { topic, data, ...how, id: newId() };
-    if (how.lossy && !how.keep && this.#room.takesMessage(how.to) && this.#lossy.send(message)) return message.id;
+  async say(data: unknown, { topic = "chat", ...delivery }: Saying = {}): Promise<string> {
+    const message = { topic, data, ...delivery, id: newId() };
+    const isLossy = delivery.lossy && !delivery.keep && this.#room.acceptsMessage(delivery.to);
+    if (isLossy && this.#unreliableChannel.send(message)) return message.id;
     return (await this.call("sendMessage", message)).id;
   }
 
-  /** Add the data channel for lossy messages to a new connection with the media node, if the node supports it. For calls. */
+  /** Add the data channel for lossy messages to a new connection with the SFU, if the SFU supports it. Used by `MediaNodeCall`. */
   carryLossy(pc: RTCPeerConnection): void {
-    if (this.#hasDataChannels) this.#lossy.open(pc);
+    if (this.#hasDataChannels) this.#unreliableChannel.open(pc);
   }
 
-  /** Check at once whether the node still answers, because media have stopped. If it does not, the client reconnects. For calls. */
+  /** Send a heartbeat with a short timeout, and reconnect if the node does not reply. Used by calls when incoming RTP stops. */
   checkSocket(): void {
-    this.#heartbeat.look(MEDIA_STOPPED_MS);
+    this.#heartbeat.probe(MEDIA_STOPPED_MS);
   }
 
   /**
-   * Call a method at another participant, where it runs once at most. Rejects with PeerRefused, with the reason `timeout`, or as `call`
-   * does.
+   * Call a method that another participant provides with `answer`, and return the result. The method runs at most once. Reject with
+   * PeerRefused, with the reason `timeout`, or with an error of `call`.
    */
-  async ask(peer: string, method: string, params: unknown = null, { timeoutMs = ASK_MS }: CallOptions = {}): Promise<any> {
-    return this.#asking.ask(this.peers.get(peer), method, params, timeoutMs);
+  async ask(peer: string, method: string, params: unknown = null, { timeoutMs = PEER_REQUEST_MS }: CallOptions = {}): Promise<any> {
+    return this.#peerRequests.ask(this.peers.get(peer), method, params, timeoutMs);
   }
 
   /**
-   * Offer a method to the other participants. `answering` gets the params and the caller, and returns JSON or a promise of it. It may throw
-   * PeerRefused. Return a function that withdraws the method.
+   * Provide a method that other participants can call with `ask`. `handler` gets the params and the caller, and returns JSON or throws
+   * PeerRefused. Return a function that removes the method.
    */
-  answer(method: string, answering: Answering): () => void {
-    this.#asking.methods.set(method, answering);
-    return () => void this.#asking.methods.delete(method);
+  answer(method: string, handler: Answering): () => void {
+    this.#peerRequests.methods.set(method, handler);
+    return () => void this.#peerRequests.methods.delete(method);
   }
 
   /** Leave the room and close the client. Never rejects. */
@@ -237,7 +233,7 @@ export class Palaver extends Emitter<ClientEvents> {
 
   /** Send `leave` without waiting for the reply. Also needed during a join, because the node may have created the session already. */
   #sendLeave(): void {
-    if (this.#request && this.state !== "closed") this.#call("leave", {}, CALL_MS, true, () => {}).catch(() => {});
+    if (this.#request && this.state !== "closed") this.#call("leave", {}, REQUEST_MS, true, () => {}).catch(() => {});
   }
 
   // ---- requests
@@ -245,7 +241,7 @@ export class Palaver extends Emitter<ClientEvents> {
   #call<Result>(
     method: string, params: object, timeoutMs: number, send: boolean, onResult: (result: any) => Result,
   ): Promise<Result> {
-    const { message, reply } = this.#requests.make(method, params, timeoutMs, onResult);
+    const { message, reply } = this.#requests.create(method, params, timeoutMs, onResult);
     if (send) this.#send(message);
     return reply;
   }
@@ -263,15 +259,15 @@ export class Palaver extends Emitter<ClientEvents> {
 
   // ---- the socket
 
-  /** Start the client for `join` or `authenticate`. Rejects at once if `leave` is called meanwhile. */
+  /** Run the first connection for `join` or `authenticate`, and close the client if that fails. Reject at once if `leave` is called. */
   async #begin<Result>(verb: string, token: Token, enter: () => Promise<Result>): Promise<Result> {
     const isFirst = this.state === "idle" || (this.state === "open" && verb === "join");
     if (!isFirst) throw new PalaverError(`${verb} may be called once`, "wrong_state");
     if (!this.#WebSocket && !globalThis.WebSocket)
       throw new PalaverError("no WebSocket here: take Node 22, or give a class, new Palaver(url, { WebSocket })", "unsupported");
-    this.#credentials.begin(token);
+    this.#credentials.set(token);
     this.#watch("addEventListener");
-    this.#become("connecting");
+    this.#setState("connecting");
     try {
       return await Promise.race([enter(), this.#ended]);
     } catch (error) {
@@ -282,33 +278,33 @@ export class Palaver extends Emitter<ClientEvents> {
 
   async #authenticate(): Promise<AuthResult> {
     await this.#connect();
-    return this.#call("auth", { token: await this.#credentials.token() }, CALL_MS, true, (reply) => reply);
+    return this.#call("auth", { token: await this.#credentials.token() }, REQUEST_MS, true, (reply) => reply);
   }
 
-  /** Join for the first time: follow redirects, and retry while a node is not ready or, with `isPatient`, the room admits nobody. */
-  async #enter({ room, ...request }: Omit<JoinRequest, "token">, isPatient: boolean): Promise<void> {
-    let ends = Date.now() + CALL_MS;
-    for (let sent = 0; ; ) {
+  /** Join for the first time. Follow redirects, retry while a node is unavailable, and with `shouldWait` also after transient refusals. */
+  async #enter({ room, ...request }: Omit<JoinRequest, "token">, shouldWait: boolean): Promise<void> {
+    let expiresAt = Date.now() + REQUEST_MS;
+    for (let redirects = 0; ; ) {
       try {
         await this.#connect();
         this.#request ??= { ...request, room: room ?? String((await this.#authenticate()).grants.room) };
-        await this.#attempt();
+        await this.#joinOrResume();
         return;
       } catch (error: any) {
-        // Only `unavailable` is worth a quick retry. A full room names no time, and a banned client must learn the reason at once.
-        const soonMs = error instanceof RequestRefused && error.reason === "unavailable" ? error.waitMs : null;
-        const waitMs = isPatient ? waitOutside(error) : null;
-        if (soonMs !== null && Date.now() + soonMs < ends) {
-          if (this.#socket) this.#lost(this.#socket, 1000);
-          await this.#pause(soonMs);
-        } else if (sent < MAX_SENT && this.#route.sent(error)) {
-          sent++;
+        // Only `unavailable` is retried quickly. A full room gives no delay, and a banned client must report the ban at once.
+        const quickRetryMs = error instanceof RequestRefused && error.reason === "unavailable" ? error.waitMs : null;
+        const waitMs = shouldWait ? joinRetryMs(error) : null;
+        if (quickRetryMs !== null && Date.now() + quickRetryMs < expiresAt) {
+          if (this.#socket) this.#dropSocket(this.#socket, 1000);
+          await this.#pause(quickRetryMs);
+        } else if (redirects < MAX_REDIRECTS && this.#route.sent(error)) {
+          redirects++;
           this.#route.next();
         } else if (waitMs !== null) {
-          if (this.#socket && !error.reason.startsWith("room_")) this.#lost(this.#socket, 1000); // another node may answer
-          this.#become("waiting", { error });
+          if (this.#socket && !error.reason.startsWith("room_")) this.#dropSocket(this.#socket, 1000); // another node may answer
+          this.#setState("waiting", { error });
           await this.#pause(waitMs);
-          [ends, sent] = [Date.now() + CALL_MS, 0];
+          [expiresAt, redirects] = [Date.now() + REQUEST_MS, 0];
         } else throw error;
       }
     }
@@ -318,25 +314,25 @@ export class Palaver extends Emitter<ClientEvents> {
   async #connect(): Promise<void> {
     if (this.#socket) return;
     await this.#open((race) => openFirst([this.url].values(), race, this.#WebSocket)).catch(async (lost: ConnectionLost) => {
-      throw this.state !== "closed" && lost.code === 1006 ? await askWhy(lost, this.url) : lost;
+      throw this.state !== "closed" && lost.code === 1006 ? await diagnoseHandshake(lost, this.url) : lost;
     });
   }
 
-  async #attempt(): Promise<void> {
+  async #joinOrResume(): Promise<void> {
     const ticket = this.#ticket;
     const call = this.room?.call; // a room that has to be created again keeps its kind of call
     const token = await this.#credentials.token(this.state === "waiting" ? WAITING_TOKEN_MS : 0);
     const params = { ...this.#request, ...(call && { call }), token };
     const join = (params: object): Promise<void> =>
-      this.#socket ? this.#call("join", params, CALL_MS, true, (reply) => this.#joined(reply)) : Promise.reject(new ConnectionLost(1006));
+      this.#socket ? this.#call("join", params, REQUEST_MS, true, this.#onJoined.bind(this)) : Promise.reject(new ConnectionLost(1006));
     if (ticket) {
       const resume = { ticket, lastSeq: this.#seq, epoch: this.room?.epoch };
       try {
-        return await join({ ...params, resume, producers: undefined, offer: undefined }); // a resumed session still has them
+        return await join({ ...params, resume, producers: undefined, offer: undefined }); // a resumed session keeps its media
       } catch (error) {
         if (!(error instanceof RequestRefused) || error.retry !== "never") throw error;
         // Another node may not know the ticket, which does not make it invalid at the node that issued it.
-        if (this.url === this.#ticketFrom) this.#ticket = null; // already used, or expired
+        if (this.url === this.#ticketIssuer) this.#ticket = null; // already used, or expired
       }
     }
     return join(params);
@@ -351,33 +347,33 @@ export class Palaver extends Emitter<ClientEvents> {
     }
     this.#route.current = url;
     this.#socket = socket;
-    socket.onmessage = ({ data }) => this.#message(socket, data);
-    socket.onclose = ({ code, reason }) => this.#lost(socket, code, reason);
+    socket.onmessage = ({ data }) => this.#onMessage(socket, data);
+    socket.onclose = ({ code, reason }) => this.#dropSocket(socket, code, reason);
   }
 
-  /** Close a socket and handle its loss, whether or not the other side knows about it. */
-  #lost(socket: Socket, code: number, text = ""): void {
+  /** Close a lost or unusable socket. Then reconnect, or close the client if the loss is final. */
+  #dropSocket(socket: Socket, code: number, text = ""): void {
     if (socket !== this.#socket) return;
     this.#socket = null;
     this.#heartbeat.stop();
     socket.close(code >= 4000 ? code : 1000);
     const error = new ConnectionLost(code, text);
-    // A node that refuses a token replies to the request first. A close with 4501 before that means that the token was not checked in time.
+    // A node refuses a token with an error reply. A close with 4501 without such a reply means that the authentication timed out.
     if (code === 4501 && this.state !== "joined") Object.assign(error, { reason: "timeout", final: false });
     this.#requests.fail(error, (method) => ["auth", "join", "heartbeat"].includes(method)); // a resume sends the others again
     if (this.state === "open" || (this.state === "joined" && error.final)) this.#end(error);
-    else if (this.state !== "joined") return; // the current attempt gets the error
+    else if (this.state !== "joined") return; // the pending join handles the error
     else void this.#reconnect(error);
   }
 
   async #reconnect(loss: ConnectionLost): Promise<void> {
     let cause: Error = loss;
-    const way = new WayBack(loss, this.#route, (next) => this.#become("reconnecting", next));
-    this.#wake = () => way.wake();
+    const reconnector = new Reconnector(loss, this.#route, (next) => this.#setState("reconnecting", next));
+    this.#wake = () => reconnector.wake();
     for (;;) {
       try {
-        await this.#open((race) => way.open(cause, race, this.#WebSocket));
-        await this.#attempt();
+        await this.#open((race) => reconnector.open(cause, race, this.#WebSocket));
+        await this.#joinOrResume();
         return;
       } catch (error: any) {
         cause = error;
@@ -386,7 +382,7 @@ export class Palaver extends Emitter<ClientEvents> {
         const isFull = error.reason === "limit"; // a limit of this node, not of the others
         if (error.final || (error.retry === "never" && !this.#route.refused(isFull))) return this.#end(error);
         const socket = this.#socket;
-        if (socket) this.#lost(socket, 1000);
+        if (socket) this.#dropSocket(socket, 1000);
       }
     }
   }
@@ -395,8 +391,8 @@ export class Palaver extends Emitter<ClientEvents> {
     if (this.state === "closed") return;
     this.#endedBy = error;
     this.#watch("removeEventListener");
-    this.#become("closed", { error });
-    this.#over(error);
+    this.#setState("closed", { error });
+    this.#rejectEnded(error);
     this.#wake();
     this.#opening?.abort();
     this.#heartbeat.stop();
@@ -404,96 +400,96 @@ export class Palaver extends Emitter<ClientEvents> {
     this.#socket = null;
     socket?.close(1000);
     this.#requests.fail(error);
-    this.#asking.fail(error);
+    this.#peerRequests.fail(error);
     this.#credentials.release();
   }
 
   /** Add or remove the listeners for changes of the page and its network. */
-  #watch(how: "addEventListener" | "removeEventListener"): void {
-    for (const change of ["online", "offline", "pageshow"]) globalThis[how]?.(change, this.#changed);
-    globalThis.document?.[how]("visibilitychange", this.#changed);
-    globalThis[how]?.("pagehide", this.#hidden);
+  #watch(method: "addEventListener" | "removeEventListener"): void {
+    for (const change of ["online", "offline", "pageshow"]) globalThis[method]?.(change, this.#onNetworkChange);
+    globalThis.document?.[method]("visibilitychange", this.#onNetworkChange);
+    globalThis[method]?.("pagehide", this.#onPageHide);
   }
 
-  #become(state: State, detail: Partial<StateChange> = {}): void {
+  #setState(state: State, detail: Partial<StateChange> = {}): void {
     this.state = state;
     this.emit("state", { state, ...detail });
   }
 
   // ---- messages
 
-  #message(socket: Socket, data: string): void {
+  #onMessage(socket: Socket, data: string): void {
     if (socket !== this.#socket) return;
-    this.#heartbeat.heard();
+    this.#heartbeat.onMessage();
     try {
       const parsed = JSON.parse(data);
       for (const message of Array.isArray(parsed) ? parsed : [parsed]) {
         if (socket !== this.#socket) return; // the previous message has closed the socket
-        if (message.method !== undefined) this.#event(message.method, message.params ?? {});
+        if (message.method !== undefined) this.#onEvent(message.method, message.params ?? {});
         else this.#requests.settle(message);
       }
     } catch (error) {
       console.error("not a message of this protocol", error);
-      this.#lost(socket, 1002, "not a message of this protocol");
+      this.#dropSocket(socket, 1002, "not a message of this protocol");
     }
   }
 
-  #event(type: string, params: any, replayed = false): void {
+  #onEvent(type: string, params: any, replayed = false): void {
     if (params.seq !== undefined) {
       const gap = !replayed && (params.prev !== this.#seq || params.epoch !== this.room?.epoch);
       if (gap) {
-        if (this.#socket) this.#lost(this.#socket, 4010, "an event is missing");
+        if (this.#socket) this.#dropSocket(this.#socket, 4010, "an event is missing");
         return;
       }
       this.#seq = params.seq;
     }
     if (type === "peerLeft")
       for (const { id, peer } of [...this.producers.values()])
-        if (peer === params.peer) this.#event("producerClosed", { id, peer, reason: params.reason });
-    if (type === "youToken") void this.#credentials.aged(this, params.token);
-    if (!this.#room.apply(type, params) || this.#asking.hears(type, params, this.peers)) return;
+        if (peer === params.peer) this.#onEvent("producerClosed", { id, peer, reason: params.reason });
+    if (type === "youToken") void this.#credentials.handleExpiry(this, params.token);
+    if (!this.#room.apply(type, params) || this.#peerRequests.handleEvent(type, params, this.peers)) return;
     this.emit(type, params);
     this.emit("changed", {});
   }
 
-  #joined(reply: JoinResult): void {
-    [this.#ticket, this.#ticketFrom] = [reply.session.ticket, this.url];
+  #onJoined(reply: JoinResult): void {
+    [this.#ticket, this.#ticketIssuer] = [reply.session.ticket, this.url];
     this.#route.know(reply.nodes ?? []);
     this.iceServers = (reply.iceServers ?? []) as RTCIceServer[];
     this.#hasDataChannels = reply.dataChannels ?? false;
-    const again = this.you !== null;
-    const resumed = again && reply.resumed;
-    if (!resumed && again) {
+    const hadJoined = this.you !== null;
+    const resumed = hadJoined && reply.resumed;
+    if (!resumed && hadJoined) {
       const lost = new PalaverError("the session was lost", "rejoined");
       this.#requests.fail(lost);
-      this.#asking.fail(lost);
+      this.#peerRequests.fail(lost);
     }
-    const waiting = this.#requests.messages;
+    const pending = this.#requests.messages;
     this.state = "joined"; // set before the events, because their listeners may send requests
     if (resumed && Array.isArray(reply.missed)) {
       this.#room.head = reply.room;
-      for (const { method, params } of reply.missed as { method: string; params: any }[]) this.#event(method, params, true);
+      for (const { method, params } of reply.missed as { method: string; params: any }[]) this.#onEvent(method, params, true);
     } else {
       const changes = this.#room.replace(reply, !resumed);
       this.emit("snapshot", { fresh: !resumed });
-      for (const [type, params] of changes) if (!this.#asking.hears(type, params, this.peers)) this.emit(type, params);
+      for (const [type, params] of changes) if (!this.#peerRequests.handleEvent(type, params, this.peers)) this.emit(type, params);
       this.emit("changed", {});
     }
     this.#seq = reply.seq;
-    for (const message of waiting) this.#send(message);
+    for (const message of pending) this.#send(message);
     if (this.#credentials.isUnsent) void this.#credentials.renew(this); // `setToken` was called while the join was in flight
-    const silent = () => this.#socket && this.#lost(this.#socket, 4003, "the server is silent");
-    this.#heartbeat.start(reply.session.pingMs, () => this.#beat(), silent, () => this.rttMs ?? 0);
+    const onTimeout = () => this.#socket && this.#dropSocket(this.#socket, 4003, "the server is silent");
+    this.#heartbeat.start(reply.session.pingMs, () => this.#sendHeartbeat(), onTimeout, () => this.rttMs ?? 0);
     this.emit("state", { state: "joined", resumed: Boolean(resumed) });
   }
 
-  #beat(): void {
-    const t = Date.now();
-    this.call("heartbeat", { t, rttMs: this.rttMs ?? undefined, seqSeen: this.#seq }).then(
+  #sendHeartbeat(): void {
+    const sentAt = Date.now();
+    this.call("heartbeat", { t: sentAt, rttMs: this.rttMs ?? undefined, seqSeen: this.#seq }).then(
       ({ serverTime, nodes }) => {
         if (nodes) this.#route.know(nodes);
-        this.rttMs = Date.now() - t;
-        if (this.#credentials.aging(this.iceServers, serverTime / 1000)) void this.#credentials.renew(this);
+        this.rttMs = Date.now() - sentAt;
+        if (this.#credentials.needsIceServers(this.iceServers, serverTime / 1000)) void this.#credentials.renew(this);
       },
       () => {},
     );

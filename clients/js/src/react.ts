@@ -13,22 +13,20 @@
 import { createElement, memo, useEffect, useLayoutEffect, useMemo, useRef, useState, useSyncExternalStore } from "react";
 import type { ComponentType, HTMLAttributes } from "react";
 import { holderOf } from "./palaver-credentials.js";
-import { Devices } from "./palaver-devices.js";
-import type { Device, DeviceOptions } from "./palaver-devices.js";
+import { Devices, type Device, type DeviceOptions } from "./palaver-devices.js";
 import "./palaver-element.js";
 import type { PalaverCall, PalaverPreview, PalaverTile } from "./palaver-element.js";
 import { followChoice } from "./palaver-preview.js";
 import type { Participant } from "./palaver-state.js";
-import { NOBODY, Visit } from "./palaver-visit.js";
-import type { View, Where } from "./palaver-visit.js";
+import { INITIAL_VIEW, Visit, type View, type Where } from "./palaver-visit.js";
 
 export type { Devices, Participant, View, Where };
 
-/** State of your devices before a call, and the actions for the buttons of a preview. */
+/** Result of `useDevices`: the state of the local devices before a call, and the actions for the buttons of a preview. */
 export interface DevicesInReact {
   /** Devices to pass to `useCall` and `Preview`. */
   devices: Devices;
-  /** Whether a call begins with the device. */
+  /** Whether microphone and camera are switched on, and so will be published after the join. */
   on: Record<Device, boolean>;
   /** Tracks of the open devices. */
   tracks: Devices["tracks"];
@@ -47,7 +45,7 @@ export interface DevicesInReact {
 const viewOf = ({ wanted, tracks, options }: Devices, problem: Error | null) =>
   ({ on: { microphone: wanted.has("microphone"), camera: wanted.has("camera") }, tracks: { ...tracks }, options, problem });
 
-/** Return your devices for a preview. They close when the component unmounts. */
+/** Manage microphone and camera for a preview before a call. The devices close when the component unmounts. */
 export function useDevices(): DevicesInReact {
   const [devices] = useState(() => new Devices());
   const [view, setView] = useState(() => viewOf(devices, null));
@@ -55,12 +53,12 @@ export function useDevices(): DevicesInReact {
   useEffect(() => {
     const draw = () => setView(({ problem }) => viewOf(devices, problem));
     for (const device of wanted.current) devices.wanted.add(device); // StrictMode has closed the devices
-    const ears = [
+    const cleanups = [
       devices.on("change", draw), devices.on("options", draw), followChoice(devices), devices.watch(),
       devices.on("problem", ({ error }) => setView(viewOf(devices, error))),
     ];
     return () => {
-      for (const unlisten of ears) unlisten();
+      for (const cleanup of cleanups) cleanup();
       wanted.current = [...devices.wanted];
       devices.close();
     };
@@ -80,28 +78,28 @@ export function useDevices(): DevicesInReact {
   return { ...view, ...actions };
 }
 
-/** Everything that a component shows of a call, and the actions for its buttons. */
+/** Result of `useCall`: the current snapshot of the call, and the actions for its buttons. */
 export interface CallInReact extends View {
   /** Turn your microphone or camera on or off, or start or stop sharing your screen. */
   toggle: Visit["toggle"];
   leave: Visit["leave"];
   /** Send a message to the chat. */
   say: (text: string) => Promise<void>;
-  /** Let one of `guests` in. */
+  /** Admit a waiting guest to the room. */
   admit: (identity: string) => Promise<void>;
-  /** Remove one of `guests` from the list. The guest stays outside. */
+  /** Hide a waiting guest from `guests`. The guest continues to wait. */
   dismiss: (identity: string) => void;
   /** Choose one of `options`, and remember the choice in the browser. */
   choose: Devices["choose"];
-  /** Client of the call, for everything else: `client.on("message", …)`. */
+  /** Underlying `Palaver` client, for requests and events that the hook does not expose. */
   client: Visit["client"] | null;
   call: Visit["call"] | null;
 }
 
 export interface CallRequest extends Omit<Where, "token"> {
-  /** A token or invitation code. The call starts when it is not empty. */
+  /** A token, an invitation code, or a function that returns either. While the value is empty, the hook does not join. */
   token: Where["token"] | null | undefined;
-  /** Devices of `useDevices`. The call begins with those that are on. */
+  /** Devices from `useDevices`. The devices that are switched on are published after the join. */
   devices?: Devices | undefined;
 }
 
@@ -109,32 +107,32 @@ export interface CallRequest extends Omit<Where, "token"> {
  * Join a call, and leave it when the component unmounts. The call starts when `token` is not empty. Another `url` or `room`, or a `token`
  * for another identity, starts another call. A renewed token replaces the old one. A function as `token` may be a new one at each render.
  */
-export function useCall(where: CallRequest): CallInReact {
-  const { url, room, token, devices } = where;
-  const latest = useRef(where);
+export function useCall(options: CallRequest): CallInReact {
+  const { url, room, token, devices } = options;
+  const latest = useRef(options);
   const [visit, setVisit] = useState<Visit | null>(null);
-  const [view, setView] = useState(NOBODY);
-  useLayoutIfThere(() => void (latest.current = where));
-  const who = typeof token === "string" ? holderOf(token) : token && "a function";
+  const [view, setView] = useState(INITIAL_VIEW);
+  useIsomorphicLayoutEffect(() => void (latest.current = options));
+  const holder = typeof token === "string" ? holderOf(token) : token && "a function";
   useEffect(() => {
-    if (!who) return;
+    if (!holder) return;
     const current = () => {
       const { token } = latest.current;
       return (typeof token === "function" ? token() : token) ?? "";
     };
     const visit = new Visit({ ...latest.current, url, room, token: typeof token === "string" ? token : current }, devices);
-    const unlisten = visit.on("view", setView);
-    // StrictMode unmounts the first component at once. Without the delay, others would see it join and leave.
+    const unsubscribe = visit.on("view", setView);
+    // StrictMode unmounts and remounts a new component at once. Without the delay, other participants would see a join and a leave.
     const timer = setTimeout(() => void visit.join());
     setVisit(visit);
     return () => {
       clearTimeout(timer);
-      unlisten();
+      unsubscribe();
       void visit.leave();
       setVisit(null);
-      setView(NOBODY);
+      setView(INITIAL_VIEW);
     };
-  }, [url, room, who, devices]);
+  }, [url, room, holder, devices]);
   useEffect(() => {
     if (token && typeof token === "string") visit?.setToken(token);
   }, [token, visit]);
@@ -149,8 +147,8 @@ export function useCall(where: CallRequest): CallInReact {
   return { ...view, ...actions, client: visit?.client ?? null, call: visit?.call ?? null };
 }
 
-/** `useLayoutEffect` in browsers. On a server, it causes a warning in React 18. */
-const useLayoutIfThere = globalThis.document ? useLayoutEffect : useEffect;
+/** `useLayoutEffect` in browsers, and `useEffect` on servers, where React 18 warns about layout effects. */
+const useIsomorphicLayoutEffect = globalThis.document ? useLayoutEffect : useEffect;
 
 export interface TileProps extends HTMLAttributes<HTMLElement> {
   who: Participant;
@@ -161,7 +159,7 @@ export interface TileProps extends HTMLAttributes<HTMLElement> {
 /** Tile of a participant with video, audio, name and mute state. Renders again only when `who` has changed. */
 export const Tile: ComponentType<TileProps> = memo(({ who, screen = false, className, ...rest }: TileProps) => {
   const tile = useRef<PalaverTile>(null);
-  useLayoutIfThere(() => {
+  useIsomorphicLayoutEffect(() => {
     if (tile.current) tile.current.who = who;
   }, [who, screen]);
   return createElement("palaver-tile", { ...rest, ref: tile, class: className, screen: screen ? "" : undefined });
@@ -179,7 +177,7 @@ export const Preview: ComponentType<PreviewProps> = ({ devices, auto = false, cl
   const preview = useRef<PalaverPreview>(null);
   // The element creates its content when it is defined, and React refuses to hydrate an element with unexpected content.
   const isInBrowser = useSyncExternalStore(neverChanges, () => true, () => false);
-  useLayoutIfThere(() => {
+  useIsomorphicLayoutEffect(() => {
     if (preview.current) preview.current.devices = devices;
   }, [devices, isInBrowser]);
   useEffect(() => {
@@ -197,11 +195,11 @@ export interface ConferenceProps extends HTMLAttributes<HTMLElement> {
   room?: string | undefined;
   /** A token, the code of an invitation, or a function that returns one. */
   token?: Where["token"] | null | undefined;
-  /** Address of your server that returns a token for `?name=…`. Replaces `token`. */
+  /** URL of your server that returns a token as plain text for `?name=…`. Used if there is no `token`. */
   tokenUrl?: string | undefined;
-  /** Display name for the other participants. Without one, visitors may enter theirs. */
+  /** Display name. Without this prop, the component asks for a name, unless `token` is a JWT or a function. */
   name?: string | undefined;
-  /** Whether the call begins with the device. */
+  /** Whether microphone and camera are on after the join. The default is true. */
   microphone?: boolean;
   camera?: boolean;
   /** Whether the call has a chat. */
@@ -213,7 +211,7 @@ export interface ConferenceProps extends HTMLAttributes<HTMLElement> {
   onJoined?: (detail: Pick<PalaverCall, "client" | "call">) => void;
   onLeft?: (detail: Pick<View, "error">) => void;
   onProblem?: (detail: { error: NonNullable<View["problem"]> }) => void;
-  /** Called after each change with everything that the call shows. */
+  /** Listener that receives a snapshot of the call after each change. */
   onView?: (view: View) => void;
 }
 
@@ -229,24 +227,24 @@ export const Conference: ComponentType<ConferenceProps> = (props: ConferenceProp
   const element = useRef<PalaverCall>(null);
   const latest = useRef(props);
   const key = JSON.stringify([url, room, typeof token === "string" ? holderOf(token) : typeof token]);
-  useLayoutIfThere(() => void (latest.current = props));
-  useLayoutIfThere(() => {
-    const end = new AbortController();
-    const hear = (type: string, tell: (detail: any) => void) =>
-      element.current?.addEventListener(type, (event) => tell((event as CustomEvent).detail), { signal: end.signal });
-    hear("joined", (detail) => latest.current.onJoined?.(detail));
-    hear("left", (detail) => latest.current.onLeft?.(detail));
-    hear("problem", (detail) => latest.current.onProblem?.(detail));
-    hear("view", (view) => latest.current.onView?.(view));
-    return () => end.abort();
+  useIsomorphicLayoutEffect(() => void (latest.current = props));
+  useIsomorphicLayoutEffect(() => {
+    const controller = new AbortController();
+    const listen = (type: string, listener: (detail: any) => void) =>
+      element.current?.addEventListener(type, (event) => listener((event as CustomEvent).detail), { signal: controller.signal });
+    listen("joined", (detail) => latest.current.onJoined?.(detail));
+    listen("left", (detail) => latest.current.onLeft?.(detail));
+    listen("problem", (detail) => latest.current.onProblem?.(detail));
+    listen("view", (view) => latest.current.onView?.(view));
+    return () => controller.abort();
   }, [key]);
-  useLayoutIfThere(() => {
+  useIsomorphicLayoutEffect(() => {
     const current = () => (latest.current.token as () => string | Promise<string>)();
     if (element.current) element.current.token = typeof token === "function" ? current : token;
   }, [key, typeof token === "function" || token]);
-  useLayoutIfThere(() => {
+  useIsomorphicLayoutEffect(() => {
     if (!auto) return;
-    element.current?.setAttribute("auto", ""); // set by React, it would join without the token
+    element.current?.setAttribute("auto", ""); // as a prop, `auto` would join before `token` is set
     void element.current?.join();
   }, [key, auto]);
   const off = (isOn: boolean) => (isOn ? undefined : "off");

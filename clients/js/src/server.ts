@@ -12,7 +12,7 @@
  */
 
 import { PalaverError } from "./palaver-errors.js";
-import { toJson, whole } from "./palaver-text.js";
+import { decodeJwtPart, toJson, toWellFormed } from "./palaver-text.js";
 import type {
   BanBody, BanResult, BanView, ChangeRoom, CreateInvitation, Invitation, InvitationRevoked, JoinQuestion, KickUser, KickUserResult,
   LockRoom, MuteResult, MuteTarget, ParticipantView, PreparedView, PrepareRoom, RoomClosed, RoomView, VersionResult, WebhookEvent,
@@ -23,7 +23,7 @@ export type * from "./protocol.js";
 /** Tolerated difference between clocks, in seconds. */
 export const LEEWAY_SECONDS = 60;
 
-/** A token or webhook is invalid: signed by another key, modified, expired or not yet valid. */
+/** Error for a token or webhook that is signed by another key, modified, expired or not yet valid. */
 export class BadSignature extends PalaverError {
   constructor(message: string) {
     super(message, "token_invalid");
@@ -37,7 +37,7 @@ export class AdminError extends PalaverError {
   }
 }
 
-/** No node answers at the address in the message. `cause` is the error of `fetch`. */
+/** Error for an admin request that reaches no node. The message has the address, and `cause` is the error of `fetch`. */
 export class AdminUnreachable extends AdminError {
   constructor(url: string, override readonly cause: unknown) {
     const { message, code } = Object((cause as Error | undefined)?.cause ?? cause); // fetch itself says only "fetch failed"
@@ -45,7 +45,7 @@ export class AdminUnreachable extends AdminError {
   }
 }
 
-/** Permissions of a token's holder. docs/tokens.md describes each. */
+/** Permissions of a token's holder, as described in docs/tokens.md. */
 export interface Grants {
   roomJoin?: boolean | undefined;
   roomAdmin?: boolean | undefined;
@@ -67,7 +67,7 @@ export interface Claims extends Grants {
   role?: "owner" | "moderator" | "presenter" | "participant" | "observer" | undefined;
   /** Attributes that other participants see. */
   attributes?: Record<string, string> | undefined;
-  /** Grants in the structure of the token, as an alternative to those at the top level. */
+  /** Grants as in the JWT's `video` claim, as an alternative to the grants at the top level. */
   video?: Record<string, unknown> | undefined;
   [more: string]: unknown;
 }
@@ -76,7 +76,7 @@ const CLAIMS = [
   "iss", "sub", "aud", "exp", "nbf", "iat", "jti", "name", "attributes", "role", "call", "chaos", "diag", "orig_iat", "orig_exp",
   "sha256", "room", "metadata", "kind", "roomConfig",
 ];
-/** Names of grants in tokens, by the spelling in the token and the one in Python. */
+/** Name of each grant in a token, by its camelCase and its snake_case spelling. */
 const GRANTS = new Map([
   "roomJoin", "roomAdmin", "roomList", "canPublish", "canSubscribe", "canPublishSources", "canPublishData", "hidden",
   "canUpdateOwnMetadata", "recorder", "roomCreate", "agent",
@@ -97,39 +97,40 @@ export async function makeToken(
   for (const [name, value] of Object.entries(grants)) video[GRANTS.get(name) ?? name] = value;
   for (const [name, value] of Object.entries(more)) (GRANTS.has(name) ? video : claims)[GRANTS.get(name) ?? name] = value;
   for (const name of Object.keys({ ...claims, ...video })) {
-    const meant = CLAIMS.includes(name) || GRANTS.has(name) ? undefined : closest(name, [...GRANTS.keys(), ...CLAIMS]);
-    if (meant) throw new PalaverError(`there is no claim ${name}; did you mean ${meant}?`, "invalid_params");
+    const suggestion = CLAIMS.includes(name) || GRANTS.has(name) ? undefined : closest(name, [...GRANTS.keys(), ...CLAIMS]);
+    if (suggestion) throw new PalaverError(`there is no claim ${name}; did you mean ${suggestion}?`, "invalid_params");
   }
-  const known = { iss: keyId, sub: identity, iat: now, exp: now + seconds, ...claims, video };
-  const signed = [{ alg: "HS256", typ: "JWT" }, known].map((each) => encode(bytesOf(toJson(each)))).join(".");
-  return `${signed}.${await sign(signed, spellings(secret)[0])}`;
+  const payload = { iss: keyId, sub: identity, iat: now, exp: now + seconds, ...claims, video };
+  const signed = [{ alg: "HS256", typ: "JWT" }, payload].map((part) => base64url(bytesOf(toJson(part)))).join(".");
+  return `${signed}.${await sign(signed, secretVariants(secret)[0])}`;
 }
 
 /** Verify a token and return its claims. `keys` has the secrets by key id. Rejects with BadSignature if the token is invalid or expired. */
 export async function readToken(token: string | null | undefined, keys: Record<string, string>): Promise<Record<string, any>> {
   const parts = (token ?? "").trim().replace(/^Bearer /, "").split(".");
-  const [header, claims, signature = ""] = parts;
-  const [head, said] = [read(header), read(claims)];
-  const secret = typeof said.iss === "string" && Object.hasOwn(keys, said.iss) ? keys[said.iss] : undefined;
-  const [ends, begins] = [said.exp, said.nbf || 0];
-  if (parts.length !== 3 || !secret || !head.alg || typeof ends !== "number" || typeof begins !== "number")
+  const [header, payload, signature = ""] = parts;
+  const [head, claims] = [decodeJwtPart(header), decodeJwtPart(payload)];
+  const secret = typeof claims.iss === "string" && Object.hasOwn(keys, claims.iss) ? keys[claims.iss] : undefined;
+  const [expiresAt, notBefore] = [claims.exp, claims.nbf || 0];
+  if (parts.length !== 3 || !secret || !head.alg || typeof expiresAt !== "number" || typeof notBefore !== "number")
     throw new BadSignature("this is no token of a known key");
-  const right = await Promise.all(spellings(secret).map((each) => sign(`${header}.${claims}`, each)));
-  if (head.alg !== "HS256" || !right.some((each) => same(signature, each)))
+  const expected = await Promise.all(secretVariants(secret).map((variant) => sign(`${header}.${payload}`, variant)));
+  if (head.alg !== "HS256" || !expected.some((valid) => isEqual(signature, valid)))
     throw new BadSignature("the signature is another key's");
   const now = Date.now() / 1000;
-  if (now < begins - LEEWAY_SECONDS || now > ends + LEEWAY_SECONDS)
+  if (now < notBefore - LEEWAY_SECONDS || now > expiresAt + LEEWAY_SECONDS)
     throw new BadSignature("the token has expired, or does not hold yet: see that both clocks are right");
-  return said;
+  return claims;
 }
 
 /**
- * Verify a request from a node to your server at `auth.ask`, and return who wants to join. Rejects with BadSignature.
+ * Verify a join authorization request, which a node sends to the URL in the setting `auth.ask`, and return the participant and room. Reject
+ * with BadSignature.
  *
  * Reply with a `JoinReply` in JSON: `{ admit: true }`, or `{ admit: false, reason: "…" }`.
  */
-export async function readQuestion(...given: Signed): Promise<JoinQuestion> {
-  return readSigned(...given);
+export async function readQuestion(...request: SignedRequest): Promise<JoinQuestion> {
+  return readSigned(...request);
 }
 
 /**
@@ -137,19 +138,19 @@ export async function readQuestion(...given: Signed): Promise<JoinQuestion> {
  *
  * `body` is the raw request body, not yet parsed. An event with a known `id` is a repeated delivery.
  */
-export async function readWebhook(...given: Signed): Promise<WebhookEvent> {
-  return readSigned(...given);
+export async function readWebhook(...request: SignedRequest): Promise<WebhookEvent> {
+  return readSigned(...request);
 }
 
-type Signed = [
+type SignedRequest = [
   body: Uint8Array | ArrayBuffer | string, authorization: string | null | undefined, keys: Record<string, string>,
 ];
 
-async function readSigned(...[body, authorization, keys]: Signed): Promise<any> {
+async function readSigned(...[body, authorization, keys]: SignedRequest): Promise<any> {
   const claims = await readToken(authorization, keys);
   const bytes = typeof body === "string" ? bytesOf(body) : new Uint8Array(body);
   const digest = btoa(String.fromCharCode(...new Uint8Array(await crypto.subtle.digest("SHA-256", bytes))));
-  if (!same(String(claims.sha256), digest)) throw new BadSignature("the body is not the one that was signed");
+  if (!isEqual(String(claims.sha256), digest)) throw new BadSignature("the body is not the one that was signed");
   return JSON.parse(new TextDecoder().decode(bytes));
 }
 
@@ -159,57 +160,57 @@ export class Admin {
   #token: string;
   #timeoutMs: number;
 
-  /** `url` is the address of the side port, and `token` the value of `http.admin_token`. */
+  /** `url` is the address of a node's HTTP port (7881 by default), and `token` the value of the setting `http.admin_token`. */
   constructor(url: string, token: string, { timeoutMs = 10_000 }: { timeoutMs?: number | undefined } = {}) {
     this.#url = url.replace(/(\/v1)?\/*$/, "");
-    this.#token = bare(token);
+    this.#token = unquote(token);
     this.#timeoutMs = timeoutMs;
   }
 
   /** Send any request of docs/admin.md. `path` may begin with `/v1/`. Rejects with AdminError, and with AdminUnreachable if no node answers. */
   async call(method: string, path: string, body?: object | null, query: Record<string, string | number> = {}): Promise<any> {
-    const asked = new URLSearchParams(Object.entries(query).map(([name, value]) => [name, String(value)])).toString();
-    const url = `${this.#url}/v1/${path.replace(/^\/?(v1\/)?/, "")}${asked && `?${asked}`}`;
+    const search = new URLSearchParams(Object.entries(query).map(([name, value]) => [name, String(value)])).toString();
+    const url = `${this.#url}/v1/${path.replace(/^\/?(v1\/)?/, "")}${search && `?${search}`}`;
     const request = {
       method,
       headers: { Authorization: `Bearer ${this.#token}`, "Content-Type": "application/json" },
       body: body ? toJson(body) : null,
       signal: AbortSignal.timeout(this.#timeoutMs),
     };
-    const [answer, text] = await fetch(url, request).then(async (answer) => [answer, await answer.text()] as const).catch((error) => {
-      throw new AdminUnreachable(this.#url, error);
-    });
+    const [response, text] = await fetch(url, request)
+      .then(async (response) => [response, await response.text()] as const)
+      .catch((error) => Promise.reject(new AdminUnreachable(this.#url, error)));
     try {
-      if (answer.ok) return JSON.parse(text);
-    } catch {} // a page of another server
-    throw refusal(this.#url, answer.status, text);
+      if (response.ok) return JSON.parse(text);
+    } catch {} // not JSON, so the server is no node
+    throw toAdminError(this.#url, response.status, text);
   }
 
-  /** Return the rooms of the cluster. */
+  /** Return the rooms of all nodes in the cluster. */
   rooms(): Promise<RoomView[]> {
-    return this.#all("rooms", "rooms", { cluster: "true" });
+    return this.#listAll("rooms", "rooms", { cluster: "true" });
   }
 
   async participants(room: string): Promise<ParticipantView[]> {
-    return this.#all(`${pathOf(room)}/participants`, "participants");
+    return this.#listAll(`${pathOf(room)}/participants`, "participants");
   }
 
-  /** Remove a participant by `peer` or `identity`. With `ban: { scope: "room", ttlS: 600 }` they cannot return for that time. */
-  async kick(room: string, who: KickUser): Promise<KickUserResult> {
-    return this.call("POST", `${pathOf(room)}/kick`, who);
+  /** Remove a participant by `peer` or `identity`. With `ban: { scope: "room", ttlS: 600 }`, also ban the identity for that time. */
+  async kick(room: string, target: KickUser): Promise<KickUserResult> {
+    return this.call("POST", `${pathOf(room)}/kick`, target);
   }
 
   /** Return the bans of the cluster. */
   async bans(): Promise<BanView[]> {
-    return this.#all("bans", "bans");
+    return this.#listAll("bans", "bans");
   }
 
   /** Ban an identity from one `room` or all, for `ttlS` seconds or permanently, and end its sessions there. */
-  async ban(identity: string, how: Omit<BanBody, "identity"> = {}): Promise<BanResult> {
-    return this.call("POST", "bans", { identity, ...how });
+  async ban(identity: string, options: Omit<BanBody, "identity"> = {}): Promise<BanResult> {
+    return this.call("POST", "bans", { identity, ...options });
   }
 
-  /** Lift the bans of an identity from one room, or those from all rooms. Return the number of lifted bans. */
+  /** Lift the bans of an identity for `room`, or without `room` the bans that apply to all rooms. Return the number of lifted bans. */
   async unban(identity: string, room = ""): Promise<number> {
     const bans = (await this.bans()).filter((ban) => ban.identity === identity && (ban.room ?? "") === room);
     for (const { id } of bans) await this.call("DELETE", `bans/${encodeURIComponent(id)}`);
@@ -217,25 +218,25 @@ export class Admin {
   }
 
   /** Mute a `peer` or one `producer`, or everybody with `allExcept: []`. With `source: "microphone"` only that source is muted. */
-  async mute(room: string, whom: MuteTarget): Promise<MuteResult> {
-    return this.call("POST", `${pathOf(room)}/mute`, { target: whom });
+  async mute(room: string, target: MuteTarget): Promise<MuteResult> {
+    return this.call("POST", `${pathOf(room)}/mute`, { target });
   }
 
-  async unmute(room: string, whom: MuteTarget): Promise<MuteResult> {
-    return this.call("POST", `${pathOf(room)}/unmute`, { target: whom });
+  async unmute(room: string, target: MuteTarget): Promise<MuteResult> {
+    return this.call("POST", `${pathOf(room)}/unmute`, { target });
   }
 
-  async lock(room: string, how: LockRoom = {}): Promise<VersionResult> {
-    return this.call("POST", `${pathOf(room)}/lock`, how);
+  async lock(room: string, options: LockRoom = {}): Promise<VersionResult> {
+    return this.call("POST", `${pathOf(room)}/lock`, options);
   }
 
   async unlock(room: string): Promise<VersionResult> {
     return this.call("POST", `${pathOf(room)}/unlock`, {});
   }
 
-  /** Create an invitation. Its `code` admits guests. */
-  async invite(room: string, how: CreateInvitation = {}): Promise<Invitation> {
-    return this.call("POST", `${pathOf(room)}/invitations`, how);
+  /** Create an invitation, whose `code` guests use in place of a token. */
+  async invite(room: string, options: CreateInvitation = {}): Promise<Invitation> {
+    return this.call("POST", `${pathOf(room)}/invitations`, options);
   }
 
   async invitations(room: string): Promise<Invitation[]> {
@@ -247,9 +248,9 @@ export class Admin {
     return this.call("DELETE", `${pathOf(room)}/invitations/${encodeURIComponent(invitation)}`);
   }
 
-  /** Create a room in advance, as `{ maxPeers: 12, lock: { mode: "knock" }, opensAt: 1797760800 }`. It outlives restarts until `close`. */
-  async prepare(room: string, how: Omit<PrepareRoom, "id"> = {}): Promise<PreparedView> {
-    return this.call("POST", "rooms", { ...how, id: room });
+  /** Create a room that persists across restarts until `close`, with options such as `{ maxPeers: 12, lock: { mode: "knock" } }`. */
+  async prepare(room: string, options: Omit<PrepareRoom, "id"> = {}): Promise<PreparedView> {
+    return this.call("POST", "rooms", { ...options, id: room });
   }
 
   /** Change the `attributes` or `maxPeers` of a room. For a prepared room, all options of `prepare` can change. */
@@ -262,12 +263,12 @@ export class Admin {
     return this.call("DELETE", pathOf(room));
   }
 
-  async #all(path: string, what: string, query: Record<string, string> = {}): Promise<any[]> {
-    const found: unknown[] = [];
+  async #listAll(path: string, field: string, query: Record<string, string> = {}): Promise<any[]> {
+    const items: unknown[] = [];
     for (;;) {
       const page = await this.call("GET", path, null, query);
-      found.push(...page[what]);
-      if (!page.cursor) return found;
+      items.push(...page[field]);
+      if (!page.cursor) return items;
       query = { ...query, cursor: page.cursor };
     }
   }
@@ -276,10 +277,10 @@ export class Admin {
 function pathOf(room: string): string {
   // URLs treat these two names as relative path segments, even when they are escaped (URL Standard § 4.3).
   if (room === "." || room === "..") throw new PalaverError(`no URL can name the room ${room}`, "invalid_params");
-  return `rooms/${encodeURIComponent(whole(room))}`;
+  return `rooms/${encodeURIComponent(toWellFormed(room))}`;
 }
 
-function refusal(url: string, status: number, body: string): AdminError {
+function toAdminError(url: string, status: number, body: string): AdminError {
   try {
     const { data, message } = JSON.parse(body).error;
     return new AdminError(status, data.reason, message);
@@ -290,63 +291,53 @@ function refusal(url: string, status: number, body: string): AdminError {
   }
 }
 
-/** Return the most similar of `names` if it is similar enough to be meant. Uses the same rule as Python's `difflib.get_close_matches`. */
+/** Return the closest match for a misspelled name, if any is similar enough. Uses the rule of Python's `difflib.get_close_matches`. */
 function closest(name: string, names: string[]): string | undefined {
-  const rated = names.map((each) => [(2 * common(each, name)) / (each.length + name.length), each] as const);
+  const rated = names.map((candidate) => [(2 * commonLength(candidate, name)) / (candidate.length + name.length), candidate] as const);
   return rated.filter(([likeness]) => likeness >= 0.8).sort(([a, one], [b, other]) => b - a || (one < other ? 1 : -1))[0]?.[1];
 }
 
 /** Count the characters that two texts share: those of the longest common part, and recursively of the text before and after that part. */
-function common(one: string, other: string): number {
-  let [size, at, there] = [0, 0, 0];
+function commonLength(one: string, other: string): number {
+  let [size, at, to] = [0, 0, 0];
   for (let i = 0; i < one.length; i++)
     for (let j = 0; j < other.length; j++) {
       let length = 0;
       while (i + length < one.length && one[i + length] === other[j + length]) length++;
-      if (length > size) [size, at, there] = [length, i, j];
+      if (length > size) [size, at, to] = [length, i, j];
     }
-  return size && size + common(one.slice(0, at), other.slice(0, there)) + common(one.slice(at + size), other.slice(there + size));
+  return size && size + commonLength(one.slice(0, at), other.slice(0, to)) + commonLength(one.slice(at + size), other.slice(to + size));
 }
 
 const bytesOf = (text: string): Uint8Array<ArrayBuffer> => new TextEncoder().encode(text);
 
 /** Return a text without surrounding white space and one pair of quotes. */
-function bare(text: string): string {
-  const [whole, , inner] = /^(["'])(.*)\1$/s.exec(text.trim()) ?? [text.trim()];
-  return inner?.includes(whole[0]!) === false ? inner.trim() : whole;
+function unquote(text: string): string {
+  const [trimmed, , inner] = /^(["'])(.*)\1$/s.exec(text.trim()) ?? [text.trim()];
+  return inner?.includes(trimmed[0]!) === false ? inner.trim() : trimmed;
 }
 
-/** Return the variants of a secret like python/palaver/shared_secrets.py: first the normalized one, which signs, then the original. */
-function spellings(secret: string): [string, ...string[]] {
-  const found = bare(secret);
-  const isTooShort = !found || (bytesOf(found).length < 32 && bytesOf(secret).length >= 32);
-  return found === secret || isTooShort ? [secret] : [found, secret];
+/** Return the secret without quotes and white space, which signs, then as given, which also verifies. Same as in `shared_secrets.py`. */
+function secretVariants(secret: string): [string, ...string[]] {
+  const stripped = unquote(secret);
+  const isTooShort = !stripped || (bytesOf(stripped).length < 32 && bytesOf(secret).length >= 32);
+  return stripped === secret || isTooShort ? [secret] : [stripped, secret];
 }
 
 async function sign(signed: string, secret: string): Promise<string> {
   const algorithm = { name: "HMAC", hash: "SHA-256" };
   const key = await crypto.subtle.importKey("raw", bytesOf(secret), algorithm, false, ["sign"]);
-  return encode(new Uint8Array(await crypto.subtle.sign("HMAC", key, bytesOf(signed))));
+  return base64url(new Uint8Array(await crypto.subtle.sign("HMAC", key, bytesOf(signed))));
 }
 
 /** Compare two texts in constant time. */
-function same(one: string, other: string): boolean {
+function isEqual(one: string, other: string): boolean {
   let difference = one.length ^ other.length;
   for (let at = 0; at < other.length; at++) difference |= one.charCodeAt(at) ^ other.charCodeAt(at);
   return difference === 0;
 }
 
-/** Decode a part of a token. Return an empty object if the part is no JSON object. */
-function read(part = ""): Record<string, any> {
-  try {
-    const bytes = Uint8Array.from(atob(part.replace(/-/g, "+").replace(/_/g, "/")), (letter) => letter.charCodeAt(0));
-    return Object(JSON.parse(new TextDecoder().decode(bytes)));
-  } catch {
-    return {};
-  }
-}
-
-function encode(bytes: Uint8Array): string {
+function base64url(bytes: Uint8Array): string {
   const letters = Array.from(bytes, (byte) => String.fromCharCode(byte)).join("");
   return btoa(letters).replace(/\+/g, "-").replace(/\//g, "_").replace(/=+$/, "");
 }

@@ -1,7 +1,7 @@
-/** The encodings of a picture: which are sent, and which a receiver asks for. */
+/** Simulcast layers: which layers a publisher sends, and which layer a subscriber requests. */
 import assert from "node:assert/strict";
 import { mock, test } from "node:test";
-import { encodingsOf, mayGrow, SentLayers, sendUpTo } from "../../../clients/js/dist/palaver-layers.js";
+import { encodingsOf, allowUpgrade, SentLayers, sendUpTo } from "../../../clients/js/dist/palaver-layers.js";
 import { Preference } from "../../../clients/js/dist/palaver-preference.js";
 
 /** A camera that can do `most` lines. */
@@ -40,7 +40,7 @@ test("a large picture is sent in three sizes, a smaller one in two, and a tiny o
   assert.deepEqual([scales("screen", camera(1080)), scales("screen", camera(480))], [[4, 2, 1], [2, 1]]);
   assert.deepEqual([scales("camera", camera(180)), scales("screen", camera(200))], [[1], [1]]);
   const opened = camera(360, 1080);
-  mayGrow(opened);
+  allowUpgrade(opened);
   assert.deepEqual(scales("camera", opened), [4, 2, 1]);
 });
 
@@ -52,10 +52,10 @@ test("a camera grows where the node takes all sizes, and the room knows them", a
   const client = listener();
   for (const [answer, height] of [["a=simulcast:recv f\r\n", 360], ["a=simulcast:recv q;h;f\r\n", 720]]) {
     const [track, layers] = [camera(360, 1080), new SentLayers(client)];
-    mayGrow(track);
+    allowUpgrade(track);
     const local = { kind: "video", producer: "cam", track };
     const sender = new Sender(encodingsOf("camera", track));
-    layers.answered(`v=0\r\n${answer}`);
+    layers.readAnswer(`v=0\r\n${answer}`);
     const sizes = layers.describe(local, sender).map((one) => one.scaleResolutionDownTo.maxHeight);
     assert.deepEqual(sizes, height === 720 ? [180, 360, 720] : []);
     await layers.enlarge(local, sender);
@@ -86,13 +86,13 @@ test("a receiver asks for another size once it has settled, and for nothing whil
   mock.timers.enable({ apis: ["setTimeout"] });
   const client = listener();
   const preference = new Preference(client, "c");
-  for (const width of [300, 310, 640]) preference.show({ width, height: 180 });
+  for (const width of [300, 310, 640]) preference.setSize({ width, height: 180 });
   mock.timers.tick(200);
-  preference.show({ width: 630, height: 170 });
+  preference.setSize({ width: 630, height: 170 });
   mock.timers.tick(200);
-  preference.show(null);
+  preference.setSize(null);
   mock.timers.tick(2000);
-  preference.show({ width: 640, height: 180 });
+  preference.setSize({ width: 640, height: 180 });
   mock.timers.tick(0);
   assert.deepEqual(client.heard, [
     ["preferredLayers", { id: "c", width: 640, height: 192 }],

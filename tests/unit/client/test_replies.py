@@ -90,7 +90,7 @@ const [joined, cases, tried] = %s;
 const views = cases.map(([method, params, result]) => {
   const room = new Room();
   room.replace(structuredClone(joined), true);
-  room.replied(method, params, result);
+  room.applyReply(method, params, result);
   return {
     attributes: room.head.attributes, locked: Boolean(room.head.locked),
     roles: Object.fromEntries([...room.peers].map(([id, { role }]) => [id, role])),

@@ -78,5 +78,5 @@ def test_the_console_has_a_sentence_for_every_event() -> None:
 
 
 def test_the_console_waits_for_more_than_one_heartbeat_of_its_stream() -> None:
-    (patience,) = re.findall(r"PATIENCE_MS = ([\d_]+)", (STATIC / "console-events.js").read_text("utf-8"))
-    assert int(patience) >= 2000 * event_feed.HEARTBEAT_SECONDS
+    (timeout_ms,) = re.findall(r"TIMEOUT_MS = ([\d_]+)", (STATIC / "console-events.js").read_text("utf-8"))
+    assert int(timeout_ms) >= 2000 * event_feed.HEARTBEAT_SECONDS

@@ -51,10 +51,10 @@ def test_the_page_asks_for_words_that_there_are_and_for_all_of_them() -> None:
 
 def test_a_text_has_its_values_as_they_are_and_the_plural_of_its_count() -> None:
     script = """async () => {
-        const { say } = await import("./demo-language.js");
+        const { translate } = await import("./demo-language.js");
         return [
-            say("lobby.joinRoom", { room: "{name} $& <b>" }),
-            ...[1, 2].map((count) => say("people.count", { count })),
+            translate("lobby.joinRoom", { room: "{name} $& <b>" }),
+            ...[1, 2].map((count) => translate("people.count", { count })),
         ];
     }"""
     assert run_in_node(script) == ["Join {name} $& <b>.", "People: only you", "People: 2"]

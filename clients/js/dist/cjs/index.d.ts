@@ -1,4 +1,4 @@
-/** Public exports of `palaver-rtc`. They need the types of the DOM, which the line above brings into projects for Node, too. */
+/** Public exports of `palaver-rtc`. The reference above adds the DOM types, which the exports need, to projects for Node. */
 /// <reference lib="dom" preserve="true" />
 export * from "./palaver.js";
 export * from "./palaver-media.js";

@@ -13,10 +13,10 @@ function preferRedundancy(pc) {
             transceiver.setCodecPreferences?.(preferred);
 }
 function withStereo(sdp, isStereo) {
-    let number = 0;
+    let index = 0;
     return sdp.replace(/^m=audio .*\r\n(?:(?!m=).*\r\n)*/gm, (section) => {
         const mid = /^a=mid:(\S+)/m.exec(section)?.[1] ?? "";
-        if (!isStereo(mid, number++))
+        if (!isStereo(mid, index++))
             return section;
         const opus = /^a=rtpmap:(\d+) opus\//im.exec(section)?.[1];
         return section.replace(new RegExp(`^a=fmtp:${opus} (?!(?:.*;)? *stereo=).*`, "m"), "$&;stereo=1");

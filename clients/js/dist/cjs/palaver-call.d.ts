@@ -1,8 +1,11 @@
-/** Base of both kinds of call: the `Transport` around one RTCPeerConnection, and the `Call` with the local tracks. */
+/**
+ * Base classes of SFU calls and peer-to-peer calls. `Transport` wraps one RTCPeerConnection and does its signaling. `Call` manages the
+ * local tracks and announces them in the room as producers.
+ */
 import { Emitter } from "./palaver-emitter.js";
 import { newId } from "./palaver-requests.js";
-import type { CallState, Kind } from "./palaver-state.js";
-import type { CallStats } from "./palaver-stats.js";
+import { type CallState, type Kind } from "./palaver-state.js";
+import { type CallStats } from "./palaver-stats.js";
 import type { ClientEvents, Palaver } from "./palaver.js";
 import type { ConsumerLayers, CreateProducer, SdpOffer, SdpOfferResult } from "./protocol.js";
 export { newId };
@@ -10,17 +13,17 @@ export type Source = "microphone" | "camera" | "screen" | "screenAudio";
 export type Tracks = {
     [Name in Source]?: MediaStreamTrack | undefined;
 };
-/** A local track. `producer` is its id in the room, and empty until the room knows the track. */
+/** A track that you send in a call. `producer` is the id of the track in the room, and empty until the track is announced to the node. */
 export interface Local {
     source: Source;
     kind: "audio" | "video";
     track: MediaStreamTrack;
     muted: boolean;
-    /** Whether a moderator has muted the track. `muted` says whether you have. */
+    /** Whether a moderator has muted the track, independently of your own `muted`. */
     held: boolean;
     producer: string;
 }
-/** Origin of a remote track. `producer` is null in a peer-to-peer call. */
+/** Sender, source and producer id of a remote track. `producer` is null in a peer-to-peer call. */
 export interface TrackOf {
     peer: string;
     source: string;
@@ -28,7 +31,7 @@ export interface TrackOf {
     producer: string | null;
 }
 type LayerReason = NonNullable<ConsumerLayers["reason"]>;
-/** Events that both kinds of call emit. */
+/** Events of `MediaNodeCall` and `PeerToPeerCall`. */
 export interface CallEvents {
     track: TrackOf & {
         track: MediaStreamTrack;
@@ -36,37 +39,40 @@ export interface CallEvents {
     trackEnded: Omit<TrackOf, "kind"> & {
         kind?: string;
     };
-    /** The media node sends another simulcast layer from now on: 0 is the smallest, -1 none. Reason `line` means too little bandwidth. */
+    /** The SFU has switched a video's simulcast layer. `spatial` is 0 for the lowest and -1 for none. Reason `line` is low bandwidth. */
     layers: TrackOf & {
         spatial: number;
         reason: LayerReason;
     };
-    /** State of the connection to a peer. `peer` is null in a call over the media node, where one state covers all media. */
+    /** The state of the connection to a peer has changed. In an SFU call, `peer` is null and the state combines all connections. */
     connection: {
         peer: string | null;
         state: RTCPeerConnectionState | undefined;
     };
-    /** A moderator has ended what you sent from this source. */
+    /** The node has closed one of your tracks, because a moderator ended the track or you lost the permission to send the source. */
     unpublished: {
         source: Source;
     };
     problem: {
         error: any;
     };
-    /** Something that a page shows has changed. Each event has a new object. */
+    /** Participants, their tracks, active speakers or the recording state have changed. Carries a new immutable snapshot. */
     state: CallState;
 }
 /** Label of producers in a peer-to-peer call, whose media do not pass through the media node. */
 export declare const P2P = "p2p";
 /** Return the track that a sender sends, or will send once a pending `replaceTrack` has resolved. */
-export declare const sentBy: (sender: RTCRtpSender) => MediaStreamTrack | null;
-/** Replace the track of a sender. With null it sends nothing. */
-export declare function give(sender: RTCRtpSender, track: MediaStreamTrack | null): Promise<void>;
-/** Start the media engine of the browser while the page waits for something else. The first connection takes up to half a second for that. */
+export declare const assignedTrack: (sender: RTCRtpSender) => MediaStreamTrack | null;
+/** Replace the track of a sender, and record the new track for `assignedTrack`. */
+export declare function assignTrack(sender: RTCRtpSender, track: MediaStreamTrack | null): Promise<void>;
+/** Warm up the browser's WebRTC stack with a throwaway connection, because the first RTCPeerConnection takes up to half a second. */
 export declare function prepareConnections(): void;
 /** Return the delay before a failed connection is replaced, in ms: 1 s, 2 s, 4 s … 15 s. */
 export declare const retryMs: (attempt: number) => number;
-/** One RTCPeerConnection with its name, its offer generation, and the exchange of ICE candidates. */
+/**
+ * Wrapper of one RTCPeerConnection that sends offers and trickles ICE candidates through the node. `name` identifies the connection in the
+ * protocol.
+ */
 export declare class Transport {
     #private;
     readonly client: Palaver;
@@ -77,76 +83,80 @@ export declare class Transport {
         to?: string;
     };
     readonly pc: RTCPeerConnection;
+    /** Number of the latest offer. Answers and candidates carry this number, so that outdated ones can be dropped. */
     generation: number;
     /** Whether the next offer must restart ICE, because the connection has lost its path. */
     needsRestart: boolean;
-    /** `to` is the other peer of a peer-to-peer call. `isStereo` returns whether the audio section with this index may receive stereo. */
+    /** `to` is the remote peer in a peer-to-peer call. `isStereo` selects, by index, the audio sections that may receive stereo. */
     constructor(client: Palaver, name: string, to?: string, isStereo?: (_section: number) => boolean);
-    /** Use the current TURN credentials for candidates that are gathered from the next description on, if the browser supports that. */
+    /** Apply the client's current STUN and TURN servers to the connection, for the next ICE gathering. */
     refresh(): void;
-    /** Create and send an offer. Rejects if the connection closes, and with RequestRefused, after a rollback, if the offer is refused. */
+    /** Create and send an offer, and return the node's reply. Roll the offer back if the node refuses. Reject if the connection closes. */
     offer(params: Pick<SdpOffer, "direction">, options?: RTCOfferOptions): Promise<SdpOfferResult>;
-    /** Apply a local description, with stereo requested in the sections that may receive it. */
+    /** Set the local description, with stereo requested in the audio sections that `isStereo` selects. */
     protected describe({ type, sdp }: RTCSessionDescriptionInit): Promise<void>;
-    /** Return the result of `work`, or reject on close, which leaves pending description changes unsettled (webrtc-pc § 4.4.1.2). */
+    /** Await an RTCPeerConnection operation, but reject when the connection closes: browsers never settle it (webrtc-pc § 4.4.1.2). */
     whileOpen<Result>(work: Promise<Result>): Promise<Result>;
-    /** The local description as it is sent to the other side. */
+    /** SDP of the local description, in the form that is sent to the remote side. */
     get sdp(): string;
-    /** Hold back new candidates until `release`. Drop the present ones: the next description has them, or they are outdated. */
+    /** Queue new local ICE candidates until `release`. Drop the queued candidates, which are outdated or part of the next description. */
     hold(): void;
-    /** Send held candidates. Call this after the description to which they belong was sent. */
+    /** Start sending local ICE candidates again after `hold`. Must be called after their offer or answer was sent. */
     release(): void;
-    /** Apply the remote description and the candidates that arrived before it. Rejects when the connection is closed. */
+    /** Set the remote description, then add the buffered remote candidates. Reject if the connection closes. */
     accept(description: RTCSessionDescriptionInit): Promise<void>;
     addCandidates(candidates: (RTCIceCandidateInit | string | null)[]): Promise<void>;
     get isAnswered(): boolean;
     /**
-     * Return whether the connection has lost its path, which the browser itself reports only after seconds. Returns false during an offer,
-     * because that offer restarts ICE or belongs to a new connection. `isSilent` means that media are known to have stopped.
+     * Return whether the ICE path is lost, which the browser reports only after seconds. `isSilent` means that incoming RTP has already
+     * stopped. Return false while an offer is pending, because a pending offer either restarts ICE or sets up a new connection.
      */
     isCut(isSilent: boolean): Promise<boolean>;
     close(): void;
 }
-/** A call in progress: the local tracks and their producers in the room. The subclasses connect to the media node or to each peer. */
+/** Base class of calls, which manages the local tracks and their producers. The subclasses connect to the SFU or to each peer. */
 export declare class Call extends Emitter<CallEvents> {
     #private;
     readonly client: Palaver;
     readonly kind: Kind;
-    /** Participants of the call and their media, as a page shows them. */
+    /** Live view of the participants and their tracks, for rendering. */
     readonly state: CallState;
     local: Map<Source, Local>;
     closed: boolean;
-    /** Whether no media get through between you and the media node, as after the problem `media_blocked`. */
+    /** Whether no connection to the SFU has succeeded since the problem `media_blocked` was emitted. */
     isBlocked: boolean;
     constructor(client: Palaver);
-    /** Start to check regularly whether remote media still arrive. */
+    /** Start the periodic check for incoming RTP, which detects a lost network early. */
     protected watchMedia(): void;
-    /** Whether remote media arrived before and have now stopped. */
+    /** Whether incoming RTP has stopped after flowing earlier. */
     protected get isSilent(): boolean;
-    /** Restart ICE for each connection that has lost its path. Called when the session was resumed or the network has changed. */
+    /** Restart ICE for each connection that has lost its path. Runs after a session resume and after a network change. */
     restoreMedia(): Promise<void>;
     get connections(): RTCPeerConnection[];
-    /** Add local tracks. A new track of a source ends the previous one. */
+    /** Add tracks to `local` without sending them yet. A new track unpublishes the previous track of the same source. */
     take(tracks: Tracks): void;
     publish(_tracks: Tracks): Promise<void>;
     /** Replace the track of a source without a new offer, for example after a change of camera. The caller must stop the old track. */
     replace(source: Source, track: MediaStreamTrack): Promise<void>;
     /** Stop sending a source. The caller must stop the track. Never rejects. */
     unpublish(source: Source): Promise<void>;
-    /** Return the quality of all connections since the previous call. Call this every few seconds. */
+    /** Return round-trip time, loss and bitrate of sent media and of each peer's media, measured since the previous `stats()`. */
     stats(): Promise<CallStats>;
+    /** Add listeners to the client, and remove them when the call closes. */
     listen(listeners: {
         [Name in keyof ClientEvents]?: (params: ClientEvents[Name]) => void;
     }): void;
     /** Announce a local track as a producer in the room. If the node refuses, the track is removed from the call. */
     produce(local: Local, params: Pick<CreateProducer, "transport" | "mid" | "label" | "encodings">): Promise<void>;
-    /** Mute or unmute a local track. Return whether the other participants can see or hear it now, which a moderator may prevent. */
+    /** Mute or unmute a local track. Return whether other participants receive the track now, which a moderator's mute prevents. */
     setMuted(source: Source, muted: boolean): Promise<boolean>;
-    /** Make the senders match `local` after a track was muted or removed. */
+    /** Update the RTP senders after a local track was muted, unmuted or removed. Subclasses override this hook. */
     mutedChanged(): void;
+    protected localOf(producer: string): Local | undefined;
     /** Remove a local track whose producer was closed by a moderator, or because you lost the right to send it. */
     closedByOther(producer: string): void;
+    /** Emit an error as a `problem` event, unless the call is closed. */
     problem(error: any): void;
-    /** Close all connections and your producers. The local tracks stay open and belong to the caller. */
+    /** Close all connections and your producers. The caller must stop the local tracks. */
     close(): void;
 }

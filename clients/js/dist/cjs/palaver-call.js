@@ -1,7 +1,7 @@
 "use strict";
 Object.defineProperty(exports, "__esModule", { value: true });
-exports.Call = exports.Transport = exports.retryMs = exports.sentBy = exports.P2P = exports.newId = void 0;
-exports.give = give;
+exports.Call = exports.Transport = exports.retryMs = exports.assignedTrack = exports.P2P = exports.newId = void 0;
+exports.assignTrack = assignTrack;
 exports.prepareConnections = prepareConnections;
 const palaver_audio_js_1 = require("./palaver-audio.js");
 const palaver_emitter_js_1 = require("./palaver-emitter.js");
@@ -11,19 +11,19 @@ Object.defineProperty(exports, "newId", { enumerable: true, get: function () { r
 const palaver_state_js_1 = require("./palaver-state.js");
 const palaver_stats_js_1 = require("./palaver-stats.js");
 exports.P2P = "p2p";
-const CANDIDATES = 32;
+const MAX_CANDIDATES = 32;
 const BURST_MS = 20;
-const given = new WeakMap();
-const sentBy = (sender) => given.has(sender) ? (given.get(sender) ?? null) : sender.track;
-exports.sentBy = sentBy;
-function give(sender, track) {
-    given.set(sender, track);
+const assignedTracks = new WeakMap();
+const assignedTrack = (sender) => assignedTracks.has(sender) ? (assignedTracks.get(sender) ?? null) : sender.track;
+exports.assignedTrack = assignedTrack;
+function assignTrack(sender, track) {
+    assignedTracks.set(sender, track);
     return sender.replaceTrack(track);
 }
 const SILENT_MS = 200;
-const LOOK_MS = 200;
-const SILENT_LOOKS = 2;
-const ASK_AGAIN_MS = 5000;
+const MEDIA_CHECK_MS = 200;
+const IDLE_CHECKS = 2;
+const PROBE_INTERVAL_MS = 5000;
 let isPrepared = false;
 function prepareConnections() {
     if (isPrepared || !globalThis.RTCPeerConnection)
@@ -37,7 +37,7 @@ function prepareConnections() {
 }
 const retryMs = (attempt) => Math.min(15_000, 1000 * 2 ** attempt);
 exports.retryMs = retryMs;
-function initOf(wire) {
+function toCandidateInit(wire) {
     const init = typeof wire === "string" ? { candidate: wire } : (wire ?? {});
     const sdpMLineIndex = init.sdpMLineIndex ?? (init.sdpMid == null ? 0 : null);
     return { ...init, sdpMLineIndex, candidate: (init.candidate ?? "").trim() };
@@ -50,13 +50,13 @@ class Transport {
     pc;
     generation = 0;
     needsRestart = false;
-    #local = [];
+    #localCandidates = [];
     #timer;
-    #held = true;
-    #ended = false;
-    #remote = [];
-    #over = () => { };
-    #closed = new Promise((_, reject) => (this.#over = reject));
+    #isHolding = true;
+    #isGathered = false;
+    #remoteCandidates = [];
+    #rejectClosed = () => { };
+    #closed = new Promise((_, reject) => (this.#rejectClosed = reject));
     constructor(client, name, to, isStereo = (_section) => false) {
         this.client = client;
         this.name = name;
@@ -66,9 +66,9 @@ class Transport {
         this.pc = new RTCPeerConnection({ iceServers: client.iceServers, bundlePolicy: "max-bundle" });
         this.pc.onicecandidate = ({ candidate }) => {
             if (candidate?.candidate)
-                this.#local.push(candidate.toJSON());
+                this.#localCandidates.push(candidate.toJSON());
             else if (!candidate)
-                this.#ended = true;
+                this.#isGathered = true;
             this.#timer ??= setTimeout(() => this.#flush(), BURST_MS);
         };
     }
@@ -100,7 +100,7 @@ class Transport {
         }
     }
     async describe({ type, sdp = "" }) {
-        const marked = (0, palaver_audio_js_1.withStereo)(sdp, (_, number) => this.isStereo(number));
+        const marked = (0, palaver_audio_js_1.withStereo)(sdp, (_, index) => this.isStereo(index));
         const refused = marked === sdp || (await this.pc.setLocalDescription({ type, sdp: marked }).then(() => false, () => true));
         if (refused)
             await this.pc.setLocalDescription({ type, sdp });
@@ -112,22 +112,22 @@ class Transport {
         return this.pc.localDescription?.sdp ?? "";
     }
     hold() {
-        this.#held = true;
-        this.#local = [];
+        this.#isHolding = true;
+        this.#localCandidates = [];
     }
     release() {
-        this.#held = false;
+        this.#isHolding = false;
         this.#timer ??= setTimeout(() => this.#flush(), BURST_MS);
     }
     #flush() {
         this.#timer = undefined;
-        if (this.#held || this.pc.signalingState === "closed")
+        if (this.#isHolding || this.pc.signalingState === "closed")
             return;
-        while (this.#local.length > 0 || this.#ended) {
-            const candidates = this.#local.splice(0, CANDIDATES);
-            const end = this.#ended && this.#local.length === 0;
+        while (this.#localCandidates.length > 0 || this.#isGathered) {
+            const candidates = this.#localCandidates.splice(0, MAX_CANDIDATES);
+            const end = this.#isGathered && this.#localCandidates.length === 0;
             if (end)
-                this.#ended = false;
+                this.#isGathered = false;
             const params = { ...this.address, generation: this.generation, candidates, ...(end && { end }) };
             this.client.call("iceCandidate", params).catch(() => { });
         }
@@ -137,18 +137,18 @@ class Transport {
     }
     async #accept(description) {
         await this.pc.setRemoteDescription(description);
-        for (const candidate of this.#remote.splice(0))
-            await this.#add(candidate);
+        for (const candidate of this.#remoteCandidates.splice(0))
+            await this.#addCandidate(candidate);
     }
     async addCandidates(candidates) {
-        for (const candidate of candidates.map(initOf)) {
+        for (const candidate of candidates.map(toCandidateInit)) {
             if (this.pc.remoteDescription)
-                await this.#add(candidate);
+                await this.#addCandidate(candidate);
             else
-                this.#remote.push(candidate);
+                this.#remoteCandidates.push(candidate);
         }
     }
-    #add(candidate) {
+    #addCandidate(candidate) {
         return this.whileOpen(this.pc.addIceCandidate(candidate)).catch((error) => console.debug("candidate refused", error));
     }
     get isAnswered() {
@@ -174,7 +174,7 @@ class Transport {
         clearTimeout(this.#timer);
         this.pc.onicecandidate = this.pc.onconnectionstatechange = this.pc.ontrack = null;
         this.pc.close();
-        this.#over(new palaver_errors_js_1.PalaverError("the connection was closed", "closed"));
+        this.#rejectClosed(new palaver_errors_js_1.PalaverError("the connection was closed", "closed"));
     }
 }
 exports.Transport = Transport;
@@ -185,40 +185,40 @@ class Call extends palaver_emitter_js_1.Emitter {
     local = new Map();
     closed = false;
     isBlocked = false;
-    #ears = [];
-    #meter = new palaver_stats_js_1.Meter();
-    #received = { newest: 0, looks: 0, askedAt: 0 };
+    #cleanups = [];
+    #meter = new palaver_stats_js_1.StatsMeter();
+    #received = { newest: 0, idleChecks: 0, probedAt: 0 };
     constructor(client) {
         super();
         this.client = client;
         this.state = new palaver_state_js_1.LiveState(this);
         this.listen({
-            youMuted: ({ producers }) => this.#hold(producers, true),
-            producerResumed: ({ id }) => this.#hold([id], false),
+            youMuted: ({ producers }) => this.#setModeratorMute(producers, true),
+            producerResumed: ({ id }) => this.#setModeratorMute([id], false),
             state: ({ state, resumed }) => state === "joined" && resumed && void this.restoreMedia(),
         });
         const restore = () => this.client.state === "joined" && void this.restoreMedia();
         for (const [network, change] of [[globalThis, "online"], [globalThis.navigator?.connection, "change"]]) {
             network?.addEventListener?.(change, restore);
-            this.#ears.push(() => network?.removeEventListener?.(change, restore));
+            this.#cleanups.push(() => network?.removeEventListener?.(change, restore));
         }
     }
     watchMedia() {
-        const timer = setInterval(() => this.#look(), LOOK_MS);
-        this.#ears.push(() => clearInterval(timer));
+        const timer = setInterval(() => this.#checkMedia(), MEDIA_CHECK_MS);
+        this.#cleanups.push(() => clearInterval(timer));
     }
     get isSilent() {
-        return this.#received.newest > 0 && this.#received.looks >= SILENT_LOOKS;
+        return this.#received.newest > 0 && this.#received.idleChecks >= IDLE_CHECKS;
     }
-    #look() {
-        const { newest, looks, askedAt } = this.#received;
+    #checkMedia() {
+        const { newest, idleChecks, probedAt } = this.#received;
         const receivers = this.connections.flatMap((pc) => pc.getReceivers());
         const times = receivers.flatMap((receiver) => receiver.getSynchronizationSources?.() ?? []).map(({ timestamp }) => timestamp);
         const latest = Math.max(0, ...times);
-        this.#received = { newest: latest, looks: latest === newest ? looks + 1 : 0, askedAt };
-        if (!this.isSilent || Date.now() - askedAt < ASK_AGAIN_MS)
+        this.#received = { newest: latest, idleChecks: latest === newest ? idleChecks + 1 : 0, probedAt };
+        if (!this.isSilent || Date.now() - probedAt < PROBE_INTERVAL_MS)
             return;
-        this.#received.askedAt = Date.now();
+        this.#received.probedAt = Date.now();
         this.client.checkSocket();
     }
     async restoreMedia() { }
@@ -247,39 +247,41 @@ class Call extends palaver_emitter_js_1.Emitter {
         local.track = track;
         track.enabled = !local.muted;
         this.state.changed();
-        const senders = this.connections.flatMap((pc) => pc.getSenders()).filter((sender) => (0, exports.sentBy)(sender) === old);
-        await Promise.all(senders.map((sender) => give(sender, track)));
+        const senders = this.connections.flatMap((pc) => pc.getSenders()).filter((sender) => (0, exports.assignedTrack)(sender) === old);
+        await Promise.all(senders.map((sender) => assignTrack(sender, track)));
     }
     async unpublish(source) {
         const local = this.local.get(source);
         if (!local)
             return;
-        this.#forget(local);
+        this.#removeLocal(local);
         if (local.producer)
             await this.client.call("closeProducer", { id: local.producer }).catch((error) => this.problem(error));
     }
     async stats() {
         const owners = new Map();
-        for (const who of this.state.participants)
-            for (const track of who.isYou ? [] : palaver_state_js_1.SOURCES.flatMap((source) => (0, palaver_state_js_1.tracksOf)(who, source)))
-                owners.set(track.id, who.peer);
+        for (const participant of this.state.participants.filter(({ isYou }) => !isYou))
+            for (const track of palaver_state_js_1.SOURCES.flatMap((source) => (0, palaver_state_js_1.tracksOf)(participant, source)))
+                owners.set(track.id, participant.peer);
         return this.#meter.read(await Promise.all(this.connections.map((pc) => pc.getStats())), owners);
     }
-    #hold(producers, held) {
+    #setModeratorMute(producers, held) {
         for (const local of this.local.values())
             if (producers.includes(local.producer))
                 local.held = held;
+        this.#localChanged();
+    }
+    #localChanged() {
         this.mutedChanged();
         this.state.changed();
     }
-    #forget(local) {
+    #removeLocal(local) {
         this.local.delete(local.source);
-        this.mutedChanged();
-        this.state.changed();
+        this.#localChanged();
     }
     listen(listeners) {
         for (const [type, listener] of Object.entries(listeners))
-            this.#ears.push(this.client.on(type, listener));
+            this.#cleanups.push(this.client.on(type, listener));
     }
     async produce(local, params) {
         if (this.closed)
@@ -287,15 +289,15 @@ class Call extends palaver_emitter_js_1.Emitter {
         local.producer = (0, palaver_requests_js_1.newId)();
         const { source, kind, muted: paused, producer: id } = local;
         try {
-            const made = await this.client.call("createProducer", { id, kind, source, paused, ...params });
-            local.held = made.paused && !paused;
+            const created = await this.client.call("createProducer", { id, kind, source, paused, ...params });
+            local.held = created.paused && !paused;
             this.state.changed();
         }
         catch (error) {
             if (local.producer === id)
                 local.producer = "";
             if (error instanceof palaver_errors_js_1.RequestRefused)
-                this.#forget(local);
+                this.#removeLocal(local);
             throw error;
         }
     }
@@ -305,22 +307,23 @@ class Call extends palaver_emitter_js_1.Emitter {
             return false;
         local.muted = muted;
         local.track.enabled = !muted;
-        this.mutedChanged();
-        this.state.changed();
+        this.#localChanged();
         if (!local.producer)
             return !muted;
         const { paused } = await this.client.call(muted ? "pauseProducer" : "resumeProducer", { id: local.producer });
         local.held = paused.moderator;
-        this.mutedChanged();
-        this.state.changed();
+        this.#localChanged();
         return !(paused.self || paused.moderator);
     }
     mutedChanged() { }
+    localOf(producer) {
+        return [...this.local.values()].find((local) => local.producer === producer);
+    }
     closedByOther(producer) {
-        const local = [...this.local.values()].find((one) => one.producer === producer);
+        const local = this.localOf(producer);
         if (!local)
             return;
-        this.#forget(local);
+        this.#removeLocal(local);
         this.emit("unpublished", { source: local.source });
     }
     problem(error) {
@@ -331,8 +334,8 @@ class Call extends palaver_emitter_js_1.Emitter {
         if (this.closed)
             return;
         this.closed = true;
-        for (const unlisten of this.#ears)
-            unlisten();
+        for (const cleanup of this.#cleanups)
+            cleanup();
         for (const { producer: id } of this.local.values())
             if (id)
                 this.client.call("closeProducer", { id }).catch(() => { });

@@ -1,12 +1,14 @@
 /** The chat of a room, including messages from before you joined. */
 import { Emitter } from "./palaver-emitter.js";
 import type { Palaver } from "./palaver.js";
+/** Pattern of a URL without trailing punctuation. Splitting a message by this pattern leaves the URLs at the odd indexes. */
+export declare const LINK: RegExp;
 export interface ChatMessage {
     id: string;
     identity: string;
     /** Name of the sender when the message arrived, or the identity of a sender without a name. */
     name: string;
-    /** Text as the sender wrote it. Insert it into a page as text, never as HTML. */
+    /** Unescaped user input, which must be inserted into a page as text, never as HTML. */
     text: string;
     /** Time of the message in milliseconds since the Unix epoch. */
     at: number;
@@ -19,7 +21,7 @@ export declare class Chat extends Emitter<{
     #private;
     /** All messages, the oldest first. Each new message replaces the array. */
     messages: readonly ChatMessage[];
-    /** Create the chat before the client joins, so that it receives earlier messages. */
+    /** The chat must be created before the client joins, because the history arrives with the join. */
     constructor(client: Palaver);
     /** Send a message to everybody, including participants who join later. Rejects if the node refuses the message. */
     say(text: string): Promise<void>;

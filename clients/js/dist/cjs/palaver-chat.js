@@ -1,10 +1,11 @@
 "use strict";
 Object.defineProperty(exports, "__esModule", { value: true });
-exports.Chat = void 0;
+exports.Chat = exports.LINK = void 0;
 const palaver_emitter_js_1 = require("./palaver-emitter.js");
 const palaver_requests_js_1 = require("./palaver-requests.js");
 const TOPIC = "chat";
-const KEPT = 1000;
+const MAX_MESSAGES = 1000;
+exports.LINK = /(https?:\/\/[^\s<>"]*[^\s<>".,;:!?)\]}'])/;
 class Chat extends palaver_emitter_js_1.Emitter {
     messages = [];
     #client;
@@ -27,7 +28,7 @@ class Chat extends palaver_emitter_js_1.Emitter {
         const isYou = from === you?.peer || identity === you?.identity;
         const name = (isYou ? you?.name : peers.get(from)?.name || sender) || identity;
         const message = { id, identity, name, text: typeof data === "string" ? data : JSON.stringify(data), at, isYou };
-        this.messages = [...this.messages, message].slice(-KEPT);
+        this.messages = [...this.messages, message].slice(-MAX_MESSAGES);
         this.emit("message", message);
     }
 }

@@ -4,15 +4,10 @@ exports.Credentials = void 0;
 exports.holderOf = holderOf;
 const palaver_errors_js_1 = require("./palaver-errors.js");
 const palaver_pass_js_1 = require("./palaver-pass.js");
+const palaver_text_js_1 = require("./palaver-text.js");
 function holderOf(token) {
-    try {
-        const payload = token.split(".")[1]?.replace(/-/g, "+").replace(/_/g, "/") ?? "";
-        const { sub, video } = JSON.parse(atob(payload));
-        return JSON.stringify([sub, video?.room]);
-    }
-    catch {
-        return token;
-    }
+    const { sub, video } = (0, palaver_text_js_1.decodeJwtPart)(token.split(".")[1]);
+    return sub ? JSON.stringify([sub, video?.room]) : token;
 }
 class Credentials {
     isUnsent = false;
@@ -21,15 +16,15 @@ class Credentials {
     #passes = new Map();
     #latest = { text: "", at: -Infinity };
     #servers = null;
-    #next = Infinity;
-    begin(token) {
+    #renewAt = Infinity;
+    set(token) {
         this.#supplied = this.#token = token;
     }
     async replace(client, token) {
         if (token === this.#supplied)
             return;
         const previous = this.#token;
-        this.begin(token);
+        this.set(token);
         this.isUnsent = true;
         if (client.state === "joined" && !(await this.renew(client)) && this.#token === token)
             this.#token = previous;
@@ -49,23 +44,23 @@ class Credentials {
         for (const pass of this.#passes.values())
             void pass.then(({ release }) => release());
     }
-    keep(token) {
+    store(token) {
         if (token && typeof this.#token === "string")
             this.#token = token;
     }
-    async aged(client, token) {
+    async handleExpiry(client, token) {
         if (token || typeof this.#token === "string")
-            this.keep(token);
+            this.store(token);
         else
             await this.renew(client);
     }
-    aging(servers, now) {
-        const next = (now + Math.min(...servers.map(endOf))) / 2;
+    needsIceServers(servers, now) {
+        const next = (now + Math.min(...servers.map(expiryOf))) / 2;
         if (servers !== this.#servers)
-            [this.#servers, this.#next] = [servers, next];
-        if (now < this.#next)
+            [this.#servers, this.#renewAt] = [servers, next];
+        if (now < this.#renewAt)
             return false;
-        this.#next = next;
+        this.#renewAt = next;
         return true;
     }
     async renew(client) {
@@ -81,4 +76,4 @@ class Credentials {
     }
 }
 exports.Credentials = Credentials;
-const endOf = ({ username }) => Number(/^\d+(?=:)/.exec(username ?? "")?.[0] ?? Infinity);
+const expiryOf = ({ username }) => Number(/^\d+(?=:)/.exec(username ?? "")?.[0] ?? Infinity);

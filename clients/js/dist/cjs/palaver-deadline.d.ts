@@ -1,8 +1,8 @@
 /** Timeouts that tolerate a suspended page. A hidden tab runs its timers up to a minute late, and a sleeping machine runs none. */
 /**
- * Call `missed` after `ms`, unless the returned function is called before.
+ * Call `onTimeout` after `ms`. Return a function that cancels the timeout.
  *
- * After a suspension the browser runs overdue timers before it delivers messages that have arrived. A late timer therefore proves nothing
- * about the other side, and the timeout starts again, once.
+ * After a suspension the browser runs overdue timers before it delivers the messages that have arrived. A timer that fires late therefore
+ * restarts the timeout, once.
  */
-export declare function deadline(ms: number, missed: () => void): () => void;
+export declare function deadline(ms: number, onTimeout: () => void): () => void;

@@ -2,13 +2,13 @@
 Object.defineProperty(exports, "__esModule", { value: true });
 exports.deadline = deadline;
 const LATE_MS = 2000;
-function deadline(ms, missed) {
+function deadline(ms, onTimeout) {
     const due = Date.now() + ms;
     let timer = setTimeout(() => {
         if (Date.now() - due > LATE_MS)
-            timer = setTimeout(missed, ms);
+            timer = setTimeout(onTimeout, ms);
         else
-            missed();
+            onTimeout();
     }, ms);
     return () => clearTimeout(timer);
 }

@@ -6,7 +6,7 @@ export type DeviceKind = Device | "speaker";
 /** A microphone, camera or speaker that the user can choose. */
 export interface DeviceOption {
     id: string;
-    /** Name of the device from the browser, or from `nameOf` until the user has allowed access to a device. */
+    /** Display name. Browsers hide the names until the user allows access to a device; `Devices.nameOf` supplies a placeholder. */
     label: string;
     isChosen: boolean;
 }
@@ -16,11 +16,11 @@ interface DeviceEvents {
     change: object;
     /** The list of devices or the choice has changed. */
     options: DeviceOptions;
-    /** The user has chosen another device. If the old one is in use, its track must be replaced. */
+    /** The user has chosen another microphone or camera. The listener must replace the open track of that source. */
     chosen: {
         source: Device;
     };
-    /** The devices in `missing` could not be opened. `error` is the error of the first. */
+    /** `getUserMedia` has failed for the devices in `missing`. `error` is the browser's error for the first of those devices. */
     problem: {
         error: any;
         missing: Device[];
@@ -30,13 +30,14 @@ interface DeviceEvents {
         source: Device;
     };
 }
+/** Manager of the local microphone, camera and speaker. Opens and closes tracks, and remembers the user's choice of devices. */
 export declare class Devices extends Emitter<DeviceEvents> {
     #private;
     tracks: Partial<Record<Device, MediaStreamTrack>>;
     /** Device ids that the user has chosen, stored in the browser. */
     chosen: Partial<Record<DeviceKind, string>>;
     options: DeviceOptions;
-    /** Devices that should be open. A device that is closed while the browser still opens it is stopped as soon as its track arrives. */
+    /** Devices that are switched on, whether or not their tracks are open yet. A track that arrives for any other device is stopped. */
     wanted: Set<"camera" | "microphone">;
     /** Return the label for the nth device of a kind while the browser hides the real name. */
     nameOf: (kind: DeviceKind, n: number) => string;
@@ -44,9 +45,11 @@ export declare class Devices extends Emitter<DeviceEvents> {
     watch(): () => void;
     /** Update `options` and return them. Browsers reveal the names of devices after the user has allowed access to one. */
     list(): Promise<DeviceOptions>;
-    /** Choose a device and store the choice in the browser. An open device emits `chosen`, so that its track is replaced. */
+    /** Choose a device and store the choice in the browser. Emit `chosen` for a microphone or camera; a speaker is applied at once. */
     choose(kind: DeviceKind, id: string): void;
-    /** Open devices with one permission prompt, or one by one if that fails. Never rejects: failures are emitted as `problem`. */
+    /**
+     * Open devices with one `getUserMedia` request, or separately if that request fails. Never rejects: failures are emitted as `problem`.
+     */
     open(sources: Device[]): Promise<void>;
     /** Stop the tracks of devices, which also turns off the light of a camera. */
     close(sources?: readonly Device[]): void;

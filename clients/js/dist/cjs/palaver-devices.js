@@ -5,28 +5,28 @@ exports.mediaDevices = mediaDevices;
 const palaver_emitter_js_1 = require("./palaver-emitter.js");
 const palaver_errors_js_1 = require("./palaver-errors.js");
 const palaver_layers_js_1 = require("./palaver-layers.js");
-const palaver_memory_js_1 = require("./palaver-memory.js");
 const palaver_speaker_js_1 = require("./palaver-speaker.js");
+const palaver_storage_js_1 = require("./palaver-storage.js");
 exports.DEVICES = ["microphone", "camera"];
 const KINDS = { microphone: "audioinput", camera: "videoinput", speaker: "audiooutput" };
-const MEMORY = "palaver.devices";
+const STORAGE_KEY = "palaver.devices";
 class Devices extends palaver_emitter_js_1.Emitter {
     tracks = {};
-    chosen = recallChoices();
+    chosen = loadChoices();
     options = { microphone: [], camera: [], speaker: [] };
     wanted = new Set(exports.DEVICES);
     nameOf = (kind, n) => `${kind} ${n}`;
-    #last = Promise.resolve();
+    #queue = Promise.resolve();
     #list = () => void this.list();
     watch() {
         if (this.chosen.speaker)
             (0, palaver_speaker_js_1.chooseSpeaker)(this.chosen.speaker);
         globalThis.navigator?.mediaDevices?.addEventListener?.("devicechange", this.#list);
-        const unlisten = this.on("change", this.#list);
+        const unsubscribe = this.on("change", this.#list);
         this.#list();
         return () => {
             navigator.mediaDevices?.removeEventListener?.("devicechange", this.#list);
-            unlisten();
+            unsubscribe();
         };
     }
     async list() {
@@ -43,7 +43,7 @@ class Devices extends palaver_emitter_js_1.Emitter {
     }
     choose(kind, id) {
         this.chosen[kind] = id;
-        (0, palaver_memory_js_1.keep)(MEMORY, JSON.stringify(this.chosen));
+        (0, palaver_storage_js_1.store)(STORAGE_KEY, JSON.stringify(this.chosen));
         if (kind === "speaker")
             (0, palaver_speaker_js_1.chooseSpeaker)(id);
         else
@@ -53,7 +53,7 @@ class Devices extends palaver_emitter_js_1.Emitter {
     open(sources) {
         for (const source of sources)
             this.wanted.add(source);
-        return (this.#last = this.#last.then(() => this.#open(sources.filter((source) => !this.tracks[source]))));
+        return (this.#queue = this.#queue.then(() => this.#open(sources.filter((source) => !this.tracks[source]))));
     }
     close(sources = exports.DEVICES) {
         for (const source of sources) {
@@ -66,10 +66,10 @@ class Devices extends palaver_emitter_js_1.Emitter {
     async #open(sources) {
         if (sources.length === 0)
             return;
-        const ask = (wanted) => this.#ask(wanted).then(() => [], (error) => wanted.map((source) => ({ source, error })));
-        let failures = await ask(sources);
+        const tryOpen = (wanted) => this.#getUserMedia(wanted).then(() => [], (error) => wanted.map((source) => ({ source, error })));
+        let failures = await tryOpen(sources);
         if (failures.length > 1)
-            failures = [...(await ask(["microphone"])), ...(await ask(["camera"]))];
+            failures = [...(await tryOpen(["microphone"])), ...(await tryOpen(["camera"]))];
         const missing = failures.map(({ source }) => source);
         for (const source of missing)
             this.wanted.delete(source);
@@ -77,26 +77,26 @@ class Devices extends palaver_emitter_js_1.Emitter {
         if (failures[0])
             this.emit("problem", { error: failures[0].error, missing });
     }
-    async #ask(sources) {
-        const ask = (ids) => {
+    async #getUserMedia(sources) {
+        const request = (ids) => {
             const exact = (source) => ids[source] && { deviceId: { exact: ids[source] } };
             return mediaDevices().getUserMedia({
                 audio: sources.includes("microphone") && { ...exact("microphone") },
-                video: sources.includes("camera") && { ...exact("camera"), ...palaver_layers_js_1.SMALL },
+                video: sources.includes("camera") && { ...exact("camera"), ...palaver_layers_js_1.CAMERA_CONSTRAINTS },
             });
         };
-        const stream = await ask(this.chosen).catch((error) => error.name === "OverconstrainedError" ? ask({}) : Promise.reject(error));
-        stream.getVideoTracks().forEach(palaver_layers_js_1.mayGrow);
+        const stream = await request(this.chosen).catch((error) => error.name === "OverconstrainedError" ? request({}) : Promise.reject(error));
+        stream.getVideoTracks().forEach(palaver_layers_js_1.allowUpgrade);
         for (const track of stream.getTracks()) {
             const source = track.kind === "audio" ? "microphone" : "camera";
             if (!this.wanted.has(source))
                 track.stop();
             else
                 this.tracks[source] = track;
-            track.onended = () => this.#lost(source, track);
+            track.onended = () => this.#onUnplugged(source, track);
         }
     }
-    #lost(source, track) {
+    #onUnplugged(source, track) {
         if (this.tracks[source] !== track)
             return;
         delete this.tracks[source];
@@ -105,9 +105,9 @@ class Devices extends palaver_emitter_js_1.Emitter {
     }
 }
 exports.Devices = Devices;
-function recallChoices() {
+function loadChoices() {
     try {
-        return { ...JSON.parse((0, palaver_memory_js_1.recall)(MEMORY)) };
+        return { ...JSON.parse((0, palaver_storage_js_1.load)(STORAGE_KEY)) };
     }
     catch {
         return {};

@@ -6,33 +6,35 @@
  *
  * docs/browser-client.md describes its attributes, events, parts and words.
  */
-import { Devices } from "./palaver-devices.js";
 import type { Token } from "./palaver-credentials.js";
+import { Devices } from "./palaver-devices.js";
 import { PalaverPreview } from "./palaver-preview.js";
-import { Base, PalaverTile } from "./palaver-tile.js";
-import { Visit } from "./palaver-visit.js";
-import type { View } from "./palaver-visit.js";
+import { ElementBase, PalaverTile } from "./palaver-tile.js";
+import { Visit, type View } from "./palaver-visit.js";
 export { PalaverPreview, PalaverTile };
 declare const SOURCES: readonly ["microphone", "camera", "screen"];
 type Source = (typeof SOURCES)[number];
-export declare class PalaverCall extends Base {
+export declare class PalaverCall extends ElementBase {
     #private;
     static readonly words: Record<string, string>;
     static readonly observedAttributes: string[];
+    /** Current state of the call: connection, participants, chat messages and waiting guests. Replaced after each change. */
     view: View;
     /** Devices of this element, before and during a call. */
     readonly devices: Devices;
     constructor();
-    /** Token, or a function that returns one. Replaces the attributes. A function is called again before the token expires. */
+    /**
+     * Token, invitation code, or function that returns either. Overrides the attributes `token` and `token-url`, and may change in a call.
+     */
     get token(): Token | null;
     set token(token: Token | null);
-    /** Client of the current call, for everything that this element does not offer. */
+    /** Underlying `Palaver` client, for requests and events that the element does not expose. Null outside of a call. */
     get client(): Visit["client"] | null;
     get call(): Visit["call"] | null;
     connectedCallback(): void;
     /** Leave the call, unless the element was only moved within its page. */
     disconnectedCallback(): void;
-    /** Apply a changed attribute. The attributes of devices only set how a call begins. */
+    /** Apply a changed attribute. `microphone` and `camera` only set the initial state, and are ignored during a call. */
     attributeChangedCallback(name: string, _before: string | null, value: string | null): void;
     join(): Promise<void>;
     leave(): Promise<void>;
@@ -53,8 +55,8 @@ export interface CallAttributes {
     auto?: "" | undefined;
 }
 /** @ts-ignore: projects without React lack these types, and do not need them */
-type InReact<Shown> = import("react").DetailedHTMLProps<import("react").HTMLAttributes<Shown>, Shown>;
-/** @ts-ignore: as above */
+type InReact<Child> = import("react").DetailedHTMLProps<import("react").HTMLAttributes<Child>, Child>;
+/** @ts-ignore: projects without React lack this module */
 declare module "react" {
     namespace JSX {
         interface IntrinsicElements {

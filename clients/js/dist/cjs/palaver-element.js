@@ -1,18 +1,19 @@
 "use strict";
 Object.defineProperty(exports, "__esModule", { value: true });
 exports.PalaverCall = exports.PalaverTile = exports.PalaverPreview = void 0;
+const palaver_chat_js_1 = require("./palaver-chat.js");
 const palaver_devices_js_1 = require("./palaver-devices.js");
 const palaver_errors_js_1 = require("./palaver-errors.js");
 const palaver_look_js_1 = require("./palaver-look.js");
-const palaver_memory_js_1 = require("./palaver-memory.js");
 const palaver_pass_js_1 = require("./palaver-pass.js");
 const palaver_preview_js_1 = require("./palaver-preview.js");
 Object.defineProperty(exports, "PalaverPreview", { enumerable: true, get: function () { return palaver_preview_js_1.PalaverPreview; } });
 const palaver_sending_js_1 = require("./palaver-sending.js");
+const palaver_storage_js_1 = require("./palaver-storage.js");
 const palaver_tile_js_1 = require("./palaver-tile.js");
 Object.defineProperty(exports, "PalaverTile", { enumerable: true, get: function () { return palaver_tile_js_1.PalaverTile; } });
 const palaver_visit_js_1 = require("./palaver-visit.js");
-const LOOK = (0, palaver_look_js_1.sheet)(`
+const STYLES = (0, palaver_look_js_1.sheet)(`
 :host { display: flex; flex-direction: column; justify-content: safe center; gap: 0.75rem; box-sizing: border-box; padding: 0.75rem;
   min-height: 12rem; max-height: 100vh; max-height: 100dvh; overflow: auto; overflow-wrap: anywhere; font: 1rem/1.4 system-ui, sans-serif;
   border-radius: var(--palaver-radius, 0.5rem); background: var(--palaver-background, #12181f); color: var(--palaver-text, #fff) }
@@ -68,7 +69,7 @@ palaver-tile[part~=screen] { width: 100%; order: -1; max-height: 62vh }
 .narrow .beside palaver-tile { width: auto; height: 7rem }
 .narrow [part=panel] { flex: 1 1 16rem; min-height: 11rem }
 [part=chat-panel] { display: flex; flex-direction: column; gap: 0.6rem }
-[part=messages] { flex: 1; display: flex; flex-direction: column-reverse; min-height: 0; overflow: auto } /* which stays at its end */
+[part=messages] { flex: 1; display: flex; flex-direction: column-reverse; min-height: 0; overflow: auto } /* stays scrolled down */
 [part=messages] > ol { flex: 1 0 auto; display: flex; flex-direction: column; justify-content: end; gap: 0.6rem }
 [part~=message] { max-width: 88%; align-self: start; white-space: pre-wrap }
 [part~=own] { align-self: end }
@@ -90,8 +91,8 @@ palaver-tile[part~=screen] { width: 100%; order: -1; max-height: 62vh }
   border-radius: 1rem; background: #b8392f; color: #fff; font-weight: 600 }
 `);
 const NARROW_PX = 640;
-const MANY = 4;
-const NAME = "palaver.name";
+const TWO_COLUMNS_FROM = 4;
+const NAME_KEY = "palaver.name";
 const WORDS = {
     ...palaver_preview_js_1.PalaverPreview.words,
     ready: "Ready to join?",
@@ -130,16 +131,16 @@ const WORDS = {
 };
 const SOURCES = [...palaver_devices_js_1.DEVICES, "screen"];
 const PANELS = ["chat", "devices"];
-class PalaverCall extends palaver_tile_js_1.Base {
+class PalaverCall extends palaver_tile_js_1.ElementBase {
     static words = WORDS;
     static observedAttributes = [...palaver_devices_js_1.DEVICES, "token"];
-    view = palaver_visit_js_1.NOBODY;
+    view = palaver_visit_js_1.INITIAL_VIEW;
     devices = new palaver_devices_js_1.Devices();
     #token = null;
     #visit = null;
     #hasJoined = false;
     #panel = null;
-    #fault = "";
+    #deviceError = "";
     #frame;
     #guests;
     #chat;
@@ -150,14 +151,14 @@ class PalaverCall extends palaver_tile_js_1.Base {
     #controls;
     constructor() {
         super();
-        this.devices.on("problem", ({ error, missing }) => (this.#fault = (0, palaver_preview_js_1.explainDevices)(this.#words, error, missing)));
+        this.devices.on("problem", ({ error, missing }) => (this.#deviceError = (0, palaver_preview_js_1.explainDevices)(this.#words, error, missing)));
     }
     get token() {
         return this.#token;
     }
     set token(token) {
         this.#token = token;
-        this.#renew(token);
+        this.#applyToken(token);
     }
     get client() {
         return this.#visit?.client ?? null;
@@ -169,7 +170,7 @@ class PalaverCall extends palaver_tile_js_1.Base {
         return this.constructor.words;
     }
     connectedCallback() {
-        (0, palaver_tile_js_1.takeGiven)(this, "token");
+        (0, palaver_tile_js_1.upgradeProperty)(this, "token");
         if (!this.#frame) {
             this.#build();
             if (this.hasAttribute("auto"))
@@ -187,7 +188,7 @@ class PalaverCall extends palaver_tile_js_1.Base {
     }
     attributeChangedCallback(name, _before, value) {
         if (name === "token")
-            return this.#renew(value);
+            return this.#applyToken(value);
         if (this.call)
             return;
         if (value === "off")
@@ -199,12 +200,12 @@ class PalaverCall extends palaver_tile_js_1.Base {
         if (this.#visit)
             return;
         const [url, room, name] = ["url", "room", "name"].map((attribute) => this.getAttribute(attribute) || undefined);
-        const shown = name ?? this.#name.value.trim();
-        const token = this.#token ?? this.getAttribute("token") ?? (() => this.#ask(shown));
+        const displayName = name ?? this.#name.value.trim();
+        const token = this.#token ?? this.getAttribute("token") ?? (() => this.#requestToken(displayName));
         if (!url)
-            return this.#changed({ ...palaver_visit_js_1.NOBODY, state: "closed", error: new Error("<palaver-call> needs a url") });
+            return this.#changed({ ...palaver_visit_js_1.INITIAL_VIEW, state: "closed", error: new Error("<palaver-call> needs a url") });
         this.#hasJoined = false;
-        const visit = (this.#visit = new palaver_visit_js_1.Visit({ url, room, token, name: shown }, this.devices));
+        const visit = (this.#visit = new palaver_visit_js_1.Visit({ url, room, token, name: displayName }, this.devices));
         visit.on("view", (view) => this.#changed(view));
         await visit.join();
     }
@@ -214,12 +215,12 @@ class PalaverCall extends palaver_tile_js_1.Base {
     async toggle(source) {
         await this.#visit?.toggle(source);
     }
-    #renew(token) {
+    #applyToken(token) {
         if (token)
             this.#visit?.setToken(token);
         this.#draw();
     }
-    async #ask(name) {
+    async #requestToken(name) {
         const from = this.getAttribute("token-url");
         if (from === null)
             throw new Error("<palaver-call> has neither a token nor a token-url");
@@ -235,14 +236,14 @@ class PalaverCall extends palaver_tile_js_1.Base {
         if (state === "closed")
             [this.#visit, this.#panel] = [null, null];
         this.#draw();
-        const tell = (type, detail) => this.dispatchEvent(new CustomEvent(type, { detail }));
+        const dispatch = (type, detail) => this.dispatchEvent(new CustomEvent(type, { detail }));
         if (state === "joined" && !["joined", "reconnecting"].includes(before.state))
-            tell("joined", { client, call });
+            dispatch("joined", { client, call });
         if (problem && problem !== before.problem)
-            tell("problem", { error: problem });
+            dispatch("problem", { error: problem });
         if (state === "closed" && before.state !== "closed")
-            tell("left", { error });
-        tell("view", this.view);
+            dispatch("left", { error });
+        dispatch("view", this.view);
     }
     #explainExpired({ message }) {
         const url = this.#token === null && !this.hasAttribute("token") && this.getAttribute("token-url");
@@ -256,12 +257,12 @@ class PalaverCall extends palaver_tile_js_1.Base {
         this.#preview.setAttribute("part", "preview");
         this.#preview.toggleAttribute("auto", this.hasAttribute("preview"));
         this.#name = (0, palaver_look_js_1.make)("input", "input");
-        Object.assign(this.#name, { required: true, autocomplete: "name", value: (0, palaver_memory_js_1.recall)(NAME) });
-        const door = (0, palaver_look_js_1.make)("form", "door", "", (0, palaver_look_js_1.make)("p", "title", words["ready"]), (0, palaver_look_js_1.make)("label", "label", words["name"], this.#name), plain("join strong", words["join"]));
-        door.onsubmit = (event) => {
+        Object.assign(this.#name, { required: true, autocomplete: "name", value: (0, palaver_storage_js_1.load)(NAME_KEY) });
+        const form = (0, palaver_look_js_1.make)("form", "door", "", (0, palaver_look_js_1.make)("p", "title", words["ready"]), (0, palaver_look_js_1.make)("label", "label", words["name"], this.#name), textButton("join", words["join"], true));
+        form.onsubmit = (event) => {
             event.preventDefault();
             if (!this.#name.disabled)
-                (0, palaver_memory_js_1.keep)(NAME, this.#name.value.trim());
+                (0, palaver_storage_js_1.store)(NAME_KEY, this.#name.value.trim());
             void this.join();
         };
         this.#guests = new GuestList(words, {
@@ -281,28 +282,28 @@ class PalaverCall extends palaver_tile_js_1.Base {
         const panel = (0, palaver_look_js_1.make)("section", "panel", "", this.#chat.element, (0, palaver_look_js_1.make)("div", "devices-panel", "", this.#choice.element));
         panel.onkeydown = ({ key }) => {
             if (key === "Escape" && this.#panel)
-                this.#show(this.#panel);
+                this.#togglePanel(this.#panel);
         };
         const controls = [...SOURCES, ...PANELS].map((name) => [name, (0, palaver_look_js_1.control)(name, words[name] ?? "")]);
         this.#controls = Object.fromEntries(controls);
         for (const source of SOURCES)
             this.#controls[source].onclick = () => void this.toggle(source);
         for (const name of PANELS)
-            this.#controls[name].onclick = () => this.#show(name);
+            this.#controls[name].onclick = () => this.#togglePanel(name);
         const leave = (0, palaver_look_js_1.control)("leave", words["leave"] ?? "");
         leave.onclick = () => void this.leave();
         const bar = (0, palaver_look_js_1.make)("div", "controls", "", ...controls.map(([, button]) => button), leave);
         Object.assign(bar, { role: "group", ariaLabel: words["controls"], tabIndex: -1 });
         const status = (0, palaver_look_js_1.make)("p", "status");
         status.setAttribute("role", "status");
-        this.#frame = (0, palaver_look_js_1.make)("div", "frame", "", this.#guests.element, (0, palaver_look_js_1.make)("p", "recorded", words["recorded"]), (0, palaver_look_js_1.make)("div", "stage", "", this.#tiles, panel), (0, palaver_look_js_1.make)("div", "lobby", "", door), status, bar);
+        this.#frame = (0, palaver_look_js_1.make)("div", "frame", "", this.#guests.element, (0, palaver_look_js_1.make)("p", "recorded", words["recorded"]), (0, palaver_look_js_1.make)("div", "stage", "", this.#tiles, panel), (0, palaver_look_js_1.make)("div", "lobby", "", form), status, bar);
         this.#frame.className = "frame";
         this.attachShadow({ mode: "open" }).append(this.#frame);
-        for (const look of [palaver_look_js_1.CONTROLS, palaver_preview_js_1.LOOK, LOOK])
-            (0, palaver_look_js_1.adopt)(this.#frame, look);
+        for (const styles of [palaver_look_js_1.CONTROL_STYLES, palaver_preview_js_1.PREVIEW_STYLES, STYLES])
+            (0, palaver_look_js_1.adopt)(this.#frame, styles);
         new ResizeObserver(([entry]) => this.#frame?.classList.toggle("narrow", (entry?.contentRect.width ?? 0) < NARROW_PX)).observe(this);
     }
-    #show(panel) {
+    #togglePanel(panel) {
         this.#panel = panel === this.#panel ? null : panel;
         this.#draw();
         if (this.#panel === "chat")
@@ -317,18 +318,18 @@ class PalaverCall extends palaver_tile_js_1.Base {
         if (!this.#frame)
             return;
         const { state, recorded, guests, messages, options } = this.view;
-        const [isOut, isIn] = [["idle", "closed"].includes(state), ["joined", "reconnecting"].includes(state)];
+        const [isIdle, isJoined] = [["idle", "closed"].includes(state), ["joined", "reconnecting"].includes(state)];
         const token = this.#token ?? this.getAttribute("token") ?? "";
         const asksName = !this.hasAttribute("name") && (!token || (typeof token === "string" && (0, palaver_pass_js_1.isInvitation)(token)));
         this.#name.parentElement.hidden = this.#name.disabled = !asksName;
-        const isPreviewed = !isIn && this.getAttribute("preview") !== "off" && !(this.hasAttribute("auto") && state === "connecting");
+        const isPreviewed = !isJoined && this.getAttribute("preview") !== "off" && !(this.hasAttribute("auto") && state === "connecting");
         if (!isPreviewed)
             this.#preview.remove();
         else if (!this.#preview.isConnected)
             this.#part("lobby").prepend(this.#preview);
         this.#part("recorded").hidden = !recorded;
         this.#guests.draw(guests);
-        this.#guests.element.hidden ||= !isIn;
+        this.#guests.element.hidden ||= !isJoined;
         this.#drawTiles();
         this.#chat.draw(messages, this.#panel === "chat");
         this.#choice.draw(options);
@@ -336,12 +337,12 @@ class PalaverCall extends palaver_tile_js_1.Base {
         if (this.#part("status").textContent !== text)
             this.#part("status").textContent = text;
         this.#drawControls();
-        this.#part("stage").hidden = !isIn;
-        this.#swap(this.#part("door"), !isOut);
-        this.#part("lobby").hidden = !isPreviewed && !isOut;
-        this.#swap(this.#part("controls"), isOut);
+        this.#part("stage").hidden = !isJoined;
+        this.#setHidden(this.#part("door"), !isIdle);
+        this.#part("lobby").hidden = !isPreviewed && !isIdle;
+        this.#setHidden(this.#part("controls"), isIdle);
     }
-    #swap(element, isHidden) {
+    #setHidden(element, isHidden) {
         const hadFocus = isHidden && !element.hidden && element.contains(this.shadowRoot?.activeElement ?? null);
         element.hidden = isHidden;
         if (!hadFocus)
@@ -351,18 +352,18 @@ class PalaverCall extends palaver_tile_js_1.Base {
     }
     #status() {
         const { state, error, problem, participants, you } = this.view;
-        const isShown = problem?.reason === "no_device" && !you;
-        const [words, wrong] = [this.#words, error ?? (isShown ? null : problem)];
-        if (!wrong)
+        const isInPreview = problem?.reason === "no_device" && !you;
+        const [words, failure] = [this.#words, error ?? (isInPreview ? null : problem)];
+        if (!failure)
             return (0, palaver_preview_js_1.fill)(words[state] ?? (participants.length === 1 ? words["alone"] : ""), {});
-        if (wrong.reason === "no_device" && this.#fault)
-            return this.#fault;
-        if (wrong.reason === "token_expired" && !this.#hasJoined)
-            return wrong.message;
+        if (failure.reason === "no_device" && this.#deviceError)
+            return this.#deviceError;
+        if (failure.reason === "token_expired" && !this.#hasJoined)
+            return failure.message;
         if (state !== "waiting")
-            return words[wrong.reason ?? ""] ?? wrong.message;
-        const word = words[wrong.reason === "room_not_open" ? "room_not_open" : "waiting"];
-        return (0, palaver_preview_js_1.fill)(word, { reason: wrong.message, time: timeOf(Number(wrong.data?.opensAt) * 1000) });
+            return words[failure.reason ?? ""] ?? failure.message;
+        const word = words[failure.reason === "room_not_open" ? "room_not_open" : "waiting"];
+        return (0, palaver_preview_js_1.fill)(word, { reason: failure.message, time: formatTime(Number(failure.data?.opensAt) * 1000) });
     }
     #drawControls() {
         const { you } = this.view;
@@ -395,15 +396,16 @@ class PalaverCall extends palaver_tile_js_1.Base {
     }
     #drawTiles() {
         const { participants, screens } = this.view;
-        const shown = (people, isScreen) => people.map((who) => ({ who, isScreen, id: `${isScreen ? "screen" : "camera"} ${who.peer}` }));
-        put(this.#tiles, [...shown(screens, true), ...shown(participants, false)], () => new palaver_tile_js_1.PalaverTile(), (tile, { who, isScreen }) => {
+        const tilesOf = (people, isScreen) => people.map((who) => ({ who, isScreen, id: `${isScreen ? "screen" : "camera"} ${who.peer}` }));
+        const tiles = [...tilesOf(screens, true), ...tilesOf(participants, false)];
+        reconcile(this.#tiles, tiles, () => new palaver_tile_js_1.PalaverTile(), (tile, { who, isScreen }) => {
             tile.toggleAttribute("screen", isScreen);
             tile.who = who;
         });
         const columns = Math.ceil(Math.sqrt(participants.length)) || 1;
         this.#tiles.style.setProperty("--columns", String(columns));
         this.#tiles.style.setProperty("--rows", String(Math.ceil(participants.length / columns)));
-        this.#tiles.classList.toggle("many", participants.length >= MANY);
+        this.#tiles.classList.toggle("many", participants.length >= TWO_COLUMNS_FROM);
         this.#tiles.classList.toggle("presenting", screens.length > 0);
     }
 }
@@ -417,7 +419,7 @@ class GuestList {
     constructor(words, actions) {
         this.words = words;
         this.actions = actions;
-        this.#recall = plain("recall", words["recall"]);
+        this.#recall = textButton("recall", words["recall"]);
         this.#recall.hidden = true;
         this.#recall.onclick = () => {
             this.#recall.hidden = true;
@@ -428,8 +430,8 @@ class GuestList {
     }
     draw(guests) {
         const { words, actions } = this;
-        const button = (name, look, { identity }) => {
-            const button = plain(look, words[name]);
+        const button = (name, { identity }) => {
+            const button = textButton(name, words[name], name === "admit");
             button.onclick = () => {
                 if (name === "dismiss")
                     this.#recall.hidden = false;
@@ -437,7 +439,7 @@ class GuestList {
             };
             return button;
         };
-        put(this.#list, guests.map((guest) => ({ ...guest, id: guest.identity })), (guest) => (0, palaver_look_js_1.make)("li", "guest", "", (0, palaver_look_js_1.make)("span", "who", (0, palaver_preview_js_1.fill)(words["guest"], { name: guest.name })), button("admit", "admit strong", guest), button("dismiss", "dismiss", guest)));
+        reconcile(this.#list, guests.map((guest) => ({ ...guest, id: guest.identity })), (guest) => (0, palaver_look_js_1.make)("li", "guest", "", (0, palaver_look_js_1.make)("span", "who", (0, palaver_preview_js_1.fill)(words["guest"], { name: guest.name })), button("admit", guest), button("dismiss", guest)));
         this.element.hidden = guests.length === 0 && this.#recall.hidden;
     }
 }
@@ -446,25 +448,25 @@ class ChatPanel {
     unread = 0;
     #list = (0, palaver_look_js_1.make)("ol", "list");
     #log = (0, palaver_look_js_1.make)("div", "messages", "", this.#list);
-    #line = (0, palaver_look_js_1.make)("input", "input");
+    #input = (0, palaver_look_js_1.make)("input", "input");
     #drawn = [];
     #lastRead = "";
     constructor(words, say) {
-        Object.assign(this.#line, { required: true, autocomplete: "off", ariaLabel: words["message"], placeholder: words["message"] });
-        const form = (0, palaver_look_js_1.make)("form", "say", "", this.#line, plain("send strong", words["send"]));
+        Object.assign(this.#input, { required: true, autocomplete: "off", ariaLabel: words["message"], placeholder: words["message"] });
+        const form = (0, palaver_look_js_1.make)("form", "say", "", this.#input, textButton("send", words["send"], true));
         form.onsubmit = async (event) => {
             event.preventDefault();
-            const text = this.#line.value.trim();
+            const text = this.#input.value.trim();
             if (!text)
                 return;
-            this.#line.value = "";
-            await say(text).catch(() => (this.#line.value ||= text));
+            this.#input.value = "";
+            await say(text).catch(() => (this.#input.value ||= text));
         };
         this.element = (0, palaver_look_js_1.make)("div", "chat-panel", "", this.#log, form);
         Object.assign(this.#log, { role: "log", ariaLabel: words["chat"], tabIndex: 0 });
     }
     focus() {
-        this.#line.focus();
+        this.#input.focus();
     }
     draw(messages, isOpen) {
         if (isOpen)
@@ -473,35 +475,31 @@ class ChatPanel {
         this.unread = messages.slice(lastRead + 1).filter(({ isYou }) => !isYou).length;
         if (messages === this.#drawn)
             return;
-        const fresh = messages.slice(messages.indexOf(this.#drawn.at(-1)) + 1);
-        let before = messages[messages.length - fresh.length - 1];
-        for (const message of fresh) {
-            this.#list.append(lineOf(message, message.identity === before?.identity));
-            before = message;
+        const added = messages.slice(messages.indexOf(this.#drawn.at(-1)) + 1);
+        let previous = messages[messages.length - added.length - 1];
+        for (const message of added) {
+            this.#list.append(messageElement(message, message.identity === previous?.identity));
+            previous = message;
         }
         while (this.#list.children.length > messages.length)
             this.#list.firstChild?.remove();
         this.#drawn = messages;
-        if (fresh.at(-1)?.isYou)
+        if (added.at(-1)?.isYou)
             this.#log.scrollTop = 0;
     }
 }
-const LINK = /(https?:\/\/[^\s<>"]*[^\s<>".,;:!?)\]}'])/;
-function lineOf({ name, text, at, isYou }, isSameAuthor) {
-    const content = text.split(LINK).map((piece, n) => {
+function messageElement({ name, text, at, isYou }, isSameAuthor) {
+    const content = text.split(palaver_chat_js_1.LINK).map((piece, n) => {
         if (n % 2 === 0)
             return new Text(piece);
         return Object.assign((0, palaver_look_js_1.make)("a", "link", piece), { href: piece, target: "_blank", rel: "noopener noreferrer" });
     });
-    const author = (0, palaver_look_js_1.make)("span", "author", `${isYou ? "" : `${name} · `}${timeOf(at)}`);
+    const author = (0, palaver_look_js_1.make)("span", "author", `${isYou ? "" : `${name} · `}${formatTime(at)}`);
     author.hidden = isSameAuthor;
     return (0, palaver_look_js_1.make)("li", isYou ? "message own" : "message", "", author, (0, palaver_look_js_1.make)("p", "text", "", ...content));
 }
-function plain(name, text = "") {
-    const [part = "", look = ""] = name.split(" ");
-    return Object.assign((0, palaver_look_js_1.make)("button", `button ${part}`, text), { className: `plain ${look}` });
-}
-function put(list, items, make, update) {
+const textButton = (part, text = "", isPrimary = false) => Object.assign((0, palaver_look_js_1.make)("button", `button ${part}`, text), { className: isPrimary ? "plain strong" : "plain" });
+function reconcile(list, items, make, update) {
     const old = new Map([...list.children].map((element) => [element.id, element]));
     for (const item of items) {
         const element = old.get(item.id) ?? Object.assign(make(item), { id: item.id });
@@ -513,7 +511,7 @@ function put(list, items, make, update) {
     for (const element of old.values())
         element.remove();
 }
-function timeOf(at) {
+function formatTime(at) {
     const time = new Date(at);
     if (Number.isNaN(time.valueOf()))
         return "";
@@ -523,15 +521,15 @@ function timeOf(at) {
 const addressOf = ({ origin, pathname }) => origin + pathname;
 async function fetchToken(url) {
     const address = addressOf(url);
-    const answer = await fetch(url).catch(async () => {
-        const isThere = await fetch(url, { mode: "no-cors", method: "HEAD" }).then(() => true, () => false);
-        throw new Error(isThere
+    const response = await fetch(url).catch(async () => {
+        const isReachable = await fetch(url, { mode: "no-cors", method: "HEAD" }).then(() => true, () => false);
+        throw new Error(isReachable
             ? `${address} answers, but not to pages from ${location.origin}: it has to send the header Access-Control-Allow-Origin`
             : `nobody answers at ${address}, which should give a token`);
     });
-    if (!answer.ok)
-        throw new Error(`${address} gave no token, but HTTP ${answer.status}`);
-    const text = (await answer.text()).trim();
+    if (!response.ok)
+        throw new Error(`${address} gave no token, but HTTP ${response.status}`);
+    const text = (await response.text()).trim();
     if (/^[\w.~-]+$/.test(text))
         return text;
     throw new Error(`${address} has to answer with a token as plain text, and nothing else; it sent ${JSON.stringify(text.slice(0, 40))}`);

@@ -1,11 +1,11 @@
 /** Typed event listeners. An error in one listener is logged, and the other listeners still run. */
-/** Type of an event in a table of events, or `any` for a name that the table lacks. */
-export type Of<Table, Name> = Name extends keyof Table ? Table[Name] : any;
-/** Event names of a table, which editors suggest, and any other text. */
-export type Known<Table> = (keyof Table & string) | (string & {});
-export declare class Emitter<Told = Record<string, any>> {
+/** Payload type of the event `Name` in the event map `Table`, or `any` for an unknown name. */
+export type Payload<Table, Name> = Name extends keyof Table ? Table[Name] : any;
+/** Keys of `Table`, for completion in editors, or any other string. */
+export type KeyOrString<Table> = (keyof Table & string) | (string & {});
+export declare class Emitter<EventMap = Record<string, any>> {
     #private;
-    /** Add a listener. Return a function that removes it. */
-    on<Name extends Known<Told>>(type: Name, listener: (detail: Of<Told, Name>) => void): () => void;
-    emit<Name extends Known<Told>>(type: Name, detail: Of<Told, Name>): void;
+    /** Add a listener for an event. Return a function that removes the listener. */
+    on<Name extends KeyOrString<EventMap>>(type: Name, listener: (detail: Payload<EventMap, Name>) => void): () => void;
+    emit<Name extends KeyOrString<EventMap>>(type: Name, detail: Payload<EventMap, Name>): void;
 }

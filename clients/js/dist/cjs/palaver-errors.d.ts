@@ -5,7 +5,7 @@ export interface WireError {
     message: string;
     data?: ErrorData;
 }
-/** What may succeed after an error: nothing, the same request later, the request after a new join, or the request at another node. */
+/** The node's advice on retrying a failed request: never, later on the same connection, after a reconnect, or at another node. */
 export type Retry = "never" | "same" | "reconnect" | "elsewhere";
 export interface ErrorData {
     reason?: string;
@@ -30,20 +30,22 @@ export declare class RequestRefused extends PalaverError {
     get waitMs(): number | null;
 }
 /**
- * Refusal by another participant, or by this client because that participant cannot answer. Throw this error in a handler given to
- * `answer`: the asking participant gets its reason, message and data. For any other error that participant only gets the reason `internal`.
+ * Error of `probe`: the called participant has refused the request, has left, or is not allowed to reply.
+ *
+ * A handler given to `answer` throws this error to send `reason`, `message` and `data` to the caller. For any other error, the caller only
+ * gets the reason `internal`.
  */
 export declare class PeerRefused extends PalaverError {
     readonly data?: unknown;
     constructor(reason: string, message?: string, data?: unknown);
 }
-/** The WebSocket closed or did not open. If `final` is true, reconnecting with the same token is useless. */
+/** Error for a WebSocket that closed or did not open. If `final` is true, reconnecting with the same token is useless. */
 export declare class ConnectionLost extends PalaverError {
     readonly code: number;
     readonly final: boolean;
-    /** HTTP status of a server that answers but opens no WebSocket. 403 means that it does not allow the origin of this page. */
+    /** HTTP status of a server that refused the WebSocket handshake. 403 means that the origin of the page is not allowed. */
     status: number | undefined;
     constructor(code: number, text?: string);
 }
-/** Return an error that says why the WebSocket to `url` did not open. Browsers hide the reason, but the gateway answers plain HTTP requests. */
-export declare function askWhy(lost: ConnectionLost, url: string): Promise<ConnectionLost>;
+/** Find out why a WebSocket did not open, which browsers hide, by a plain HTTP request to `url`. Return an error with the cause. */
+export declare function diagnoseHandshake(lost: ConnectionLost, url: string): Promise<ConnectionLost>;

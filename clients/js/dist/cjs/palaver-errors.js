@@ -1,8 +1,8 @@
 "use strict";
 Object.defineProperty(exports, "__esModule", { value: true });
 exports.ConnectionLost = exports.PeerRefused = exports.RequestRefused = exports.PalaverError = void 0;
-exports.askWhy = askWhy;
-const ASK_MS = 3000;
+exports.diagnoseHandshake = diagnoseHandshake;
+const PROBE_MS = 3000;
 const CLOSE_REASONS = Object.freeze({
     1002: "protocol_error", 1003: "protocol_error", 1007: "protocol_error", 1009: "too_large",
     4001: "shutdown", 4002: "slow_consumer", 4003: "no_pong", 4005: "token_expired", 4010: "state_gap",
@@ -62,21 +62,21 @@ const CAUSES = {
     503: "the node is full or shuts down, or a proxy does not reach it",
     504: "a proxy does not reach the node",
 };
-async function askWhy(lost, url) {
-    const question = new URL(url.replace(/^ws/, "http"), globalThis.location?.href);
+async function diagnoseHandshake(lost, url) {
+    const probeUrl = new URL(url.replace(/^ws/, "http"), globalThis.location?.href);
     const { origin } = globalThis.location ?? {};
     if (origin)
-        question.search = String(new URLSearchParams({ origin }));
-    const ask = (mode) => fetch(question, { mode, cache: "no-store", signal: AbortSignal.timeout(ASK_MS) });
+        probeUrl.search = String(new URLSearchParams({ origin }));
+    const probe = (mode) => fetch(probeUrl, { mode, cache: "no-store", signal: AbortSignal.timeout(PROBE_MS) });
     try {
-        const { status, headers, redirected, url: target } = await ask("cors");
+        const { status, headers, redirected, url: target } = await probe("cors");
         const cause = redirected ? `it redirects to ${target.split("?")[0]}` : CAUSES[status] ?? "it is no gateway";
         const server = headers.get("server") ?? "the server";
         const text = `${url} opens no WebSocket: ${server} answers with HTTP ${status} (${cause})`;
         return Object.assign(new ConnectionLost(lost.code, text), { status });
     }
     catch {
-        const text = await ask("no-cors").then(() => `${url} opens no WebSocket: a server answers that is no gateway (the path is wrong, or a proxy does not reach the node)`, ({ cause }) => `nobody answers at ${url}${cause ? `: ${cause.message || cause.code}` : ""}`);
+        const text = await probe("no-cors").then(() => `${url} opens no WebSocket: a server answers that is no gateway (the path is wrong, or a proxy does not reach the node)`, ({ cause }) => `nobody answers at ${url}${cause ? `: ${cause.message || cause.code}` : ""}`);
         return new ConnectionLost(lost.code, text);
     }
 }

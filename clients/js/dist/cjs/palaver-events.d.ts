@@ -1,9 +1,12 @@
 /** Events and connection states of the client. */
-import type { Attempt } from "./palaver-way-back.js";
+import type { Attempt } from "./palaver-reconnector.js";
 import type { Events } from "./protocol.js";
-/** State of the client. `open` follows `authenticate`. `waiting` means that the room does not admit the client yet, or no node answers. */
+/** State of the client. `open`: authenticated, but in no room. `waiting`: retrying the join, as the room is locked or no node answers. */
 export type State = "idle" | "connecting" | "open" | "waiting" | "joined" | "reconnecting" | "closed";
-/** A state change. `resumed` comes with `joined`, `error` with `closed`, `waiting` and `reconnecting`, the `Attempt` with `reconnecting`. */
+/**
+ * Payload of the event `state`. `resumed` is set in the state `joined`; `error` in `closed`, `waiting` and `reconnecting`; `attempt`,
+ * `waitMs` and `url` in `reconnecting`.
+ */
 export interface StateChange extends Partial<Omit<Attempt, "error">> {
     state: State;
     resumed?: boolean;
@@ -14,7 +17,7 @@ export interface StateChange extends Partial<Omit<Attempt, "error">> {
 /** Event parameters by event name: the events of the protocol, and three that the client itself emits. */
 export interface ClientEvents extends Events {
     state: StateChange;
-    /** A snapshot has replaced `peers` and `producers`. `fresh` means a new session, in which everything that you had created is gone. */
+    /** The node has sent the full room state. `fresh` means a new session, in which your earlier producers and consumers no longer exist. */
     snapshot: {
         fresh: boolean;
     };

@@ -1,4 +1,4 @@
-/** User activation: gestures after which a browser allows a page to play audio. */
+/** Detection of user gestures, after which a browser's autoplay policy allows a page to play audio. */
 /**
  * Call `listener` for each tap, click and key press in the page. Return a function that removes the listener.
  *

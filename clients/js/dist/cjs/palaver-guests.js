@@ -2,7 +2,7 @@
 Object.defineProperty(exports, "__esModule", { value: true });
 exports.WaitingGuests = void 0;
 const palaver_emitter_js_1 = require("./palaver-emitter.js");
-const GONE_MS = 15_000;
+const EXPIRY_MS = 15_000;
 class WaitingGuests extends palaver_emitter_js_1.Emitter {
     list = [];
     #client;
@@ -11,7 +11,7 @@ class WaitingGuests extends palaver_emitter_js_1.Emitter {
     constructor(client) {
         super();
         this.#client = client;
-        client.on("peerKnocking", ({ identity, name }) => this.#hear({ identity, name: name || identity }));
+        client.on("peerKnocking", ({ identity, name }) => this.#onKnock({ identity, name: name || identity }));
         client.on("peerJoined", ({ identity }) => this.#remove(identity));
         client.on("state", ({ state }) => state === "closed" && this.#clear());
     }
@@ -26,30 +26,30 @@ class WaitingGuests extends palaver_emitter_js_1.Emitter {
     recall() {
         this.#dismissed.clear();
     }
-    #hear(guest) {
+    #onKnock(guest) {
         const { identity } = guest;
         if (this.#dismissed.has(identity))
             return;
         const isNew = !this.#timers.has(identity);
         clearTimeout(this.#timers.get(identity));
-        this.#timers.set(identity, setTimeout(() => this.#remove(identity), GONE_MS));
+        this.#timers.set(identity, setTimeout(() => this.#remove(identity), EXPIRY_MS));
         if (!isNew)
             return;
-        this.#change([...this.list, guest]);
+        this.#setList([...this.list, guest]);
         this.emit("knock", guest);
     }
     #remove(identity) {
         clearTimeout(this.#timers.get(identity));
         if (this.#timers.delete(identity))
-            this.#change(this.list.filter((guest) => guest.identity !== identity));
+            this.#setList(this.list.filter((guest) => guest.identity !== identity));
     }
     #clear() {
         for (const timer of this.#timers.values())
             clearTimeout(timer);
         this.#timers.clear();
-        this.#change([]);
+        this.#setList([]);
     }
-    #change(list) {
+    #setList(list) {
         this.list = list;
         this.emit("change", list);
     }

@@ -1,51 +1,51 @@
 "use strict";
 Object.defineProperty(exports, "__esModule", { value: true });
-exports.Heartbeat = exports.MEDIA_STOPPED_MS = exports.CHANGED_MS = void 0;
+exports.Heartbeat = exports.MEDIA_STOPPED_MS = exports.NETWORK_CHANGED_MS = void 0;
 const palaver_deadline_js_1 = require("./palaver-deadline.js");
-const QUIET_MS = 2500;
-const PATIENCE_MS = 1500;
-exports.CHANGED_MS = 500;
+const IDLE_MS = 2500;
+const TIMEOUT_MS = 1500;
+exports.NETWORK_CHANGED_MS = 500;
 exports.MEDIA_STOPPED_MS = 700;
-const READ_MS = 100;
+const GRACE_MS = 100;
 class Heartbeat {
     #timer;
-    #look = (_patienceMs) => { };
-    #heardAt = 0;
-    #met = null;
-    start(ms, ask, silent, rttMs) {
+    #probe = (_timeoutMs) => { };
+    #receivedAt = 0;
+    #cancelTimeout = null;
+    start(intervalMs, send, onTimeout, rttMs) {
         this.stop();
-        let askedAt = Date.now();
-        this.#look = (patienceMs = PATIENCE_MS) => {
-            askedAt = Date.now();
-            ask();
-            if (patienceMs < PATIENCE_MS)
-                this.#met?.();
-            else if (this.#met)
+        let sentAt = Date.now();
+        this.#probe = (timeoutMs = TIMEOUT_MS) => {
+            sentAt = Date.now();
+            send();
+            if (timeoutMs < TIMEOUT_MS)
+                this.#cancelTimeout?.();
+            else if (this.#cancelTimeout)
                 return;
-            this.#met = (0, palaver_deadline_js_1.deadline)(Math.max(patienceMs, 4 * rttMs()), () => (this.#met = (0, palaver_deadline_js_1.deadline)(READ_MS, silent)));
+            this.#cancelTimeout = (0, palaver_deadline_js_1.deadline)(Math.max(timeoutMs, 4 * rttMs()), () => (this.#cancelTimeout = (0, palaver_deadline_js_1.deadline)(GRACE_MS, onTimeout)));
         };
-        const leftMs = () => Math.min(Math.max(this.#heardAt, askedAt) + Math.min(QUIET_MS, ms), askedAt + ms) - Date.now();
-        const wait = () => {
+        const leftMs = () => Math.min(Math.max(this.#receivedAt, sentAt) + Math.min(IDLE_MS, intervalMs), sentAt + intervalMs) - Date.now();
+        const schedule = () => {
             this.#timer = setTimeout(() => {
                 if (leftMs() <= 0)
-                    this.#look();
-                wait();
-            }, Math.min(Math.max(leftMs(), 0), ms));
+                    this.#probe();
+                schedule();
+            }, Math.min(Math.max(leftMs(), 0), intervalMs));
         };
-        wait();
+        schedule();
     }
-    heard() {
-        this.#heardAt = Date.now();
-        this.#met?.();
-        this.#met = null;
+    onMessage() {
+        this.#receivedAt = Date.now();
+        this.#cancelTimeout?.();
+        this.#cancelTimeout = null;
     }
-    look(patienceMs) {
-        this.#look(patienceMs);
+    probe(timeoutMs) {
+        this.#probe(timeoutMs);
     }
     stop() {
         clearTimeout(this.#timer);
-        this.#look = () => { };
-        this.heard();
+        this.#probe = () => { };
+        this.onMessage();
     }
 }
 exports.Heartbeat = Heartbeat;

@@ -1,14 +1,14 @@
 /**
- * Simulcast layers of sent video with their bitrates, and the resolution of the camera.
+ * Simulcast layers and bitrates of sent video, and the capture resolution of the camera.
  *
- * A camera opens at a low resolution, which suits calls that encode each video once per receiver. It switches to a higher one if the media
- * node accepts several layers.
+ * A camera opens at 360p, which suits calls that encode the video once per receiver. The camera switches to 720p if the SFU accepts
+ * simulcast.
  */
 import type { Local, Source } from "./palaver-call.js";
 import type { Palaver } from "./palaver.js";
 import type { Encoding } from "./protocol.js";
-/** Constraints for a shared screen: sharp text before smooth motion, and stereo audio without the filters that improve speech. */
-export declare const SCREEN: {
+/** `getDisplayMedia` constraints: a low frame rate in favour of sharp text, and stereo audio without speech processing. */
+export declare const SCREEN_CONSTRAINTS: {
     video: {
         frameRate: {
             ideal: number;
@@ -23,8 +23,8 @@ export declare const SCREEN: {
         autoGainControl: boolean;
     };
 };
-/** Resolution in which a camera is opened. */
-export declare const SMALL: {
+/** Initial capture resolution of a camera, in pixels. */
+export declare const CAMERA_CONSTRAINTS: {
     width: {
         ideal: number;
     };
@@ -32,24 +32,25 @@ export declare const SMALL: {
         ideal: number;
     };
 };
-/** Allow calls to raise the resolution of this camera. */
-export declare function mayGrow(track: MediaStreamTrack): void;
+/** Allow an SFU call to raise the resolution of a camera track to 720p. */
+export declare function allowUpgrade(track: MediaStreamTrack): void;
 /** Return the simulcast layers to offer for a track, the smallest first. */
 export declare function encodingsOf(source: Source, track: MediaStreamTrack): RTCRtpEncodingParameters[];
-/** Return whether an unused sender fits these layers: it has the same number of them, or a single one for the whole video. */
-export declare const suits: (sender: RTCRtpSender, wanted: RTCRtpEncodingParameters[]) => boolean;
-/** Apply these layers to a sender that `suits` them. A sender with a single layer gets the largest. */
-export declare function encodeAs(sender: RTCRtpSender, wanted: RTCRtpEncodingParameters[]): Promise<void>;
-/** Send the layers up to this index. Smaller ones stay active for receivers with less bandwidth, and the smallest one for new participants. */
+/** Return whether an idle sender can be reused for these encodings: the sender must have as many encodings, or exactly one. */
+export declare const canReuse: (sender: RTCRtpSender, wanted: RTCRtpEncodingParameters[]) => boolean;
+/** Set the encodings of a reused sender. A sender with a single encoding gets the highest layer. */
+export declare function setEncodings(sender: RTCRtpSender, wanted: RTCRtpEncodingParameters[]): Promise<void>;
+/** Activate the simulcast layers up to the index `top`, and deactivate higher layers after a delay. The lowest layer always stays on. */
 export declare function sendUpTo(sender: RTCRtpSender, top: number): void;
-/** Simulcast layers of the videos that are sent to the media node. */
+/** Simulcast state of the videos sent to the SFU: whether the SFU accepts simulcast, and which layers the room knows. */
 export declare class SentLayers {
     #private;
+    private readonly client;
     constructor(client: Palaver);
-    /** Read from the node's SDP answer whether it accepts simulcast. */
-    answered(sdp: string): void;
-    /** Return the layers of a track for its announcement in the room, and remember them. */
+    /** Record whether the SFU's SDP answer accepts simulcast. */
+    readAnswer(sdp: string): void;
+    /** Return the encodings to announce for a local track, empty for audio and without simulcast, and record them as announced. */
     describe(local: Local, sender: RTCRtpSender): Encoding[];
-    /** Raise the resolution of an announced video, and announce its new layers to the room if they differ. */
+    /** Raise a published video to the highest resolution that the SFU can use, and announce changed encodings to the room. */
     enlarge(local: Local, sender: RTCRtpSender): Promise<void>;
 }

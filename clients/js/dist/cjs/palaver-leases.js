@@ -11,14 +11,14 @@ class Leases extends Map {
         return number >= (this.get(name)?.number ?? this.#newest + 1);
     }
     *replace(leases = {}) {
-        const found = new Map(Object.entries(leases));
+        const current = new Map(Object.entries(leases));
         for (const [name, lease] of [...this]) {
-            if (found.get(name)?.number === lease.number)
+            if (current.get(name)?.number === lease.number)
                 continue;
             this.delete(name);
             yield ["leaseEnded", { name, ...lease, reason: "disconnected" }];
         }
-        for (const [name, lease] of found) {
+        for (const [name, lease] of current) {
             if (this.has(name))
                 continue;
             this.set(name, lease);

@@ -1,18 +1,17 @@
 "use strict";
 Object.defineProperty(exports, "__esModule", { value: true });
-exports.CONTROLS = void 0;
+exports.CONTROL_STYLES = void 0;
 exports.sheet = sheet;
 exports.adopt = adopt;
-exports.icon = icon;
 exports.make = make;
 exports.control = control;
 exports.relabel = relabel;
 function sheet(text) {
     if (!globalThis.CSSStyleSheet?.prototype.replaceSync)
         return null;
-    const made = new CSSStyleSheet();
-    made.replaceSync(text);
-    return made;
+    const styles = new CSSStyleSheet();
+    styles.replaceSync(text);
+    return styles;
 }
 function adopt(element, sheet) {
     const root = element.getRootNode();
@@ -26,30 +25,29 @@ const ICONS = {
     chat: "M4 5h16v11H10l-4 4v-4H4z",
     devices: "M4 7h8.3M17.7 7H20M4 17h2.3M11.7 17H20M17.7 7a2.7 2.7 0 1 1-5.4 0 2.7 2.7 0 0 1 5.4 0zM11.7 17a2.7 2.7 0 1 1-5.4 0 2.7 2.7 0 0 1 5.4 0z",
     leave: "M3.5 14.5c5-4.5 12-4.5 17 0L18 17l-3.2-1.6v-2.2c-1.9-.6-3.7-.6-5.6 0v2.2L6 17z",
-    send: "M4 12 20 4l-5 16-3.500-6.500zM11.5 13.5 20 4",
     slash: "M4 4l16 16",
 };
 function icon(name) {
-    const space = "http://www.w3.org/2000/svg";
-    const svg = document.createElementNS(space, "svg");
+    const namespace = "http://www.w3.org/2000/svg";
+    const svg = document.createElementNS(namespace, "svg");
     for (const [attribute, value] of [["viewBox", "0 0 24 24"], ["aria-hidden", "true"], ["part", "icon"]])
         svg.setAttribute(attribute, value);
     const outlines = name === "microphone" || name === "camera" ? [name, "slash"] : [name];
     for (const outline of outlines) {
-        const path = document.createElementNS(space, "path");
+        const path = document.createElementNS(namespace, "path");
         path.setAttribute("d", ICONS[outline]);
         path.setAttribute("class", outline);
         svg.append(path);
     }
     return svg;
 }
-function make(kind, part, text = "", ...inside) {
+function make(kind, part, text = "", ...children) {
     const element = document.createElement(kind);
     element.setAttribute("part", part);
-    element.append(text, ...inside);
+    element.append(text, ...children);
     return element;
 }
-exports.CONTROLS = sheet(`
+exports.CONTROL_STYLES = sheet(`
 :where(.palaver-control) { display: grid; justify-items: center; align-content: start; gap: 0.3rem; position: relative; min-width: 5.5rem;
   margin: 0; padding: 0.2rem; border: 0; border-radius: 1rem; background: none; color: inherit; font: inherit; font-size: 0.75rem;
   line-height: 1.2; cursor: pointer }

@@ -1,13 +1,14 @@
-/** A call over the media node: one connection to send, and one for every 32 received tracks. */
-import { Call } from "./palaver-call.js";
-import type { Source, Tracks } from "./palaver-call.js";
+/** A call through the media node (SFU), with one RTCPeerConnection for sending and one for every 32 received tracks. */
+import { Call, type Source, type Tracks } from "./palaver-call.js";
 import type { Palaver } from "./palaver.js";
+/** A call through the media node (SFU). Uploads each local track once, and subscribes to all tracks of the other participants. */
 export declare class MediaNodeCall extends Call {
     #private;
     constructor(client: Palaver);
     get connections(): RTCPeerConnection[];
+    /** Subscribe to the tracks of all other participants, current and future. */
     start(): void;
-    /** Publish further tracks. Never rejects: failures are emitted as `problem`. */
+    /** Send tracks in addition to those already published. Never rejects: failures are emitted as `problem`. */
     publish(tracks: Tracks): Promise<void>;
     replace(source: Source, track: MediaStreamTrack): Promise<void>;
     mutedChanged(): void;

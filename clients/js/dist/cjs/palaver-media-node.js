@@ -7,48 +7,47 @@ const palaver_errors_js_1 = require("./palaver-errors.js");
 const palaver_layers_js_1 = require("./palaver-layers.js");
 const palaver_preference_js_1 = require("./palaver-preference.js");
 const palaver_viewing_js_1 = require("./palaver-viewing.js");
-const calls = new WeakMap();
-const RECEIVED = 32;
+const callCounts = new WeakMap();
+const MAX_RECEIVED = 32;
 const BLOCKED_MS = 12_000;
 const SHARPNESS = { screen: 1.5 };
 const trackOf = ({ peer, source, kind, id: producer }) => ({ peer, source, kind, producer });
 function* sectionsFor(pc, locals) {
     const sections = pc.getTransceivers();
-    const free = sections.filter(({ sender }) => !(0, palaver_call_js_1.sentBy)(sender));
+    const free = sections.filter(({ sender }) => !(0, palaver_call_js_1.assignedTrack)(sender));
     for (const local of locals) {
         const sendEncodings = (0, palaver_layers_js_1.encodingsOf)(local.source, local.track);
-        let transceiver = sections.find(({ sender }) => (0, palaver_call_js_1.sentBy)(sender) === local.track);
+        let transceiver = sections.find(({ sender }) => (0, palaver_call_js_1.assignedTrack)(sender) === local.track);
         if (!transceiver) {
-            transceiver = free.find(({ receiver, sender }) => receiver.track.kind === local.kind && (0, palaver_layers_js_1.suits)(sender, sendEncodings));
+            transceiver = free.find(({ receiver, sender }) => receiver.track.kind === local.kind && (0, palaver_layers_js_1.canReuse)(sender, sendEncodings));
             if (transceiver) {
                 free.splice(free.indexOf(transceiver), 1);
-                void (0, palaver_call_js_1.give)(transceiver.sender, local.track);
-                void (0, palaver_layers_js_1.encodeAs)(transceiver.sender, sendEncodings);
+                void (0, palaver_call_js_1.assignTrack)(transceiver.sender, local.track);
+                void (0, palaver_layers_js_1.setEncodings)(transceiver.sender, sendEncodings);
             }
         }
         yield { local, transceiver: transceiver ?? pc.addTransceiver(local.track, { direction: "sendonly", sendEncodings }) };
     }
 }
 class MediaNodeCall extends palaver_call_js_1.Call {
-    #name = "";
-    #round = 0;
+    #nameSuffix = "";
+    #epoch = 0;
     #failures = 0;
     #carriesLossy = false;
-    #wasUp = false;
+    #wasConnected = false;
     #send = null;
     #recv = [];
     #consumers = new Map();
     #consuming = false;
     #publishing = Promise.resolve();
-    #layers;
-    #suspicion;
+    #layers = new palaver_layers_js_1.SentLayers(this.client);
+    #blockedTimer;
     constructor(client) {
         super(client);
-        this.#layers = new palaver_layers_js_1.SentLayers(client);
-        const earlier = calls.get(client) ?? 0;
-        calls.set(client, earlier + 1);
+        const earlier = callCounts.get(client) ?? 0;
+        callCounts.set(client, earlier + 1);
         if (earlier)
-            this.#name = `-${earlier}`;
+            this.#nameSuffix = `-${earlier}`;
     }
     get connections() {
         return this.#transports.map(({ pc }) => pc);
@@ -63,10 +62,10 @@ class MediaNodeCall extends palaver_call_js_1.Call {
             producerAdded: () => this.#consume(),
             producerClosed: ({ id }) => (this.#drop(id), this.closedByOther(id)),
             consumerClosed: ({ producer }) => this.#drop(producer),
-            producerWanted: ({ id, layers }) => this.#watched(id, layers),
-            producerLayers: ({ id }) => this.#consumers.get(id)?.wish?.preference.repeat(),
+            producerWanted: ({ id, layers }) => this.#limitLayers(id, layers),
+            producerLayers: ({ id }) => this.#consumers.get(id)?.video?.preference.repeat(),
             consumerLayers: ({ id, spatial, reason }) => {
-                const consumer = [...this.#consumers.values()].find((one) => one.id === id);
+                const consumer = [...this.#consumers.values()].find((consumer) => consumer.id === id);
                 if (consumer)
                     this.emit("layers", { ...trackOf(consumer.producer), spatial, reason: reason ?? "asked" });
             },
@@ -81,10 +80,10 @@ class MediaNodeCall extends palaver_call_js_1.Call {
     }
     publish(tracks) {
         this.take(tracks);
-        const round = this.#round;
+        const epoch = this.#epoch;
         return (this.#publishing = this.#publishing
-            .then(() => this.#produce(round))
-            .catch((error) => this.#failed(error, round)));
+            .then(() => this.#produce(epoch))
+            .catch((error) => this.#onError(error, epoch)));
     }
     async replace(source, track) {
         await super.replace(source, track);
@@ -98,19 +97,19 @@ class MediaNodeCall extends palaver_call_js_1.Call {
             await this.#layers.enlarge(local, sender);
     }
     #senderOf(track) {
-        return this.#send?.pc.getSenders().find((one) => (0, palaver_call_js_1.sentBy)(one) === track);
+        return this.#send?.pc.getSenders().find((sender) => (0, palaver_call_js_1.assignedTrack)(sender) === track);
     }
     mutedChanged() {
         const tracks = [...this.local.values()].map(({ track }) => track);
         for (const sender of this.#send?.pc.getSenders() ?? []) {
-            const track = (0, palaver_call_js_1.sentBy)(sender);
+            const track = (0, palaver_call_js_1.assignedTrack)(sender);
             if (track && !tracks.includes(track))
-                void (0, palaver_call_js_1.give)(sender, null).catch(() => { });
+                void (0, palaver_call_js_1.assignTrack)(sender, null).catch(() => { });
         }
     }
     close() {
         super.close();
-        clearTimeout(this.#suspicion);
+        clearTimeout(this.#blockedTimer);
         this.#reset(false);
     }
     async restoreMedia() {
@@ -128,21 +127,21 @@ class MediaNodeCall extends palaver_call_js_1.Call {
         else
             void this.#consume();
     }
-    async #produce(round) {
-        const fresh = [...this.local.values()].filter(({ producer }) => !producer);
-        const isDone = fresh.length === 0 && (!this.#send || (this.#send.isAnswered && !this.#send.needsRestart));
-        if (isDone || round !== this.#round || this.closed)
+    async #produce(epoch) {
+        const unannounced = [...this.local.values()].filter(({ producer }) => !producer);
+        const isDone = unannounced.length === 0 && (!this.#send || (this.#send.isAnswered && !this.#send.needsRestart));
+        if (isDone || epoch !== this.#epoch || this.closed)
             return;
-        const send = (this.#send ??= this.#transport(this.#nameOf("send")));
-        const parts = [...sectionsFor(send.pc, fresh)];
+        const send = (this.#send ??= this.#createTransport(this.#nameOf("send")));
+        const parts = [...sectionsFor(send.pc, unannounced)];
         const { sdp } = await send.offer({ direction: "send" });
-        if (round !== this.#round)
+        if (epoch !== this.#epoch)
             return;
         await send.accept({ type: "answer", sdp: this.#withStereoScreen(send, sdp) });
-        this.#suspect();
-        this.#layers.answered(sdp);
+        this.#startBlockedTimer();
+        this.#layers.readAnswer(sdp);
         for (const { local, transceiver } of parts) {
-            if (round !== this.#round)
+            if (epoch !== this.#epoch)
                 return;
             if (this.local.get(local.source) !== local)
                 continue;
@@ -162,27 +161,27 @@ class MediaNodeCall extends palaver_call_js_1.Call {
     }
     #withStereoScreen({ pc }, answer) {
         const track = this.local.get("screenAudio")?.track;
-        const section = pc.getTransceivers().find(({ sender }) => track !== undefined && (0, palaver_call_js_1.sentBy)(sender) === track);
+        const section = pc.getTransceivers().find(({ sender }) => track !== undefined && (0, palaver_call_js_1.assignedTrack)(sender) === track);
         return (0, palaver_audio_js_1.withStereo)(answer, (mid) => mid === section?.mid);
     }
-    #watched(producer, layers) {
-        const local = [...this.local.values()].find((one) => one.producer === producer);
+    #limitLayers(producer, layers) {
+        const local = this.localOf(producer);
         const sender = local && this.#senderOf(local.track);
         if (sender)
             (0, palaver_layers_js_1.sendUpTo)(sender, Math.max(...layers));
     }
-    #nameOf(what) {
-        return `${what}${this.#name}${this.#round ? `.${this.#round}` : ""}`;
+    #nameOf(prefix) {
+        return `${prefix}${this.#nameSuffix}${this.#epoch ? `.${this.#epoch}` : ""}`;
     }
-    #transport(name) {
+    #createTransport(name) {
         const transport = new palaver_call_js_1.Transport(this.client, name, undefined, () => name.startsWith("recv"));
         this.#carryLossy(transport);
         transport.pc.onconnectionstatechange = () => {
             const states = this.connections.map((pc) => pc.connectionState);
             const worst = ["failed", "disconnected", "new", "connecting", "connected"].find((state) => states.includes(state));
             if (worst === "connected")
-                this.#isUp();
-            this.#show(worst);
+                this.#onConnected();
+            this.#emitState(worst);
             if (worst === "failed")
                 this.#restartLater();
             else if (transport.pc.connectionState === "disconnected" && this.client.state === "joined")
@@ -190,13 +189,13 @@ class MediaNodeCall extends palaver_call_js_1.Call {
         };
         return transport;
     }
-    #isUp() {
-        [this.#failures, this.#wasUp, this.isBlocked] = [0, true, false];
-        clearTimeout(this.#suspicion);
+    #onConnected() {
+        [this.#failures, this.#wasConnected, this.isBlocked] = [0, true, false];
+        clearTimeout(this.#blockedTimer);
     }
-    #suspect() {
-        this.#suspicion ??= setTimeout(() => {
-            if (this.#wasUp || this.closed)
+    #startBlockedTimer() {
+        this.#blockedTimer ??= setTimeout(() => {
+            if (this.#wasConnected || this.closed)
                 return;
             this.isBlocked = true;
             this.problem(new palaver_errors_js_1.PalaverError("nothing gets through to the media node, over UDP or TCP: a firewall may be in the way", "media_blocked"));
@@ -207,22 +206,22 @@ class MediaNodeCall extends palaver_call_js_1.Call {
             this.client.carryLossy(transport.pc);
         this.#carriesLossy = true;
     }
-    #show(state) {
-        const isBack = state === "connected" || state === "failed";
-        this.emit("connection", { peer: null, state: this.#wasUp && this.#failures > 0 && !isBack ? "disconnected" : state });
+    #emitState(state) {
+        const isSettled = state === "connected" || state === "failed";
+        this.emit("connection", { peer: null, state: this.#wasConnected && this.#failures > 0 && !isSettled ? "disconnected" : state });
     }
-    #failed(error, round) {
-        if (round !== this.#round)
+    #onError(error, epoch) {
+        if (epoch !== this.#epoch)
             return;
         this.problem(error);
         if (error.retry !== "never")
             this.#restartLater();
     }
     #restartLater(atOnce = false) {
-        const round = this.#round;
-        const wait = (0, palaver_call_js_1.retryMs)(this.#failures++);
-        this.#show("connecting");
-        setTimeout(() => round === this.#round && this.#restart(false), atOnce ? 0 : wait);
+        const epoch = this.#epoch;
+        const delayMs = (0, palaver_call_js_1.retryMs)(this.#failures++);
+        this.#emitState("connecting");
+        setTimeout(() => epoch === this.#epoch && this.#restart(false), atOnce ? 0 : delayMs);
     }
     #restart(fresh) {
         if (this.closed || this.client.state === "closed")
@@ -240,20 +239,18 @@ class MediaNodeCall extends palaver_call_js_1.Call {
         void this.publish({});
     }
     #replacement(old) {
-        const transport = this.#transport(old.name);
+        const transport = this.#createTransport(old.name);
         transport.generation = old.generation;
-        const tracks = old.pc.getTransceivers().map(({ sender, receiver }) => {
-            return { track: (0, palaver_call_js_1.sentBy)(sender) ?? receiver.track.kind, sendEncodings: sender.getParameters().encodings };
-        });
-        const place = [...old.sdp.matchAll(/^m=(\w+)/gm)].findIndex(([, kind]) => kind === "application");
-        if (place >= 0 && place < tracks.length)
-            tracks.splice(place, 0, { track: "audio", sendEncodings: [] });
+        const tracks = old.pc.getTransceivers().map(({ sender, receiver }) => ({ track: (0, palaver_call_js_1.assignedTrack)(sender) ?? receiver.track.kind, sendEncodings: sender.getParameters().encodings }));
+        const dataIndex = [...old.sdp.matchAll(/^m=(\w+)/gm)].findIndex(([, kind]) => kind === "application");
+        if (dataIndex >= 0 && dataIndex < tracks.length)
+            tracks.splice(dataIndex, 0, { track: "audio", sendEncodings: [] });
         for (const { track, sendEncodings } of tracks)
             transport.pc.addTransceiver(track, { direction: "sendonly", sendEncodings });
         return transport;
     }
     #reset(fresh) {
-        this.#round++;
+        this.#epoch++;
         this.#consuming = false;
         for (const [producer, { id, recv }] of [...this.#consumers]) {
             this.#drop(producer);
@@ -268,32 +265,32 @@ class MediaNodeCall extends palaver_call_js_1.Call {
         if (this.#consuming || this.closed)
             return;
         this.#consuming = true;
-        const round = this.#round;
+        const epoch = this.#epoch;
         try {
             for (;;) {
-                const cut = this.#recv.find(({ needsRestart }) => needsRestart);
-                const wanted = this.#wanted();
-                if (cut)
-                    await this.#offerToReceive(cut, round);
+                const broken = this.#recv.find(({ needsRestart }) => needsRestart);
+                const wanted = this.#unsubscribed();
+                if (broken)
+                    await this.#offerToReceive(broken, epoch);
                 else if (wanted.length > 0)
-                    await this.#subscribe(wanted, round);
+                    await this.#subscribe(wanted, epoch);
                 else
                     break;
-                if (round !== this.#round)
+                if (epoch !== this.#epoch)
                     return;
             }
         }
         catch (error) {
-            this.#failed(error, round);
+            this.#onError(error, epoch);
         }
-        if (round === this.#round)
+        if (epoch === this.#epoch)
             this.#consuming = false;
     }
-    #wanted() {
+    #unsubscribed() {
         return [...this.client.producers.values()].filter(({ id, kind, label }) => kind !== "data" && label !== palaver_call_js_1.P2P && !this.#consumers.has(id));
     }
     #load(recv) {
-        return [...this.#consumers.values()].filter((one) => one.recv === recv).length;
+        return [...this.#consumers.values()].filter((consumer) => consumer.recv === recv).length;
     }
     #freeSections({ pc }) {
         const used = [...this.#consumers.values()].flatMap(({ recv, producer }) => (recv?.pc === pc ? [producer.kind] : []));
@@ -301,17 +298,17 @@ class MediaNodeCall extends palaver_call_js_1.Call {
         return sections.filter((kind) => !used.includes(kind) || !used.splice(used.indexOf(kind), 1));
     }
     #receiver() {
-        const free = this.#recv.find((one) => this.#load(one) < RECEIVED);
+        const free = this.#recv.find((recv) => this.#load(recv) < MAX_RECEIVED);
         if (free)
             return free;
-        const next = this.#transport(this.#nameOf(this.#recv.length ? `recv+${this.#recv.length}` : "recv"));
+        const next = this.#createTransport(this.#nameOf(this.#recv.length ? `recv+${this.#recv.length}` : "recv"));
         this.#recv.push(next);
         return next;
     }
-    async #subscribe(wanted, round) {
+    async #subscribe(wanted, epoch) {
         const recv = this.#receiver();
         const free = this.#freeSections(recv);
-        const items = wanted.slice(0, RECEIVED - this.#load(recv)).map((producer) => {
+        const items = wanted.slice(0, MAX_RECEIVED - this.#load(recv)).map((producer) => {
             const consumer = { id: (0, palaver_call_js_1.newId)(), producer, recv, live: false };
             this.#consumers.set(producer.id, consumer);
             return { id: consumer.id, producer: producer.id, transport: recv.name };
@@ -321,26 +318,26 @@ class MediaNodeCall extends palaver_call_js_1.Call {
         for (const kind of missing)
             recv.pc.addTransceiver(kind, { direction: "recvonly" });
         const [reply, offered] = await Promise.all([
-            this.client.call("createConsumer", { items }), missing.length > 0 ? this.#offerToReceive(recv, round) : {},
+            this.client.call("createConsumer", { items }), missing.length > 0 ? this.#offerToReceive(recv, epoch) : {},
         ]);
-        if (round !== this.#round)
+        if (epoch !== this.#epoch)
             return;
         const mids = new Map(Object.entries(offered));
         let sections = 0;
-        const answers = "items" in reply ? reply.items : [];
-        for (const [index, one] of answers.entries()) {
-            if (one.error)
-                this.#refused(items[index]?.producer ?? "", one.error);
-            else if (one.mid != null)
-                mids.set(one.id, one.mid);
-            else if (!mids.has(one.id)) {
-                recv.pc.addTransceiver(one.kind, { direction: "recvonly" });
+        const results = "items" in reply ? reply.items : [];
+        for (const [index, result] of results.entries()) {
+            if (result.error)
+                this.#onRefused(items[index]?.producer ?? "", result.error);
+            else if (result.mid != null)
+                mids.set(result.id, result.mid);
+            else if (!mids.has(result.id)) {
+                recv.pc.addTransceiver(result.kind, { direction: "recvonly" });
                 sections++;
             }
         }
         if (sections > 0) {
-            const consumers = await this.#offerToReceive(recv, round);
-            if (round !== this.#round)
+            const consumers = await this.#offerToReceive(recv, epoch);
+            if (epoch !== this.#epoch)
                 return;
             for (const [id, mid] of Object.entries(consumers))
                 mids.set(id, mid);
@@ -349,7 +346,7 @@ class MediaNodeCall extends palaver_call_js_1.Call {
         for (const { producer } of items) {
             const consumer = this.#consumers.get(producer);
             const mid = consumer && mids.get(consumer.id);
-            const transceiver = recv.pc.getTransceivers().find((one) => one.mid !== null && one.mid === mid);
+            const transceiver = recv.pc.getTransceivers().find((transceiver) => transceiver.mid !== null && transceiver.mid === mid);
             if (!consumer || !transceiver)
                 continue;
             consumer.live = true;
@@ -359,21 +356,21 @@ class MediaNodeCall extends palaver_call_js_1.Call {
             if (track.kind === "audio")
                 continue;
             const preference = new palaver_preference_js_1.Preference(this.client, consumer.id, SHARPNESS[consumer.producer.source]);
-            consumer.wish = { preference, track };
-            (0, palaver_viewing_js_1.told)(track, (shown) => preference.show(shown));
+            consumer.video = { preference, track };
+            (0, palaver_viewing_js_1.watchSize)(track, (size) => preference.setSize(size));
         }
         if (ids.length > 0)
             await this.client.call("resumeConsumer", { ids });
     }
-    async #offerToReceive(recv, round) {
+    async #offerToReceive(recv, epoch) {
         const { sdp, consumers } = await recv.offer({ direction: "recv" });
-        if (round !== this.#round)
+        if (epoch !== this.#epoch)
             return {};
         await recv.accept({ type: "answer", sdp });
-        this.#suspect();
+        this.#startBlockedTimer();
         return consumers ?? {};
     }
-    #refused(producer, error) {
+    #onRefused(producer, error) {
         const consumer = this.#consumers.get(producer);
         if (consumer)
             consumer.recv = null;
@@ -383,8 +380,8 @@ class MediaNodeCall extends palaver_call_js_1.Call {
     #drop(id) {
         const consumer = this.#consumers.get(id);
         this.#consumers.delete(id);
-        if (consumer?.wish)
-            (consumer.wish.preference.end(), (0, palaver_viewing_js_1.forget)(consumer.wish.track));
+        if (consumer?.video)
+            (consumer.video.preference.end(), (0, palaver_viewing_js_1.unwatchSize)(consumer.video.track));
         if (consumer?.live)
             this.emit("trackEnded", trackOf(consumer.producer));
     }

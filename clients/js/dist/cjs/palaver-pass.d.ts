@@ -1,12 +1,12 @@
-/** Passes for guests. A pass is made from the code of an invitation, and replaces the token. */
+/** Guest passes. A pass is an invitation code plus a random guest id, and is sent to the node in place of a token. */
 export declare const isInvitation: (token: string) => boolean;
 export interface Pass {
     text: string;
-    /** Allow the next client of this browser to use the same pass. */
+    /** Release the Web Lock on the pass, so that the next client in this browser joins as the same guest. */
     release: () => void;
 }
 /**
- * Return the pass of this browser for an invitation. The node recognises a guest by the pass, so it stays the same after a reload, and when
- * the link is opened again on another day. Two clients at the same time, as in two tabs, get different passes.
+ * Return this browser's pass for an invitation code. The pass is stored, so that the guest keeps the identity after a reload or on another
+ * day. Concurrent clients, as in two tabs, get different passes.
  */
 export declare function takePass(code: string): Promise<Pass>;

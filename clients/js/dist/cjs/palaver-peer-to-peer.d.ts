@@ -1,12 +1,13 @@
-/** A peer-to-peer call: a connection to each participant, with the rules for who sends offers and who repairs a failed connection. */
-import { Call } from "./palaver-call.js";
-import type { Tracks } from "./palaver-call.js";
+/** A full-mesh call with one RTCPeerConnection per participant, including glare resolution and the recovery of failed connections. */
+import { Call, type Tracks } from "./palaver-call.js";
+/** A call without a media node. Uploads each local track once per participant, and so suits small rooms. */
 export declare class PeerToPeerCall extends Call {
     #private;
     readonly kind = "p2p";
     get connections(): RTCPeerConnection[];
+    /** Connect to all other participants, current and future. */
     start(): void;
-    /** Publish further tracks. Never rejects: failures are emitted as `problem`. */
+    /** Send tracks in addition to those already published. Never rejects: failures are emitted as `problem`. */
     publish(tracks: Tracks): Promise<void>;
     close(): void;
     restoreMedia(): Promise<void>;

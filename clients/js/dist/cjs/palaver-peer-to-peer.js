@@ -7,15 +7,15 @@ const palaver_errors_js_1 = require("./palaver-errors.js");
 const palaver_sections_js_1 = require("./palaver-sections.js");
 const generations = new WeakMap();
 const RESTART_MS = 60_000;
-const PATIENCE_MS = 5000;
+const ANSWERER_DELAY_MS = 5000;
 const certificateOf = (sdp) => /^a=fingerprint:.*/m.exec(sdp)?.[0] ?? "";
-class Link extends palaver_call_js_1.Transport {
+class PeerConnection extends palaver_call_js_1.Transport {
+    offerer;
     failures = 0;
     tracks = new Map();
-    told = new Set();
-    knowsScreens = false;
-    taken = 0;
-    offerer;
+    emitted = new Set();
+    supportsScreens = false;
+    deliveredGeneration = 0;
     #certificate = "";
     constructor(client, peer, offerer) {
         super(client, palaver_call_js_1.P2P, peer, (section) => section === palaver_sections_js_1.SCREEN_AUDIO);
@@ -25,60 +25,60 @@ class Link extends palaver_call_js_1.Transport {
         return (0, palaver_sections_js_1.labelled)(super.sdp);
     }
     accept(description) {
-        this.knowsScreens = (0, palaver_sections_js_1.isLabelled)(description.sdp ?? "");
+        this.supportsScreens = (0, palaver_sections_js_1.isLabelled)(description.sdp ?? "");
         this.#certificate = certificateOf(description.sdp ?? "");
         return super.accept(description);
     }
     answer() {
         return this.whileOpen(this.pc.createAnswer().then((answer) => this.describe(answer)));
     }
-    isOver(sdp) {
+    isReplacedBy(sdp) {
         return this.#certificate !== "" && this.#certificate !== certificateOf(sdp);
     }
 }
 class PeerToPeerCall extends palaver_call_js_1.Call {
     kind = palaver_call_js_1.P2P;
-    #links = new Map();
+    #connections = new Map();
     #offers = new Map();
-    #turns = new Map();
+    #queues = new Map();
     #streams;
     #announced = new Map();
     get connections() {
-        return [...this.#links.values()].map(({ pc }) => pc);
+        return [...this.#connections.values()].map(({ pc }) => pc);
     }
     start() {
         this.watchMedia();
         this.listen({
-            snapshot: ({ fresh }) => this.#begin(fresh),
+            snapshot: ({ fresh }) => this.#connectAll(fresh),
             peerLeft: ({ peer }) => {
-                this.#unlink(peer);
-                for (const known of [this.#offers, this.#turns, this.#announced])
-                    known.delete(peer);
+                this.#disconnect(peer);
+                for (const byPeer of [this.#offers, this.#queues, this.#announced])
+                    byPeer.delete(peer);
             },
-            changed: () => [...this.#links.keys()].forEach((peer) => this.#tell(peer)),
+            changed: () => [...this.#connections.keys()].forEach((peer) => this.#emitTracks(peer)),
             producerClosed: ({ id }) => this.closedByOther(id),
             transportOffer: (offer) => {
                 if (offer.transport === palaver_call_js_1.P2P)
                     this.#offers.set(offer.from, offer);
-                void this.#inTurn(offer.from, offer.transport, (link) => this.#answer(offer.from, link));
+                void this.#enqueue(offer.from, offer.transport, (connection) => this.#answer(offer.from, connection));
             },
-            transportAnswer: (answer) => this.#inTurn(answer.from, answer.transport, async (link) => {
-                if (answer.generation !== link.generation || link.pc.signalingState !== "have-local-offer")
+            transportAnswer: (answer) => this.#enqueue(answer.from, answer.transport, async (connection) => {
+                if (answer.generation !== connection.generation || connection.pc.signalingState !== "have-local-offer")
                     return;
-                await link.accept({ type: "answer", sdp: answer.sdp });
-                await this.#widen(answer.from, link);
+                await connection.accept({ type: "answer", sdp: answer.sdp });
+                await this.#addMissingSections(answer.from, connection);
             }),
-            transportIce: (ice) => this.#inTurn(ice.from, ice.transport, async (link) => {
-                if (ice.generation >= link.generation)
-                    await link.addCandidates(ice.candidates ?? []);
+            transportIce: (ice) => this.#enqueue(ice.from, ice.transport, async (connection) => {
+                if (ice.generation >= connection.generation)
+                    await connection.addCandidates(ice.candidates ?? []);
             }),
-            transportRestart: ({ from, transport }) => this.#inTurn(from, transport, async (link) => {
-                if (link.pc.signalingState === "have-local-offer")
-                    await this.#offer(from, this.#renew(from, true));
+            transportRestart: ({ from, transport }) => this.#enqueue(from, transport, async (connection) => {
+                if (connection.pc.signalingState === "have-local-offer")
+                    await this.#offer(from, this.#reconnect(from, true));
             }),
         });
         if (this.client.state === "joined")
-            this.#begin(true);
+            this.#connectAll(true);
     }
     async publish(tracks) {
         this.take(tracks);
@@ -92,186 +92,186 @@ class PeerToPeerCall extends palaver_call_js_1.Call {
                 this.problem(error);
             }
         }
-        for (const [peer, link] of this.#links) {
-            this.#attach(link);
-            void this.#inTurn(peer, palaver_call_js_1.P2P, () => this.#widen(peer, link));
+        for (const [peer, connection] of this.#connections) {
+            this.#attach(connection);
+            void this.#enqueue(peer, palaver_call_js_1.P2P, () => this.#addMissingSections(peer, connection));
         }
     }
     close() {
         super.close();
-        for (const peer of [...this.#links.keys()])
-            this.#unlink(peer);
+        for (const peer of [...this.#connections.keys()])
+            this.#disconnect(peer);
     }
     async restoreMedia() {
-        await Promise.all([...this.#links].map(async ([peer, link]) => {
-            const { generation } = link;
-            if (!(await link.isCut(this.isSilent)))
+        await Promise.all([...this.#connections].map(async ([peer, connection]) => {
+            const { generation } = connection;
+            if (!(await connection.isCut(this.isSilent)))
                 return;
-            await this.#inTurn(peer, palaver_call_js_1.P2P, async () => {
-                if (link.generation !== generation)
+            await this.#enqueue(peer, palaver_call_js_1.P2P, async () => {
+                if (connection.generation !== generation)
                     return;
-                link.needsRestart = true;
-                await this.#offer(peer, link);
+                connection.needsRestart = true;
+                await this.#offer(peer, connection);
             });
         }));
     }
-    #begin(fresh) {
+    #connectAll(fresh) {
         if (fresh) {
-            for (const peer of [...this.#links.keys()])
-                this.#unlink(peer);
+            for (const peer of [...this.#connections.keys()])
+                this.#disconnect(peer);
             for (const local of this.local.values())
                 local.producer = "";
         }
         for (const peer of this.client.peers.keys()) {
-            const link = this.#links.get(peer) ?? this.#link(peer, true);
-            if (link.pc.connectionState !== "connected")
-                void this.#inTurn(peer, palaver_call_js_1.P2P, () => this.#offer(peer, link));
+            const connection = this.#connections.get(peer) ?? this.#connect(peer, true);
+            if (connection.pc.connectionState !== "connected")
+                void this.#enqueue(peer, palaver_call_js_1.P2P, () => this.#offer(peer, connection));
         }
         if (fresh)
             void this.publish({});
     }
-    async #inTurn(peer, transport, step) {
+    async #enqueue(peer, transport, step) {
         if (transport !== palaver_call_js_1.P2P)
             return;
-        const turn = (this.#turns.get(peer) ?? Promise.resolve()).then(async () => {
+        const done = (this.#queues.get(peer) ?? Promise.resolve()).then(async () => {
             if (this.closed || !this.client.peers.has(peer))
                 return;
-            const link = this.#links.get(peer) ?? this.#link(peer, false);
-            await step(link).catch((error) => {
+            const connection = this.#connections.get(peer) ?? this.#connect(peer, false);
+            await step(connection).catch((error) => {
                 if (error.reason !== "closed")
                     this.problem(error);
             });
         });
-        this.#turns.set(peer, turn);
-        await turn;
+        this.#queues.set(peer, done);
+        await done;
     }
-    #link(peer, offerer) {
-        const link = new Link(this.client, peer, offerer);
-        link.generation = generations.get(this.client)?.get(peer) ?? 0;
-        this.#links.set(peer, link);
+    #connect(peer, offerer) {
+        const connection = new PeerConnection(this.client, peer, offerer);
+        connection.generation = generations.get(this.client)?.get(peer) ?? 0;
+        this.#connections.set(peer, connection);
         if (offerer) {
             for (const kind of ["audio", "video"])
-                link.pc.addTransceiver(kind, { direction: "sendrecv" });
-            this.#attach(link);
+                connection.pc.addTransceiver(kind, { direction: "sendrecv" });
+            this.#attach(connection);
         }
-        link.pc.ontrack = ({ track, transceiver }) => {
-            const agreed = (0, palaver_sections_js_1.bySource)(link.pc.getTransceivers().filter(({ mid }) => mid !== null));
-            const known = [...agreed].find(([, section]) => section === transceiver)?.[0];
-            const source = link.knowsScreens && known ? known : track.kind === "audio" ? "microphone" : "camera";
-            link.tracks.set(source, track);
-            link.told.delete(source);
-            this.#tell(peer);
+        connection.pc.ontrack = ({ track, transceiver }) => {
+            const negotiated = (0, palaver_sections_js_1.bySource)(connection.pc.getTransceivers().filter(({ mid }) => mid !== null));
+            const assigned = [...negotiated].find(([, section]) => section === transceiver)?.[0];
+            const source = connection.supportsScreens && assigned ? assigned : track.kind === "audio" ? "microphone" : "camera";
+            connection.tracks.set(source, track);
+            connection.emitted.delete(source);
+            this.#emitTracks(peer);
         };
-        link.pc.onconnectionstatechange = () => {
-            const state = link.pc.connectionState;
+        connection.pc.onconnectionstatechange = () => {
+            const state = connection.pc.connectionState;
             this.emit("connection", { peer, state });
             if (state === "connected")
-                link.failures = 0;
-            if (state === "disconnected" && link.offerer && this.client.state === "joined")
+                connection.failures = 0;
+            if (state === "disconnected" && connection.offerer && this.client.state === "joined")
                 void this.restoreMedia();
             if (state !== "failed")
                 return;
-            const isFailed = () => link.offerer || link.pc.connectionState === "failed";
-            const patience = (0, palaver_call_js_1.retryMs)(link.failures++) + (link.offerer ? 0 : PATIENCE_MS);
-            setTimeout(() => this.#inTurn(peer, palaver_call_js_1.P2P, async () => (isFailed() ? this.#offer(peer, link) : undefined)), patience);
+            const isFailed = () => connection.offerer || connection.pc.connectionState === "failed";
+            const delayMs = (0, palaver_call_js_1.retryMs)(connection.failures++) + (connection.offerer ? 0 : ANSWERER_DELAY_MS);
+            setTimeout(() => this.#enqueue(peer, palaver_call_js_1.P2P, async () => (isFailed() ? this.#offer(peer, connection) : undefined)), delayMs);
         };
-        return link;
+        return connection;
     }
-    #unlink(peer) {
-        const link = this.#links.get(peer);
-        if (!link)
+    #disconnect(peer) {
+        const connection = this.#connections.get(peer);
+        if (!connection)
             return;
-        this.#links.delete(peer);
-        link.close();
-        this.#remember(peer, link.generation);
-        for (const source of link.told)
+        this.#connections.delete(peer);
+        connection.close();
+        this.#saveGeneration(peer, connection.generation);
+        for (const source of connection.emitted)
             this.emit("trackEnded", { peer, source, producer: null });
     }
-    #remember(peer, generation) {
-        const known = generations.get(this.client) ?? new Map();
-        generations.set(this.client, known);
+    #saveGeneration(peer, generation) {
+        const byPeer = generations.get(this.client) ?? new Map();
+        generations.set(this.client, byPeer);
         if (this.client.peers.has(peer))
-            known.set(peer, generation);
+            byPeer.set(peer, generation);
         else
-            known.delete(peer);
+            byPeer.delete(peer);
     }
-    #renew(peer, offerer) {
-        this.#unlink(peer);
-        return this.#link(peer, offerer);
+    #reconnect(peer, offerer) {
+        this.#disconnect(peer);
+        return this.#connect(peer, offerer);
     }
     #maySend(peer, source) {
-        const known = this.client.peers.get(peer);
-        if (!known || known.role === "observer")
+        const participant = this.client.peers.get(peer);
+        if (!participant || participant.role === "observer")
             return false;
-        const theirs = [...this.client.producers.values()].filter((one) => one.peer === peer && one.source === source);
+        const producers = [...this.client.producers.values()].filter((producer) => producer.peer === peer && producer.source === source);
         const announced = this.#announced.get(peer) ?? new Set();
-        if (theirs.length > 0)
+        if (producers.length > 0)
             this.#announced.set(peer, announced.add(source));
-        return announced.has(source) ? theirs.some(({ paused }) => !paused) : !known.muted.includes(source);
+        return announced.has(source) ? producers.some(({ paused }) => !paused) : !participant.muted.includes(source);
     }
-    #tell(peer) {
-        const link = this.#links.get(peer);
-        const theirs = [...this.client.producers.values()].filter((one) => one.peer === peer);
-        for (const [source, track] of link?.tracks ?? []) {
+    #emitTracks(peer) {
+        const connection = this.#connections.get(peer);
+        const producers = [...this.client.producers.values()].filter((producer) => producer.peer === peer);
+        for (const [source, track] of connection?.tracks ?? []) {
             track.enabled = this.#maySend(peer, source);
-            const isThere = source === "microphone" || source === "camera" || theirs.some((one) => one.source === source);
-            if (isThere === link?.told.has(source))
+            const isSent = source === "microphone" || source === "camera" || producers.some((producer) => producer.source === source);
+            if (isSent === connection?.emitted.has(source))
                 continue;
-            if (isThere) {
-                link?.told.add(source);
+            if (isSent) {
+                connection?.emitted.add(source);
                 this.emit("track", { peer, source, kind: track.kind, producer: null, track });
             }
             else {
-                link?.told.delete(source);
+                connection?.emitted.delete(source);
                 this.emit("trackEnded", { peer, source, producer: null });
             }
         }
     }
-    #attach(link) {
+    #attach(connection) {
         const sending = (source) => {
             const local = this.local.get(source);
             return local?.producer && !local.muted && !local.held ? local.track : null;
         };
         const streams = (this.#streams ??= { person: new MediaStream(), screen: new MediaStream() });
-        for (const [source, transceiver] of (0, palaver_sections_js_1.bySource)(link.pc.getTransceivers())) {
+        for (const [source, transceiver] of (0, palaver_sections_js_1.bySource)(connection.pc.getTransceivers())) {
             transceiver.direction = "sendrecv";
             transceiver.sender.setStreams?.(streams[(0, palaver_sections_js_1.isOfScreen)(source) ? "screen" : "person"]);
-            const track = (source === "camera" && !link.knowsScreens && sending("screen")) || sending(source);
-            void (0, palaver_call_js_1.give)(transceiver.sender, track).catch(() => { });
+            const track = (source === "camera" && !connection.supportsScreens && sending("screen")) || sending(source);
+            void (0, palaver_call_js_1.assignTrack)(transceiver.sender, track).catch(() => { });
         }
     }
     mutedChanged() {
-        for (const link of this.#links.values())
-            this.#attach(link);
+        for (const connection of this.#connections.values())
+            this.#attach(connection);
     }
-    async #widen(peer, link) {
-        if (!link.knowsScreens || link.pc.signalingState !== "stable")
+    async #addMissingSections(peer, connection) {
+        if (!connection.supportsScreens || connection.pc.signalingState !== "stable")
             return;
-        const sections = (0, palaver_sections_js_1.bySource)(link.pc.getTransceivers());
+        const sections = (0, palaver_sections_js_1.bySource)(connection.pc.getTransceivers());
         const missing = [...this.local.keys()].filter((source) => !sections.has(source));
         if (missing.length === 0)
             return;
         for (const source of missing)
-            link.pc.addTransceiver((0, palaver_sections_js_1.kindOf)(source), { direction: "sendrecv" });
-        this.#attach(link);
-        await this.#offer(peer, link);
+            connection.pc.addTransceiver((0, palaver_sections_js_1.kindOf)(source), { direction: "sendrecv" });
+        this.#attach(connection);
+        await this.#offer(peer, connection);
     }
-    async #offer(peer, link) {
-        if (this.#links.get(peer) !== link || link.pc.signalingState !== "stable")
+    async #offer(peer, connection) {
+        if (this.#connections.get(peer) !== connection || connection.pc.signalingState !== "stable")
             return;
-        link.offerer = true;
+        connection.offerer = true;
         try {
-            await link.offer({ direction: palaver_call_js_1.P2P }, { iceRestart: link.isAnswered && link.pc.connectionState !== "connected" });
-            link.taken = link.generation;
+            await connection.offer({ direction: palaver_call_js_1.P2P }, { iceRestart: connection.isAnswered && connection.pc.connectionState !== "connected" });
+            connection.deliveredGeneration = connection.generation;
         }
         catch (error) {
             if (!(error instanceof palaver_errors_js_1.RequestRefused))
                 throw error;
-            link.offerer = false;
-            await this.#giveWay(peer, link, error);
+            connection.offerer = false;
+            await this.#recoverOffer(peer, connection, error);
         }
     }
-    async #giveWay(peer, link, refused) {
+    async #recoverOffer(peer, connection, refused) {
         if (refused.reason === "not_found")
             return;
         if (!["conflict", "stale_generation"].includes(refused.reason))
@@ -279,40 +279,40 @@ class PeerToPeerCall extends palaver_call_js_1.Call {
         if (this.#offers.has(peer))
             return;
         if (refused.reason === "stale_generation") {
-            link.generation = Number(refused.data["generation"]);
-            await this.#offer(peer, link);
+            connection.generation = Number(refused.data["generation"]);
+            await this.#offer(peer, connection);
         }
         else
-            void this.client.call("iceRestart", link.address, { timeoutMs: RESTART_MS }).catch((error) => this.problem(error));
+            void this.client.call("iceRestart", connection.address, { timeoutMs: RESTART_MS }).catch((error) => this.problem(error));
     }
-    async #answer(peer, link) {
+    async #answer(peer, connection) {
         const offer = this.#offers.get(peer);
         this.#offers.delete(peer);
         if (!offer)
             return;
         const { sdp, generation } = offer;
-        if (generation <= link.taken && (this.client.you?.peer ?? "") > peer)
+        if (generation <= connection.deliveredGeneration && (this.client.you?.peer ?? "") > peer)
             return;
-        if (link.isOver(sdp))
-            link = this.#renew(peer, false);
-        link.hold();
-        link.refresh();
-        await link.accept({ type: "offer", sdp });
-        for (const transceiver of link.pc.getTransceivers())
+        if (connection.isReplacedBy(sdp))
+            connection = this.#reconnect(peer, false);
+        connection.hold();
+        connection.refresh();
+        await connection.accept({ type: "offer", sdp });
+        for (const transceiver of connection.pc.getTransceivers())
             if (transceiver.mid === null)
                 transceiver.stop();
-        link.generation = generation;
-        link.offerer = false;
-        this.#attach(link);
-        (0, palaver_audio_js_1.preferRedundancy)(link.pc);
-        await link.answer();
-        const answer = this.client.call("sdpAnswer", { ...link.address, sdp: link.sdp, generation });
-        link.release();
+        connection.generation = generation;
+        connection.offerer = false;
+        this.#attach(connection);
+        (0, palaver_audio_js_1.preferRedundancy)(connection.pc);
+        await connection.answer();
+        const answer = this.client.call("sdpAnswer", { ...connection.address, sdp: connection.sdp, generation });
+        connection.release();
         await answer.catch((error) => {
             if (!this.#offers.has(peer))
                 throw error;
         });
-        await this.#widen(peer, link);
+        await this.#addMissingSections(peer, connection);
     }
 }
 exports.PeerToPeerCall = PeerToPeerCall;

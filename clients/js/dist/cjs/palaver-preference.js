@@ -5,45 +5,47 @@ const SETTLE_MS = 200;
 const HIDDEN_MS = 2000;
 const STEP = 64;
 class Preference {
-    #client;
-    #id;
-    #sharpness;
-    #told = null;
+    client;
+    id;
+    sharpness;
+    #requested = null;
     #isPaused = false;
     #timer;
     constructor(client, id, sharpness = 1) {
-        [this.#client, this.#id, this.#sharpness] = [client, id, sharpness];
+        this.client = client;
+        this.id = id;
+        this.sharpness = sharpness;
     }
-    show(shown) {
+    setSize(size) {
         clearTimeout(this.#timer);
-        const settle = this.#told && !this.#isPaused ? SETTLE_MS : 0;
-        this.#timer = setTimeout(() => this.#tell(shown), shown ? settle : HIDDEN_MS);
+        const settle = this.#requested && !this.#isPaused ? SETTLE_MS : 0;
+        this.#timer = setTimeout(() => this.#apply(size), size ? settle : HIDDEN_MS);
     }
     repeat() {
-        if (this.#told)
+        if (this.#requested)
             this.#prefer();
     }
     end() {
         clearTimeout(this.#timer);
     }
-    #tell(shown) {
-        if (shown) {
-            const [width = 1, height = 1] = [shown.width, shown.height].map((side) => STEP * Math.ceil((side * this.#sharpness) / STEP));
-            const isNew = width !== this.#told?.width || height !== this.#told.height;
-            this.#told = { width, height };
+    #apply(size) {
+        if (size) {
+            const [width = 1, height = 1] = [size.width, size.height].map((side) => STEP * Math.ceil((side * this.sharpness) / STEP));
+            const isNew = width !== this.#requested?.width || height !== this.#requested.height;
+            this.#requested = { width, height };
             if (isNew)
                 this.#prefer();
         }
-        if (this.#isPaused === !shown)
+        if (this.#isPaused === !size)
             return;
-        this.#isPaused = !shown;
-        this.#call(shown ? "resumeConsumer" : "pauseConsumer", {});
+        this.#isPaused = !size;
+        this.#call(size ? "resumeConsumer" : "pauseConsumer", {});
     }
     #prefer() {
-        this.#call("preferredLayers", { ...this.#told });
+        this.#call("preferredLayers", { ...this.#requested });
     }
     #call(method, params) {
-        this.#client.call(method, { id: this.#id, ...params }).catch(() => { });
+        this.client.call(method, { id: this.id, ...params }).catch(() => { });
     }
 }
 exports.Preference = Preference;

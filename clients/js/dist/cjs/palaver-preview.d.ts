@@ -1,15 +1,14 @@
 /** `<palaver-preview>`: preview of your camera and microphone before a call, with a choice of devices. */
-import { Devices } from "./palaver-devices.js";
-import type { Device, DeviceKind, DeviceOptions } from "./palaver-devices.js";
-import { Base } from "./palaver-tile.js";
-/** Styles of the preview, and of a `DeviceChoice` anywhere in a page. */
-export declare const LOOK: CSSStyleSheet | null;
+import { Devices, type Device, type DeviceKind, type DeviceOptions } from "./palaver-devices.js";
+import { ElementBase } from "./palaver-tile.js";
+/** Style sheet for `<palaver-preview>` and `DeviceChoice`. */
+export declare const PREVIEW_STYLES: CSSStyleSheet | null;
 declare const WORDS: Record<string, string>;
-/** Insert values into the `{places}` of a text. */
+/** Replace each `{name}` placeholder in a text with its value. */
 export declare const fill: (text: string | undefined, values: Record<string, string>) => string;
-/** Return a message that says why devices did not open, and what helps. */
+/** Return a message for the user that explains a `getUserMedia` error and how to fix the cause. */
 export declare function explainDevices(words: typeof WORDS, { name, message }: Error, missing: readonly Device[]): string;
-/** Replace the track of an open device when the user chooses another one. Return a function that stops this. */
+/** Reopen an open microphone or camera whenever the user chooses another device. Return a function that removes the listener. */
 export declare const followChoice: (devices: Devices) => (() => void);
 /** Selection lists for microphone, camera and speaker. Empty lists are hidden. */
 export declare class DeviceChoice {
@@ -19,13 +18,13 @@ export declare class DeviceChoice {
     draw(options: DeviceOptions): void;
 }
 /**
- * Preview of your devices. Opens them when a button is pressed, or at once with the attribute `auto`. The page must pass `devices` to a
- * call, which continues with them, or close them. The parts are in the light DOM, where any style sheet applies.
+ * Element with a camera preview, a microphone level meter and device selectors. Opens the devices after a click, or at once with the
+ * attribute `auto`. The page must pass `devices` to a call or close them. The content is in the light DOM, so page styles apply.
  */
-export declare class PalaverPreview extends Base {
+export declare class PalaverPreview extends ElementBase {
     #private;
     static readonly words: Record<string, string>;
-    /** Texts of this element. Set them before the element is inserted into a page. */
+    /** User-visible texts by key. Must be set before the element is inserted into a page. */
     words: Record<string, string>;
     get devices(): Devices;
     set devices(devices: Devices);

@@ -1,14 +1,13 @@
 "use strict";
 Object.defineProperty(exports, "__esModule", { value: true });
-exports.PalaverPreview = exports.DeviceChoice = exports.followChoice = exports.fill = exports.LOOK = void 0;
+exports.PalaverPreview = exports.DeviceChoice = exports.followChoice = exports.fill = exports.PREVIEW_STYLES = void 0;
 exports.explainDevices = explainDevices;
 const palaver_devices_js_1 = require("./palaver-devices.js");
 const palaver_look_js_1 = require("./palaver-look.js");
 const palaver_tile_js_1 = require("./palaver-tile.js");
 const palaver_voice_js_1 = require("./palaver-voice.js");
 const KINDS = [...palaver_devices_js_1.DEVICES, "speaker"];
-const GAIN = 8;
-exports.LOOK = (0, palaver_look_js_1.sheet)(`
+exports.PREVIEW_STYLES = (0, palaver_look_js_1.sheet)(`
 :where(palaver-preview) { display: grid; grid-template-columns: minmax(0, 1fr); gap: 0.75rem; min-width: 0;
   font: 1rem/1.4 system-ui, sans-serif }
 :where(palaver-preview > [part=mirror]) { position: relative; display: grid; place-items: center; align-content: center; gap: 0.75rem;
@@ -52,7 +51,7 @@ const WORDS = {
     missing: "The browser finds no {devices}. Plug one in, and try again.",
     busy: "Another program may be using your {devices}. Close it, and try again.",
 };
-const FAULTS = {
+const ERROR_KEYS = {
     NotAllowedError: "denied", NotFoundError: "missing", OverconstrainedError: "missing", NotReadableError: "busy", AbortError: "busy",
 };
 const fill = (text = "", values) => text.replace(/\{(\w+)\}/g, (_, name) => values[name] ?? "");
@@ -60,8 +59,8 @@ exports.fill = fill;
 function explainDevices(words, { name, message }, missing) {
     const [first = "", second] = missing.map((device) => words[device]?.toLocaleLowerCase());
     const devices = second ? (0, exports.fill)(words["both"], { first, second }) : first;
-    const word = navigator.mediaDevices ? FAULTS[name] : "insecure";
-    return word ? (0, exports.fill)(words[word], { devices }) : message;
+    const key = navigator.mediaDevices ? ERROR_KEYS[name] : "insecure";
+    return key ? (0, exports.fill)(words[key], { devices }) : message;
 }
 const followChoice = (devices) => devices.on("chosen", ({ source }) => {
     if (!devices.tracks[source])
@@ -97,21 +96,19 @@ class DeviceChoice {
     }
 }
 exports.DeviceChoice = DeviceChoice;
-class PalaverPreview extends palaver_tile_js_1.Base {
+class PalaverPreview extends palaver_tile_js_1.ElementBase {
     static words = WORDS;
     words = this.constructor.words;
     #devices;
     #choice;
     #video;
     #hint;
-    #look;
-    #level;
-    #fault;
+    #startButton;
+    #meter;
+    #error;
     #switches;
-    #isAsked = false;
-    #heard;
-    #deafen = () => { };
-    #ears = [];
+    #hasRequested = false;
+    #cleanups = [];
     get devices() {
         return (this.#devices ??= new palaver_devices_js_1.Devices());
     }
@@ -124,47 +121,47 @@ class PalaverPreview extends palaver_tile_js_1.Base {
             this.#start();
     }
     connectedCallback() {
-        (0, palaver_tile_js_1.takeGiven)(this, "devices");
+        (0, palaver_tile_js_1.upgradeProperty)(this, "devices");
         if (!this.#choice)
             this.#build();
-        for (const look of [palaver_look_js_1.CONTROLS, exports.LOOK])
-            (0, palaver_look_js_1.adopt)(this, look);
+        for (const styles of [palaver_look_js_1.CONTROL_STYLES, exports.PREVIEW_STYLES])
+            (0, palaver_look_js_1.adopt)(this, styles);
         this.#start();
     }
     disconnectedCallback() {
         this.#stop();
     }
     async open() {
-        this.#isAsked = true;
-        this.#say("");
+        this.#hasRequested = true;
+        this.#showError("");
         await this.devices.open([...this.devices.wanted]);
     }
     async toggle(device) {
         const { devices } = this;
         if (devices.wanted.has(device))
             return devices.close([device]);
-        this.#isAsked = true;
-        this.#say("");
+        this.#hasRequested = true;
+        this.#showError("");
         await devices.open([device]);
     }
     #start() {
         const { devices, words } = this;
         this.#stop();
-        this.#ears = [
+        this.#cleanups = [
             devices.on("change", () => this.#draw()),
             devices.on("options", () => this.#draw()),
-            devices.on("problem", ({ error, missing }) => this.#say(explainDevices(words, error, missing))),
+            devices.on("problem", ({ error, missing }) => this.#showError(explainDevices(words, error, missing))),
             (0, exports.followChoice)(devices),
             devices.watch(),
         ];
         this.#draw();
-        if (this.hasAttribute("auto") && !this.#isAsked)
+        if (this.hasAttribute("auto") && !this.#hasRequested)
             void this.open();
     }
     #stop() {
-        for (const unlisten of this.#ears.splice(0))
-            unlisten();
-        this.#hear(undefined);
+        for (const cleanup of this.#cleanups.splice(0))
+            cleanup();
+        this.#meter?.();
         if (this.#video)
             this.#video.srcObject = null;
     }
@@ -173,23 +170,23 @@ class PalaverPreview extends palaver_tile_js_1.Base {
         this.#video = (0, palaver_look_js_1.make)("video", "video");
         Object.assign(this.#video, { autoplay: true, playsInline: true, muted: true });
         this.#hint = (0, palaver_look_js_1.make)("p", "hint");
-        this.#look = (0, palaver_look_js_1.make)("button", "button look", words["look"]);
-        Object.assign(this.#look, { type: "button", onclick: () => void this.open() });
+        this.#startButton = (0, palaver_look_js_1.make)("button", "button look", words["look"]);
+        Object.assign(this.#startButton, { type: "button", onclick: () => void this.open() });
         const switches = palaver_devices_js_1.DEVICES.map((device) => {
             const button = (0, palaver_look_js_1.control)(device, words[device] ?? "");
             button.onclick = () => void this.toggle(device);
             return [device, button];
         });
         this.#switches = Object.fromEntries(switches);
-        this.#level = (0, palaver_look_js_1.make)("div", "level");
-        this.#level.hidden = true;
-        Object.assign(this.#level, { role: "meter", ariaLabel: words["level"], ariaValueMin: "0", ariaValueMax: "100" });
-        this.#fault = (0, palaver_look_js_1.make)("p", "fault");
-        this.#fault.hidden = true;
-        this.#fault.setAttribute("aria-live", "polite");
+        const level = (0, palaver_look_js_1.make)("div", "level");
+        this.#meter = (0, palaver_voice_js_1.createMeter)(level);
+        Object.assign(level, { role: "meter", ariaLabel: words["level"], ariaValueMin: "0", ariaValueMax: "100" });
+        this.#error = (0, palaver_look_js_1.make)("p", "fault");
+        this.#error.hidden = true;
+        this.#error.setAttribute("aria-live", "polite");
         this.#choice = new DeviceChoice(words, (kind, id) => this.devices.choose(kind, id));
         const buttons = (0, palaver_look_js_1.make)("div", "switches", "", ...switches.map(([, button]) => button));
-        this.append((0, palaver_look_js_1.make)("div", "mirror", "", this.#video, this.#hint, this.#look, buttons, this.#level), this.#fault, this.#choice.element);
+        this.append((0, palaver_look_js_1.make)("div", "mirror", "", this.#video, this.#hint, this.#startButton, buttons, level), this.#error, this.#choice.element);
     }
     #draw() {
         const { devices, words } = this;
@@ -200,7 +197,7 @@ class PalaverPreview extends palaver_tile_js_1.Base {
             this.#video.srcObject = camera ? new MediaStream([camera]) : null;
         this.#video.hidden = !camera;
         this.#hint.hidden = Boolean(camera);
-        this.#look.hidden = !isIdle;
+        this.#startButton.hidden = !isIdle;
         this.#hint.textContent = words[isIdle ? "later" : isOff("microphone") ? "all_off" : "camera_off"] ?? "";
         for (const device of palaver_devices_js_1.DEVICES) {
             const [button, name = ""] = [this.#switches[device], words[device]];
@@ -208,25 +205,11 @@ class PalaverPreview extends palaver_tile_js_1.Base {
             (0, palaver_look_js_1.relabel)(button, isOff(device) ? (0, exports.fill)(words["off"], { name }) : name);
         }
         this.#choice?.draw(devices.options);
-        this.#hear(microphone);
+        this.#meter?.(microphone);
     }
-    #hear(microphone) {
-        if (microphone === this.#heard)
-            return;
-        this.#heard = microphone;
-        this.#deafen();
-        this.#deafen = microphone ? (0, palaver_voice_js_1.listenTo)(microphone, (level) => this.#measure(level)) : () => { };
-        this.#level.hidden = !microphone;
-        this.#measure(0);
-    }
-    #measure(level) {
-        const shown = Math.min(1, level * GAIN);
-        this.#level.style.setProperty("--level", String(shown));
-        this.#level.setAttribute("aria-valuenow", String(Math.round(shown * 100)));
-    }
-    #say(fault) {
-        this.#fault.textContent = fault;
-        this.#fault.hidden = !fault;
+    #showError(message) {
+        this.#error.textContent = message;
+        this.#error.hidden = !message;
     }
 }
 exports.PalaverPreview = PalaverPreview;

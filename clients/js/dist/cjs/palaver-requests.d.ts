@@ -1,15 +1,14 @@
-/** Pending requests. They outlive a lost socket: the client sends them again after a resume. */
-import { PalaverError } from "./palaver-errors.js";
-import type { WireError } from "./palaver-errors.js";
+/** JSON-RPC requests that wait for a reply. The client sends pending requests again after resuming a session on a new socket. */
+import { PalaverError, type WireError } from "./palaver-errors.js";
 import type { SendMessage, Verbs } from "./protocol.js";
 type Params<Verb> = Verb extends keyof Verbs ? Verbs[Verb]["params"] : object;
 export type Result<Verb> = Verb extends keyof Verbs ? Verbs[Verb]["result"] : any;
 export interface CallOptions {
     timeoutMs?: number | undefined;
 }
-/** Arguments of `call`. Params are optional for methods that need none. */
-export type Given<Verb> = {} extends Params<Verb> ? [params?: Params<Verb>, options?: CallOptions] : [params: Params<Verb>, options?: CallOptions];
-/** Receivers of a message, and its delivery options; see `sendMessage`. */
+/** Arguments of `Palaver.call` after the method name. `params` is optional for methods without required params. */
+export type CallArguments<Verb> = {} extends Params<Verb> ? [params?: Params<Verb>, options?: CallOptions] : [params: Params<Verb>, options?: CallOptions];
+/** Options of `Palaver.say`: the receivers (`to`), whether later participants get the message (`keep`), and `lossy` delivery. */
 export interface Saying extends Pick<SendMessage, "to" | "keep" | "lossy"> {
     /** Topic of the message. The default is `chat`. */
     topic?: string | undefined;
@@ -25,22 +24,22 @@ export interface Reply {
     result?: unknown;
     error?: WireError;
 }
-/** Return a random id for an object that you create, so that the request can be repeated safely. */
+/** Return a random id for a new producer, consumer or message. An id chosen by the client makes the creating request idempotent. */
 export declare const newId: () => string;
-export declare class Requests {
+export declare class PendingRequests {
     #private;
     /** Pending requests in the order of their creation. */
     get messages(): Message[];
     /**
-     * Create a request, which the caller must send. `onResult` runs before the next message is handled, because an event in the same batch
-     * may refer to the result. Throws a TypeError for params that JSON cannot represent.
+     * Register a request, which the caller must send. `onResult` runs synchronously with the reply, because an event in the same batch may
+     * refer to the result. Throw a TypeError for params that JSON cannot represent.
      */
-    make<Result>(method: string, params: object, timeoutMs: number, onResult: (result: any) => Result): {
+    create<Result>(method: string, params: object, timeoutMs: number, onResult: (result: any) => Result): {
         message: Message;
         reply: Promise<Result>;
     };
-    /** Handle a reply. Replies to requests that are no longer pending are ignored. */
+    /** Resolve or reject the request that a reply belongs to. Ignore a reply to a request that is no longer pending. */
     settle({ id, result, error }: Reply): void;
-    fail(error: PalaverError, which?: (method: string) => boolean): void;
+    fail(error: PalaverError, matches?: (method: string) => boolean): void;
 }
 export {};

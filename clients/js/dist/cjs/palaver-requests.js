@@ -1,23 +1,23 @@
 "use strict";
 Object.defineProperty(exports, "__esModule", { value: true });
-exports.Requests = exports.newId = void 0;
+exports.PendingRequests = exports.newId = void 0;
 const palaver_deadline_js_1 = require("./palaver-deadline.js");
 const palaver_errors_js_1 = require("./palaver-errors.js");
 const palaver_text_js_1 = require("./palaver-text.js");
 const newId = () => [...crypto.getRandomValues(new Uint8Array(12))].map((byte) => byte.toString(16).padStart(2, "0")).join("");
 exports.newId = newId;
-class Requests {
-    #waiting = new Map();
+class PendingRequests {
+    #pending = new Map();
     #lastId = 0;
     get messages() {
-        return [...this.#waiting.values()].map(({ message }) => message);
+        return [...this.#pending.values()].map(({ message }) => message);
     }
-    make(method, params, timeoutMs, onResult) {
+    create(method, params, timeoutMs, onResult) {
         const id = ++this.#lastId;
         const message = { id, method, text: (0, palaver_text_js_1.toJson)({ jsonrpc: "2.0", id, method, params }) };
         const reply = new Promise((resolve, reject) => {
-            const met = (0, palaver_deadline_js_1.deadline)(timeoutMs, () => {
-                this.#waiting.delete(id);
+            const cancelTimeout = (0, palaver_deadline_js_1.deadline)(timeoutMs, () => {
+                this.#pending.delete(id);
                 reject(new palaver_errors_js_1.PalaverError(`${method}: no answer in ${timeoutMs / 1000} s`, "timeout"));
             });
             const take = (result) => {
@@ -28,7 +28,7 @@ class Requests {
                     reject(new palaver_errors_js_1.PalaverError(`${method}: the answer breaks the protocol: ${error}`, "protocol_error"));
                 }
             };
-            this.#waiting.set(id, { message, met, reject, resolve: take });
+            this.#pending.set(id, { message, cancelTimeout, reject, resolve: take });
         });
         return { message, reply };
     }
@@ -39,16 +39,16 @@ class Requests {
         else
             request?.resolve(result);
     }
-    fail(error, which = () => true) {
+    fail(error, matches = () => true) {
         for (const { id, method } of this.messages)
-            if (which(method))
+            if (matches(method))
                 this.#take(id)?.reject(error);
     }
     #take(id) {
-        const request = this.#waiting.get(id);
-        this.#waiting.delete(id);
-        request?.met();
+        const request = this.#pending.get(id);
+        this.#pending.delete(id);
+        request?.cancelTimeout();
         return request;
     }
 }
-exports.Requests = Requests;
+exports.PendingRequests = PendingRequests;

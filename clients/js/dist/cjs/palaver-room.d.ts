@@ -1,29 +1,31 @@
-/** Local copy of the room's state, which events keep up to date. */
+/** The client's mirror of the room state, kept up to date from events, replies and snapshots. */
 import { Leases } from "./palaver-leases.js";
 import type { Events, JoinResult, PeerInfo, ProducerInfo, RoomHead, You } from "./protocol.js";
-/** A participant. `peer` equals `id`. `muted` lists muted sources without a producer; a producer has its own `paused`. */
+/**
+ * Another participant of the room. `peer` is an alias of `id`. `muted` lists the sources that a moderator muted before they had a producer.
+ */
 export type Peer = PeerInfo & {
     id: string;
     attributes: Record<string, string>;
     suspended: boolean;
     muted: Source[];
 };
-/** Your own entry. `peer` equals `id`. */
+/** The local participant. `peer` is an alias of `id`. */
 export type Myself = You & {
     id: string;
 };
 type Source = ProducerInfo["source"];
 export type Producer = ProducerInfo;
-/** Properties of the room. `locked` is the kind of lock if the room was locked while you were in it. */
+/** Properties of the room. `locked` is a Boolean after a snapshot, and the lock mode after a `roomLocked` event. */
 export type Head = Omit<RoomHead, "locked" | "maxPeers" | "leases"> & {
     locked: boolean | "closed" | "knock";
     maxPeers?: number | null;
 };
-/** An event that the client derives from a snapshot. */
-type Told = {
+/** Name and params of an event that the client synthesizes by comparing a snapshot with the previous state. */
+type RoomEvent = {
     [Name in keyof Events]: [type: Name, params: Events[Name]];
 }[keyof Events];
-/** Copy of the room's state. `peers` excludes you, and `producers` excludes yours. */
+/** Mirror of the room state. `peers` and `producers` contain only other participants and their producers. */
 export declare class Room {
     #private;
     you: Myself | null;
@@ -31,16 +33,15 @@ export declare class Room {
     peers: Map<string, Peer>;
     producers: Map<string, ProducerInfo>;
     readonly leases: Leases;
-    /** Apply the result of your own request. The node sends no event about the change to the participant who requested it. */
-    replied(method: string, params: any, result: any): void;
+    /** Apply the result of a request of this client, because the node sends no event to the participant who caused a change. */
+    applyReply(method: string, params: any, result: any): void;
     /**
-     * Return whether the node will accept a message to these peers. A data channel cannot report a refusal, so other messages take the
-     * WebSocket.
+     * Return whether the node will accept a message to these receivers. A refusal can be reported on the WebSocket, but not a data channel.
      */
-    takesMessage(to: readonly string[] | string | null | undefined): boolean;
+    acceptsMessage(to: readonly string[] | string | null | undefined): boolean;
     /** Apply an event. Return false for a message that was received before, as after a partition of the cluster. */
     apply(type: string, { epoch: _epoch, seq: _seq, prev: _prev, ...params }: any): boolean;
-    /** Replace the state by a snapshot. Return the differences as events, so that listeners need no second code path. */
-    replace(reply: JoinResult, fresh: boolean): Told[];
+    /** Replace the state with the snapshot in a join reply. Return the differences as events, so that listeners need no second code path. */
+    replace(reply: JoinResult, fresh: boolean): RoomEvent[];
 }
 export {};

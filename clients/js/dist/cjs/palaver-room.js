@@ -2,14 +2,14 @@
 Object.defineProperty(exports, "__esModule", { value: true });
 exports.Room = void 0;
 const palaver_leases_js_1 = require("./palaver-leases.js");
-const SAID = 1000;
+const MAX_MESSAGE_IDS = 1000;
 const UNANNOUNCED = ["microphone", "camera"];
-const isSame = (one, other) => one.peer === other?.peer && one.kind === other.kind && one.source === other.source;
-const isAlike = (one, other) => {
-    if (typeof one !== "object" || typeof other !== "object" || !one || !other)
-        return one === other;
-    const keys = Object.keys(one);
-    return keys.length === Object.keys(other).length && keys.every((key) => isAlike(one[key], other[key]));
+const isSame = (producer, other) => producer.peer === other?.peer && producer.kind === other.kind && producer.source === other.source;
+const isDeepEqual = (value, other) => {
+    if (typeof value !== "object" || typeof other !== "object" || !value || !other)
+        return value === other;
+    const keys = Object.keys(value);
+    return keys.length === Object.keys(other).length && keys.every((key) => isDeepEqual(value[key], other[key]));
 };
 const peerOf = (info) => ({ attributes: {}, suspended: false, muted: [], ...info, id: info.peer });
 class Room {
@@ -18,15 +18,15 @@ class Room {
     peers = new Map();
     producers = new Map();
     leases = new palaver_leases_js_1.Leases();
-    #own = new Set();
-    #said = new Set();
-    replied(method, params, result) {
+    #ownProducers = new Set();
+    #messageIds = new Set();
+    applyReply(method, params, result) {
         if (method === "createProducer")
-            this.#own.add(result.id);
+            this.#ownProducers.add(result.id);
         else if (method === "closeProducer")
-            this.#own.delete(params.id) || this.producers.delete(params.id);
+            this.#ownProducers.delete(params.id) || this.producers.delete(params.id);
         else if (method === "sendMessage")
-            this.#hear(result.id);
+            this.#recordMessage(result.id);
         else if (method === "updatePeer")
             this.apply("peerUpdated", { ...result, peer: params.peer ?? this.you?.peer });
         else if (method === "updateRoom" && this.head) {
@@ -35,7 +35,7 @@ class Room {
             this.apply("roomUpdated", { attributes: Object.fromEntries(attributes), maxPeers });
         }
         else if (method === "mute" || method === "unmute")
-            this.#silence(params.target, method === "mute");
+            this.#applyMute(params.target, method === "mute");
         else if (method === "pauseProducer" || method === "resumeProducer") {
             const producer = this.producers.get(params.id);
             if (producer)
@@ -52,31 +52,31 @@ class Room {
         else if (method === "unlockRoom")
             this.apply("roomUnlocked", {});
     }
-    takesMessage(to) {
+    acceptsMessage(to) {
         const hasReceiver = !to || to === "moderators" || [...to].some((peer) => this.peers.has(peer) || peer === this.you?.peer);
         return hasReceiver && this.you?.grants["canPublishData"] !== false;
     }
-    #silence(target, isMuted) {
+    #applyMute(target, isMuted) {
         if (target === "self")
             return;
         const named = target.producer ? this.producers.get(target.producer) : undefined;
         const [to, only] = [named?.peer ?? target.peer, named?.source ?? target.source];
-        const isMeant = ({ peer, identity }) => to ? to === peer : !target.producer && ![peer, identity].some((name) => target.allExcept?.includes(name));
-        for (const peer of [...this.peers.values()].filter(isMeant)) {
+        const isTarget = ({ peer, identity }) => to ? to === peer : !target.producer && ![peer, identity].some((name) => target.allExcept?.includes(name));
+        for (const peer of [...this.peers.values()].filter(isTarget)) {
             const sources = UNANNOUNCED.filter((source) => (only ?? source) === source);
             this.apply(isMuted ? "mediaMuted" : "mediaUnmuted", { peer: peer.peer, sources });
-            for (const one of isMuted ? this.producers.values() : [])
-                if (one.peer === peer.peer && (named ?? one) === one && (only ?? one.source) === one.source)
-                    one.paused = true;
+            for (const producer of !isMuted ? [] : named ? [named] : this.producers.values())
+                if (producer.peer === peer.peer && (only ?? producer.source) === producer.source)
+                    producer.paused = true;
         }
     }
     apply(type, { epoch: _epoch, seq: _seq, prev: _prev, ...params }) {
         const isYou = params.peer === this.you?.peer;
         const peer = this.peers.get(params.peer);
         const producer = this.producers.get(params.id);
-        const maker = this.peers.get(params.from);
+        const sender = this.peers.get(params.from);
         if (type === "message")
-            return this.#hear(params.id);
+            return this.#recordMessage(params.id);
         else if (type === "peerJoined" && !isYou)
             this.peers.set(params.peer, peerOf(params));
         else if (type === "peerLeft")
@@ -91,8 +91,8 @@ class Room {
             peer.muted = [...new Set([...peer.muted, ...(params.sources ?? [])])];
         else if (type === "mediaUnmuted" && peer)
             peer.muted = peer.muted.filter((source) => !params.sources?.includes(source));
-        else if ((type === "transportOffer" || type === "transportAnswer") && maker)
-            maker.muted = params.muted ?? [];
+        else if ((type === "transportOffer" || type === "transportAnswer") && sender)
+            sender.muted = params.muted ?? [];
         else if (type === "peerUpdated" && (peer ?? isYou))
             Object.assign(peer ?? this.you ?? {}, { name: params.name ?? "", attributes: params.attributes ?? {} });
         else if (type === "roomUpdated" && this.head)
@@ -100,7 +100,7 @@ class Room {
         else if (type === "producerAdded" && !isYou)
             this.producers.set(params.id, { paused: false, ...params });
         else if (type === "producerClosed")
-            (this.producers.delete(params.id), this.#own.delete(params.id));
+            (this.producers.delete(params.id), this.#ownProducers.delete(params.id));
         else if (type === "producerPaused" && producer)
             producer.paused = params.paused ?? true;
         else if (type === "producerResumed" && producer)
@@ -120,58 +120,58 @@ class Room {
         return true;
     }
     replace(reply, fresh) {
-        const [peers, producers, own, before] = [this.peers, this.producers, this.#own, this.#shown()];
+        const [peers, producers, own, before] = [this.peers, this.producers, this.#ownProducers, this.#propertyEvents()];
         [this.you, this.head] = [{ ...reply.you, id: reply.you.peer }, reply.room];
         this.peers = new Map(reply.peers.map((peer) => [peer.peer, peerOf(peer)]));
-        this.producers = new Map(reply.producers.filter(({ peer }) => peer !== reply.you.peer).map((one) => [one.id, { ...one }]));
-        this.#own = new Set((reply.you.producers ?? []).map(({ id }) => id));
-        const told = [];
+        this.producers = new Map(reply.producers.filter(({ peer }) => peer !== reply.you.peer).map((producer) => [producer.id, { ...producer }]));
+        this.#ownProducers = new Set((reply.you.producers ?? []).map(({ id }) => id));
+        const events = [];
         if (!fresh && reply.you.producers)
             for (const id of own)
-                if (!this.#own.has(id))
-                    told.push(["producerClosed", { id, peer: reply.you.peer, reason: "missed" }]);
-        told.push(...this.#differences(peers, producers), ...this.leases.replace(reply.room.leases), ...this.#changes(before));
+                if (!this.#ownProducers.has(id))
+                    events.push(["producerClosed", { id, peer: reply.you.peer, reason: "missed" }]);
+        events.push(...this.#membershipChanges(peers, producers), ...this.leases.replace(reply.room.leases), ...this.#propertyChanges(before));
         for (const message of reply.messages ?? [])
-            if (this.#hear(message.id))
-                told.push(["message", message]);
-        return told;
+            if (this.#recordMessage(message.id))
+                events.push(["message", message]);
+        return events;
     }
-    #hear(id) {
-        if (this.#said.has(id))
+    #recordMessage(id) {
+        if (this.#messageIds.has(id))
             return false;
-        this.#said.add(id);
-        if (this.#said.size > SAID)
-            this.#said.delete(this.#said.keys().next().value ?? "");
+        this.#messageIds.add(id);
+        if (this.#messageIds.size > MAX_MESSAGE_IDS)
+            this.#messageIds.delete(this.#messageIds.keys().next().value ?? "");
         return true;
     }
-    #shown() {
+    #propertyEvents() {
         const { you, head } = this;
         if (!you || !head)
             return new Map();
         const { attributes, maxPeers, locked, lock, recorded } = head;
         const by = "hidden";
-        const shown = [
+        const events = [
             ["youRole", { role: you.role, grants: you.grants, by }],
             ["roomUpdated", { attributes, ...(maxPeers && { maxPeers }), by }],
             locked ? ["roomLocked", { mode: lock ?? "closed", by }] : ["roomUnlocked", { by }],
             [recorded ? "recordingStarted" : "recordingEnded", {}],
         ];
-        for (const one of [you, ...this.peers.values()])
-            shown.push(["peerUpdated", { peer: one.peer, name: one.name ?? "", attributes: one.attributes ?? {}, by }]);
+        for (const member of [you, ...this.peers.values()])
+            events.push(["peerUpdated", { peer: member.peer, name: member.name ?? "", attributes: member.attributes ?? {}, by }]);
         for (const { peer, role } of this.peers.values())
-            shown.push(["peerRole", { peer, role, by }]);
-        const whose = (params) => ("peer" in params && params.peer !== you.peer ? params.peer : "");
-        return new Map(shown.map((one) => [`${one[0]} ${whose(one[1])}`, one]));
+            events.push(["peerRole", { peer, role, by }]);
+        const peerIdOf = (params) => ("peer" in params && params.peer !== you.peer ? params.peer : "");
+        return new Map(events.map((event) => [`${event[0]} ${peerIdOf(event[1])}`, event]));
     }
-    *#changes(before) {
-        for (const [key, told] of before.size ? this.#shown() : []) {
+    *#propertyChanges(before) {
+        for (const [key, event] of before.size ? this.#propertyEvents() : []) {
             const old = before.get(key);
             const isRoom = key.endsWith(" ");
-            if (old ? !isAlike({ ...old[1], peer: "" }, { ...told[1], peer: "" }) : isRoom)
-                yield told;
+            if (old ? !isDeepEqual({ ...old[1], peer: "" }, { ...event[1], peer: "" }) : isRoom)
+                yield event;
         }
     }
-    *#differences(peers, producers) {
+    *#membershipChanges(peers, producers) {
         for (const [id, old] of producers)
             if (!isSame(old, this.producers.get(id)))
                 yield ["producerClosed", { id, peer: old.peer }];

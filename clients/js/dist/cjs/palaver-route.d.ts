@@ -1,19 +1,20 @@
 /** Server addresses for reconnecting, in the order in which the client tries them. */
-/** The part of an error that matters for the route. */
+/** WebSocket close code and close reason of a lost connection. */
 interface Cause {
     code?: number;
     message: string;
 }
 /**
- * Return the addresses that a close with code 4001 names, best first. If `home` is encrypted, so are they: tokens are never sent in the
- * clear.
+ * Parse the node addresses in the reason of a close with code 4001 (shutdown), best first. If the configured address `home` is encrypted,
+ * drop unencrypted addresses, so that tokens are never sent in the clear.
  */
 export declare function alternatives(reason: string, home: string): string[];
 /**
- * Order in which a client tries the nodes of a cluster. Call `lost` after a loss, then `next` before each attempt.
+ * Selector of the node for each reconnection attempt. Call `lost` after a connection is lost, then `next` before each attempt.
  *
- * A node that shuts down names other nodes: the client tries them first, then `home`, then the node itself. After any other loss it tries
- * the node with the session, then `home`. Other known nodes of the cluster come last. When nothing is `left`, the next round begins.
+ * A node that shuts down names other nodes: the client tries the named nodes first, then the configured address `home`, then the node that
+ * shut down. After any other loss the client tries the node with the session, then `home`. Other known nodes of the cluster come last. When
+ * all addresses have been tried, the next round begins.
  */
 export declare class Route {
     #private;
@@ -23,16 +24,14 @@ export declare class Route {
     left: string[];
     /** `home` is the address of the gateway, with the scheme ws, wss, http or https. */
     constructor(home: string);
-    /** Store that the current node has the session, and that these other nodes could continue it. */
+    /** Record that the current node has the session, and that `nodes` are the other members of its cluster. */
     know(nodes: readonly string[]): void;
     lost({ code, message }: Cause): void;
-    /** Redirect the client if a node that refused it named other nodes. Return whether it did. */
+    /** Follow a redirect, which is a close with code 4001 that names other nodes. Return whether the error was a redirect. */
     sent(error: Cause): boolean;
     next(): string;
     /**
-     * Exclude the current address, which will always refuse the client. Return whether another one is left.
-     *
-     * The rest of its cluster would refuse, too, and is excluded unless `alone` is true.
+     * Exclude the current node after a permanent refusal, and unless `alone` is true also its cluster. Return whether any address is left.
      */
     refused(alone?: boolean): boolean;
 }

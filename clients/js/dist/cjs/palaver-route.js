@@ -2,7 +2,7 @@
 Object.defineProperty(exports, "__esModule", { value: true });
 exports.Route = void 0;
 exports.alternatives = alternatives;
-const allowed = (words, home) => words.filter((word) => (home.startsWith("wss:") ? /^wss:\/\// : /^wss?:\/\//).test(word));
+const allowed = (urls, home) => urls.filter((url) => (home.startsWith("wss:") ? /^wss:\/\// : /^wss?:\/\//).test(url));
 function alternatives(reason, home) {
     return allowed(reason.split(" "), home);
 }
@@ -20,8 +20,8 @@ class Route {
         this.#cluster = [this.current, ...allowed(nodes, this.home)];
     }
     lost({ code, message }) {
-        const told = code === 4001 ? alternatives(message, this.home) : [];
-        const order = told.length ? [...told, this.home, this.current] : [this.current, this.home];
+        const suggested = code === 4001 ? alternatives(message, this.home) : [];
+        const order = suggested.length ? [...suggested, this.home, this.current] : [this.current, this.home];
         this.#candidates = [...new Set([...order, ...this.#cluster])];
         this.left = [];
     }
@@ -38,12 +38,12 @@ class Route {
         return this.current;
     }
     refused(alone = false) {
-        const gone = !alone && this.#cluster.includes(this.current) ? [this.current, ...this.#cluster] : [this.current];
-        const others = this.#candidates.filter((each) => !gone.includes(each));
+        const excluded = !alone && this.#cluster.includes(this.current) ? [this.current, ...this.#cluster] : [this.current];
+        const others = this.#candidates.filter((url) => !excluded.includes(url));
         if (!this.#candidates.includes(this.current) || !others.length)
             return false;
         this.#candidates = others;
-        this.left = this.left.filter((each) => !gone.includes(each));
+        this.left = this.left.filter((url) => !excluded.includes(url));
         return true;
     }
 }

@@ -1,17 +1,17 @@
 /**
- * Assignment of sources to the sections of a peer-to-peer connection. The first section of each kind is the microphone or camera, the
- * second one the audio or video of a shared screen. The second ones are added when somebody first shares a screen.
+ * Mapping of sources to the SDP media sections of a peer-to-peer connection. The first audio and video sections carry microphone and
+ * camera. The second ones carry a shared screen, and are added at the first screen share.
  *
- * Clients that support this mark each section with its `content` (RFC 4796). To other clients a second video would be another camera, so
- * they are not sent one.
+ * Clients signal support for this layout with `a=content` (RFC 4796). Clients without the attribute would take a second video for another
+ * camera, so they are sent no second video.
  */
 import type { Source } from "./palaver-call.js";
 export declare const kindOf: (source: Source) => "audio" | "video";
-/** Index of the audio section for a shared screen. */
+/** Index, among the audio sections, of the section for the audio of a shared screen. */
 export declare const SCREEN_AUDIO = 1;
 export declare const isOfScreen: (source: Source) => boolean;
 /** Return the transceivers by source, without stopped ones. */
 export declare function bySource(transceivers: RTCRtpTransceiver[]): Map<Source, RTCRtpTransceiver>;
-/** Return the description with a `content` attribute in each section. */
+/** Return the SDP with `a=content:main` in the first section of each kind, and `a=content:slides` in the second. */
 export declare function labelled(sdp: string): string;
 export declare const isLabelled: (sdp: string) => boolean;

@@ -15,7 +15,7 @@ function bySource(transceivers) {
     for (const transceiver of transceivers) {
         if (transceiver.direction === "stopped")
             continue;
-        const source = ORDER[transceiver.receiver.track.kind]?.find((one) => !sections.has(one));
+        const source = ORDER[transceiver.receiver.track.kind]?.find((source) => !sections.has(source));
         if (source)
             sections.set(source, transceiver);
     }

@@ -10,21 +10,21 @@ exports.canShareScreen = canShareScreen;
 class Sending {
     call;
     devices;
-    ears;
-    #shared = {};
-    #isOver = false;
-    #turns = new Map();
+    cleanups;
+    #screenTracks = {};
+    #isEnded = false;
+    #queues = new Map();
     constructor(call, devices) {
         this.call = call;
         this.devices = devices;
-        this.ears = [
-            devices.on("lost", ({ source }) => void this.#inTurn(source, () => this.lost(source))),
-            devices.on("chosen", ({ source }) => void this.change(source)),
+        this.cleanups = [
+            devices.on("lost", ({ source }) => void this.#enqueue(source, () => this.onUnplugged(source))),
+            devices.on("chosen", ({ source }) => void this.#switchDevice(source)),
             call.client.on("youMuted", ({ producers = [] }) => {
                 for (const source of palaver_devices_js_1.DEVICES) {
                     const local = call.local.get(source);
                     if (local && !local.muted && producers.includes(local.producer))
-                        void this.#inTurn(source, () => this.#mute(source));
+                        void this.#enqueue(source, () => this.#mute(source));
                 }
             }),
             call.on("unpublished", ({ source }) => this.#stop(source)),
@@ -32,19 +32,19 @@ class Sending {
     }
     async open(sources) {
         await this.devices.open(sources);
-        if (this.#isOver)
+        if (this.#isEnded)
             return;
         const { tracks } = this.devices;
-        const fresh = sources.filter((source) => tracks[source] && !this.call.local.has(source));
-        await this.call.publish(Object.fromEntries(fresh.map((source) => [source, tracks[source]])));
-        if (fresh.includes("microphone"))
-            this.#listen();
-        const refused = fresh.filter((source) => !this.call.local.has(source));
-        if (refused.length > 0 && !this.#isOver)
+        const unpublished = sources.filter((source) => tracks[source] && !this.call.local.has(source));
+        await this.call.publish(Object.fromEntries(unpublished.map((source) => [source, tracks[source]])));
+        if (unpublished.includes("microphone"))
+            this.#reportSpeech();
+        const refused = unpublished.filter((source) => !this.call.local.has(source));
+        if (refused.length > 0 && !this.#isEnded)
             this.devices.close(refused);
     }
     toggle(source, isOn) {
-        return this.#inTurn(source, async () => {
+        return this.#enqueue(source, async () => {
             const local = this.call.local.get(source);
             if (isOn !== undefined && local?.muted !== isOn)
                 return;
@@ -58,8 +58,8 @@ class Sending {
                 await this.#unmute(source);
         });
     }
-    change(source) {
-        return this.#inTurn(source, async () => {
+    #switchDevice(source) {
+        return this.#enqueue(source, async () => {
             if (!this.devices.wanted.has(source))
                 return;
             this.devices.close([source]);
@@ -67,39 +67,39 @@ class Sending {
         });
     }
     end() {
-        this.#isOver = true;
-        for (const unlisten of this.ears)
-            unlisten();
+        this.#isEnded = true;
+        for (const cleanup of this.cleanups)
+            cleanup();
         this.#stopScreen();
     }
-    async lost(source) {
+    async onUnplugged(source) {
         if (!this.call.local.has(source))
             return false;
-        const isBack = await this.#reopen(source);
-        if (!isBack)
+        const isReplaced = await this.#reopen(source);
+        if (!isReplaced)
             await this.call.unpublish(source);
-        return isBack;
+        return isReplaced;
     }
-    held(source) {
+    onUnmuteDenied(source) {
         throw new palaver_errors_js_1.PalaverError(`only a moderator can turn your ${source} on again`, "forbidden");
     }
-    unshared(error) {
+    onShareFailed(error) {
         if (error.name !== "NotAllowedError")
             throw error;
     }
-    #inTurn(source, step) {
-        const turn = (this.#turns.get(source) ?? Promise.resolve()).then(async () => {
-            if (!this.#isOver)
+    #enqueue(source, step) {
+        const done = (this.#queues.get(source) ?? Promise.resolve()).then(async () => {
+            if (!this.#isEnded)
                 await step();
         }).catch((error) => this.call.problem(error));
-        this.#turns.set(source, turn);
-        return turn;
+        this.#queues.set(source, done);
+        return done;
     }
     #stop(source) {
         if (source === "microphone" || source === "camera")
             this.devices.close([source]);
         else
-            this.#shared[source]?.stop();
+            this.#screenTracks[source]?.stop();
     }
     async #mute(source) {
         const muted = this.call.setMuted(source, true);
@@ -113,31 +113,31 @@ class Sending {
         if (await this.call.setMuted(source, false))
             return;
         await this.#mute(source);
-        this.held(source);
+        this.onUnmuteDenied(source);
     }
     async #reopen(source) {
         await this.devices.open([source]);
         const track = this.devices.tracks[source];
-        if (!track || this.#isOver)
+        if (!track || this.#isEnded)
             return false;
         await this.call.replace(source, track);
         if (source === "microphone")
-            this.#listen();
+            this.#reportSpeech();
         return true;
     }
     async #share() {
         const devices = (0, palaver_devices_js_1.mediaDevices)();
         if (!(0, exports.canShareScreen)())
             throw new palaver_errors_js_1.PalaverError("this browser cannot share a screen", "unsupported");
-        const stream = await devices.getDisplayMedia(palaver_layers_js_1.SCREEN).catch((error) => this.unshared(error));
+        const stream = await devices.getDisplayMedia(palaver_layers_js_1.SCREEN_CONSTRAINTS).catch((error) => this.onShareFailed(error));
         if (!stream)
             return;
         const [screen, screenAudio] = [stream.getVideoTracks()[0], stream.getAudioTracks()[0]];
-        this.#shared = { screen, screenAudio };
-        screen?.addEventListener("ended", () => void this.#inTurn("screen", () => this.#unshare()));
-        if (!this.#isOver)
-            await this.call.publish(this.#shared);
-        if (this.#isOver || !this.call.local.has("screen"))
+        this.#screenTracks = { screen, screenAudio };
+        screen?.addEventListener("ended", () => void this.#enqueue("screen", () => this.#unshare()));
+        if (!this.#isEnded)
+            await this.call.publish(this.#screenTracks);
+        if (this.#isEnded || !this.call.local.has("screen"))
             this.#stopScreen();
     }
     async #unshare() {
@@ -145,19 +145,19 @@ class Sending {
         await Promise.all([this.call.unpublish("screen"), this.call.unpublish("screenAudio")]);
     }
     #stopScreen() {
-        for (const track of Object.values(this.#shared))
+        for (const track of Object.values(this.#screenTracks))
             track?.stop();
     }
-    #listen() {
-        if (this.#isOver)
+    #reportSpeech() {
+        if (this.#isEnded)
             return;
-        const say = (0, palaver_voice_js_1.speech)((level) => {
+        const onLevel = (0, palaver_voice_js_1.detectSpeech)((level) => {
             const local = this.call.local.get("microphone");
-            if (local && !local.muted && !local.held && !this.#isOver)
+            if (local && !local.muted && !local.held && !this.#isEnded)
                 void this.call.client.call("audioLevel", { level }).catch(() => { });
         });
         if (this.devices.tracks.microphone)
-            (0, palaver_voice_js_1.listenTo)(this.devices.tracks.microphone, say);
+            (0, palaver_voice_js_1.watchLevel)(this.devices.tracks.microphone, onLevel);
     }
 }
 exports.Sending = Sending;

@@ -3,9 +3,9 @@ Object.defineProperty(exports, "__esModule", { value: true });
 exports.LiveState = exports.tracksOf = exports.SOURCES = void 0;
 exports.initials = initials;
 exports.SOURCES = ["microphone", "camera", "screen", "screenAudio"];
-const PATIENCE_MS = 5000;
+const REDUCED_DELAY_MS = 5000;
 const tracksOf = ({ tracks, more = [] }, source) => [
-    ...(tracks[source] ? [tracks[source]] : []), ...more.filter((one) => one.source === source).map(({ track }) => track),
+    ...(tracks[source] ? [tracks[source]] : []), ...more.filter((extra) => extra.source === source).map(({ track }) => track),
 ];
 exports.tracksOf = tracksOf;
 function initials(name) {
@@ -18,7 +18,7 @@ class LiveState {
     #tracks = new Map();
     #connections = new Map();
     #reduced = new Map();
-    #isTold = true;
+    #isScheduled = false;
     #last;
     constructor(call) {
         this.#call = call;
@@ -46,9 +46,9 @@ class LiveState {
         });
         call.on("layers", ({ peer, source, producer, spatial, reason }) => {
             if (reason === "line")
-                this.#reduce(producer ?? "", { peer, source, left: spatial < 0 ? "none" : "small", lasts: false });
+                this.#reduce(producer ?? "", { peer, source, level: spatial < 0 ? "none" : "small", isReported: false });
             else if (reason === "codec")
-                this.#reduced.set(producer ?? "", { peer, source, left: "codec", lasts: true });
+                this.#reduced.set(producer ?? "", { peer, source, level: "codec", isReported: true });
             else
                 this.#reduced.delete(producer ?? "");
             this.changed();
@@ -59,19 +59,20 @@ class LiveState {
         });
     }
     changed() {
-        if (!this.#isTold)
+        if (this.#isScheduled)
             return;
-        this.#isTold = false;
+        this.#isScheduled = true;
         queueMicrotask(() => {
-            this.#isTold = true;
+            this.#isScheduled = false;
             if (!this.#call.closed)
-                this.#call.emit("state", this.#next());
+                this.#call.emit("state", this.#snapshot());
         });
     }
-    #next() {
-        const before = new Map(this.#last.participants.map((one) => [one.peer, one]));
-        const participants = this.participants.map((one) => kept(before.get(one.peer), one));
-        return (this.#last = kept(this.#last, { ...this.#last, participants, speakers: [...this.speakers], recorded: this.recorded }));
+    #snapshot() {
+        const before = new Map(this.#last.participants.map((participant) => [participant.peer, participant]));
+        const participants = this.participants.map((participant) => shareUnchanged(before.get(participant.peer), participant));
+        const snapshot = { ...this.#last, participants, speakers: [...this.speakers], recorded: this.recorded };
+        return (this.#last = shareUnchanged(this.#last, snapshot));
     }
     get recorded() {
         return this.#call.client.room?.recorded === true;
@@ -80,63 +81,63 @@ class LiveState {
         const { you, peers } = this.#call.client;
         return you ? [this.#you(you), ...[...peers.values()].map((peer) => this.#other(peer))] : [];
     }
-    #reduce(producer, fresh) {
+    #reduce(producer, video) {
         const known = this.#reduced.get(producer);
         if (known)
-            return void (known.left = fresh.left);
-        this.#reduced.set(producer, fresh);
+            return void (known.level = video.level);
+        this.#reduced.set(producer, video);
         setTimeout(() => {
-            fresh.lasts = true;
+            video.isReported = true;
             this.changed();
-        }, PATIENCE_MS);
+        }, REDUCED_DELAY_MS);
     }
-    #shown(received) {
+    #mainTracks(received) {
         const { producers } = this.#call.client;
         const isLive = ({ producer }) => producer === null || producers.get(producer)?.paused === false;
-        return new Map([...received, ...received.filter(isLive)].map((one) => [one.source, one]));
+        return new Map([...received, ...received.filter(isLive)].map((entry) => [entry.source, entry]));
     }
     #you({ peer, identity, name, role, attributes = {} }) {
         const { local, kind } = this.#call;
-        const isOn = (one) => one !== undefined && !one.muted && !one.held;
+        const isOn = (sent) => sent !== undefined && !sent.muted && !sent.held;
         return {
             id: peer, peer, identity, name: name || identity, role, attributes, isYou: true, suspended: false,
             speaks: this.speakers.includes(peer), sends: true, call: kind, connection: "connected", reduced: {},
-            on: each((source) => isOn(local.get(source))),
+            on: perSource((source) => isOn(local.get(source))),
             tracks: Object.fromEntries([...local].map(([source, { track }]) => [source, track])),
         };
     }
     #other({ peer, identity, name, role, attributes, suspended }) {
         const { client, kind } = this.#call;
-        const theirs = [...client.producers.values()].filter((one) => one.peer === peer);
+        const producers = [...client.producers.values()].filter((producer) => producer.peer === peer);
         const received = [...(this.#tracks.get(peer)?.values() ?? [])];
-        const shown = this.#shown(received);
-        const tracks = Object.fromEntries([...shown].map(([source, { track }]) => [source, track]));
-        const more = received.filter((one) => shown.get(one.source) !== one).map(({ source, track }) => ({ source, track }));
-        const isSilent = kind === "p2p" && theirs.length === 0;
-        const on = each((source) => isSilent
+        const main = this.#mainTracks(received);
+        const tracks = Object.fromEntries([...main].map(([source, { track }]) => [source, track]));
+        const more = received.filter((entry) => main.get(entry.source) !== entry).map(({ source, track }) => ({ source, track }));
+        const isUnannounced = kind === "p2p" && producers.length === 0;
+        const on = perSource((source) => isUnannounced
             ? tracks[source]?.muted === false && tracks[source].enabled
-            : theirs.some((one) => one.source === source && !one.paused));
-        const seen = theirs.some(({ label }) => label === "p2p") ? "p2p" : "node";
+            : producers.some((producer) => producer.source === source && !producer.paused));
+        const announcedKind = producers.some(({ label }) => label === "p2p") ? "p2p" : "node";
         return {
             id: peer, peer, identity, name: name || identity, role, attributes, suspended, on, tracks, more, isYou: false,
             speaks: this.speakers.includes(peer),
-            sends: theirs.length > 0 || Object.values(on).includes(true),
-            call: attributes["call"] ?? (theirs.length > 0 ? seen : kind),
+            sends: producers.length > 0 || Object.values(on).includes(true),
+            call: attributes["call"] ?? (producers.length > 0 ? announcedKind : kind),
             connection: this.#connections.get(kind === "p2p" ? peer : null),
             reduced: Object.fromEntries(exports.SOURCES.flatMap((source) => {
-                const producer = shown.get(source)?.producer;
-                const reduced = [...this.#reduced].find(([id, one]) => one.peer === peer && one.source === source && (producer ?? id) === id)?.[1];
-                return reduced?.lasts ? [[source, reduced.left]] : [];
+                const producer = main.get(source)?.producer;
+                const reduced = [...this.#reduced].find(([id, video]) => video.peer === peer && video.source === source && (producer ?? id) === id)?.[1];
+                return reduced?.isReported ? [[source, reduced.level]] : [];
             })),
         };
     }
 }
 exports.LiveState = LiveState;
-const each = (of) => Object.fromEntries(exports.SOURCES.map((source) => [source, of(source)]));
-function kept(before, now) {
+const perSource = (of) => Object.fromEntries(exports.SOURCES.map((source) => [source, of(source)]));
+function shareUnchanged(before, now) {
     if (before === now || !isPlain(before) || !isPlain(now))
         return now;
-    const parts = Object.entries(now).map(([name, part]) => [name, kept(before[name], part)]);
+    const parts = Object.entries(now).map(([name, part]) => [name, shareUnchanged(before[name], part)]);
     if (parts.length === Object.keys(before).length && parts.every(([name, part]) => before[name] === part))
         return before;
     return Array.isArray(now) ? now : Object.fromEntries(parts);

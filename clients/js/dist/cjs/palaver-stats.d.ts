@@ -1,7 +1,7 @@
 /** Connection quality of a call, from WebRTC statistics (W3C webrtc-stats). */
 /** Rating of a connection: `weak` is noticeable, `bad` makes conversation difficult. */
 export type Quality = "good" | "weak" | "bad";
-/** Measurements of a connection since the previous reading. */
+/** Round-trip time, packet loss, bitrate and rating of a media path, measured since the previous `call.stats()`. */
 export interface Line {
     /** Round-trip time in milliseconds; null before the first measurement. */
     rttMs: number | null;
@@ -12,13 +12,13 @@ export interface Line {
     quality: Quality;
 }
 export interface CallStats {
-    /** Media that you send. */
+    /** Statistics of the media that you send. */
     you: Line;
-    /** Media that arrive, by peer id. */
+    /** Statistics of the received media, by peer id. */
     peers: Map<string, Line>;
 }
-/** Converts the cumulative counters of connections into rates between two readings. */
-export declare class Meter {
+/** Converter from the cumulative counters of `getStats` to rates between two readings. */
+export declare class StatsMeter {
     #private;
     /** Return the statistics since the previous call. `owners` maps the id of each received track to its peer. */
     read(reports: RTCStatsReport[], owners: Map<string, string>): CallStats;

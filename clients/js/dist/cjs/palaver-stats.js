@@ -1,38 +1,38 @@
 "use strict";
 Object.defineProperty(exports, "__esModule", { value: true });
-exports.Meter = void 0;
+exports.StatsMeter = void 0;
 const WEAK = [0.03, 300];
 const BAD = [0.1, 800];
 function qualityOf(loss, rttMs) {
-    const isPast = ([most, slowest]) => loss > most || (rttMs ?? 0) > slowest;
+    const isPast = ([maxLoss, maxRttMs]) => loss > maxLoss || (rttMs ?? 0) > maxRttMs;
     return isPast(BAD) ? "bad" : isPast(WEAK) ? "weak" : "good";
 }
-const fresh = () => ({ packets: 0, lost: 0, bytes: 0, rttMs: null });
-class Meter {
+const zeroCounters = () => ({ packets: 0, lost: 0, bytes: 0, rttMs: null });
+class StatsMeter {
     #last = new Map();
     #at = performance.now();
     read(reports, owners) {
-        const [you, peers] = [fresh(), new Map()];
+        const [you, peers] = [zeroCounters(), new Map()];
         for (const peer of owners.values())
-            peers.set(peer, fresh());
+            peers.set(peer, zeroCounters());
         for (const report of reports)
-            count(report, owners, you, peers);
+            addReport(report, owners, you, peers);
         const seconds = Math.max(0.001, (performance.now() - this.#at) / 1000);
-        const line = (key, now) => {
-            const then = this.#last.get(key) ?? now;
-            const since = (field) => Math.max(0, now[field] - then[field]);
+        const ratesOf = (key, now) => {
+            const before = this.#last.get(key) ?? now;
+            const since = (field) => Math.max(0, now[field] - before[field]);
             const sent = since("packets") + since("lost");
             const loss = sent > 0 ? since("lost") / sent : 0;
             return { rttMs: now.rttMs, loss, bitrate: Math.round((8 * since("bytes")) / seconds), quality: qualityOf(loss, now.rttMs) };
         };
-        const stats = { you: line("", you), peers: new Map([...peers].map(([peer, each]) => [peer, line(peer, each)])) };
+        const stats = { you: ratesOf("", you), peers: new Map([...peers].map(([peer, counters]) => [peer, ratesOf(peer, counters)])) };
         this.#last = new Map([["", you], ...peers]);
         this.#at = performance.now();
         return stats;
     }
 }
-exports.Meter = Meter;
-function count(report, owners, you, peers) {
+exports.StatsMeter = StatsMeter;
+function addReport(report, owners, you, peers) {
     const entries = [...report.values()];
     const pair = entries.find(({ type, state, nominated }) => type === "candidate-pair" && state === "succeeded" && nominated);
     const rttMs = pair?.currentRoundTripTime === undefined ? null : Math.round(1000 * pair.currentRoundTripTime);

@@ -1,4 +1,7 @@
-/** Unicode repair of sent text. Half a surrogate pair, as in `"😀".slice(0, 1)`, becomes U+FFFD, which is also what browsers encode. */
-export declare const whole: (text: string) => string;
-/** Encode a value as JSON without lone surrogates, which `JSON.stringify` escapes and few parsers accept. It escapes nothing else above 1f. */
+/** Text encodings: JSON that is valid Unicode, and the parts of a JWT. */
+/** Replace lone UTF-16 surrogates, such as `"😀".slice(0, 1)`, with U+FFFD, because UTF-8 cannot encode them. */
+export declare const toWellFormed: (text: string) => string;
+/** Encode a value as JSON with lone surrogates replaced. `JSON.stringify` writes them as `\ud800` to `\udfff`, which few parsers accept. */
 export declare const toJson: (value: object) => string;
+/** Decode the header or payload of a JWT without verifying the signature. Return an empty object if the part is not a JSON object. */
+export declare function decodeJwtPart(part?: string): Record<string, any>;

@@ -1,19 +1,19 @@
 "use strict";
 var _a;
 Object.defineProperty(exports, "__esModule", { value: true });
-exports.PalaverTile = exports.Base = void 0;
-exports.takeGiven = takeGiven;
+exports.PalaverTile = exports.ElementBase = void 0;
+exports.upgradeProperty = upgradeProperty;
 const palaver_gesture_js_1 = require("./palaver-gesture.js");
 const palaver_look_js_1 = require("./palaver-look.js");
 const palaver_speaker_js_1 = require("./palaver-speaker.js");
 const palaver_state_js_1 = require("./palaver-state.js");
 const palaver_viewing_js_1 = require("./palaver-viewing.js");
-exports.Base = globalThis.HTMLElement ?? class {
+exports.ElementBase = globalThis.HTMLElement ?? class {
 };
 const WORDS = {
     muted: "muted", small: "weak line", none: "no picture: weak line", codec: "your browser cannot play this video",
 };
-const LOOK = (0, palaver_look_js_1.sheet)(`
+const STYLES = (0, palaver_look_js_1.sheet)(`
 :where(palaver-tile) { position: relative; display: block; overflow: hidden; aspect-ratio: 16 / 9; color: var(--palaver-text, #fff);
   border-radius: var(--palaver-radius, 0.5rem); font: 1rem system-ui, sans-serif;
   background: var(--palaver-tile, color-mix(in srgb, var(--palaver-text, #fff) 14%, var(--palaver-background, #12181f))) }
@@ -33,19 +33,19 @@ const LOOK = (0, palaver_look_js_1.sheet)(`
 :where(palaver-tile :is([part=muted], [part=line])) { opacity: 0.7 }
 :where(palaver-tile [hidden]) { display: none }
 `);
-function takeGiven(element, name) {
-    const given = Object.getOwnPropertyDescriptor(element, name);
-    if (given && Reflect.deleteProperty(element, name))
-        element[name] = given.value;
+function upgradeProperty(element, name) {
+    const descriptor = Object.getOwnPropertyDescriptor(element, name);
+    if (descriptor && Reflect.deleteProperty(element, name))
+        element[name] = descriptor.value;
 }
-class PalaverTile extends exports.Base {
+class PalaverTile extends exports.ElementBase {
     static words = WORDS;
     #who = null;
     #video;
     #viewer;
-    #isSilenced = false;
+    #isAudioBlocked = false;
     #stopWaiting;
-    #leaveSpeaker;
+    #unregisterSpeaker;
     get who() {
         return this.#who;
     }
@@ -54,16 +54,16 @@ class PalaverTile extends exports.Base {
         this.#draw();
     }
     connectedCallback() {
-        (0, palaver_look_js_1.adopt)(this, LOOK);
-        takeGiven(this, "who");
+        (0, palaver_look_js_1.adopt)(this, STYLES);
+        upgradeProperty(this, "who");
         this.#draw();
         void this.#play();
     }
     disconnectedCallback() {
         this.#endWait();
         this.#viewer?.end();
-        this.#leaveSpeaker?.();
-        this.#viewer = this.#leaveSpeaker = undefined;
+        this.#unregisterSpeaker?.();
+        this.#viewer = this.#unregisterSpeaker = undefined;
     }
     #draw() {
         const who = this.#who;
@@ -71,30 +71,30 @@ class PalaverTile extends exports.Base {
             return;
         const { words } = this.constructor;
         const isScreen = this.hasAttribute("screen");
-        const video = (this.#video ??= this.#make());
+        const video = (this.#video ??= this.#build());
         this.#part("face").textContent = isScreen ? "" : (0, palaver_state_js_1.initials)(who.name);
         Object.assign(this.#part("name"), { textContent: who.name, title: who.name });
         this.#part("muted").hidden = isScreen || who.on.microphone;
         const reduced = who.reduced?.[isScreen ? "screen" : "camera"];
         Object.assign(this.#part("line"), { hidden: !reduced, textContent: reduced ? words[reduced] : "" });
         const { camera, screen } = who.tracks;
-        video.muted = who.isYou || this.#isSilenced;
+        video.muted = who.isYou || this.#isAudioBlocked;
         const parts = {
             tile: true, screen: isScreen, you: who.isYou && !isScreen, speaking: who.speaks && !isScreen, muted: !who.on.microphone,
             camera: who.on.camera && camera !== undefined, away: who.suspended,
         };
-        for (const [part, isSo] of Object.entries(parts))
-            this.part.toggle(part, isSo);
+        for (const [part, isPresent] of Object.entries(parts))
+            this.part.toggle(part, isPresent);
         const tracks = isScreen ? [screen, ...(0, palaver_state_js_1.tracksOf)(who, "screenAudio")] : [camera, ...(0, palaver_state_js_1.tracksOf)(who, "microphone")];
-        this.#leaveSpeaker ??= (0, palaver_speaker_js_1.playThroughSpeaker)(video);
-        const isFresh = (this.#viewer ??= new palaver_viewing_js_1.Viewer(video)).put(tracks);
-        if (isFresh)
+        this.#unregisterSpeaker ??= (0, palaver_speaker_js_1.playThroughSpeaker)(video);
+        const hasNewTrack = (this.#viewer ??= new palaver_viewing_js_1.Viewer(video)).put(tracks);
+        if (hasNewTrack)
             void this.#play();
     }
     #part(name) {
         return this.querySelector(`[part=${name}]`);
     }
-    #make() {
+    #build() {
         const video = (0, palaver_look_js_1.make)("video", "video");
         Object.assign(video, { autoplay: true, playsInline: true });
         const name = (0, palaver_look_js_1.make)("span", "name");
@@ -106,15 +106,15 @@ class PalaverTile extends exports.Base {
         const video = this.#video;
         try {
             await video?.play();
-            if (!this.#isSilenced)
+            if (!this.#isAudioBlocked)
                 this.#endWait();
         }
         catch (error) {
-            if (error.name !== "NotAllowedError" || this.#isSilenced || !this.isConnected)
+            if (error.name !== "NotAllowedError" || this.#isAudioBlocked || !this.isConnected)
                 return;
-            this.#silence(true);
+            this.#setAudioBlocked(true);
             this.#stopWaiting ??= (0, palaver_gesture_js_1.onGesture)(() => {
-                this.#silence(false);
+                this.#setAudioBlocked(false);
                 void this.#play();
             });
             await video?.play().catch(() => { });
@@ -124,10 +124,10 @@ class PalaverTile extends exports.Base {
         this.#stopWaiting?.();
         this.#stopWaiting = undefined;
     }
-    #silence(isSilenced) {
-        this.#isSilenced = isSilenced;
+    #setAudioBlocked(isBlocked) {
+        this.#isAudioBlocked = isBlocked;
         if (this.#video)
-            this.#video.muted = isSilenced || this.#who?.isYou === true;
+            this.#video.muted = isBlocked || this.#who?.isYou === true;
     }
 }
 exports.PalaverTile = PalaverTile;

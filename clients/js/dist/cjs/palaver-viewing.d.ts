@@ -1,22 +1,26 @@
 /**
- * Displayed size of remote videos, so that the media node sends no more pixels than are visible. A `Viewer` measures the element that plays
- * a track, and `told` reports the size to the call.
+ * Displayed size of remote videos, so that the SFU sends no more pixels than are visible. A `Viewer` measures a video element, and the call
+ * subscribes to the sizes of a track with `watchSize`.
  */
-/** Size in device pixels; null while the video is not visible. */
-export type Shown = {
+/** Displayed size of a video in device pixels, or null while the video is not visible. */
+export type DisplaySize = {
     width: number;
     height: number;
 } | null;
-/** Call `listener` with the displayed size of a track, at once if it is known, and after each change. A track has one listener, the latest. */
-export declare function told(track: MediaStreamTrack, listener: (shown: Shown) => void): void;
-/** Forget an ended track. The browser may reuse its object for the video of another participant. */
-export declare function forget(track: MediaStreamTrack): void;
-/** Measures the displayed size of a video element. Call `put` or `look` when it plays another track, and `end` when the element is removed. */
+/** Call `listener` with the displayed size of a track, now if the size is known, and after each change. Replace any earlier listener. */
+export declare function watchSize(track: MediaStreamTrack, listener: (size: DisplaySize) => void): void;
+/** Remove the listener and sizes of an ended track, because the browser may reuse the track object for another participant. */
+export declare function unwatchSize(track: MediaStreamTrack): void;
+/**
+ * Observer of a video element's size and visibility, by which an SFU call selects the simulcast layer of the track in that element. Call
+ * `put` or `look` when the element plays another track, and `end` when the element is removed.
+ */
 export declare class Viewer {
     #private;
     constructor(video: HTMLVideoElement);
-    /** Make the element play exactly these tracks. Return whether one of them is new. */
+    /** Make the element play exactly these tracks. Return whether a track was added. */
     put(tracks: (MediaStreamTrack | undefined)[]): boolean;
+    /** Measure the element and report its size for the video track that it plays now. */
     look(): void;
     end(): void;
 }

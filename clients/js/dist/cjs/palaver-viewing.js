@@ -1,38 +1,38 @@
 "use strict";
 Object.defineProperty(exports, "__esModule", { value: true });
 exports.Viewer = void 0;
-exports.told = told;
-exports.forget = forget;
+exports.watchSize = watchSize;
+exports.unwatchSize = unwatchSize;
 const palaver_speaker_js_1 = require("./palaver-speaker.js");
-const places = new WeakMap();
+const sizes = new WeakMap();
 const listeners = new WeakMap();
-const areaOf = (shown) => (shown ? shown.width * shown.height : 0);
-function tell(track) {
-    const shown = places.get(track)?.values();
-    if (shown)
-        listeners.get(track)?.([...shown].reduce((one, other) => (areaOf(other) > areaOf(one) ? other : one), null));
+const areaOf = (size) => (size ? size.width * size.height : 0);
+function notify(track) {
+    const all = sizes.get(track)?.values();
+    if (all)
+        listeners.get(track)?.([...all].reduce((largest, size) => (areaOf(size) > areaOf(largest) ? size : largest), null));
 }
-function told(track, listener) {
+function watchSize(track, listener) {
     listeners.set(track, listener);
-    tell(track);
+    notify(track);
 }
-function forget(track) {
+function unwatchSize(track) {
     listeners.delete(track);
-    places.delete(track);
+    sizes.delete(track);
 }
 class Viewer {
     #video;
     #track;
     #isOnScreen = true;
-    #size = new ResizeObserver(() => this.look());
-    #place = new IntersectionObserver((entries) => {
+    #resizeObserver = new ResizeObserver(() => this.look());
+    #intersectionObserver = new IntersectionObserver((entries) => {
         this.#isOnScreen = entries.at(-1)?.isIntersecting ?? true;
         this.look();
     });
     constructor(video) {
         this.#video = video;
-        this.#size.observe(video);
-        this.#place.observe(video);
+        this.#resizeObserver.observe(video);
+        this.#intersectionObserver.observe(video);
         for (const type of ["enterpictureinpicture", "leavepictureinpicture"])
             video.addEventListener(type, () => this.look());
     }
@@ -42,42 +42,42 @@ class Viewer {
         for (const track of old)
             if (!tracks.includes(track))
                 stream.removeTrack(track);
-        const fresh = tracks.flatMap((track) => (track && !old.includes(track) ? [track] : []));
-        const addsAudio = fresh.some(({ kind }) => kind === "audio");
-        const later = addsAudio ? stream.getAudioTracks() : [];
-        for (const track of later)
+        const added = tracks.flatMap((track) => (track && !old.includes(track) ? [track] : []));
+        const addsAudio = added.some(({ kind }) => kind === "audio");
+        const readded = addsAudio ? stream.getAudioTracks() : [];
+        for (const track of readded)
             stream.removeTrack(track);
-        for (const track of [...fresh, ...later])
+        for (const track of [...added, ...readded])
             stream.addTrack(track);
         if (addsAudio)
             (0, palaver_speaker_js_1.restoreSpeaker)(this.#video);
         this.look();
-        return fresh.length > 0;
+        return added.length > 0;
     }
     look() {
         const { srcObject, clientWidth, clientHeight, ownerDocument } = this.#video;
         const track = srcObject instanceof MediaStream ? srcObject.getVideoTracks()[0] : undefined;
         if (track !== this.#track)
-            this.#leave();
+            this.#detach();
         this.#track = track;
         if (!track)
             return;
         const density = ownerDocument.defaultView?.devicePixelRatio ?? 1;
-        const isApart = ownerDocument !== document;
-        const isSeen = (clientWidth > 0 && (this.#isOnScreen || isApart)) || ownerDocument.pictureInPictureElement === this.#video;
-        if (!places.has(track))
-            places.set(track, new Map());
-        places.get(track)?.set(this, isSeen ? { width: clientWidth * density, height: clientHeight * density } : null);
-        tell(track);
+        const isInOtherWindow = ownerDocument !== document;
+        const isVisible = (clientWidth > 0 && (this.#isOnScreen || isInOtherWindow)) || ownerDocument.pictureInPictureElement === this.#video;
+        if (!sizes.has(track))
+            sizes.set(track, new Map());
+        sizes.get(track)?.set(this, isVisible ? { width: clientWidth * density, height: clientHeight * density } : null);
+        notify(track);
     }
     end() {
-        this.#size.disconnect();
-        this.#place.disconnect();
-        this.#leave();
+        this.#resizeObserver.disconnect();
+        this.#intersectionObserver.disconnect();
+        this.#detach();
     }
-    #leave() {
+    #detach() {
         if (this.#track)
-            (places.get(this.#track)?.delete(this), tell(this.#track));
+            (sizes.get(this.#track)?.delete(this), notify(this.#track));
         this.#track = undefined;
     }
 }

@@ -1,33 +1,29 @@
-/** One visit to a call, from waiting outside to leaving. Shared by the React hook, `<palaver-call>` and the meeting page. */
-import type { Call, Source } from "./palaver-call.js";
-import { Chat } from "./palaver-chat.js";
-import type { ChatMessage } from "./palaver-chat.js";
-import { Devices } from "./palaver-devices.js";
-import type { Device, DeviceOptions } from "./palaver-devices.js";
+/** Controller of a whole call, from the waiting room to leaving. Shared by the React hook, `<palaver-call>` and the meeting page. */
+import { type Call, type Source } from "./palaver-call.js";
+import { Chat, type ChatMessage } from "./palaver-chat.js";
+import { Devices, type Device, type DeviceOptions } from "./palaver-devices.js";
 import { Emitter } from "./palaver-emitter.js";
 import type { State } from "./palaver-events.js";
-import { WaitingGuests } from "./palaver-guests.js";
-import type { Guest } from "./palaver-guests.js";
+import { WaitingGuests, type Guest } from "./palaver-guests.js";
 import { callOf } from "./palaver-media.js";
 import { Sending } from "./palaver-sending.js";
 import type { CallState, Participant } from "./palaver-state.js";
-import { Palaver } from "./palaver.js";
-import type { JoinRequest } from "./palaver.js";
-/** Options of a visit: which call to join, under which name, and which devices to turn on. */
+import { Palaver, type JoinRequest } from "./palaver.js";
+/** Options for joining a call: gateway, room, token, display name, and the devices to turn on. */
 export interface Where extends Pick<JoinRequest, "room" | "token" | "attributes" | "call"> {
     /** Address of the gateway, `wss://…/v1`. */
     url: string;
     /** Display name for the other participants, if the token has none. */
     name?: string | undefined;
-    /** Whether the device is on at the start. The default is on, unless you turned the device off in a preview. */
+    /** Whether microphone and camera are on after the join. The default is on, unless the device was turned off in a preview. */
     microphone?: boolean | undefined;
     camera?: boolean | undefined;
 }
-/** Everything that a page shows at one moment. Each change creates a new object that shares all unchanged parts. */
+/** Immutable snapshot of a call for rendering. Each change creates a new snapshot that shares the unchanged parts. */
 export interface View extends Pick<CallState, "participants" | "recorded"> {
-    /** State of the client. `knocking` waits for a moderator to admit you, `waiting` for what `problem` names: an unopened room, or a node. */
+    /** Connection state. `knocking`: a moderator has to admit you. `waiting`: the room is not open or no node answers; see `problem`. */
     state: State | "knocking";
-    /** Reason why the call ended; null if you left. */
+    /** Error that ended the call; null during the call and after `leave`. */
     error: (Error & {
         reason?: string;
     }) | null;
@@ -35,7 +31,7 @@ export interface View extends Pick<CallState, "participants" | "recorded"> {
     problem: (Error & {
         reason?: string;
     }) | null;
-    /** Your own entry, after you have joined. */
+    /** The local participant; null before the join. */
     you: Participant | null;
     /** Other participants who share their screen. */
     screens: Participant[];
@@ -46,18 +42,21 @@ export interface View extends Pick<CallState, "participants" | "recorded"> {
     /** Available microphones, cameras and speakers. */
     options: DeviceOptions;
 }
-/** View before a call, and on a server. */
-export declare const NOBODY: View;
+/** Initial view, used before a call and for server-side rendering. */
+export declare const INITIAL_VIEW: View;
 interface VisitEvents {
-    /** The view has changed. */
+    /** The connection state, participants, chat, waiting guests or devices have changed. Carries the new snapshot to render. */
     view: View;
-    /** A call has started. This happens again if the room was created anew with the other kind of call. */
+    /** The media call was created: after the join, and again if the room is recreated with the other kind of call (SFU or peer-to-peer). */
     call: {
         call: Call;
         sending: Sending;
     };
 }
-/** A single visit; create another one to join again. Devices that a preview has opened in `devices` are published at once. */
+/**
+ * Controller that joins a room once, runs the media call, chat and waiting room, and exposes their state as `view`. Joining again needs a
+ * new `Visit`. Tracks that a preview has opened in `devices` are published right after the join.
+ */
 export declare class Visit extends Emitter<VisitEvents> {
     #private;
     readonly devices: Devices;
@@ -65,9 +64,9 @@ export declare class Visit extends Emitter<VisitEvents> {
     view: View;
     readonly chat: Chat;
     readonly guests: WaitingGuests;
-    constructor(where: Where, devices?: Devices, client?: Palaver);
+    constructor(options: Where, devices?: Devices, client?: Palaver);
     get call(): Call | null;
-    /** Join the room. Never rejects: a failure is the `error` of the view. Does not wait for your devices. */
+    /** Join the room without waiting for the devices to open. Never rejects: a failure appears as `view.error`. */
     join(): Promise<void>;
     /** Replace the token by a newer one for the same identity and room, in any state of the visit. */
     setToken(token: Where["token"]): void;

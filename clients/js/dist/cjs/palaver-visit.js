@@ -1,6 +1,6 @@
 "use strict";
 Object.defineProperty(exports, "__esModule", { value: true });
-exports.Visit = exports.NOBODY = void 0;
+exports.Visit = exports.INITIAL_VIEW = void 0;
 const palaver_call_js_1 = require("./palaver-call.js");
 const palaver_chat_js_1 = require("./palaver-chat.js");
 const palaver_devices_js_1 = require("./palaver-devices.js");
@@ -10,7 +10,7 @@ const palaver_guests_js_1 = require("./palaver-guests.js");
 const palaver_media_js_1 = require("./palaver-media.js");
 const palaver_sending_js_1 = require("./palaver-sending.js");
 const palaver_js_1 = require("./palaver.js");
-exports.NOBODY = {
+exports.INITIAL_VIEW = {
     state: "idle", error: null, problem: null, participants: [], you: null, screens: [], recorded: false,
     messages: [], guests: [], options: { microphone: [], camera: [], speaker: [] },
 };
@@ -20,32 +20,32 @@ class Visit extends palaver_emitter_js_1.Emitter {
     view;
     chat;
     guests;
-    #where;
+    #options;
     #media = null;
     #hasLeft = false;
-    #ears;
-    constructor(where, devices = new palaver_devices_js_1.Devices(), client = new palaver_js_1.Palaver(where.url)) {
+    #cleanups;
+    constructor(options, devices = new palaver_devices_js_1.Devices(), client = new palaver_js_1.Palaver(options.url)) {
         super();
         this.devices = devices;
         this.client = client;
-        this.#where = where;
+        this.#options = options;
         this.chat = new palaver_chat_js_1.Chat(client);
         this.guests = new palaver_guests_js_1.WaitingGuests(client);
-        this.view = { ...exports.NOBODY, options: devices.options };
-        this.chat.on("message", () => this.#show({ messages: this.chat.messages }));
-        this.guests.on("change", (guests) => this.#show({ guests }));
-        this.#ears = [
-            devices.on("problem", ({ error, missing }) => this.#show({ problem: error.reason ? error : noDevice(missing, error) })),
-            devices.on("options", (options) => this.#show({ options })),
+        this.view = { ...exports.INITIAL_VIEW, options: devices.options };
+        this.chat.on("message", () => this.#update({ messages: this.chat.messages }));
+        this.guests.on("change", (guests) => this.#update({ guests }));
+        this.#cleanups = [
+            devices.on("problem", ({ error, missing }) => this.#update({ problem: error.reason ? error : noDevice(missing, error) })),
+            devices.on("options", (options) => this.#update({ options })),
             devices.watch(),
-            client.on("youRole", () => this.#show({})),
+            client.on("youRole", () => this.#update({})),
             client.on("state", ({ state, error = null }) => {
                 if (state === "closed")
                     this.#end(this.#hasLeft ? null : error);
                 else if (state === "waiting")
-                    this.#wait(error);
+                    this.#onWaiting(error);
                 else if (state !== "connecting" || this.view.state === "idle")
-                    this.#enter(state);
+                    this.#onState(state);
             }),
         ];
     }
@@ -53,40 +53,40 @@ class Visit extends palaver_emitter_js_1.Emitter {
         return this.#media?.call ?? null;
     }
     async join() {
-        const { room, token, name, attributes, call } = this.#where;
+        const { room, token, name, attributes, call } = this.#options;
         setTimeout(palaver_call_js_1.prepareConnections);
         await this.client.join({ room, token, name: name || undefined, attributes, call, wait: true }).catch(() => { });
     }
     setToken(token) {
-        this.#where = { ...this.#where, token };
+        this.#options = { ...this.#options, token };
         this.client.setToken(token);
     }
-    #wait(error) {
+    #onWaiting(error) {
         const state = error?.reason === "room_locked" ? "knocking" : "waiting";
         const problem = state === "waiting" ? error : null;
         if (state !== this.view.state || problem?.reason !== this.view.problem?.reason)
-            this.#show({ state, problem });
+            this.#update({ state, problem });
     }
-    #enter(state) {
+    #onState(state) {
         if (state === "joined" && !this.#media) {
-            this.#show({ problem: null });
-            this.#begin(palaver_devices_js_1.DEVICES.filter((device) => this.#where[device] !== false && this.devices.wanted.has(device)));
+            this.#update({ problem: null });
+            this.#startCall(palaver_devices_js_1.DEVICES.filter((device) => this.#options[device] !== false && this.devices.wanted.has(device)));
         }
-        this.#show({ state });
+        this.#update({ state });
     }
-    #begin(wanted) {
+    #startCall(wanted) {
         const call = this.makeCall();
         const sending = this.makeSending(call);
         this.#media = { call, sending };
         call.on("problem", ({ error }) => {
             if (error.reason === "other_call")
-                this.#beginAgain();
+                this.#restartCall();
             else
-                this.#show({ problem: error });
+                this.#update({ problem: error });
         });
         call.on("state", ({ participants, recorded }) => {
             if (participants !== this.view.participants || recorded !== this.view.recorded)
-                this.#show({ ...sorted(participants), recorded });
+                this.#update({ ...grouped(participants), recorded });
         });
         this.emit("call", this.#media);
         call.start();
@@ -99,10 +99,10 @@ class Visit extends palaver_emitter_js_1.Emitter {
     makeSending(call) {
         return new palaver_sending_js_1.Sending(call, this.devices);
     }
-    #beginAgain() {
+    #restartCall() {
         const wanted = palaver_devices_js_1.DEVICES.filter((device) => this.view.you?.on[device]);
-        this.#stop();
-        this.#begin(wanted);
+        this.#stopCall();
+        this.#startCall(wanted);
     }
     maySend(source) {
         const { role = "observer", grants = {} } = this.client.you ?? {};
@@ -112,7 +112,7 @@ class Visit extends palaver_emitter_js_1.Emitter {
     }
     async toggle(source) {
         if (this.view.problem)
-            this.#show({ problem: null });
+            this.#update({ problem: null });
         await this.#media?.sending.toggle(source);
     }
     async leave() {
@@ -120,7 +120,7 @@ class Visit extends palaver_emitter_js_1.Emitter {
         this.#end(null);
         await this.client.leave();
     }
-    #stop() {
+    #stopCall() {
         if (!this.#media)
             return;
         const { devices } = this;
@@ -138,19 +138,19 @@ class Visit extends palaver_emitter_js_1.Emitter {
     #end(error) {
         if (this.view.state === "closed")
             return;
-        this.#stop();
-        for (const unlisten of this.#ears)
-            unlisten();
-        this.#show({ ...exports.NOBODY, state: "closed", error, messages: this.view.messages, options: this.view.options });
+        this.#stopCall();
+        for (const cleanup of this.#cleanups)
+            cleanup();
+        this.#update({ ...exports.INITIAL_VIEW, state: "closed", error, messages: this.view.messages, options: this.view.options });
     }
-    #show(change) {
+    #update(change) {
         this.view = { ...this.view, ...change };
         this.emit("view", this.view);
     }
 }
 exports.Visit = Visit;
 const noDevice = (missing, { message, name }) => new palaver_errors_js_1.PalaverError(`the browser gives no ${missing.join(" and no ")}: ${message || name}`, "no_device");
-const sorted = (participants) => ({
+const grouped = (participants) => ({
     participants,
     you: participants.find(({ isYou }) => isYou) ?? null,
     screens: participants.filter(({ isYou, on, tracks }) => !isYou && on.screen && tracks.screen),

@@ -1,9 +1,11 @@
 /** Audio level of a microphone, and detection of speech. */
 /**
- * Call `hear` ten times a second with the level of a track, from 0 to 1, until the track ends. Return a function that stops this.
+ * Call `onLevel` ten times a second with the RMS level of a track, from 0 to 1, until the track ends or the returned function is called.
  *
- * Never throws: if the browser refuses to measure a microphone, as some do at certain sample rates, the call continues without a meter.
+ * Never throws: if the browser cannot measure a microphone, as at certain sample rates, the call continues without a meter.
  */
-export declare function listenTo(track: MediaStreamTrack, hear: (level: number) => void): () => void;
-/** Return a function that takes audio levels and calls `speaks` once a second while they are loud enough for speech. */
-export declare function speech(speaks: (level: number) => void): (level: number) => void;
+export declare function watchLevel(track: MediaStreamTrack, onLevel: (level: number) => void): () => void;
+/** Return a listener for audio levels that calls `onSpeech` at most once a second while the level indicates speech. */
+export declare function detectSpeech(onSpeech: (level: number) => void): (level: number) => void;
+/** Return a function that connects a meter element to a microphone track, or hides the element. The level is the CSS variable `--level`. */
+export declare function createMeter(element: HTMLElement): (microphone?: MediaStreamTrack) => void;

@@ -1,32 +1,34 @@
 "use strict";
 Object.defineProperty(exports, "__esModule", { value: true });
-exports.listenTo = listenTo;
-exports.speech = speech;
+exports.watchLevel = watchLevel;
+exports.detectSpeech = detectSpeech;
+exports.createMeter = createMeter;
 const palaver_gesture_js_1 = require("./palaver-gesture.js");
-const LISTEN_MS = 100;
+const MEASURE_MS = 100;
 const SAMPLES = 8192;
-const SAY_MS = 1000;
-const SPEECH = 0.02;
+const REPORT_MS = 1000;
+const SPEECH_LEVEL = 0.02;
+const GAIN = 8;
 let context;
-function open() {
-    const opened = new AudioContext();
+function createContext() {
+    const created = new AudioContext();
     (0, palaver_gesture_js_1.onGesture)(() => {
-        if (opened.state !== "running")
-            void opened.resume().catch(() => { });
+        if (created.state !== "running")
+            void created.resume().catch(() => { });
     });
-    return opened;
+    return created;
 }
-function listenTo(track, hear) {
+function watchLevel(track, onLevel) {
     try {
-        return measure(track, hear);
+        return measure(track, onLevel);
     }
     catch (error) {
         console.warn("this browser cannot measure the level of the microphone", error);
         return () => { };
     }
 }
-function measure(track, hear) {
-    context ??= open();
+function measure(track, onLevel) {
+    context ??= createContext();
     const source = context.createMediaStreamSource(new MediaStream([track]));
     const analyser = new AnalyserNode(context, { fftSize: SAMPLES });
     source.connect(analyser);
@@ -39,16 +41,33 @@ function measure(track, hear) {
         if (track.readyState === "ended")
             return end();
         analyser.getFloatTimeDomainData(samples);
-        hear(Math.min(1, Math.sqrt(samples.reduce((sum, value) => sum + value * value, 0) / samples.length)));
-    }, LISTEN_MS);
+        onLevel(Math.min(1, Math.sqrt(samples.reduce((sum, value) => sum + value * value, 0) / samples.length)));
+    }, MEASURE_MS);
     return end;
 }
-function speech(speaks) {
-    let said = -SAY_MS;
+function detectSpeech(onSpeech) {
+    let reportedAt = -REPORT_MS;
     return (level) => {
-        if (level <= SPEECH || performance.now() - said < SAY_MS)
+        if (level <= SPEECH_LEVEL || performance.now() - reportedAt < REPORT_MS)
             return;
-        said = performance.now();
-        speaks(level);
+        reportedAt = performance.now();
+        onSpeech(level);
+    };
+}
+function createMeter(element) {
+    let current;
+    let stop;
+    const draw = (level) => {
+        const fraction = Math.min(1, level * GAIN);
+        element.style.setProperty("--level", String(fraction));
+        element.setAttribute("aria-valuenow", String(Math.round(fraction * 100)));
+    };
+    return (microphone) => {
+        element.hidden = !microphone;
+        if (microphone === current)
+            return;
+        stop?.();
+        [current, stop] = [microphone, microphone && watchLevel(microphone, draw)];
+        draw(0);
     };
 }

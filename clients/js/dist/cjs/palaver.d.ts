@@ -1,6 +1,6 @@
 /**
- * Browser client for version 1 of the palaver protocol. It joins a room, resumes the session after a lost socket, and limits the time that
- * a request may wait. No dependencies.
+ * Browser client for version 1 of the palaver protocol. The client joins a room, sends requests with timeouts, and resumes
+ * the session after a lost socket.
  *
  *     const client = new Palaver("wss://call.example/v1");
  *     client.on("peerJoined", (peer) => …);          // every event of the room, by its name in the protocol
@@ -12,16 +12,15 @@
  * `peers` and `producers` mirror the room. After a reconnect the client receives the missed events, or a snapshot that it converts into the
  * same events, so listeners need no second code path. When a node shuts down, the client continues at another one.
  */
-import type { Answering } from "./palaver-asking.js";
-import type { Token } from "./palaver-credentials.js";
-import { Emitter } from "./palaver-emitter.js";
-import type { Known } from "./palaver-emitter.js";
-import type { ClientEvents, State, StateChange } from "./palaver-events.js";
+import { type Token } from "./palaver-credentials.js";
+import { Emitter, type KeyOrString } from "./palaver-emitter.js";
 import { ConnectionLost, PalaverError, PeerRefused, RequestRefused } from "./palaver-errors.js";
-import type { SocketClass } from "./palaver-opening.js";
+import type { ClientEvents, State, StateChange } from "./palaver-events.js";
+import { type SocketClass } from "./palaver-happy-eyeballs.js";
 import type { Leases } from "./palaver-leases.js";
-import type { CallOptions, Given, Result, Saying } from "./palaver-requests.js";
-import type { Head, Myself, Peer, Producer } from "./palaver-room.js";
+import { type Answering } from "./palaver-peer-requests.js";
+import type { CallOptions, CallArguments, Result, Saying } from "./palaver-requests.js";
+import { type Head, type Myself, type Peer, type Producer } from "./palaver-room.js";
 import type { AuthResult, Join, Verbs } from "./protocol.js";
 export { ConnectionLost, Emitter, PalaverError, PeerRefused, RequestRefused };
 export type { Answering, CallOptions, ClientEvents, Leases, Peer, Producer, Saying, State, StateChange };
@@ -30,17 +29,17 @@ export interface JoinRequest extends Omit<Join, "token" | "resume" | "room"> {
     room?: string | undefined;
     /** A token, or the code of an invitation. */
     token: Token;
-    /** Wait outside while the room is locked and nobody has admitted you, while it is not open yet, or while no node answers. */
+    /** Whether to repeat the join until it succeeds while a moderator has to admit you, the room is not open yet, or no node answers. */
     wait?: boolean | undefined;
 }
-/** Session of one participant in one room. It ends with `leave`, or when the node ends it. */
+/** Signaling client for one participant in one room. The session lasts until `leave`, or until the node closes it permanently. */
 export declare class Palaver extends Emitter<ClientEvents> {
     #private;
     state: State;
     iceServers: RTCIceServer[];
-    /** Round-trip time of the last heartbeat. */
+    /** Round-trip time of the last heartbeat, in ms; null before the first heartbeat. */
     rttMs: number | null;
-    /** `url` is the address of the gateway, `wss://…/v1` or `https://…/v1`. Without a global `WebSocket`, as before Node 22, give a class. */
+    /** `url` is the gateway's address, `wss://…/v1` or `https://…/v1`. The option `WebSocket` replaces the global class, as in Node 20. */
     constructor(url: string, { WebSocket }?: {
         WebSocket?: SocketClass | undefined;
     });
@@ -50,7 +49,7 @@ export declare class Palaver extends Emitter<ClientEvents> {
     get room(): Head | null;
     /** All other participants by peer id. */
     get peers(): Map<string, Peer>;
-    /** Producers of all other participants. */
+    /** Published tracks of all other participants, by producer id. */
     get producers(): Map<string, Producer>;
     /** Leases of the room and their holders, as in `leases.get("wheel")?.peer`. */
     get leases(): Leases;
@@ -70,31 +69,31 @@ export declare class Palaver extends Emitter<ClientEvents> {
      */
     setToken(token: Token): void;
     /**
-     * Send a request and return its result. The request waits while the client connects, and is sent again after a resume. That is safe
-     * because all methods of the protocol are idempotent, if you choose the `id` of what you create. If the node asks for a later attempt,
-     * the client makes it within `timeoutMs`.
+     * Send a protocol request and return the result. The request is queued while the client connects, and is sent again after a resume, which
+     * is safe because all methods are idempotent if the caller chooses the `id` of created objects. If the node asks for a retry after a
+     * delay, the client retries within `timeoutMs`.
      */
-    call<Verb extends Known<Verbs>>(method: Verb, ...given: Given<Verb>): Promise<Result<Verb>>;
+    call<Verb extends KeyOrString<Verbs>>(method: Verb, ...args: CallArguments<Verb>): Promise<Result<Verb>>;
     /**
-     * Send text or other JSON to everybody, or to the peers in `to`, and return the id of the message. Receivers get one event `message`,
-     * even if connections fail. With `keep`, participants who join later get it, too. A `lossy` message may be dropped: it takes a data
-     * channel to the media node if there is one. Rejects with RequestRefused if `to` names nobody in the room.
+     * Send a JSON value to all participants, or to the peers in `to`, and return the message id. Receivers get exactly one `message` event,
+     * even if connections fail. With `keep`, participants who join later get the message, too. A `lossy` message may be dropped, and uses
+     * the SFU's data channel if there is one. Reject with RequestRefused if `to` names nobody in the room.
      */
-    say(data: unknown, { topic, ...how }?: Saying): Promise<string>;
-    /** Add the data channel for lossy messages to a new connection with the media node, if the node supports it. For calls. */
+    say(data: unknown, { topic, ...delivery }?: Saying): Promise<string>;
+    /** Add the data channel for lossy messages to a new connection with the SFU, if the SFU supports it. Used by `MediaNodeCall`. */
     carryLossy(pc: RTCPeerConnection): void;
-    /** Check at once whether the node still answers, because media have stopped. If it does not, the client reconnects. For calls. */
+    /** Send a heartbeat with a short timeout, and reconnect if the node does not reply. Used by calls when incoming RTP stops. */
     checkSocket(): void;
     /**
-     * Call a method at another participant, where it runs once at most. Rejects with PeerRefused, with the reason `timeout`, or as `call`
-     * does.
+     * Call a method that another participant provides with `answer`, and return the result. The method runs at most once. Reject with
+     * PeerRefused, with the reason `timeout`, or with an error of `call`.
      */
     ask(peer: string, method: string, params?: unknown, { timeoutMs }?: CallOptions): Promise<any>;
     /**
-     * Offer a method to the other participants. `answering` gets the params and the caller, and returns JSON or a promise of it. It may throw
-     * PeerRefused. Return a function that withdraws the method.
+     * Provide a method that other participants can call with `ask`. `handler` gets the params and the caller, and returns JSON or throws
+     * PeerRefused. Return a function that removes the method.
      */
-    answer(method: string, answering: Answering): () => void;
+    answer(method: string, handler: Answering): () => void;
     /** Leave the room and close the client. Never rejects. */
     leave(): Promise<void>;
 }

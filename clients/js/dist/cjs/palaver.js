@@ -1,7 +1,6 @@
 "use strict";
 Object.defineProperty(exports, "__esModule", { value: true });
 exports.Palaver = exports.RequestRefused = exports.PeerRefused = exports.PalaverError = exports.Emitter = exports.ConnectionLost = void 0;
-const palaver_asking_js_1 = require("./palaver-asking.js");
 const palaver_credentials_js_1 = require("./palaver-credentials.js");
 const palaver_emitter_js_1 = require("./palaver-emitter.js");
 Object.defineProperty(exports, "Emitter", { enumerable: true, get: function () { return palaver_emitter_js_1.Emitter; } });
@@ -10,17 +9,18 @@ Object.defineProperty(exports, "ConnectionLost", { enumerable: true, get: functi
 Object.defineProperty(exports, "PalaverError", { enumerable: true, get: function () { return palaver_errors_js_1.PalaverError; } });
 Object.defineProperty(exports, "PeerRefused", { enumerable: true, get: function () { return palaver_errors_js_1.PeerRefused; } });
 Object.defineProperty(exports, "RequestRefused", { enumerable: true, get: function () { return palaver_errors_js_1.RequestRefused; } });
+const palaver_happy_eyeballs_js_1 = require("./palaver-happy-eyeballs.js");
 const palaver_heartbeat_js_1 = require("./palaver-heartbeat.js");
-const palaver_opening_js_1 = require("./palaver-opening.js");
-const palaver_lossy_js_1 = require("./palaver-lossy.js");
+const palaver_peer_requests_js_1 = require("./palaver-peer-requests.js");
+const palaver_reconnector_js_1 = require("./palaver-reconnector.js");
 const palaver_requests_js_1 = require("./palaver-requests.js");
 const palaver_room_js_1 = require("./palaver-room.js");
 const palaver_route_js_1 = require("./palaver-route.js");
-const palaver_way_back_js_1 = require("./palaver-way-back.js");
+const palaver_unreliable_channel_js_1 = require("./palaver-unreliable-channel.js");
 const OPEN = 1;
-const CALL_MS = 15_000;
-const ASK_MS = 10_000;
-const MAX_SENT = 4;
+const REQUEST_MS = 15_000;
+const PEER_REQUEST_MS = 10_000;
+const MAX_REDIRECTS = 4;
 const WAITING_TOKEN_MS = 20_000;
 class Palaver extends palaver_emitter_js_1.Emitter {
     state = "idle";
@@ -28,33 +28,33 @@ class Palaver extends palaver_emitter_js_1.Emitter {
     rttMs = null;
     #WebSocket;
     #socket = null;
-    #requests = new palaver_requests_js_1.Requests();
+    #requests = new palaver_requests_js_1.PendingRequests();
     #room = new palaver_room_js_1.Room();
-    #asking = new palaver_asking_js_1.Asking((params, options) => this.call("sendMessage", params, options));
-    #lossy = new palaver_lossy_js_1.Lossy((type, params) => this.#event(type, params));
+    #peerRequests = new palaver_peer_requests_js_1.PeerRequests((params, options) => this.call("sendMessage", params, options));
+    #unreliableChannel = new palaver_unreliable_channel_js_1.UnreliableChannel((type, params) => this.#onEvent(type, params));
     #hasDataChannels = false;
     #seq = 0;
     #ticket = null;
-    #ticketFrom = "";
+    #ticketIssuer = "";
     #route;
     #request = null;
     #credentials = new palaver_credentials_js_1.Credentials();
     #heartbeat = new palaver_heartbeat_js_1.Heartbeat();
     #opening = null;
     #wake = () => { };
-    #changed = ({ type }) => {
+    #onNetworkChange = ({ type }) => {
         this.#wake();
-        this.#heartbeat.look(type === "online" || type === "offline" ? palaver_heartbeat_js_1.CHANGED_MS : undefined);
+        this.#heartbeat.probe(type === "online" || type === "offline" ? palaver_heartbeat_js_1.NETWORK_CHANGED_MS : undefined);
     };
-    #hidden = (event) => {
+    #onPageHide = (event) => {
         if ("persisted" in event && event.persisted)
             return;
         this.#sendLeave();
         this.#end(new palaver_errors_js_1.ConnectionLost(1000, "the page was closed"));
     };
     #endedBy = null;
-    #over = () => { };
-    #ended = new Promise((_, reject) => (this.#over = reject));
+    #rejectEnded = () => { };
+    #ended = new Promise((_, reject) => (this.#rejectEnded = reject));
     constructor(url, { WebSocket } = {}) {
         super();
         this.#WebSocket = WebSocket;
@@ -85,7 +85,7 @@ class Palaver extends palaver_emitter_js_1.Emitter {
     authenticate(token) {
         return this.#begin("authenticate", token, async () => {
             const result = await this.#authenticate();
-            this.#become("open");
+            this.#setState("open");
             for (const message of this.#requests.messages)
                 this.#send(message);
             return result;
@@ -94,18 +94,18 @@ class Palaver extends palaver_emitter_js_1.Emitter {
     setToken(token) {
         void this.#credentials.replace(this, token);
     }
-    async call(method, params = {}, { timeoutMs = CALL_MS } = {}) {
-        const ends = Date.now() + timeoutMs;
+    async call(method, params = {}, { timeoutMs = REQUEST_MS } = {}) {
+        const expiresAt = Date.now() + timeoutMs;
         for (;;) {
             if (this.state === "closed" || this.state === "idle") {
                 const cause = this.#endedBy ? `the session has ended: ${this.#endedBy.message}` : "not in a room";
                 throw new palaver_errors_js_1.PalaverError(`${method}: ${cause}`, "wrong_state");
             }
             try {
-                return await this.#call(method, params, ends - Date.now(), ["joined", "open"].includes(this.state), (result) => {
-                    this.#room.replied(method, params, result);
+                return await this.#call(method, params, expiresAt - Date.now(), ["joined", "open"].includes(this.state), (result) => {
+                    this.#room.applyReply(method, params, result);
                     if (method === "refreshToken")
-                        this.#credentials.keep(result.token ?? params.token);
+                        this.#credentials.store(result.token ?? params.token);
                     if (result.iceServers)
                         this.iceServers = result.iceServers;
                     this.emit("changed", {});
@@ -114,31 +114,32 @@ class Palaver extends palaver_emitter_js_1.Emitter {
             }
             catch (error) {
                 const waitMs = error instanceof palaver_errors_js_1.RequestRefused ? error.waitMs : null;
-                if (waitMs === null || Date.now() + waitMs > ends)
+                if (waitMs === null || Date.now() + waitMs > expiresAt)
                     throw error;
                 await this.#pause(waitMs);
             }
         }
     }
-    async say(data, { topic = "chat", ...how } = {}) {
-        const message = { topic, data, ...how, id: (0, palaver_requests_js_1.newId)() };
-        if (how.lossy && !how.keep && this.#room.takesMessage(how.to) && this.#lossy.send(message))
+    async say(data, { topic = "chat", ...delivery } = {}) {
+        const message = { topic, data, ...delivery, id: (0, palaver_requests_js_1.newId)() };
+        const isLossy = delivery.lossy && !delivery.keep && this.#room.acceptsMessage(delivery.to);
+        if (isLossy && this.#unreliableChannel.send(message))
             return message.id;
         return (await this.call("sendMessage", message)).id;
     }
     carryLossy(pc) {
         if (this.#hasDataChannels)
-            this.#lossy.open(pc);
+            this.#unreliableChannel.open(pc);
     }
     checkSocket() {
-        this.#heartbeat.look(palaver_heartbeat_js_1.MEDIA_STOPPED_MS);
+        this.#heartbeat.probe(palaver_heartbeat_js_1.MEDIA_STOPPED_MS);
     }
-    async ask(peer, method, params = null, { timeoutMs = ASK_MS } = {}) {
-        return this.#asking.ask(this.peers.get(peer), method, params, timeoutMs);
+    async ask(peer, method, params = null, { timeoutMs = PEER_REQUEST_MS } = {}) {
+        return this.#peerRequests.ask(this.peers.get(peer), method, params, timeoutMs);
     }
-    answer(method, answering) {
-        this.#asking.methods.set(method, answering);
-        return () => void this.#asking.methods.delete(method);
+    answer(method, handler) {
+        this.#peerRequests.methods.set(method, handler);
+        return () => void this.#peerRequests.methods.delete(method);
     }
     async leave() {
         if (this.state === "joined")
@@ -149,10 +150,10 @@ class Palaver extends palaver_emitter_js_1.Emitter {
     }
     #sendLeave() {
         if (this.#request && this.state !== "closed")
-            this.#call("leave", {}, CALL_MS, true, () => { }).catch(() => { });
+            this.#call("leave", {}, REQUEST_MS, true, () => { }).catch(() => { });
     }
     #call(method, params, timeoutMs, send, onResult) {
-        const { message, reply } = this.#requests.make(method, params, timeoutMs, onResult);
+        const { message, reply } = this.#requests.create(method, params, timeoutMs, onResult);
         if (send)
             this.#send(message);
         return reply;
@@ -172,9 +173,9 @@ class Palaver extends palaver_emitter_js_1.Emitter {
             throw new palaver_errors_js_1.PalaverError(`${verb} may be called once`, "wrong_state");
         if (!this.#WebSocket && !globalThis.WebSocket)
             throw new palaver_errors_js_1.PalaverError("no WebSocket here: take Node 22, or give a class, new Palaver(url, { WebSocket })", "unsupported");
-        this.#credentials.begin(token);
+        this.#credentials.set(token);
         this.#watch("addEventListener");
-        this.#become("connecting");
+        this.#setState("connecting");
         try {
             return await Promise.race([enter(), this.#ended]);
         }
@@ -185,35 +186,35 @@ class Palaver extends palaver_emitter_js_1.Emitter {
     }
     async #authenticate() {
         await this.#connect();
-        return this.#call("auth", { token: await this.#credentials.token() }, CALL_MS, true, (reply) => reply);
+        return this.#call("auth", { token: await this.#credentials.token() }, REQUEST_MS, true, (reply) => reply);
     }
-    async #enter({ room, ...request }, isPatient) {
-        let ends = Date.now() + CALL_MS;
-        for (let sent = 0;;) {
+    async #enter({ room, ...request }, shouldWait) {
+        let expiresAt = Date.now() + REQUEST_MS;
+        for (let redirects = 0;;) {
             try {
                 await this.#connect();
                 this.#request ??= { ...request, room: room ?? String((await this.#authenticate()).grants.room) };
-                await this.#attempt();
+                await this.#joinOrResume();
                 return;
             }
             catch (error) {
-                const soonMs = error instanceof palaver_errors_js_1.RequestRefused && error.reason === "unavailable" ? error.waitMs : null;
-                const waitMs = isPatient ? (0, palaver_way_back_js_1.waitOutside)(error) : null;
-                if (soonMs !== null && Date.now() + soonMs < ends) {
+                const quickRetryMs = error instanceof palaver_errors_js_1.RequestRefused && error.reason === "unavailable" ? error.waitMs : null;
+                const waitMs = shouldWait ? (0, palaver_reconnector_js_1.joinRetryMs)(error) : null;
+                if (quickRetryMs !== null && Date.now() + quickRetryMs < expiresAt) {
                     if (this.#socket)
-                        this.#lost(this.#socket, 1000);
-                    await this.#pause(soonMs);
+                        this.#dropSocket(this.#socket, 1000);
+                    await this.#pause(quickRetryMs);
                 }
-                else if (sent < MAX_SENT && this.#route.sent(error)) {
-                    sent++;
+                else if (redirects < MAX_REDIRECTS && this.#route.sent(error)) {
+                    redirects++;
                     this.#route.next();
                 }
                 else if (waitMs !== null) {
                     if (this.#socket && !error.reason.startsWith("room_"))
-                        this.#lost(this.#socket, 1000);
-                    this.#become("waiting", { error });
+                        this.#dropSocket(this.#socket, 1000);
+                    this.#setState("waiting", { error });
                     await this.#pause(waitMs);
-                    [ends, sent] = [Date.now() + CALL_MS, 0];
+                    [expiresAt, redirects] = [Date.now() + REQUEST_MS, 0];
                 }
                 else
                     throw error;
@@ -223,16 +224,16 @@ class Palaver extends palaver_emitter_js_1.Emitter {
     async #connect() {
         if (this.#socket)
             return;
-        await this.#open((race) => (0, palaver_opening_js_1.openFirst)([this.url].values(), race, this.#WebSocket)).catch(async (lost) => {
-            throw this.state !== "closed" && lost.code === 1006 ? await (0, palaver_errors_js_1.askWhy)(lost, this.url) : lost;
+        await this.#open((race) => (0, palaver_happy_eyeballs_js_1.openFirst)([this.url].values(), race, this.#WebSocket)).catch(async (lost) => {
+            throw this.state !== "closed" && lost.code === 1006 ? await (0, palaver_errors_js_1.diagnoseHandshake)(lost, this.url) : lost;
         });
     }
-    async #attempt() {
+    async #joinOrResume() {
         const ticket = this.#ticket;
         const call = this.room?.call;
         const token = await this.#credentials.token(this.state === "waiting" ? WAITING_TOKEN_MS : 0);
         const params = { ...this.#request, ...(call && { call }), token };
-        const join = (params) => this.#socket ? this.#call("join", params, CALL_MS, true, (reply) => this.#joined(reply)) : Promise.reject(new palaver_errors_js_1.ConnectionLost(1006));
+        const join = (params) => this.#socket ? this.#call("join", params, REQUEST_MS, true, this.#onJoined.bind(this)) : Promise.reject(new palaver_errors_js_1.ConnectionLost(1006));
         if (ticket) {
             const resume = { ticket, lastSeq: this.#seq, epoch: this.room?.epoch };
             try {
@@ -241,7 +242,7 @@ class Palaver extends palaver_emitter_js_1.Emitter {
             catch (error) {
                 if (!(error instanceof palaver_errors_js_1.RequestRefused) || error.retry !== "never")
                     throw error;
-                if (this.url === this.#ticketFrom)
+                if (this.url === this.#ticketIssuer)
                     this.#ticket = null;
             }
         }
@@ -256,10 +257,10 @@ class Palaver extends palaver_emitter_js_1.Emitter {
         }
         this.#route.current = url;
         this.#socket = socket;
-        socket.onmessage = ({ data }) => this.#message(socket, data);
-        socket.onclose = ({ code, reason }) => this.#lost(socket, code, reason);
+        socket.onmessage = ({ data }) => this.#onMessage(socket, data);
+        socket.onclose = ({ code, reason }) => this.#dropSocket(socket, code, reason);
     }
-    #lost(socket, code, text = "") {
+    #dropSocket(socket, code, text = "") {
         if (socket !== this.#socket)
             return;
         this.#socket = null;
@@ -278,12 +279,12 @@ class Palaver extends palaver_emitter_js_1.Emitter {
     }
     async #reconnect(loss) {
         let cause = loss;
-        const way = new palaver_way_back_js_1.WayBack(loss, this.#route, (next) => this.#become("reconnecting", next));
-        this.#wake = () => way.wake();
+        const reconnector = new palaver_reconnector_js_1.Reconnector(loss, this.#route, (next) => this.#setState("reconnecting", next));
+        this.#wake = () => reconnector.wake();
         for (;;) {
             try {
-                await this.#open((race) => way.open(cause, race, this.#WebSocket));
-                await this.#attempt();
+                await this.#open((race) => reconnector.open(cause, race, this.#WebSocket));
+                await this.#joinOrResume();
                 return;
             }
             catch (error) {
@@ -296,7 +297,7 @@ class Palaver extends palaver_emitter_js_1.Emitter {
                     return this.#end(error);
                 const socket = this.#socket;
                 if (socket)
-                    this.#lost(socket, 1000);
+                    this.#dropSocket(socket, 1000);
             }
         }
     }
@@ -305,8 +306,8 @@ class Palaver extends palaver_emitter_js_1.Emitter {
             return;
         this.#endedBy = error;
         this.#watch("removeEventListener");
-        this.#become("closed", { error });
-        this.#over(error);
+        this.#setState("closed", { error });
+        this.#rejectEnded(error);
         this.#wake();
         this.#opening?.abort();
         this.#heartbeat.stop();
@@ -314,45 +315,45 @@ class Palaver extends palaver_emitter_js_1.Emitter {
         this.#socket = null;
         socket?.close(1000);
         this.#requests.fail(error);
-        this.#asking.fail(error);
+        this.#peerRequests.fail(error);
         this.#credentials.release();
     }
-    #watch(how) {
+    #watch(method) {
         for (const change of ["online", "offline", "pageshow"])
-            globalThis[how]?.(change, this.#changed);
-        globalThis.document?.[how]("visibilitychange", this.#changed);
-        globalThis[how]?.("pagehide", this.#hidden);
+            globalThis[method]?.(change, this.#onNetworkChange);
+        globalThis.document?.[method]("visibilitychange", this.#onNetworkChange);
+        globalThis[method]?.("pagehide", this.#onPageHide);
     }
-    #become(state, detail = {}) {
+    #setState(state, detail = {}) {
         this.state = state;
         this.emit("state", { state, ...detail });
     }
-    #message(socket, data) {
+    #onMessage(socket, data) {
         if (socket !== this.#socket)
             return;
-        this.#heartbeat.heard();
+        this.#heartbeat.onMessage();
         try {
             const parsed = JSON.parse(data);
             for (const message of Array.isArray(parsed) ? parsed : [parsed]) {
                 if (socket !== this.#socket)
                     return;
                 if (message.method !== undefined)
-                    this.#event(message.method, message.params ?? {});
+                    this.#onEvent(message.method, message.params ?? {});
                 else
                     this.#requests.settle(message);
             }
         }
         catch (error) {
             console.error("not a message of this protocol", error);
-            this.#lost(socket, 1002, "not a message of this protocol");
+            this.#dropSocket(socket, 1002, "not a message of this protocol");
         }
     }
-    #event(type, params, replayed = false) {
+    #onEvent(type, params, replayed = false) {
         if (params.seq !== undefined) {
             const gap = !replayed && (params.prev !== this.#seq || params.epoch !== this.room?.epoch);
             if (gap) {
                 if (this.#socket)
-                    this.#lost(this.#socket, 4010, "an event is missing");
+                    this.#dropSocket(this.#socket, 4010, "an event is missing");
                 return;
             }
             this.#seq = params.seq;
@@ -360,57 +361,57 @@ class Palaver extends palaver_emitter_js_1.Emitter {
         if (type === "peerLeft")
             for (const { id, peer } of [...this.producers.values()])
                 if (peer === params.peer)
-                    this.#event("producerClosed", { id, peer, reason: params.reason });
+                    this.#onEvent("producerClosed", { id, peer, reason: params.reason });
         if (type === "youToken")
-            void this.#credentials.aged(this, params.token);
-        if (!this.#room.apply(type, params) || this.#asking.hears(type, params, this.peers))
+            void this.#credentials.handleExpiry(this, params.token);
+        if (!this.#room.apply(type, params) || this.#peerRequests.handleEvent(type, params, this.peers))
             return;
         this.emit(type, params);
         this.emit("changed", {});
     }
-    #joined(reply) {
-        [this.#ticket, this.#ticketFrom] = [reply.session.ticket, this.url];
+    #onJoined(reply) {
+        [this.#ticket, this.#ticketIssuer] = [reply.session.ticket, this.url];
         this.#route.know(reply.nodes ?? []);
         this.iceServers = (reply.iceServers ?? []);
         this.#hasDataChannels = reply.dataChannels ?? false;
-        const again = this.you !== null;
-        const resumed = again && reply.resumed;
-        if (!resumed && again) {
+        const hadJoined = this.you !== null;
+        const resumed = hadJoined && reply.resumed;
+        if (!resumed && hadJoined) {
             const lost = new palaver_errors_js_1.PalaverError("the session was lost", "rejoined");
             this.#requests.fail(lost);
-            this.#asking.fail(lost);
+            this.#peerRequests.fail(lost);
         }
-        const waiting = this.#requests.messages;
+        const pending = this.#requests.messages;
         this.state = "joined";
         if (resumed && Array.isArray(reply.missed)) {
             this.#room.head = reply.room;
             for (const { method, params } of reply.missed)
-                this.#event(method, params, true);
+                this.#onEvent(method, params, true);
         }
         else {
             const changes = this.#room.replace(reply, !resumed);
             this.emit("snapshot", { fresh: !resumed });
             for (const [type, params] of changes)
-                if (!this.#asking.hears(type, params, this.peers))
+                if (!this.#peerRequests.handleEvent(type, params, this.peers))
                     this.emit(type, params);
             this.emit("changed", {});
         }
         this.#seq = reply.seq;
-        for (const message of waiting)
+        for (const message of pending)
             this.#send(message);
         if (this.#credentials.isUnsent)
             void this.#credentials.renew(this);
-        const silent = () => this.#socket && this.#lost(this.#socket, 4003, "the server is silent");
-        this.#heartbeat.start(reply.session.pingMs, () => this.#beat(), silent, () => this.rttMs ?? 0);
+        const onTimeout = () => this.#socket && this.#dropSocket(this.#socket, 4003, "the server is silent");
+        this.#heartbeat.start(reply.session.pingMs, () => this.#sendHeartbeat(), onTimeout, () => this.rttMs ?? 0);
         this.emit("state", { state: "joined", resumed: Boolean(resumed) });
     }
-    #beat() {
-        const t = Date.now();
-        this.call("heartbeat", { t, rttMs: this.rttMs ?? undefined, seqSeen: this.#seq }).then(({ serverTime, nodes }) => {
+    #sendHeartbeat() {
+        const sentAt = Date.now();
+        this.call("heartbeat", { t: sentAt, rttMs: this.rttMs ?? undefined, seqSeen: this.#seq }).then(({ serverTime, nodes }) => {
             if (nodes)
                 this.#route.know(nodes);
-            this.rttMs = Date.now() - t;
-            if (this.#credentials.aging(this.iceServers, serverTime / 1000))
+            this.rttMs = Date.now() - sentAt;
+            if (this.#credentials.needsIceServers(this.iceServers, serverTime / 1000))
                 void this.#credentials.renew(this);
         }, () => { });
     }

@@ -1,17 +1,15 @@
 import type { ComponentType, HTMLAttributes } from "react";
-import { Devices } from "./palaver-devices.js";
-import type { Device, DeviceOptions } from "./palaver-devices.js";
+import { Devices, type Device, type DeviceOptions } from "./palaver-devices.js";
 import "./palaver-element.js";
 import type { PalaverCall } from "./palaver-element.js";
 import type { Participant } from "./palaver-state.js";
-import { Visit } from "./palaver-visit.js";
-import type { View, Where } from "./palaver-visit.js";
+import { Visit, type View, type Where } from "./palaver-visit.js";
 export type { Devices, Participant, View, Where };
-/** State of your devices before a call, and the actions for the buttons of a preview. */
+/** Result of `useDevices`: the state of the local devices before a call, and the actions for the buttons of a preview. */
 export interface DevicesInReact {
     /** Devices to pass to `useCall` and `Preview`. */
     devices: Devices;
-    /** Whether a call begins with the device. */
+    /** Whether microphone and camera are switched on, and so will be published after the join. */
     on: Record<Device, boolean>;
     /** Tracks of the open devices. */
     tracks: Devices["tracks"];
@@ -26,36 +24,36 @@ export interface DevicesInReact {
     /** Choose one of `options`, and remember the choice in the browser. */
     choose: Devices["choose"];
 }
-/** Return your devices for a preview. They close when the component unmounts. */
+/** Manage microphone and camera for a preview before a call. The devices close when the component unmounts. */
 export declare function useDevices(): DevicesInReact;
-/** Everything that a component shows of a call, and the actions for its buttons. */
+/** Result of `useCall`: the current snapshot of the call, and the actions for its buttons. */
 export interface CallInReact extends View {
     /** Turn your microphone or camera on or off, or start or stop sharing your screen. */
     toggle: Visit["toggle"];
     leave: Visit["leave"];
     /** Send a message to the chat. */
     say: (text: string) => Promise<void>;
-    /** Let one of `guests` in. */
+    /** Admit a waiting guest to the room. */
     admit: (identity: string) => Promise<void>;
-    /** Remove one of `guests` from the list. The guest stays outside. */
+    /** Hide a waiting guest from `guests`. The guest continues to wait. */
     dismiss: (identity: string) => void;
     /** Choose one of `options`, and remember the choice in the browser. */
     choose: Devices["choose"];
-    /** Client of the call, for everything else: `client.on("message", …)`. */
+    /** Underlying `Palaver` client, for requests and events that the hook does not expose. */
     client: Visit["client"] | null;
     call: Visit["call"] | null;
 }
 export interface CallRequest extends Omit<Where, "token"> {
-    /** A token or invitation code. The call starts when it is not empty. */
+    /** A token, an invitation code, or a function that returns either. While the value is empty, the hook does not join. */
     token: Where["token"] | null | undefined;
-    /** Devices of `useDevices`. The call begins with those that are on. */
+    /** Devices from `useDevices`. The devices that are switched on are published after the join. */
     devices?: Devices | undefined;
 }
 /**
  * Join a call, and leave it when the component unmounts. The call starts when `token` is not empty. Another `url` or `room`, or a `token`
  * for another identity, starts another call. A renewed token replaces the old one. A function as `token` may be a new one at each render.
  */
-export declare function useCall(where: CallRequest): CallInReact;
+export declare function useCall(options: CallRequest): CallInReact;
 export interface TileProps extends HTMLAttributes<HTMLElement> {
     who: Participant;
     /** Show the shared screen of the participant instead of the camera. */
@@ -78,11 +76,11 @@ export interface ConferenceProps extends HTMLAttributes<HTMLElement> {
     room?: string | undefined;
     /** A token, the code of an invitation, or a function that returns one. */
     token?: Where["token"] | null | undefined;
-    /** Address of your server that returns a token for `?name=…`. Replaces `token`. */
+    /** URL of your server that returns a token as plain text for `?name=…`. Used if there is no `token`. */
     tokenUrl?: string | undefined;
-    /** Display name for the other participants. Without one, visitors may enter theirs. */
+    /** Display name. Without this prop, the component asks for a name, unless `token` is a JWT or a function. */
     name?: string | undefined;
-    /** Whether the call begins with the device. */
+    /** Whether microphone and camera are on after the join. The default is true. */
     microphone?: boolean;
     camera?: boolean;
     /** Whether the call has a chat. */
@@ -96,7 +94,7 @@ export interface ConferenceProps extends HTMLAttributes<HTMLElement> {
     onProblem?: (detail: {
         error: NonNullable<View["problem"]>;
     }) => void;
-    /** Called after each change with everything that the call shows. */
+    /** Listener that receives a snapshot of the call after each change. */
     onView?: (view: View) => void;
 }
 /**

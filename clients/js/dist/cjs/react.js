@@ -19,13 +19,13 @@ function useDevices() {
         const draw = () => setView(({ problem }) => viewOf(devices, problem));
         for (const device of wanted.current)
             devices.wanted.add(device);
-        const ears = [
+        const cleanups = [
             devices.on("change", draw), devices.on("options", draw), (0, palaver_preview_js_1.followChoice)(devices), devices.watch(),
             devices.on("problem", ({ error }) => setView(viewOf(devices, error))),
         ];
         return () => {
-            for (const unlisten of ears)
-                unlisten();
+            for (const cleanup of cleanups)
+                cleanup();
             wanted.current = [...devices.wanted];
             devices.close();
         };
@@ -44,32 +44,32 @@ function useDevices() {
     }, [devices]);
     return { ...view, ...actions };
 }
-function useCall(where) {
-    const { url, room, token, devices } = where;
-    const latest = (0, react_1.useRef)(where);
+function useCall(options) {
+    const { url, room, token, devices } = options;
+    const latest = (0, react_1.useRef)(options);
     const [visit, setVisit] = (0, react_1.useState)(null);
-    const [view, setView] = (0, react_1.useState)(palaver_visit_js_1.NOBODY);
-    useLayoutIfThere(() => void (latest.current = where));
-    const who = typeof token === "string" ? (0, palaver_credentials_js_1.holderOf)(token) : token && "a function";
+    const [view, setView] = (0, react_1.useState)(palaver_visit_js_1.INITIAL_VIEW);
+    useIsomorphicLayoutEffect(() => void (latest.current = options));
+    const holder = typeof token === "string" ? (0, palaver_credentials_js_1.holderOf)(token) : token && "a function";
     (0, react_1.useEffect)(() => {
-        if (!who)
+        if (!holder)
             return;
         const current = () => {
             const { token } = latest.current;
             return (typeof token === "function" ? token() : token) ?? "";
         };
         const visit = new palaver_visit_js_1.Visit({ ...latest.current, url, room, token: typeof token === "string" ? token : current }, devices);
-        const unlisten = visit.on("view", setView);
+        const unsubscribe = visit.on("view", setView);
         const timer = setTimeout(() => void visit.join());
         setVisit(visit);
         return () => {
             clearTimeout(timer);
-            unlisten();
+            unsubscribe();
             void visit.leave();
             setVisit(null);
-            setView(palaver_visit_js_1.NOBODY);
+            setView(palaver_visit_js_1.INITIAL_VIEW);
         };
-    }, [url, room, who, devices]);
+    }, [url, room, holder, devices]);
     (0, react_1.useEffect)(() => {
         if (token && typeof token === "string")
             visit?.setToken(token);
@@ -84,10 +84,10 @@ function useCall(where) {
     }), [visit]);
     return { ...view, ...actions, client: visit?.client ?? null, call: visit?.call ?? null };
 }
-const useLayoutIfThere = globalThis.document ? react_1.useLayoutEffect : react_1.useEffect;
+const useIsomorphicLayoutEffect = globalThis.document ? react_1.useLayoutEffect : react_1.useEffect;
 exports.Tile = (0, react_1.memo)(({ who, screen = false, className, ...rest }) => {
     const tile = (0, react_1.useRef)(null);
-    useLayoutIfThere(() => {
+    useIsomorphicLayoutEffect(() => {
         if (tile.current)
             tile.current.who = who;
     }, [who, screen]);
@@ -96,7 +96,7 @@ exports.Tile = (0, react_1.memo)(({ who, screen = false, className, ...rest }) =
 const Preview = ({ devices, auto = false, className, ...rest }) => {
     const preview = (0, react_1.useRef)(null);
     const isInBrowser = (0, react_1.useSyncExternalStore)(neverChanges, () => true, () => false);
-    useLayoutIfThere(() => {
+    useIsomorphicLayoutEffect(() => {
         if (preview.current)
             preview.current.devices = devices;
     }, [devices, isInBrowser]);
@@ -113,22 +113,22 @@ const Conference = (props) => {
     const element = (0, react_1.useRef)(null);
     const latest = (0, react_1.useRef)(props);
     const key = JSON.stringify([url, room, typeof token === "string" ? (0, palaver_credentials_js_1.holderOf)(token) : typeof token]);
-    useLayoutIfThere(() => void (latest.current = props));
-    useLayoutIfThere(() => {
-        const end = new AbortController();
-        const hear = (type, tell) => element.current?.addEventListener(type, (event) => tell(event.detail), { signal: end.signal });
-        hear("joined", (detail) => latest.current.onJoined?.(detail));
-        hear("left", (detail) => latest.current.onLeft?.(detail));
-        hear("problem", (detail) => latest.current.onProblem?.(detail));
-        hear("view", (view) => latest.current.onView?.(view));
-        return () => end.abort();
+    useIsomorphicLayoutEffect(() => void (latest.current = props));
+    useIsomorphicLayoutEffect(() => {
+        const controller = new AbortController();
+        const listen = (type, listener) => element.current?.addEventListener(type, (event) => listener(event.detail), { signal: controller.signal });
+        listen("joined", (detail) => latest.current.onJoined?.(detail));
+        listen("left", (detail) => latest.current.onLeft?.(detail));
+        listen("problem", (detail) => latest.current.onProblem?.(detail));
+        listen("view", (view) => latest.current.onView?.(view));
+        return () => controller.abort();
     }, [key]);
-    useLayoutIfThere(() => {
+    useIsomorphicLayoutEffect(() => {
         const current = () => latest.current.token();
         if (element.current)
             element.current.token = typeof token === "function" ? current : token;
     }, [key, typeof token === "function" || token]);
-    useLayoutIfThere(() => {
+    useIsomorphicLayoutEffect(() => {
         if (!auto)
             return;
         element.current?.setAttribute("auto", "");

@@ -15,7 +15,7 @@ import type { BanBody, BanResult, BanView, ChangeRoom, CreateInvitation, Invitat
 export type * from "./protocol.js";
 /** Tolerated difference between clocks, in seconds. */
 export declare const LEEWAY_SECONDS = 60;
-/** A token or webhook is invalid: signed by another key, modified, expired or not yet valid. */
+/** Error for a token or webhook that is signed by another key, modified, expired or not yet valid. */
 export declare class BadSignature extends PalaverError {
     constructor(message: string);
 }
@@ -24,12 +24,12 @@ export declare class AdminError extends PalaverError {
     readonly status: number;
     constructor(status: number, reason: string, message: string);
 }
-/** No node answers at the address in the message. `cause` is the error of `fetch`. */
+/** Error for an admin request that reaches no node. The message has the address, and `cause` is the error of `fetch`. */
 export declare class AdminUnreachable extends AdminError {
     readonly cause: unknown;
     constructor(url: string, cause: unknown);
 }
-/** Permissions of a token's holder. docs/tokens.md describes each. */
+/** Permissions of a token's holder, as described in docs/tokens.md. */
 export interface Grants {
     roomJoin?: boolean | undefined;
     roomAdmin?: boolean | undefined;
@@ -50,7 +50,7 @@ export interface Claims extends Grants {
     role?: "owner" | "moderator" | "presenter" | "participant" | "observer" | undefined;
     /** Attributes that other participants see. */
     attributes?: Record<string, string> | undefined;
-    /** Grants in the structure of the token, as an alternative to those at the top level. */
+    /** Grants as in the JWT's `video` claim, as an alternative to the grants at the top level. */
     video?: Record<string, unknown> | undefined;
     [more: string]: unknown;
 }
@@ -64,18 +64,19 @@ export declare function makeToken(keyId: string, secret: string, identity: strin
 /** Verify a token and return its claims. `keys` has the secrets by key id. Rejects with BadSignature if the token is invalid or expired. */
 export declare function readToken(token: string | null | undefined, keys: Record<string, string>): Promise<Record<string, any>>;
 /**
- * Verify a request from a node to your server at `auth.ask`, and return who wants to join. Rejects with BadSignature.
+ * Verify a join authorization request, which a node sends to the URL in the setting `auth.ask`, and return the participant and room. Reject
+ * with BadSignature.
  *
  * Reply with a `JoinReply` in JSON: `{ admit: true }`, or `{ admit: false, reason: "…" }`.
  */
-export declare function readQuestion(...given: Signed): Promise<JoinQuestion>;
+export declare function readQuestion(...request: SignedRequest): Promise<JoinQuestion>;
 /**
  * Verify a webhook and return its event. Rejects with BadSignature.
  *
  * `body` is the raw request body, not yet parsed. An event with a known `id` is a repeated delivery.
  */
-export declare function readWebhook(...given: Signed): Promise<WebhookEvent>;
-type Signed = [
+export declare function readWebhook(...request: SignedRequest): Promise<WebhookEvent>;
+type SignedRequest = [
     body: Uint8Array | ArrayBuffer | string,
     authorization: string | null | undefined,
     keys: Record<string, string>
@@ -83,35 +84,35 @@ type Signed = [
 /** Client of the admin API. Any node answers for its whole cluster. */
 export declare class Admin {
     #private;
-    /** `url` is the address of the side port, and `token` the value of `http.admin_token`. */
+    /** `url` is the address of a node's HTTP port (7881 by default), and `token` the value of the setting `http.admin_token`. */
     constructor(url: string, token: string, { timeoutMs }?: {
         timeoutMs?: number | undefined;
     });
     /** Send any request of docs/admin.md. `path` may begin with `/v1/`. Rejects with AdminError, and with AdminUnreachable if no node answers. */
     call(method: string, path: string, body?: object | null, query?: Record<string, string | number>): Promise<any>;
-    /** Return the rooms of the cluster. */
+    /** Return the rooms of all nodes in the cluster. */
     rooms(): Promise<RoomView[]>;
     participants(room: string): Promise<ParticipantView[]>;
-    /** Remove a participant by `peer` or `identity`. With `ban: { scope: "room", ttlS: 600 }` they cannot return for that time. */
-    kick(room: string, who: KickUser): Promise<KickUserResult>;
+    /** Remove a participant by `peer` or `identity`. With `ban: { scope: "room", ttlS: 600 }`, also ban the identity for that time. */
+    kick(room: string, target: KickUser): Promise<KickUserResult>;
     /** Return the bans of the cluster. */
     bans(): Promise<BanView[]>;
     /** Ban an identity from one `room` or all, for `ttlS` seconds or permanently, and end its sessions there. */
-    ban(identity: string, how?: Omit<BanBody, "identity">): Promise<BanResult>;
-    /** Lift the bans of an identity from one room, or those from all rooms. Return the number of lifted bans. */
+    ban(identity: string, options?: Omit<BanBody, "identity">): Promise<BanResult>;
+    /** Lift the bans of an identity for `room`, or without `room` the bans that apply to all rooms. Return the number of lifted bans. */
     unban(identity: string, room?: string): Promise<number>;
     /** Mute a `peer` or one `producer`, or everybody with `allExcept: []`. With `source: "microphone"` only that source is muted. */
-    mute(room: string, whom: MuteTarget): Promise<MuteResult>;
-    unmute(room: string, whom: MuteTarget): Promise<MuteResult>;
-    lock(room: string, how?: LockRoom): Promise<VersionResult>;
+    mute(room: string, target: MuteTarget): Promise<MuteResult>;
+    unmute(room: string, target: MuteTarget): Promise<MuteResult>;
+    lock(room: string, options?: LockRoom): Promise<VersionResult>;
     unlock(room: string): Promise<VersionResult>;
-    /** Create an invitation. Its `code` admits guests. */
-    invite(room: string, how?: CreateInvitation): Promise<Invitation>;
+    /** Create an invitation, whose `code` guests use in place of a token. */
+    invite(room: string, options?: CreateInvitation): Promise<Invitation>;
     invitations(room: string): Promise<Invitation[]>;
     /** Revoke an invitation by its `id`. Guests who have already joined stay. */
     revoke(room: string, invitation: string): Promise<InvitationRevoked>;
-    /** Create a room in advance, as `{ maxPeers: 12, lock: { mode: "knock" }, opensAt: 1797760800 }`. It outlives restarts until `close`. */
-    prepare(room: string, how?: Omit<PrepareRoom, "id">): Promise<PreparedView>;
+    /** Create a room that persists across restarts until `close`, with options such as `{ maxPeers: 12, lock: { mode: "knock" } }`. */
+    prepare(room: string, options?: Omit<PrepareRoom, "id">): Promise<PreparedView>;
     /** Change the `attributes` or `maxPeers` of a room. For a prepared room, all options of `prepare` can change. */
     update(room: string, changes: ChangeRoom): Promise<VersionResult>;
     /** Close a room and remove all participants. */

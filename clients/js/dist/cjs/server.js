@@ -50,41 +50,41 @@ async function makeToken(keyId, secret, identity, room = "", { seconds = 3600, v
     for (const [name, value] of Object.entries(more))
         (GRANTS.has(name) ? video : claims)[GRANTS.get(name) ?? name] = value;
     for (const name of Object.keys({ ...claims, ...video })) {
-        const meant = CLAIMS.includes(name) || GRANTS.has(name) ? undefined : closest(name, [...GRANTS.keys(), ...CLAIMS]);
-        if (meant)
-            throw new palaver_errors_js_1.PalaverError(`there is no claim ${name}; did you mean ${meant}?`, "invalid_params");
+        const suggestion = CLAIMS.includes(name) || GRANTS.has(name) ? undefined : closest(name, [...GRANTS.keys(), ...CLAIMS]);
+        if (suggestion)
+            throw new palaver_errors_js_1.PalaverError(`there is no claim ${name}; did you mean ${suggestion}?`, "invalid_params");
     }
-    const known = { iss: keyId, sub: identity, iat: now, exp: now + seconds, ...claims, video };
-    const signed = [{ alg: "HS256", typ: "JWT" }, known].map((each) => encode(bytesOf((0, palaver_text_js_1.toJson)(each)))).join(".");
-    return `${signed}.${await sign(signed, spellings(secret)[0])}`;
+    const payload = { iss: keyId, sub: identity, iat: now, exp: now + seconds, ...claims, video };
+    const signed = [{ alg: "HS256", typ: "JWT" }, payload].map((part) => base64url(bytesOf((0, palaver_text_js_1.toJson)(part)))).join(".");
+    return `${signed}.${await sign(signed, secretVariants(secret)[0])}`;
 }
 async function readToken(token, keys) {
     const parts = (token ?? "").trim().replace(/^Bearer /, "").split(".");
-    const [header, claims, signature = ""] = parts;
-    const [head, said] = [read(header), read(claims)];
-    const secret = typeof said.iss === "string" && Object.hasOwn(keys, said.iss) ? keys[said.iss] : undefined;
-    const [ends, begins] = [said.exp, said.nbf || 0];
-    if (parts.length !== 3 || !secret || !head.alg || typeof ends !== "number" || typeof begins !== "number")
+    const [header, payload, signature = ""] = parts;
+    const [head, claims] = [(0, palaver_text_js_1.decodeJwtPart)(header), (0, palaver_text_js_1.decodeJwtPart)(payload)];
+    const secret = typeof claims.iss === "string" && Object.hasOwn(keys, claims.iss) ? keys[claims.iss] : undefined;
+    const [expiresAt, notBefore] = [claims.exp, claims.nbf || 0];
+    if (parts.length !== 3 || !secret || !head.alg || typeof expiresAt !== "number" || typeof notBefore !== "number")
         throw new BadSignature("this is no token of a known key");
-    const right = await Promise.all(spellings(secret).map((each) => sign(`${header}.${claims}`, each)));
-    if (head.alg !== "HS256" || !right.some((each) => same(signature, each)))
+    const expected = await Promise.all(secretVariants(secret).map((variant) => sign(`${header}.${payload}`, variant)));
+    if (head.alg !== "HS256" || !expected.some((valid) => isEqual(signature, valid)))
         throw new BadSignature("the signature is another key's");
     const now = Date.now() / 1000;
-    if (now < begins - exports.LEEWAY_SECONDS || now > ends + exports.LEEWAY_SECONDS)
+    if (now < notBefore - exports.LEEWAY_SECONDS || now > expiresAt + exports.LEEWAY_SECONDS)
         throw new BadSignature("the token has expired, or does not hold yet: see that both clocks are right");
-    return said;
+    return claims;
 }
-async function readQuestion(...given) {
-    return readSigned(...given);
+async function readQuestion(...request) {
+    return readSigned(...request);
 }
-async function readWebhook(...given) {
-    return readSigned(...given);
+async function readWebhook(...request) {
+    return readSigned(...request);
 }
 async function readSigned(...[body, authorization, keys]) {
     const claims = await readToken(authorization, keys);
     const bytes = typeof body === "string" ? bytesOf(body) : new Uint8Array(body);
     const digest = btoa(String.fromCharCode(...new Uint8Array(await crypto.subtle.digest("SHA-256", bytes))));
-    if (!same(String(claims.sha256), digest))
+    if (!isEqual(String(claims.sha256), digest))
         throw new BadSignature("the body is not the one that was signed");
     return JSON.parse(new TextDecoder().decode(bytes));
 }
@@ -94,42 +94,42 @@ class Admin {
     #timeoutMs;
     constructor(url, token, { timeoutMs = 10_000 } = {}) {
         this.#url = url.replace(/(\/v1)?\/*$/, "");
-        this.#token = bare(token);
+        this.#token = unquote(token);
         this.#timeoutMs = timeoutMs;
     }
     async call(method, path, body, query = {}) {
-        const asked = new URLSearchParams(Object.entries(query).map(([name, value]) => [name, String(value)])).toString();
-        const url = `${this.#url}/v1/${path.replace(/^\/?(v1\/)?/, "")}${asked && `?${asked}`}`;
+        const search = new URLSearchParams(Object.entries(query).map(([name, value]) => [name, String(value)])).toString();
+        const url = `${this.#url}/v1/${path.replace(/^\/?(v1\/)?/, "")}${search && `?${search}`}`;
         const request = {
             method,
             headers: { Authorization: `Bearer ${this.#token}`, "Content-Type": "application/json" },
             body: body ? (0, palaver_text_js_1.toJson)(body) : null,
             signal: AbortSignal.timeout(this.#timeoutMs),
         };
-        const [answer, text] = await fetch(url, request).then(async (answer) => [answer, await answer.text()]).catch((error) => {
-            throw new AdminUnreachable(this.#url, error);
-        });
+        const [response, text] = await fetch(url, request)
+            .then(async (response) => [response, await response.text()])
+            .catch((error) => Promise.reject(new AdminUnreachable(this.#url, error)));
         try {
-            if (answer.ok)
+            if (response.ok)
                 return JSON.parse(text);
         }
         catch { }
-        throw refusal(this.#url, answer.status, text);
+        throw toAdminError(this.#url, response.status, text);
     }
     rooms() {
-        return this.#all("rooms", "rooms", { cluster: "true" });
+        return this.#listAll("rooms", "rooms", { cluster: "true" });
     }
     async participants(room) {
-        return this.#all(`${pathOf(room)}/participants`, "participants");
+        return this.#listAll(`${pathOf(room)}/participants`, "participants");
     }
-    async kick(room, who) {
-        return this.call("POST", `${pathOf(room)}/kick`, who);
+    async kick(room, target) {
+        return this.call("POST", `${pathOf(room)}/kick`, target);
     }
     async bans() {
-        return this.#all("bans", "bans");
+        return this.#listAll("bans", "bans");
     }
-    async ban(identity, how = {}) {
-        return this.call("POST", "bans", { identity, ...how });
+    async ban(identity, options = {}) {
+        return this.call("POST", "bans", { identity, ...options });
     }
     async unban(identity, room = "") {
         const bans = (await this.bans()).filter((ban) => ban.identity === identity && (ban.room ?? "") === room);
@@ -137,20 +137,20 @@ class Admin {
             await this.call("DELETE", `bans/${encodeURIComponent(id)}`);
         return bans.length;
     }
-    async mute(room, whom) {
-        return this.call("POST", `${pathOf(room)}/mute`, { target: whom });
+    async mute(room, target) {
+        return this.call("POST", `${pathOf(room)}/mute`, { target });
     }
-    async unmute(room, whom) {
-        return this.call("POST", `${pathOf(room)}/unmute`, { target: whom });
+    async unmute(room, target) {
+        return this.call("POST", `${pathOf(room)}/unmute`, { target });
     }
-    async lock(room, how = {}) {
-        return this.call("POST", `${pathOf(room)}/lock`, how);
+    async lock(room, options = {}) {
+        return this.call("POST", `${pathOf(room)}/lock`, options);
     }
     async unlock(room) {
         return this.call("POST", `${pathOf(room)}/unlock`, {});
     }
-    async invite(room, how = {}) {
-        return this.call("POST", `${pathOf(room)}/invitations`, how);
+    async invite(room, options = {}) {
+        return this.call("POST", `${pathOf(room)}/invitations`, options);
     }
     async invitations(room) {
         return (await this.call("GET", `${pathOf(room)}/invitations`)).invitations;
@@ -158,8 +158,8 @@ class Admin {
     async revoke(room, invitation) {
         return this.call("DELETE", `${pathOf(room)}/invitations/${encodeURIComponent(invitation)}`);
     }
-    async prepare(room, how = {}) {
-        return this.call("POST", "rooms", { ...how, id: room });
+    async prepare(room, options = {}) {
+        return this.call("POST", "rooms", { ...options, id: room });
     }
     async update(room, changes) {
         return this.call("PATCH", pathOf(room), changes);
@@ -167,13 +167,13 @@ class Admin {
     async close(room) {
         return this.call("DELETE", pathOf(room));
     }
-    async #all(path, what, query = {}) {
-        const found = [];
+    async #listAll(path, field, query = {}) {
+        const items = [];
         for (;;) {
             const page = await this.call("GET", path, null, query);
-            found.push(...page[what]);
+            items.push(...page[field]);
             if (!page.cursor)
-                return found;
+                return items;
             query = { ...query, cursor: page.cursor };
         }
     }
@@ -182,9 +182,9 @@ exports.Admin = Admin;
 function pathOf(room) {
     if (room === "." || room === "..")
         throw new palaver_errors_js_1.PalaverError(`no URL can name the room ${room}`, "invalid_params");
-    return `rooms/${encodeURIComponent((0, palaver_text_js_1.whole)(room))}`;
+    return `rooms/${encodeURIComponent((0, palaver_text_js_1.toWellFormed)(room))}`;
 }
-function refusal(url, status, body) {
+function toAdminError(url, status, body) {
     try {
         const { data, message } = JSON.parse(body).error;
         return new AdminError(status, data.reason, message);
@@ -194,52 +194,43 @@ function refusal(url, status, body) {
     }
 }
 function closest(name, names) {
-    const rated = names.map((each) => [(2 * common(each, name)) / (each.length + name.length), each]);
+    const rated = names.map((candidate) => [(2 * commonLength(candidate, name)) / (candidate.length + name.length), candidate]);
     return rated.filter(([likeness]) => likeness >= 0.8).sort(([a, one], [b, other]) => b - a || (one < other ? 1 : -1))[0]?.[1];
 }
-function common(one, other) {
-    let [size, at, there] = [0, 0, 0];
+function commonLength(one, other) {
+    let [size, at, to] = [0, 0, 0];
     for (let i = 0; i < one.length; i++)
         for (let j = 0; j < other.length; j++) {
             let length = 0;
             while (i + length < one.length && one[i + length] === other[j + length])
                 length++;
             if (length > size)
-                [size, at, there] = [length, i, j];
+                [size, at, to] = [length, i, j];
         }
-    return size && size + common(one.slice(0, at), other.slice(0, there)) + common(one.slice(at + size), other.slice(there + size));
+    return size && size + commonLength(one.slice(0, at), other.slice(0, to)) + commonLength(one.slice(at + size), other.slice(to + size));
 }
 const bytesOf = (text) => new TextEncoder().encode(text);
-function bare(text) {
-    const [whole, , inner] = /^(["'])(.*)\1$/s.exec(text.trim()) ?? [text.trim()];
-    return inner?.includes(whole[0]) === false ? inner.trim() : whole;
+function unquote(text) {
+    const [trimmed, , inner] = /^(["'])(.*)\1$/s.exec(text.trim()) ?? [text.trim()];
+    return inner?.includes(trimmed[0]) === false ? inner.trim() : trimmed;
 }
-function spellings(secret) {
-    const found = bare(secret);
-    const isTooShort = !found || (bytesOf(found).length < 32 && bytesOf(secret).length >= 32);
-    return found === secret || isTooShort ? [secret] : [found, secret];
+function secretVariants(secret) {
+    const stripped = unquote(secret);
+    const isTooShort = !stripped || (bytesOf(stripped).length < 32 && bytesOf(secret).length >= 32);
+    return stripped === secret || isTooShort ? [secret] : [stripped, secret];
 }
 async function sign(signed, secret) {
     const algorithm = { name: "HMAC", hash: "SHA-256" };
     const key = await crypto.subtle.importKey("raw", bytesOf(secret), algorithm, false, ["sign"]);
-    return encode(new Uint8Array(await crypto.subtle.sign("HMAC", key, bytesOf(signed))));
+    return base64url(new Uint8Array(await crypto.subtle.sign("HMAC", key, bytesOf(signed))));
 }
-function same(one, other) {
+function isEqual(one, other) {
     let difference = one.length ^ other.length;
     for (let at = 0; at < other.length; at++)
         difference |= one.charCodeAt(at) ^ other.charCodeAt(at);
     return difference === 0;
 }
-function read(part = "") {
-    try {
-        const bytes = Uint8Array.from(atob(part.replace(/-/g, "+").replace(/_/g, "/")), (letter) => letter.charCodeAt(0));
-        return Object(JSON.parse(new TextDecoder().decode(bytes)));
-    }
-    catch {
-        return {};
-    }
-}
-function encode(bytes) {
+function base64url(bytes) {
     const letters = Array.from(bytes, (byte) => String.fromCharCode(byte)).join("");
     return btoa(letters).replace(/\+/g, "-").replace(/\//g, "_").replace(/=+$/, "");
 }

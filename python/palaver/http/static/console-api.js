@@ -3,7 +3,8 @@
 
 import { isolated } from "./isolated.js";
 
-export class Refused extends Error {
+/** Error response of the admin API. */
+export class ApiError extends Error {
   /** @param {number} status @param {string} reason @param {string} message */
   constructor(status, reason, message) {
     super(message);
@@ -20,25 +21,25 @@ export class Api {
   }
 
   /** Send a request and return the response once its headers have arrived.
-   * @param {string} path @param {RequestInit & {headers?: Record<string, string>}} [how] */
-  async ask(path, how = {}) {
-    const headers = { Authorization: `Bearer ${this.token}`, ...how.headers };
-    const answer = await fetch(`v1/${path}`, { credentials: "omit", cache: "no-store", ...how, headers });
-    if (answer.ok) return answer;
-    const told = await answer.json().catch(() => null);
-    throw new Refused(answer.status, told?.error?.data?.reason ?? "http", told?.error?.message ?? `the node answers ${answer.status}`);
+   * @param {string} path @param {RequestInit & {headers?: Record<string, string>}} [options] */
+  async request(path, options = {}) {
+    const headers = { Authorization: `Bearer ${this.token}`, ...options.headers };
+    const response = await fetch(`v1/${path}`, { credentials: "omit", cache: "no-store", ...options, headers });
+    if (response.ok) return response;
+    const body = await response.json().catch(() => null);
+    throw new ApiError(response.status, body?.error?.data?.reason ?? "http", body?.error?.message ?? `the node answers ${response.status}`);
   }
 
   /** @param {string} path @param {Record<string, string | number | boolean>} [query] @returns {Promise<any>} */
   async get(path, query = {}) {
-    const words = new URLSearchParams(Object.entries(query).map(([name, value]) => [name, String(value)]));
-    return (await this.ask(words.size ? `${path}?${words}` : path)).json();
+    const search = new URLSearchParams(Object.entries(query).map(([name, value]) => [name, String(value)]));
+    return (await this.request(search.size ? `${path}?${search}` : path)).json();
   }
 
   /** @param {"POST" | "DELETE"} method @param {string} path @param {object} [body] @returns {Promise<any>} */
   async send(method, path, body) {
     const json = body && { body: JSON.stringify(body), headers: { "Content-Type": "application/json" } };
-    return (await this.ask(path, { method, ...json })).json();
+    return (await this.request(path, { method, ...json })).json();
   }
 }
 
@@ -53,8 +54,8 @@ const REASONS = {
   rate_limited: "Too many consoles are open at this node. Close one.",
 };
 
-/** Return an error message for people. @param {any} error @returns {string} */
+/** Return the message that the console shows for a failed request. @param {any} error @returns {string} */
 export function explain(error) {
-  if (!(error instanceof Refused)) return "The node cannot be reached. It may have stopped, or the network is down.";
+  if (!(error instanceof ApiError)) return "The node cannot be reached. It may have stopped, or the network is down.";
   return REASONS[error.reason] ?? `The node says: ${isolated(error.message)}.`;
 }

@@ -1,11 +1,11 @@
 // @ts-check
-/** Confirmation dialog for actions that participants will notice, and the message about their result. */
+/** Confirmation dialog for an operator's actions, and the banner that shows their results. */
 
 import { explain } from "./console-api.js";
 import { $, build } from "./console-build.js";
 
 /** @typedef {{name: string, label: string, options?: [string, string][], placeholder?: string, most?: number}} Field a selection, a number up to `most`, or a text field */
-/** @typedef {{title: string, text: string, yes: string, fields?: Field[], work: (said: Record<string, string>) => Promise<string>}} Question */
+/** @typedef {{title: string, text: string, yes: string, fields?: Field[], work: (values: Record<string, string>) => Promise<string>}} Question */
 
 /** Show a message above the page until somebody closes it. @param {string} text */
 export function notice(text) {
@@ -30,9 +30,9 @@ export function ask({ title, text, yes, fields = [], work }) {
     dialog.querySelector("form").onsubmit = async (/** @type {SubmitEvent} */ event) => {
       event.preventDefault();
       button.disabled = true;
-      const said = Object.fromEntries(fields.map(({ name }) => [name, $(`ask-${name}`).value.trim()]));
+      const values = Object.fromEntries(fields.map(({ name }) => [name, $(`ask-${name}`).value.trim()]));
       try {
-        notice(await work(said));
+        notice(await work(values));
         dialog.close();
       } catch (error) {
         problem.textContent = explain(error);
@@ -47,7 +47,7 @@ export function ask({ title, text, yes, fields = [], work }) {
 function draw({ name, label, options, placeholder, most }) {
   const id = `ask-${name}`;
   const input = options
-    ? build("select", { id }, ...options.map(([value, words]) => build("option", { value }, words)))
+    ? build("select", { id }, ...options.map(([value, text]) => build("option", { value }, text)))
     : build("input", { id, placeholder, autocomplete: "off", ...(most ? { type: "number", min: 0, max: most } : { maxlength: 1024 }) });
   return build("div", { class: "field" }, build("label", { for: id }, label), input);
 }

@@ -1,5 +1,5 @@
 // @ts-check
-/** List of bans, with buttons to lift them. */
+/** Section of the console that lists the bans, each with a button to lift the ban. */
 
 import { ask } from "./console-ask.js";
 import { $, build, show } from "./console-build.js";

@@ -1,23 +1,23 @@
 // @ts-check
 /** Live events of rooms: server-sent events (HTML Standard § 9.2) read by fetch, because an EventSource cannot send a token. */
 
-import { Refused } from "./console-api.js";
+import { ApiError } from "./console-api.js";
 
-/** @typedef {{id: string, event: string, data: any}} Told */
+/** @typedef {{id: string, event: string, data: any}} StreamEvent */
 
-const PATIENCE_MS = 25_000; // two and a half heartbeats
-const LONG_AGO_MS = 60_000; // after a longer break, a complete refresh costs less than the missed events
+const TIMEOUT_MS = 25_000; // timeout of a silent stream: two and a half heartbeats
+const MAX_RESUME_MS = 60_000; // after a longer disconnection, a full refresh is cheaper than the missed events
 
 /** Incremental parser for server-sent events. */
-export class EventParser {
+class EventParser {
   #rest = "";
   last = "";
 
-  /** @param {string} text @returns {Told[]} the complete events */
+  /** @param {string} text @returns {StreamEvent[]} the complete events */
   take(text) {
     const blocks = (this.#rest + text).split("\n\n");
     this.#rest = blocks.pop() ?? "";
-    const told = [];
+    const events = [];
     for (const block of blocks) {
       /** @type {Record<string, string>} */
       const fields = {};
@@ -26,61 +26,61 @@ export class EventParser {
         if (colon > 0) fields[line.slice(0, colon)] = line.slice(colon + 2);
       }
       this.last = fields.id ?? this.last;
-      if (fields.data) told.push({ id: this.last, event: fields.event ?? "message", data: JSON.parse(fields.data) });
+      if (fields.data) events.push({ id: this.last, event: fields.event ?? "message", data: JSON.parse(fields.data) });
     }
-    return told;
+    return events;
   }
 }
 
 /**
- * Read events until `signal` aborts. After a lost connection, continue after the last event.
+ * Read the event stream of the cluster until `signal` aborts. After a lost connection, resume behind the last received event.
  * @param {import("./console-api.js").Api} api @param {AbortSignal} signal
- * @param {(told: Told) => void} hear @param {(state: "live" | "away", error?: any) => void} change
+ * @param {(event: StreamEvent) => void} onEvent @param {(state: "live" | "away", error?: any) => void} onState
  */
-export async function follow(api, signal, hear, change) {
-  const place = { last: "", at: Date.now() };
-  for (let pause = 500; !signal.aborted; pause = Math.min(pause * 2, 10_000)) {
+export async function follow(api, signal, onEvent, onState) {
+  const position = { last: "", at: Date.now() };
+  for (let backoffMs = 500; !signal.aborted; backoffMs = Math.min(backoffMs * 2, 10_000)) {
     try {
-      if (place.last && Date.now() - place.at > LONG_AGO_MS) {
-        place.last = "";
-        hear({ id: "", event: "missed", data: {} });
+      if (position.last && Date.now() - position.at > MAX_RESUME_MS) {
+        position.last = "";
+        onEvent({ id: "", event: "missed", data: {} });
       }
-      await read(api, signal, place, hear, () => {
-        pause = 500;
-        change("live");
+      await read(api, signal, position, onEvent, () => {
+        backoffMs = 500;
+        onState("live");
       });
-      if (!signal.aborted) change("away");
+      if (!signal.aborted) onState("away");
     } catch (error) {
       if (signal.aborted) return;
-      change("away", error);
-      if (error instanceof Refused && error.status === 401) return;
-      if (error instanceof Refused && error.status === 400) place.last = ""; // a node of another release does not know this event id
+      onState("away", error);
+      if (error instanceof ApiError && error.status === 401) return;
+      if (error instanceof ApiError && error.status === 400) position.last = ""; // a node of another release does not know this event id
     }
-    await new Promise((done) => setTimeout(done, pause * (0.5 + Math.random() / 2)));
+    await new Promise((done) => setTimeout(done, backoffMs * (0.5 + Math.random() / 2)));
   }
 }
 
-/** @param {import("./console-api.js").Api} api @param {AbortSignal} signal @param {{last: string, at: number}} place @param {(told: Told) => void} hear @param {() => void} begun */
-async function read(api, signal, place, hear, begun) {
+/** @param {import("./console-api.js").Api} api @param {AbortSignal} signal @param {{last: string, at: number}} position @param {(event: StreamEvent) => void} onEvent @param {() => void} onOpen */
+async function read(api, signal, position, onEvent, onOpen) {
   const silence = new AbortController();
   const stop = () => silence.abort();
   signal.addEventListener("abort", stop, { once: true });
-  let timer = setTimeout(stop, PATIENCE_MS);
+  let timer = setTimeout(stop, TIMEOUT_MS);
   try {
-    const headers = place.last ? { "Last-Event-ID": place.last } : undefined;
-    const answer = await api.ask("events/stream?cluster=true", { headers, signal: silence.signal });
-    const reader = /** @type {ReadableStream<Uint8Array>} */ (answer.body).getReader();
-    const words = new TextDecoder();
+    const headers = position.last ? { "Last-Event-ID": position.last } : undefined;
+    const response = await api.request("events/stream?cluster=true", { headers, signal: silence.signal });
+    const reader = /** @type {ReadableStream<Uint8Array>} */ (response.body).getReader();
+    const decoder = new TextDecoder();
     const parser = new EventParser();
-    parser.last = place.last;
-    begun();
+    parser.last = position.last;
+    onOpen();
     for (;;) {
       const { done, value } = await reader.read();
       if (done) return;
       clearTimeout(timer);
-      timer = setTimeout(stop, PATIENCE_MS);
-      for (const told of parser.take(words.decode(value, { stream: true }))) hear(told);
-      [place.last, place.at] = [parser.last, Date.now()];
+      timer = setTimeout(stop, TIMEOUT_MS);
+      for (const event of parser.take(decoder.decode(value, { stream: true }))) onEvent(event);
+      [position.last, position.at] = [parser.last, Date.now()];
     }
   } finally {
     clearTimeout(timer);

@@ -1,5 +1,5 @@
 // @ts-check
-/** Earlier states of a room, computed by undoing its events one after the other. Independent of the page. */
+/** Reconstruction of a room's earlier states by undoing its events in reverse order. Does not use the DOM. */
 
 import { SOURCES } from "./console-sentences.js";
 
@@ -9,12 +9,12 @@ import { SOURCES } from "./console-sentences.js";
  *   participant?: {sid: string, identity: string, role: string, name?: string}, track?: {sid: string, source: string, type: string, name?: string},
  *   by?: {identity: string, sid?: string}, note?: string, lock?: {mode: string}, mute?: {sources: string[], identities?: string[], allExcept?: string[]},
  *   ruling?: {identity: string, room?: string, reason?: string}, message?: {topic: string, data?: any, bytes?: number},
- *   invitation?: {name?: string, guest?: string}}} Happening */
+ *   invitation?: {name?: string, guest?: string}}} RoomEvent */
 
 /** Return the participants after the first `count` events, with the names, roles and tracks of that time.
- * @param {Person[]} now @param {Happening[]} events @param {number} count @returns {Person[]} */
+ * @param {Person[]} now @param {RoomEvent[]} events @param {number} count @returns {Person[]} */
 export function peopleAfter(now, events, count) {
-  const people = new Map(now.map((each) => [each.peer, { ...each, producers: [...each.producers] }]));
+  const people = new Map(now.map((person) => [person.peer, { ...person, producers: [...person.producers] }]));
   for (let index = events.length - 1; index >= count; index--) undo(people, events[index]);
   for (const { participant } of events.slice(0, count)) {
     const person = participant && people.get(participant.sid);
@@ -23,7 +23,7 @@ export function peopleAfter(now, events, count) {
   return [...people.values()];
 }
 
-/** @param {Map<string, Person>} people @param {Happening} happening */
+/** @param {Map<string, Person>} people @param {RoomEvent} roomEvent */
 function undo(people, { event, participant, track }) {
   if (!participant) return;
   const { sid: peer, identity, role, name } = participant;
@@ -44,8 +44,8 @@ function undo(people, { event, participant, track }) {
 }
 
 /** Return the number of participants before the first event, and after each one.
- * @param {number} now @param {Happening[]} events @returns {number[]} */
-export function crowd(now, events) {
+ * @param {number} now @param {RoomEvent[]} events @returns {number[]} */
+export function participantCounts(now, events) {
   const counts = [now];
   for (let index = events.length - 1; index >= 0; index--) {
     const step = { participant_joined: 1, participant_left: -1 }[events[index].event] ?? 0;

@@ -1,19 +1,19 @@
 // @ts-check
-/** Nodes of the cluster: totals, the list of members as this node sees them, and the button to drain this node. */
+/** Section of the console with the cluster's totals, a table of its nodes, and the button to drain the node that serves the page. */
 
 import { ask } from "./console-ask.js";
 import { showAttention } from "./console-attention.js";
 import { $, build, counted, show } from "./console-build.js";
 
 /** @typedef {{id: string, name: string, version?: string, rooms?: number, sessions?: number, connections?: number, load?: number, lagMs?: number,
- *   draining?: boolean, status?: string, rttMs?: number | null, isOwn?: boolean, attention?: import("./console-attention.js").Trouble[]}} Node */
+ *   draining?: boolean, status?: string, rttMs?: number | null, isOwn?: boolean, attention?: import("./console-attention.js").HealthIssue[]}} Node */
 
 /** @type {Record<string, string>} */
 const STATES = { alive: "alive", suspect: "silent for a moment", unreachable: "out of reach", dead: "dead", left: "has left", banned: "banned" };
 
 /** @typedef {import("./console-api.js").Api} Api */
 
-/** @type {Node | undefined} the node that answers */ let own;
+/** @type {Node | undefined} the node that serves the console */ let own;
 
 /** @param {Api} api */
 export async function showNodes(api) {
@@ -36,15 +36,15 @@ function draw(api, all) {
   $("own-name").textContent = own?.name ?? "";
   showAttention(all);
   /** @param {"rooms" | "sessions" | "connections"} what */
-  const sum = (what) => all.reduce((so_far, node) => so_far + (node[what] ?? 0), 0).toLocaleString("en");
+  const sum = (what) => all.reduce((total, node) => total + (node[what] ?? 0), 0).toLocaleString("en");
   const members = all.filter(({ status }) => status !== "left");
   const alive = members.filter(({ status }) => status === "alive").length;
   const busiest = Math.max(0, ...all.map(({ load }) => load ?? 0));
   const numbers = [["Rooms", sum("rooms")], ["People", sum("sessions")], ["Sockets", sum("connections")], ["Nodes alive", alive === members.length ? alive : `${alive} of ${members.length}`], ["Highest load", `${Math.round(busiest / 10)} %`]];
   show($("numbers"), numbers, ([name]) => String(name), ([name, value]) => build("div", {}, build("dt", {}, name), build("dd", {}, value)));
   show($("node-rows"), all, ({ id }) => id, row);
-  const how = own ? [{ name: own.name, draining: Boolean(own.draining) }] : [];
-  show($("node-actions"), how, () => "drain", ({ name, draining }) => {
+  const actions = own ? [{ name: own.name, draining: Boolean(own.draining) }] : [];
+  show($("node-actions"), actions, () => "drain", ({ name, draining }) => {
     const onclick = () => (draining ? undrain(api, name) : drain(api, name));
     return build("button", { type: "button", "data-act": "drain", class: draining ? null : "danger", onclick }, draining ? `Let clients come to ${name} again` : `Drain ${name}`);
   });

@@ -1,5 +1,5 @@
 // @ts-check
-/** List of recently refused clients, with the reason that each was given. */
+/** Section of the console that lists recently refused clients, each with the error that the client received. */
 
 import { $, build, counted, show } from "./console-build.js";
 import { timeOf } from "./console-timeline.js";

@@ -1,16 +1,16 @@
 // @ts-check
 /** Page of one room: participants with their connections, and the buttons to mute, remove, ban, lock, record and close. */
 
-import { explain, pathOf, Refused } from "./console-api.js";
+import { explain, pathOf, ApiError } from "./console-api.js";
 import { ask, notice } from "./console-ask.js";
 import { $, build, counted, show } from "./console-build.js";
-import { called, WORDS } from "./console-sentences.js";
+import { displayName, WORDS } from "./console-sentences.js";
 import { timeOf, Timeline } from "./console-timeline.js";
 import { isolated } from "./isolated.js";
 
 /** @typedef {import("./console-history.js").Person} Person */
 
-const MOST = 1000; // maximum page size of the API
+const MAX_PAGE_SIZE = 1000; // maximum page size of the API
 
 /** @type {[string, string][]} */
 const SOURCES = [["", "Everything"], ["microphone", "Microphone"], ["camera", "Camera"], ["screen", "Screen"]];
@@ -20,7 +20,7 @@ const BANS = [["", "At once, if they like"], ["600", "In ten minutes"], ["86400"
 export class RoomPage {
   name = "";
   /** @type {any} */ #room = null;
-  #isKnown = false;
+  #hasLog = false;
 
   /** @param {import("./console-api.js").Api} api @param {() => void} changed called after an action */
   constructor(api, changed) {
@@ -36,7 +36,7 @@ export class RoomPage {
   open(name) {
     this.name = name;
     this.#room = null;
-    this.#isKnown = false;
+    this.#hasLog = false;
     this.timeline.clear();
     $("room").hidden = !name;
     document.body.dataset.view = name ? "room" : "rooms";
@@ -53,41 +53,41 @@ export class RoomPage {
     const { name } = this;
     if (!name) return;
     const room = await this.#get(pathOf(name));
-    const people = room && (await this.#get(`${pathOf(name)}/participants`, { limit: MOST }));
-    // Requested after the participants: somebody who joins in between is in both, and undoing that join twice changes nothing.
-    const log = this.#isKnown ? null : await this.#get(`${pathOf(name)}/log`, { limit: MOST }, ["not_found", "unavailable"]);
+    const people = room && (await this.#get(`${pathOf(name)}/participants`, { limit: MAX_PAGE_SIZE }));
+    // The log is requested after the participants. A join in between then appears in both, which `peopleAfter` tolerates.
+    const log = this.#hasLog ? null : await this.#get(`${pathOf(name)}/log`, { limit: MAX_PAGE_SIZE }, ["not_found", "unavailable"]);
     if (name !== this.name) return;
     this.#room = people && room;
     this.timeline.setPeople(people?.participants ?? []);
     if (log) this.timeline.setEvents(log.events, Boolean(log.more));
-    this.#isKnown = this.timeline.events.length > 0;
+    this.#hasLog = this.timeline.events.length > 0;
     this.draw();
   }
 
-  /** Return null for an object that does not exist, or no longer.
+  /** Send a GET request. Return null if the request fails with one of the reasons in `missing`.
    * @param {string} path @param {Record<string, number>} [query] @param {string[]} [missing] */
   async #get(path, query, missing = ["not_found"]) {
     try {
       return await this.api.get(path, query);
     } catch (error) {
-      if (error instanceof Refused && missing.includes(error.reason)) return null;
+      if (error instanceof ApiError && missing.includes(error.reason)) return null;
       throw error;
     }
   }
 
-  /** Handle an event of this room. @param {import("./console-history.js").Happening} happening */
-  hear(happening) {
-    if (!this.timeline.add(happening)) this.#isKnown = false;
+  /** Handle an event of this room. @param {import("./console-history.js").RoomEvent} roomEvent */
+  addEvent(roomEvent) {
+    if (!this.timeline.add(roomEvent)) this.#hasLog = false;
   }
 
   /** Load the log again at the next refresh, because events were missed. */
-  forget() {
-    this.#isKnown = false;
+  invalidateLog() {
+    this.#hasLog = false;
   }
 
   async #loadEarlier() {
     const [first] = this.timeline.events;
-    const { events, more } = await this.api.get(`${pathOf(this.name)}/log`, { limit: MOST, before: first.seq, life: first.room.sid });
+    const { events, more } = await this.api.get(`${pathOf(this.name)}/log`, { limit: MAX_PAGE_SIZE, before: first.seq, life: first.room.sid });
     this.timeline.putBefore(events, Boolean(more));
     this.draw();
   }
@@ -97,8 +97,8 @@ export class RoomPage {
     const { people, isPast } = this.timeline;
     $("room").dataset.time = isPast ? "past" : "now";
     $("room-facts").textContent = room ? facts(room) : "";
-    show($("room-actions"), room ? [{ locked: room.locked, muted: Boolean(room.muted?.length), recorded: Boolean(room.recorded || room.recording) }] : [], () => "all", (how) => this.#roomButtons(how));
-    const rows = people.map((person) => ({ ...person, isPast })).sort((one, other) => called(one).localeCompare(called(other)) || (one.peer < other.peer ? -1 : 1));
+    show($("room-actions"), room ? [{ locked: room.locked, muted: Boolean(room.muted?.length), recorded: Boolean(room.recorded || room.recording) }] : [], () => "all", (flags) => this.#roomButtons(flags));
+    const rows = people.map((person) => ({ ...person, isPast })).sort((one, other) => displayName(one).localeCompare(displayName(other)) || (one.peer < other.peer ? -1 : 1));
     show($("people-rows"), rows, ({ peer }) => peer, (person) => this.#row(person));
     $("people").hidden = !people.length;
     $("people-empty").hidden = people.length > 0;
@@ -109,7 +109,7 @@ export class RoomPage {
   /** @param {Person & {isPast: boolean}} person */
   #row(person) {
     const { identity, role, hidden, state, producers, isPast, worker } = person;
-    const name = isolated(called(person));
+    const name = isolated(displayName(person));
     const tracks = producers.map(({ source, paused, label }) => build("span", { class: "tag", "data-off": paused, title: label }, WORDS[source], paused && " (off)"));
     return build(
       "tr",
@@ -118,19 +118,19 @@ export class RoomPage {
         "th",
         { scope: "row" },
         build("b", {}, name),
-        build("small", { class: "soft" }, [called(person) === identity ? "" : isolated(identity), role, hidden && "hidden"].filter(Boolean).join(" · ")),
+        build("small", { class: "soft" }, [displayName(person) === identity ? "" : isolated(identity), role, hidden && "hidden"].filter(Boolean).join(" · ")),
         state === "suspended" && build("small", { class: "warn" }, "has lost its connection"),
         worker && build("small", { class: "soft" }, `runs ${counted(worker.jobs, "agent")}, ${worker.free} more possible`),
       ),
       build("td", {}, ...(tracks.length ? tracks : [build("span", { class: "soft" }, "nothing")])),
-      !isPast && build("td", {}, ...line(person)),
+      !isPast && build("td", {}, ...connectionCell(person)),
       !isPast && build("td", { class: "actions" }, ...this.#personButtons(person, name)),
     );
   }
 
   // ---- actions
 
-  /** @param {{locked: boolean, muted: boolean, recorded: boolean}} how */
+  /** @param {{locked: boolean, muted: boolean, recorded: boolean}} flags */
   #roomButtons({ locked, muted, recorded }) {
     return build(
       "div",
@@ -158,10 +158,10 @@ export class RoomPage {
     ];
   }
 
-  /** @param {Omit<import("./console-ask.js").Question, "work">} question @param {(said: Record<string, string>, room: string) => Promise<string>} work */
-  async #do(question, work) {
+  /** @param {Omit<import("./console-ask.js").Question, "work">} question @param {(values: Record<string, string>, room: string) => Promise<string>} work */
+  async #confirm(question, work) {
     const { name } = this;
-    await ask({ ...question, work: (said) => work(said, pathOf(name)) });
+    await ask({ ...question, work: (values) => work(values, pathOf(name)) });
     this.changed();
   }
 
@@ -169,7 +169,7 @@ export class RoomPage {
   #mute(who, target) {
     const text = `What ${who === "everybody" ? "people send" : `${who} sends`} stops reaching the others, until a moderator or you lift it. They are told.`;
     const fields = [{ name: "source", label: "What", options: SOURCES }];
-    return this.#do({ title: `Mute ${who} in ${isolated(this.name)}?`, text, yes: "Mute", fields }, async ({ source }, room) => {
+    return this.#confirm({ title: `Mute ${who} in ${isolated(this.name)}?`, text, yes: "Mute", fields }, async ({ source }, room) => {
       const { affected = 0 } = await this.api.send("POST", `${room}/mute`, { target: { ...target, ...(source && { source }) } });
       return `Muted ${who}: ${counted(affected, "track")} went silent.`;
     });
@@ -178,7 +178,7 @@ export class RoomPage {
   /** @param {string} who @param {object} target */
   #unmute(who, target) {
     const text = `${who} may send again. Microphones and cameras stay off until their owners open them, as they are asked to.`;
-    return this.#do({ title: `${who}: lift the mute?`, text, yes: "Unmute" }, async (_, room) => {
+    return this.#confirm({ title: `${who}: lift the mute?`, text, yes: "Unmute" }, async (_, room) => {
       await this.api.send("POST", `${room}/unmute`, { target });
       return `${who} may send again.`;
     });
@@ -192,7 +192,7 @@ export class RoomPage {
       { name: "reason", label: "Reason, which they are told", placeholder: "none" },
     ];
     const text = `${who} leaves the call at once. The others see that.`;
-    return this.#do({ title: `Send ${who} out of ${isolated(this.name)}?`, text, yes: "Send out", fields }, async ({ back, reason }, room) => {
+    return this.#confirm({ title: `Send ${who} out of ${isolated(this.name)}?`, text, yes: "Send out", fields }, async ({ back, reason }, room) => {
       const ban = back && { ban: { scope: "room", ...(back !== "never" && { ttlS: Number(back) }) } };
       await this.api.send("POST", `${room}/kick`, { peer, reason, ...ban });
       return `${who} is out${{ "": "", never: ", and cannot come back" }[back] ?? ", and cannot come back for now"}.`;
@@ -206,14 +206,14 @@ export class RoomPage {
       { name: "message", label: "What they are told", placeholder: "the room is locked" },
     ];
     const text = "Nobody new gets in. Those who are inside stay, and may come back after a lost connection.";
-    return this.#do({ title: `Lock ${isolated(this.name)}?`, text, yes: "Lock", fields }, async ({ mode, message }, room) => {
+    return this.#confirm({ title: `Lock ${isolated(this.name)}?`, text, yes: "Lock", fields }, async ({ mode, message }, room) => {
       await this.api.send("POST", `${room}/lock`, { mode, message });
       return "The room is locked.";
     });
   }
 
   #unlock() {
-    return this.#do({ title: `Unlock ${isolated(this.name)}?`, text: "Whoever has a token for it gets in again.", yes: "Unlock" }, async (_, room) => {
+    return this.#confirm({ title: `Unlock ${isolated(this.name)}?`, text: "Whoever has a token for it gets in again.", yes: "Unlock" }, async (_, room) => {
       await this.api.send("POST", `${room}/unlock`);
       return "The room is open.";
     });
@@ -221,14 +221,14 @@ export class RoomPage {
 
   #record() {
     const text = "The node writes down what everybody sends, until you or a moderator stop it. They are told.";
-    return this.#do({ title: `Record ${isolated(this.name)}?`, text, yes: "Record" }, async (_, room) => {
+    return this.#confirm({ title: `Record ${isolated(this.name)}?`, text, yes: "Record" }, async (_, room) => {
       await this.api.send("POST", `${room}/recording`);
       return "The recording begins.";
     });
   }
 
   #stopRecording() {
-    return this.#do({ title: `Stop the recording of ${isolated(this.name)}?`, text: "What is recorded stays.", yes: "Stop recording" }, async (_, room) => {
+    return this.#confirm({ title: `Stop the recording of ${isolated(this.name)}?`, text: "What is recorded stays.", yes: "Stop recording" }, async (_, room) => {
       await this.api.send("DELETE", `${room}/recording`);
       return "The recording has ended.";
     });
@@ -237,23 +237,23 @@ export class RoomPage {
   #close() {
     const people = counted(this.#room?.participants ?? 0, "person is", "people are");
     const text = `${people} sent out, and the room ends with its lock and its mutes. Whoever has a token may open it anew.`;
-    return this.#do({ title: `Close ${isolated(this.name)}?`, text, yes: "Close the room" }, async (_, room) => {
+    return this.#confirm({ title: `Close ${isolated(this.name)}?`, text, yes: "Close the room" }, async (_, room) => {
       const { closed = 0 } = await this.api.send("DELETE", room);
       return `The room is closed: ${counted(closed, "person", "people")} went out.`;
     });
   }
 }
 
-/** @param {string} act @param {string} words @param {() => void} onclick @param {string} [kind] @param {string} [label] */
-function button(act, words, onclick, kind, label) {
-  return build("button", { type: "button", "data-act": act, class: kind || null, "aria-label": label, onclick }, words);
+/** @param {string} act @param {string} text @param {() => void} onclick @param {string} [kind] @param {string} [label] */
+function button(act, text, onclick, kind, label) {
+  return build("button", { type: "button", "data-act": act, class: kind || null, "aria-label": label, onclick }, text);
 }
 
 /** @param {any} room */
 function facts({ participants, suspended, locked, lock, recorded, recording, node, successor, since, attributes, agents = [], prepared: { opensAt, endsAt } = {} }) {
   const waiting = agents.filter((/** @type {any} */ { connected }) => !connected).length;
   const takeovers = agents.reduce((/** @type {number} */ sum, /** @type {any} */ { attempts }) => sum + Math.max(0, attempts - 1), 0);
-  const told = [
+  const parts = [
     counted(participants, "person", "people") + (suspended ? `, ${suspended} without a connection` : ""),
     locked && `locked${lock?.message ? `: “${isolated(lock.message)}”` : ""}`,
     recorded && `recorded${recording ? ` to ${isolated(recording)}` : ""}`,
@@ -264,13 +264,13 @@ function facts({ participants, suspended, locked, lock, recorded, recording, nod
     successor && `copied to ${successor.name || successor.id}`,
     ...Object.entries(attributes ?? {}).map((attribute) => attribute.map(isolated).join(": ")),
   ];
-  return told.filter(Boolean).join(" · ");
+  return parts.filter(Boolean).join(" · ");
 }
 
-/** Return elements that describe the connections of a participant. @param {Person} person */
-function line({ quality, address, node, lines = [], links = 0 }) {
+/** Return the table cell content for a participant's connection: quality, address, node and media state. @param {Person} person */
+function connectionCell({ quality, address, node, lines = [], links = 0 }) {
   const grade = quality === undefined ? "" : ["poor", "poor", "fair", "good", "excellent", "excellent"][Math.round(quality)];
-  const media = lines.map((/** @type {any} */ each) => `${{ send: "sending", recv: "receiving" }[/** @type {"send"} */ (each.direction)] ?? "media"}: ${each.state === "new" ? "not connected" : each.state}`);
+  const media = lines.map((/** @type {any} */ transport) => `${{ send: "sending", recv: "receiving" }[/** @type {"send"} */ (transport.direction)] ?? "media"}: ${transport.state === "new" ? "not connected" : transport.state}`);
   if (links) media.push(counted(links, "direct link"));
   return [
     grade && build("span", { class: "grade", "data-grade": grade }, grade),

@@ -1,5 +1,5 @@
 // @ts-check
-/** List of the rooms of all nodes. */
+/** Section of the console that lists and searches the rooms of all nodes. */
 
 import { $, build, counted, show } from "./console-build.js";
 import { isolated } from "./isolated.js";
@@ -9,12 +9,12 @@ import { isolated } from "./isolated.js";
 const SHOWN = 200;
 
 /** Return the link to the page of a room. @param {string} name */
-export const linkTo = (name) => `#room=${encodeURIComponent(name)}`;
+const linkTo = (name) => `#room=${encodeURIComponent(name)}`;
 
 export class Rooms {
   /** @type {Room[]} */ #rooms = [];
   #total = 0;
-  /** @type {string[]} */ #silent = [];
+  /** @type {string[]} */ #unansweredNodes = [];
 
   /** @param {import("./console-api.js").Api} api @param {() => string} chosen returns the name of the room shown beside the list */
   constructor(api, chosen) {
@@ -29,33 +29,33 @@ export class Rooms {
     if (search !== $("search").value.trim() || order !== $("sort").value) return; // the search has changed, and its response follows
     this.#rooms = page.rooms;
     this.#total = page.total ?? 0;
-    this.#silent = (page.silent ?? []).map((/** @type {{name: string, id: string}} */ node) => node.name || node.id);
+    this.#unansweredNodes = (page.silent ?? []).map((/** @type {{name: string, id: string}} */ node) => node.name || node.id);
     this.draw();
   }
 
   draw() {
-    const shown = this.#rooms.map((room) => ({ ...room, is_chosen: room.id === this.chosen() }));
+    const shown = this.#rooms.map((room) => ({ ...room, isChosen: room.id === this.chosen() }));
     show($("room-list"), shown, (room) => room.id, row);
     $("rooms-count").textContent = counted(this.#total, "room");
-    const words = [];
+    const notes = [];
     const search = $("search").value.trim();
-    if (!shown.length) words.push(search ? "No room has this in its name." : "Nobody is in a call.");
-    if (this.#total > shown.length) words.push(`These are the first ${shown.length}. A search finds the others.`);
-    if (this.#silent.length) words.push(`Missing are the rooms of ${this.#silent.join(", ")}: no answer.`);
+    if (!shown.length) notes.push(search ? "No room has this in its name." : "Nobody is in a call.");
+    if (this.#total > shown.length) notes.push(`These are the first ${shown.length}. A search finds the others.`);
+    if (this.#unansweredNodes.length) notes.push(`Missing are the rooms of ${this.#unansweredNodes.join(", ")}: no answer.`);
     const before = !shown.length && search && build("a", { href: linkTo(search) }, `What happened in “${isolated(search)}” before`);
-    $("rooms-empty").replaceChildren(words.join(" "), " ", before || "");
-    $("rooms-empty").hidden = !words.length;
+    $("rooms-empty").replaceChildren(notes.join(" "), " ", before || "");
+    $("rooms-empty").hidden = !notes.length;
   }
 }
 
-/** @param {Room & {is_chosen: boolean}} room */
-function row({ id, participants, producers, locked, epoch, node, is_chosen }) {
+/** @param {Room & {isChosen: boolean}} room */
+function row({ id, participants, producers, locked, epoch, node, isChosen }) {
   return build(
     "li",
     {},
     build(
       "a",
-      { href: linkTo(id), "data-act": "open", "aria-current": is_chosen && "true" },
+      { href: linkTo(id), "data-act": "open", "aria-current": isChosen && "true" },
       build("b", { class: "clip" }, id),
       locked && build("span", { class: "tag" }, "locked"),
       !epoch && build("span", { class: "tag" }, "prepared"),

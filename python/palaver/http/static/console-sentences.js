@@ -1,7 +1,7 @@
 // @ts-check
-/** Sentences that describe the events of a room. */
+/** English sentences for the entries of a room's event log in the console. */
 
-/** @typedef {import("./console-history.js").Happening} Happening */
+/** @typedef {import("./console-history.js").RoomEvent} RoomEvent */
 
 /** Names of sources in the client protocol, by their names in events. @type {Record<string, string>} */
 export const SOURCES = { CAMERA: "camera", MICROPHONE: "microphone", SCREEN_SHARE: "screen", SCREEN_SHARE_AUDIO: "screenAudio", UNKNOWN: "data" };
@@ -18,28 +18,28 @@ const REASONS = {
 };
 
 /** @param {{name?: string, identity: string}} person */
-export const called = ({ name, identity }) => name || identity;
+export const displayName = ({ name, identity }) => name || identity;
 
-const MOST_NAMES = 3;
-const MOST_LETTERS = 200;
+const MAX_NAMES = 3;
+const MAX_LETTERS = 200;
 
 /** @param {string[]} identities */
-function several(identities) {
-  const more = identities.length - MOST_NAMES;
-  return identities.slice(0, MOST_NAMES).join(", ") + (more > 0 ? ` and ${more} more` : "");
+function listNames(identities) {
+  const more = identities.length - MAX_NAMES;
+  return identities.slice(0, MAX_NAMES).join(", ") + (more > 0 ? ` and ${more} more` : "");
 }
 
-/** Return a text of a user in quotation marks, shortened if it is long. @param {string} [text] */
+/** Return user-supplied text in quotation marks, truncated to `MAX_LETTERS` characters. @param {string} [text] */
 function quoted(text) {
   if (!text) return "";
-  const letters = [...text.slice(0, 2 * MOST_LETTERS)]; // splits by code point, because an emoji has two UTF-16 units
-  return `“${letters.slice(0, MOST_LETTERS).join("")}${letters.length > MOST_LETTERS ? "…" : ""}”`;
+  const letters = [...text.slice(0, 2 * MAX_LETTERS)]; // splits by code point, because an emoji has two UTF-16 units
+  return `“${letters.slice(0, MAX_LETTERS).join("")}${letters.length > MAX_LETTERS ? "…" : ""}”`;
 }
 
 /** @typedef {[who: string, what: string, whom?: string, more?: string]} Sentence all parts but the second may contain text from users */
-/** @typedef {Happening & {who: string, what: string, actor: string, sources: string}} Told an event with texts for its participant, track, actor and muted sources */
+/** @typedef {RoomEvent & {who: string, what: string, actor: string, sources: string}} EventContext an event with texts for its participant, track, actor and muted sources */
 
-/** @type {Record<string, (told: Told) => Sentence>} */
+/** @type {Record<string, (context: EventContext) => Sentence>} */
 const SENTENCES = {
   room_started: () => ["", "The room began"],
   room_finished: () => ["", "The room ended"],
@@ -53,10 +53,10 @@ const SENTENCES = {
   room_locked: ({ actor, lock }) => [actor, lock?.mode === "knock" ? "locked the room: others may knock" : "locked the room"],
   room_unlocked: ({ actor }) => [actor, "unlocked the room"],
   room_muted: ({ actor, sources, mute }) =>
-    [actor, `muted everybody ${sources}`.trim(), mute?.allExcept && `but ${several(mute.allExcept)}`],
+    [actor, `muted everybody ${sources}`.trim(), mute?.allExcept && `but ${listNames(mute.allExcept)}`],
   room_unmuted: ({ actor, sources }) => [actor, `lifted the mute of everybody ${sources}`.trim()],
-  participant_muted: ({ actor, sources, mute }) => [actor, "muted", several(mute?.identities ?? []), sources],
-  participant_unmuted: ({ actor, sources, mute }) => [actor, "lifted the mute of", several(mute?.identities ?? []), sources],
+  participant_muted: ({ actor, sources, mute }) => [actor, "muted", listNames(mute?.identities ?? []), sources],
+  participant_unmuted: ({ actor, sources, mute }) => [actor, "lifted the mute of", listNames(mute?.identities ?? []), sources],
   participant_banned: ({ actor, ruling }) =>
     [actor, ruling?.room ? "banned" : "banned from all rooms:", ruling?.identity, quoted(ruling?.reason)],
   ban_lifted: ({ actor, ruling }) => [actor, "lifted the ban of", ruling?.identity],
@@ -73,12 +73,12 @@ const SENTENCES = {
 };
 
 /** Return the sentence for an event: who did it or is concerned, what happened, to whom, and details.
- * @param {Happening} happening @returns {Sentence} */
-export function sentence(happening) {
-  const { event, participant, track, by, mute } = happening;
-  const who = participant ? called(participant) : "";
+ * @param {RoomEvent} roomEvent @returns {Sentence} */
+export function sentence(roomEvent) {
+  const { event, participant, track, by, mute } = roomEvent;
+  const who = participant ? displayName(participant) : "";
   const what = track ? WORDS[SOURCES[track.source]] : "";
   const actor = by?.sid === "operator" ? "The operator" : (by?.identity ?? "Somebody");
-  const sources = mute && mute.sources.length < Object.keys(SOURCES).length ? `(${mute.sources.map((each) => WORDS[SOURCES[each]]).join(", ")})` : "";
-  return SENTENCES[event]?.({ ...happening, who, what, actor, sources }) ?? ["", event];
+  const sources = mute && mute.sources.length < Object.keys(SOURCES).length ? `(${mute.sources.map((source) => WORDS[SOURCES[source]]).join(", ")})` : "";
+  return SENTENCES[event]?.({ ...roomEvent, who, what, actor, sources }) ?? ["", event];
 }

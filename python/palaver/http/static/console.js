@@ -1,22 +1,22 @@
 // @ts-check
 /** Operator console: a form for the admin token, then rooms, participants and nodes with live updates. */
 
-import { Api, explain, Refused } from "./console-api.js";
+import { Api, explain, ApiError } from "./console-api.js";
 import { notice } from "./console-ask.js";
 import { showBans } from "./console-bans.js";
-import { $, paced } from "./console-build.js";
+import { $, throttled } from "./console-build.js";
 import { follow } from "./console-events.js";
 import { showNodes } from "./console-nodes.js";
 import { showRefusals } from "./console-refusals.js";
 import { RoomPage } from "./console-room.js";
 import { Rooms } from "./console-rooms.js";
-import { keep, recall } from "./palaver-memory.js";
+import { store, load } from "./palaver-storage.js";
 
-const KEPT = "palaver-admin-token"; // in sessionStorage: only this tab has it, and closing the tab deletes it
-const LOOK_MS = 5_000; // interval for what no event reports: locks, mutes, connections, load
+const TOKEN_KEY = "palaver-admin-token"; // in sessionStorage: only this tab has it, and closing the tab deletes it
+const POLL_MS = 5_000; // polling interval for state without events: locks, mutes, connections, load
 
 /** @param {string} [problem] */
-function showDoor(problem = "") {
+function showTokenForm(problem = "") {
   document.body.dataset.view = "door";
   $("door-problem").textContent = problem;
   $("door-problem").hidden = !problem;
@@ -24,100 +24,100 @@ function showDoor(problem = "") {
   $("token").focus();
 }
 
-/** Open the console, or show why the token or the node fails. @param {string} token */
+/** Check the admin token and open the console, or show the token form with the error. @param {string} token */
 async function enter(token) {
   const api = new Api(token);
   try {
     await api.get("nodes");
   } catch (error) {
-    if (error instanceof Refused) keep(KEPT, "", "sessionStorage"); // if the node is only unreachable, keep the token for another try
-    return showDoor(explain(error));
+    if (error instanceof ApiError) store(TOKEN_KEY, "", "sessionStorage"); // if the node is only unreachable, keep the token for another try
+    return showTokenForm(explain(error));
   }
-  keep(KEPT, token, "sessionStorage");
+  store(TOKEN_KEY, token, "sessionStorage");
   run(api);
 }
 
 /** Keep the console up to date until the user signs out. @param {Api} api */
 function run(api) {
-  const end = new AbortController();
-  const { signal } = end;
+  const session = new AbortController();
+  const { signal } = session;
   /** @param {string} [problem] */
-  const leave = (problem) => {
+  const signOut = (problem) => {
     if (signal.aborted) return;
-    end.abort();
-    keep(KEPT, "", "sessionStorage");
+    session.abort();
+    store(TOKEN_KEY, "", "sessionStorage");
     room.open("");
-    showDoor(problem);
+    showTokenForm(problem);
   };
-  /** @param {() => Promise<void>} look @param {number} pause */
-  const often = (look, pause) =>
-    paced(async () => {
+  /** @param {() => Promise<void>} refresh @param {number} pause */
+  const refresher = (refresh, pause) =>
+    throttled(async () => {
       if (signal.aborted) return;
       // If the node does not answer, the event stream reports that and tries again.
-      await look().catch((error) => error instanceof Refused && (error.status === 401 ? leave(explain(error)) : notice(explain(error))));
+      await refresh().catch((error) => error instanceof ApiError && (error.status === 401 ? signOut(explain(error)) : notice(explain(error))));
     }, pause);
 
   const rooms = new Rooms(api, () => room.name);
-  const lookAtRooms = often(() => rooms.refresh(), 1_000);
-  const search = often(() => rooms.refresh(), 200);
-  const lookAtRoom = often(() => room.refresh(), 500);
+  const refreshRooms = refresher(() => rooms.refresh(), 1_000);
+  const search = refresher(() => rooms.refresh(), 200);
+  const refreshRoom = refresher(() => room.refresh(), 500);
   const room = new RoomPage(api, () => {
-    lookAtRoom();
-    lookAtRooms();
-    lookAtBans();
+    refreshRoom();
+    refreshRooms();
+    refreshBans();
   });
-  const lookAtBans = often(() => showBans(api), 1_000);
-  const lookAtNodes = often(() => showNodes(api), 1_000);
-  const lookAtRefusals = often(() => showRefusals(api), 15_000);
-  const lookAtAll = () => {
+  const refreshBans = refresher(() => showBans(api), 1_000);
+  const refreshNodes = refresher(() => showNodes(api), 1_000);
+  const refreshRefusals = refresher(() => showRefusals(api), 15_000);
+  const refreshAll = () => {
     if (document.hidden || $("live").dataset.state === "away") return;
-    lookAtRooms();
-    lookAtRoom();
-    lookAtNodes();
-    lookAtBans();
-    lookAtRefusals();
+    refreshRooms();
+    refreshRoom();
+    refreshNodes();
+    refreshBans();
+    refreshRefusals();
   };
 
   const choose = () => {
     room.open(new URLSearchParams(location.hash.slice(1)).get("room") ?? "");
     rooms.draw();
-    lookAtRoom();
+    refreshRoom();
   };
   addEventListener("hashchange", choose, { signal });
   $("search").addEventListener("input", search, { signal });
   $("sort").addEventListener("input", search, { signal });
-  $("forget").addEventListener("click", () => leave(), { signal });
-  const timer = setInterval(lookAtAll, LOOK_MS);
+  $("forget").addEventListener("click", () => signOut(), { signal });
+  const timer = setInterval(refreshAll, POLL_MS);
   signal.addEventListener("abort", () => clearInterval(timer));
 
-  /** @param {import("./console-events.js").Told} told */
-  const hear = ({ event, data }) => {
-    if (event === "missed") room.forget();
-    if (data.room?.name === room.name) room.hear(data);
+  /** @param {import("./console-events.js").StreamEvent} streamEvent */
+  const onEvent = ({ event, data }) => {
+    if (event === "missed") room.invalidateLog();
+    if (data.room?.name === room.name) room.addEvent(data);
     if (document.hidden) return;
-    if (event === "missed" || data.room?.name === room.name) lookAtRoom();
-    lookAtRooms();
-    lookAtNodes();
+    if (event === "missed" || data.room?.name === room.name) refreshRoom();
+    refreshRooms();
+    refreshNodes();
   };
   /** @param {"live" | "away"} state @param {any} [error] */
-  const change = (state, error) => {
+  const onStreamState = (state, error) => {
     $("live").dataset.state = state;
     $("live").textContent = state === "live" ? "Live" : "Reconnecting";
-    if (error instanceof Refused) error.status === 401 ? leave(explain(error)) : notice(explain(error));
-    if (state === "live") lookAtAll();
+    if (error instanceof ApiError) error.status === 401 ? signOut(explain(error)) : notice(explain(error));
+    if (state === "live") refreshAll();
   };
 
-  let ear = new AbortController();
+  let stream = new AbortController();
   /** Follow events only while the page is visible: browsers open six connections to a server, and each stream takes one. */
   const listen = () => {
-    ear.abort();
+    stream.abort();
     if (document.hidden) return;
-    ear = new AbortController();
-    room.forget();
-    void follow(api, ear.signal, hear, change);
+    stream = new AbortController();
+    room.invalidateLog();
+    void follow(api, stream.signal, onEvent, onStreamState);
   };
   document.addEventListener("visibilitychange", listen, { signal });
-  signal.addEventListener("abort", () => ear.abort());
+  signal.addEventListener("abort", () => stream.abort());
   document.body.dataset.view = "rooms";
   choose();
   listen();
@@ -129,6 +129,6 @@ $("door-form").addEventListener("submit", (/** @type {SubmitEvent} */ event) => 
 });
 $("notice-close").addEventListener("click", () => notice(""));
 $("starting").remove();
-const kept = recall(KEPT, "sessionStorage");
-if (kept) void enter(kept);
-else showDoor();
+const storedToken = load(TOKEN_KEY, "sessionStorage");
+if (storedToken) void enter(storedToken);
+else showTokenForm();

@@ -1,38 +1,38 @@
 // @ts-check
 /**
- * The address bar and the join link that was opened in it. The token is removed from the address before any other script runs, so that
- * somebody who copies the address can find the room, but cannot join under your name.
+ * The join link in the address bar. The token moves from the URL to sessionStorage before any other module runs, so that a copied URL names
+ * the room but does not let anybody join under your identity.
  */
 
 import { claims, readLink } from "./demo-links.js";
-import { keep, recall } from "./palaver-memory.js";
+import { store, load } from "./palaver-storage.js";
 
-/** Key in sessionStorage, where a reload finds the link, but no other tab. */
-const KEPT = "palaver-join-link";
+/** Key of the join link in sessionStorage, which survives a reload and is private to the tab. */
+const LINK_KEY = "palaver-join-link";
 
 /** Return the link of an invitation. @param {string} code */
 export const invitationTo = (code) => `${location.origin}${location.pathname}${location.search}#${code}`;
 
 /** Return the address of a link's room without the token. @param {ReturnType<typeof readLink>} link */
-function wayOf({ token, room, mode }) {
+function roomUrlOf({ token, room, mode }) {
   const name = room || claims(token).room;
-  const way = new URL(location.pathname + location.search, location.origin);
-  way.hash = String(new URLSearchParams({ ...(name && { room: name }), ...(mode === "p2p" && { mode }) }));
-  return way.href;
+  const url = new URL(location.pathname + location.search, location.origin);
+  url.hash = String(new URLSearchParams({ ...(name && { room: name }), ...(mode === "p2p" && { mode }) }));
+  return url.href;
 }
 
-/** Return the link that this tab was opened with, or that was entered since. */
+/** Return the parsed join link of this tab, from the URL or after a reload from sessionStorage. Remove the token from the URL. */
 export function openedLink() {
   const link = readLink(location.hash);
   if (!link.token) {
-    const kept = readLink(recall(KEPT, "sessionStorage"));
-    return kept.token && wayOf(kept) === location.href ? kept : link;
+    const stored = readLink(load(LINK_KEY, "sessionStorage"));
+    return stored.token && roomUrlOf(stored) === location.href ? stored : link;
   }
   // Without storage, a reload needs the token in the address.
-  if (keep(KEPT, location.hash, "sessionStorage")) history.replaceState(null, "", wayOf(link));
+  if (store(LINK_KEY, location.hash, "sessionStorage")) history.replaceState(null, "", roomUrlOf(link));
   return link;
 }
 
-// The link "Reload" in index.html adds a query to the address. It is shown if none of the page's scripts has loaded.
+// Remove the query of the "Reload" link, which index.html shows when the scripts fail to load.
 if (location.search === "?reload=") history.replaceState(null, "", location.pathname + location.hash);
 openedLink();

@@ -1,50 +1,50 @@
 // @ts-check
-/** Picture-in-picture: the tiles move to a small window above all others, so that you see the call while you work elsewhere. */
+/** Picture-in-picture for the meeting page: moves the tiles and main buttons into an always-on-top window. */
 
 import { $, make } from "./demo-dom.js";
 import { attempt } from "./demo-notice.js";
 
-/** Document picture-in-picture shows any elements, with buttons. Browsers without it show a single video.
+/** Document Picture-in-Picture API. Browsers without this API show a single video instead of all tiles.
  * @type {{requestWindow: (size: object) => Promise<Window & typeof globalThis>} | undefined} */
-const pictures = /** @type {any} */ (globalThis).documentPictureInPicture;
+const documentPip = /** @type {any} */ (globalThis).documentPictureInPicture;
 const BUTTONS = ["microphone", "camera", "leave"];
 
-export class Apart {
+export class PictureInPicture {
   /** @type {Window | null} */ #window = null;
 
   /** @param {import("./palaver-call.js").Call} call @param {import("./demo-stage.js").Stage} stage */
   constructor(call, stage) {
     this.stage = stage;
-    call.on("state", () => this.#mirror());
-    $("apart").hidden = !pictures && !document.pictureInPictureEnabled;
+    call.on("state", () => this.#syncButtons());
+    $("apart").hidden = !documentPip && !document.pictureInPictureEnabled;
     $("apart").onclick = () => attempt(() => this.#open());
     $("apart-back").onclick = () => this.end();
   }
 
   end() {
-    const apart = this.#window;
+    const pipWindow = this.#window;
     this.#bringBack();
-    apart?.close();
+    pipWindow?.close();
     if (document.pictureInPictureElement) void document.exitPictureInPicture();
   }
 
   async #open() {
     if (this.#window || document.pictureInPictureElement) return this.end();
-    if (!pictures) return void (await this.stage.largestVideo?.requestPictureInPicture());
-    const apart = (this.#window = await pictures.requestWindow({ width: 400, height: 360 }));
-    const { head, body, documentElement } = apart.document;
+    if (!documentPip) return void (await this.stage.largestVideo?.requestPictureInPicture());
+    const pipWindow = (this.#window = await documentPip.requestWindow({ width: 400, height: 360 }));
+    const { head, body, documentElement } = pipWindow.document;
     documentElement.lang = document.documentElement.lang;
     head.append(...[...document.querySelectorAll("link[rel=stylesheet]")].map((link) => link.cloneNode()));
     body.dataset.view = "call";
     body.append(
-      /** @type {Element} */ (document.querySelector("body > svg")).cloneNode(true), // the drawings that buttons name
+      /** @type {Element} */ (document.querySelector("body > svg")).cloneNode(true), // the icons that the buttons refer to
       make("main", { id: "call-view", className: "apart" },
         make("div", { className: "stage" }, make("div", { id: "view" }, $("tiles"))),
-        make("footer", { className: "controls" }, ...BUTTONS.map(copied))),
+        make("footer", { className: "controls" }, ...BUTTONS.map(cloneButton))),
     );
-    this.#shown(true);
-    apart.addEventListener("resize", () => this.stage.draw());
-    apart.addEventListener("pagehide", () => this.#bringBack());
+    this.#setOpen(true);
+    pipWindow.addEventListener("resize", () => this.stage.draw());
+    pipWindow.addEventListener("pagehide", () => this.#bringBack());
   }
 
   #bringBack() {
@@ -52,20 +52,20 @@ export class Apart {
     this.#window = null;
     if (!tiles) return;
     $("view").prepend(tiles);
-    this.#shown(false);
+    this.#setOpen(false);
   }
 
-  /** @param {boolean} isApart */
-  #shown(isApart) {
-    $("apart").setAttribute("aria-pressed", String(isApart));
-    $("away").hidden = !isApart;
+  /** @param {boolean} isOpen */
+  #setOpen(isOpen) {
+    $("apart").setAttribute("aria-pressed", String(isOpen));
+    $("away").hidden = !isOpen;
     this.stage.draw();
     this.stage.play();
-    this.#mirror();
+    this.#syncButtons();
   }
 
   /** Copy the state of the page's buttons to those in the window. */
-  #mirror() {
+  #syncButtons() {
     for (const id of this.#window ? BUTTONS : []) {
       const copy = this.#window?.document.getElementById(id);
       for (const name of ["data-on", "aria-pressed", "title"])
@@ -75,7 +75,7 @@ export class Apart {
 }
 
 /** @param {string} id of a button, which a click on the copy triggers */
-function copied(id) {
+function cloneButton(id) {
   const copy = $(id).cloneNode(true);
   copy.onclick = () => $(id).click();
   return copy;

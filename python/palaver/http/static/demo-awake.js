@@ -1,9 +1,9 @@
 // @ts-check
-/** Screen wake lock. Phones must stay awake during a call, because most of them end the media of a locked screen. */
+/** Screen wake lock during a call, because most phones stop camera and microphone when the screen locks. */
 
-export class Awake {
+export class ScreenWakeLock {
   /** @type {Promise<WakeLockSentinel | undefined> | undefined} */ #lock;
-  #isOver = false;
+  #isEnded = false;
 
   constructor() {
     document.addEventListener("visibilitychange", this.#request); // browsers release the lock when the page is hidden
@@ -11,12 +11,12 @@ export class Awake {
   }
 
   #request = () => {
-    if (this.#isOver || document.hidden) return;
+    if (this.#isEnded || document.hidden) return;
     this.#lock = navigator.wakeLock?.request("screen").catch(() => undefined); // refused when the battery is low
   };
 
   end() {
-    this.#isOver = true;
+    this.#isEnded = true;
     document.removeEventListener("visibilitychange", this.#request);
     void this.#lock?.then((lock) => lock?.release());
   }

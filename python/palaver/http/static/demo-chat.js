@@ -2,15 +2,15 @@
 /** Chat panel beside a call. Messages are inserted as text, never as HTML. */
 
 import { $, make } from "./demo-dom.js";
-import { named, say, spoken } from "./demo-language.js";
+import { withText, translate, currentLanguage } from "./demo-language.js";
 import { announce, attempt } from "./demo-notice.js";
 import { onOpen } from "./demo-panels.js";
 import { isolated } from "./isolated.js";
+import { LINK } from "./palaver-chat.js";
 
-/** Return a text with its web addresses as links. @param {string} text @returns {(string | Node)[]} */
+/** Split a text into strings and link elements for its URLs. @param {string} text @returns {(string | Node)[]} */
 const withLinks = (text) =>
-  text.split(/(https?:\/\/[^\s<>"]*[^\s<>"'.,;:!?)\]])/).map((part, n) =>
-    n % 2 ? make("a", { href: part, target: "_blank", rel: "noopener noreferrer" }, part) : part);
+  text.split(LINK).map((part, n) => (n % 2 ? make("a", { href: part, target: "_blank", rel: "noopener noreferrer" }, part) : part));
 
 export class ChatPanel {
   #unread = 0;
@@ -37,7 +37,7 @@ export class ChatPanel {
   /** @param {import("./palaver-chat.js").Chat} chat @param {string} text */
   async #say(chat, text) {
     if (!text) return;
-    $("line").value = ""; // cleared first, so that a second Enter does not send it again
+    $("line").value = ""; // cleared first, so that a second Enter does not send the text again
     try {
       await chat.say(text);
     } catch (error) {
@@ -49,15 +49,15 @@ export class ChatPanel {
   /** @param {import("./palaver-chat.js").ChatMessage} message */
   #show({ name, text, at, isYou }) {
     const item = make("li", {},
-      isYou ? named(make("b"), "chat.you") : make("b", {}, isolated(name)),
-      make("time", {}, new Date(at).toLocaleTimeString(spoken(), { hour: "2-digit", minute: "2-digit" })),
+      isYou ? withText(make("b"), "chat.you") : make("b", {}, isolated(name)),
+      make("time", {}, new Date(at).toLocaleTimeString(currentLanguage(), { hour: "2-digit", minute: "2-digit" })),
       make("p", {}, ...withLinks(text)),
     );
     $("messages").append(item);
     item.scrollIntoView({ block: "end" });
     if (!$("chat").hidden || isYou) return;
     this.#count(this.#unread + 1);
-    announce(say("chat.writes", { name }));
+    announce(translate("chat.writes", { name }));
   }
 
   /** @param {number} unread */

@@ -1,7 +1,7 @@
 // @ts-check
-/** Options of the settings dialog that the browser remembers: the checkboxes with `data-choice`. */
+/** Checkboxes of the settings dialog (`data-choice`), whose values persist in localStorage. */
 
-import { keep, recall } from "./palaver-memory.js";
+import { store, load } from "./palaver-storage.js";
 
 /** @type {Record<string, HTMLInputElement>} by choice */ const boxes = {};
 
@@ -12,6 +12,6 @@ for (const box of /** @type {NodeListOf<HTMLInputElement>} */ (document.querySel
   const choice = box.dataset.choice ?? "";
   const name = `palaver.off.${choice}`;
   boxes[choice] = box;
-  box.checked = !recall(name);
-  box.onchange = () => keep(name, box.checked ? "" : "off");
+  box.checked = !load(name);
+  box.onchange = () => store(name, box.checked ? "" : "off");
 }

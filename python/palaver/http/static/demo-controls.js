@@ -1,14 +1,14 @@
 // @ts-check
-/** Row of buttons below the tiles. */
+/** Buttons of the meeting page for microphone, camera, screen share, raising a hand and leaving. */
 
 import { $ } from "./demo-dom.js";
-import { say } from "./demo-language.js";
+import { translate } from "./demo-language.js";
 import { attempt } from "./demo-notice.js";
 import { DEVICES } from "./palaver-devices.js";
 import { canShareScreen } from "./palaver-sending.js";
 
 export class Controls {
-  /** Queue of clicks, because each one reverses the previous one. */ #hand = Promise.resolve();
+  /** Queue of the requests to raise or lower the hand, each of which toggles the previous result. */ #hand = Promise.resolve();
 
   /** @param {import("./palaver-call.js").Call} call @param {import("./palaver-sending.js").Sending} sending */
   constructor(call, sending) {
@@ -26,10 +26,10 @@ export class Controls {
     for (const source of DEVICES) {
       $(source).dataset.on = String(on[source]);
       $(source).setAttribute("aria-pressed", String(on[source]));
-      $(source).title = `${say(on[source] ? `${source}.mute` : `${source}.open`)} (${$(source).ariaKeyShortcuts})`;
+      $(source).title = `${translate(on[source] ? `${source}.mute` : `${source}.open`)} (${$(source).ariaKeyShortcuts})`;
     }
     $("screen").setAttribute("aria-pressed", String(on.screen));
-    $("screen").title = say(on.screen ? "screen.stop" : "screen.share");
+    $("screen").title = translate(on.screen ? "screen.stop" : "screen.share");
     $("hand").setAttribute("aria-pressed", String(Boolean(attributes.hand)));
   }
 

@@ -15,7 +15,7 @@ export function make(tag, properties = {}, ...children) {
   return element;
 }
 
-/** Return one of the icons in index.html. @param {string} name */
+/** Return an SVG element that shows the symbol `icon-<name>` of index.html. @param {string} name */
 export function icon(name) {
   const space = "http://www.w3.org/2000/svg";
   const [svg, use] = [document.createElementNS(space, "svg"), document.createElementNS(space, "use")];

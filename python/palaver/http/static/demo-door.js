@@ -1,15 +1,15 @@
 // @ts-check
-/** Door of the room, for moderators: the lock, and the guests who wait for admission. */
+/** Access controls for moderators: the lock mode of the room, and the list of guests who wait for admission. */
 
 import { $, make } from "./demo-dom.js";
-import { named, say } from "./demo-language.js";
-import { announce, attempt, notice, review } from "./demo-notice.js";
+import { withText, translate } from "./demo-language.js";
+import { announce, attempt, notice, dropStaleNotices } from "./demo-notice.js";
 import { show } from "./demo-panels.js";
 import { moderates } from "./demo-roles.js";
 import { ring } from "./demo-sounds.js";
 import { isolated } from "./isolated.js";
 
-export class Door {
+export class AccessPanel {
   /** @param {import("./palaver.js").Palaver} client @param {import("./palaver-guests.js").WaitingGuests} guests */
   constructor(client, guests) {
     this.client = client;
@@ -27,18 +27,18 @@ export class Door {
     const { client } = this;
     await attempt(() => (mode === "open" ? client.call("unlockRoom") : client.call("lockRoom", { mode, keepAdmitted: true })));
     this.#draw();
-    announce(say(mode === "open" ? "door.nowOpen" : mode === "knock" ? "door.nowKnock" : "door.nowClosed"));
+    announce(translate(mode === "open" ? "door.nowOpen" : mode === "knock" ? "door.nowKnock" : "door.nowClosed"));
   }
 
-  /** Show waiting guests. The message has a button that admits a single guest, or opens the list of several. */
+  /** Notify the moderator of waiting guests. The notice has a button that admits a single guest, or opens the list of several guests. */
   #changed() {
     this.#draw();
     const { length: count, 0: first } = this.guests.list;
-    if (!first) return review();
+    if (!first) return dropStaleNotices();
     const action = count === 1
-      ? { label: say("door.letIn"), run: () => this.#admit(first.identity) }
-      : { label: say("door.show"), run: () => show("people") };
-    notice(say("door.asks", { name: first.name, count }), { about: "door", holds: () => this.guests.list.length > 0, action });
+      ? { label: translate("door.letIn"), run: () => this.#admit(first.identity) }
+      : { label: translate("door.show"), run: () => show("people") };
+    notice(translate("door.asks", { name: first.name, count }), { about: "door", holds: () => this.guests.list.length > 0, action });
   }
 
   /** @param {string} identity */
@@ -53,7 +53,7 @@ export class Door {
     $("waiting").hidden = this.guests.list.length === 0 || !moderates(you);
     $("knocks").replaceChildren(...this.guests.list.map(({ identity, name }) => make("li", {},
       make("b", { className: "name" }, isolated(name)),
-      named(make("button", { type: "button", className: "primary", onclick: () => this.#admit(identity) }), "door.letIn"),
-      named(make("button", { type: "button", onclick: () => this.guests.dismiss(identity) }), "door.notNow"))));
+      withText(make("button", { type: "button", className: "primary", onclick: () => this.#admit(identity) }), "door.letIn"),
+      withText(make("button", { type: "button", onclick: () => this.guests.dismiss(identity) }), "door.notNow"))));
   }
 }

@@ -1,23 +1,22 @@
 // @ts-check
-/** Name of the guest, which the browser remembers, and the client that asks the node about a token or invitation. */
+/** Early connection of the meeting page, which checks a token or invitation before the user presses "Join", and the guest's stored name. */
 
 import { prepareConnections } from "./palaver-call.js";
-import { keep, recall } from "./palaver-memory.js";
+import { store, load } from "./palaver-storage.js";
 import { Palaver } from "./palaver.js";
 
-const NAME = "palaver.name";
+const NAME_KEY = "palaver.name";
 
-/** Client that has sent a token and waits for "Join". `answered` settles with the reply of the node.
+/** Client that has authenticated early, for reuse by the join. `answered` resolves when the node has replied.
  * @type {{client: Palaver, gateway: string, token: string, answered: Promise<unknown>} | null} */
 let ready = null;
 
 /**
- * Ask the node which room a token or invitation code is for. The connection stays open for "Join". Rejects with the node's refusal, or
- * after three
- * attempts without an answer.
+ * Authenticate with a token or invitation code, and return its room and name. The connection stays open for `takeClient`. Reject if the
+ * node refuses the token, or after three attempts without an answer.
  * @param {string} gateway @param {string} token
  */
-export async function whatFor(gateway, token) {
+export async function checkToken(gateway, token) {
   for (let tries = 1; ; tries++) {
     void ready?.client.leave();
     const client = new Palaver(gateway);
@@ -33,7 +32,7 @@ export async function whatFor(gateway, token) {
   }
 }
 
-/** Return the client that has already sent this token, or a new one. @param {string} gateway @param {string} token */
+/** Return the client that `checkToken` has authenticated with this token, or a new client. @param {string} gateway @param {string} token */
 export async function takeClient(gateway, token) {
   const known = ready;
   ready = null;
@@ -45,8 +44,8 @@ export async function takeClient(gateway, token) {
   return new Palaver(gateway);
 }
 
-/** Return the name that was used last. */
-export const lastName = () => recall(NAME);
+/** Return the display name of the previous visit in this browser. */
+export const lastName = () => load(NAME_KEY);
 
 /** @param {string} name */
-export const keepName = (name) => keep(NAME, name);
+export const keepName = (name) => store(NAME_KEY, name);

@@ -1,15 +1,15 @@
 // @ts-check
-/** Messages and sounds when participants join, leave or raise a hand. Simultaneous events share one message. */
+/** Notices and sounds when participants join, leave or raise a hand. Events in quick succession share one notice. */
 
-import { say } from "./demo-language.js";
-import { notice, stands } from "./demo-notice.js";
+import { translate } from "./demo-language.js";
+import { notice, hasNotice } from "./demo-notice.js";
 import { ring } from "./demo-sounds.js";
 
-/** @typedef {"came"|"left"|"hand"} Happening */
+/** @typedef {"came"|"left"|"hand"} Activity */
 
-export class Happenings {
+export class ActivityNotices {
   /** @type {Map<string, {name: string, hand: boolean}>} by peer */ #people = new Map();
-  /** Number of events in the current message of each kind. */ #counts = { came: 0, left: 0, hand: 0 };
+  /** Number of events that the visible notice of each kind covers. */ #counts = { came: 0, left: 0, hand: 0 };
 
   /** @param {import("./palaver-call.js").Call} call */
   constructor(call) {
@@ -18,19 +18,19 @@ export class Happenings {
       this.#people = new Map(participants.map(({ peer, name, attributes }) => [peer, { name, hand: Boolean(attributes.hand) }]));
     });
     call.listen({
-      peerJoined: ({ peer, identity, name }) => peer !== client.you?.peer && this.#tell("came", name || identity),
-      peerLeft: ({ peer }) => this.#tell("left", this.#people.get(peer)?.name),
+      peerJoined: ({ peer, identity, name }) => peer !== client.you?.peer && this.#notify("came", name || identity),
+      peerLeft: ({ peer }) => this.#notify("left", this.#people.get(peer)?.name),
       peerUpdated: ({ peer, attributes }) => {
         const known = this.#people.get(peer);
-        if (attributes?.hand && !known?.hand && peer !== client.you?.peer) this.#tell("hand", known?.name);
+        if (attributes?.hand && !known?.hand && peer !== client.you?.peer) this.#notify("hand", known?.name);
       },
     });
   }
 
-  /** @param {Happening} what @param {string} [name] */
-  #tell(what, name = say("somebody")) {
-    const count = (this.#counts[what] = stands(what) ? this.#counts[what] + 1 : 1);
-    notice(say(`told.${what}`, { name, count }), { about: what, isShort: true });
-    if (count === 1) ring(what);
+  /** @param {Activity} activity @param {string} [name] */
+  #notify(activity, name = translate("somebody")) {
+    const count = (this.#counts[activity] = hasNotice(activity) ? this.#counts[activity] + 1 : 1);
+    notice(translate(`told.${activity}`, { name, count }), { about: activity, isShort: true });
+    if (count === 1) ring(activity);
   }
 }

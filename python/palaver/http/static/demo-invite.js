@@ -3,65 +3,65 @@
 
 import { invitationTo } from "./demo-address.js";
 import { $ } from "./demo-dom.js";
-import { say, spoken } from "./demo-language.js";
+import { translate, currentLanguage } from "./demo-language.js";
 import { moderates } from "./demo-roles.js";
 import { explain } from "./demo-words.js";
 
 /** @typedef {import("./protocol.js").Invitation} Invitation */
 
-/** Minimum remaining validity of an existing link to show it again, in seconds. */
-const DAY = 86_400;
+/** Minimum remaining lifetime for reusing an existing invitation, in seconds. */
+const MIN_LIFETIME_SECONDS = 86_400;
 
 /** @type {import("./palaver.js").Palaver} */ let client;
 /** @type {Invitation | null} the shown invitation */ let shown = null;
 
-/** @param {import("./palaver.js").Palaver} yours */
-export function prepareInvitation(yours) {
-  [client, shown] = [yours, null];
-  const draw = () => ($("invite-button").hidden = $("alone-invite").hidden = !moderates(yours.you));
-  yours.on("changed", draw);
+/** @param {import("./palaver.js").Palaver} current */
+export function prepareInvitation(current) {
+  [client, shown] = [current, null];
+  const draw = () => ($("invite-button").hidden = $("alone-invite").hidden = !moderates(current.you));
+  current.on("changed", draw);
   draw();
 }
 
-/** Show the link that you created earlier, or a new one. */
+/** Show an invitation link in the dialog. Reuse a matching invitation of this moderator, or create one. */
 async function show() {
   const knock = $("invite-knock").checked;
-  put(null, "");
+  draw(null, "");
   try {
     const { invitations } = await client.call("listInvitations");
-    const isMeant = (/** @type {Invitation} */ { by, role, uses, name, until = Infinity, ...one }) =>
-      by === client.you?.identity && role === "participant" && !uses && !name && Boolean(one.knock) === knock &&
-      Number(until) > Date.now() / 1000 + DAY;
-    put(invitations.find(isMeant) ?? (await client.call("createInvitation", { knock, key: crypto.randomUUID?.() })));
+    const isReusable = (/** @type {Invitation} */ { by, role, uses, name, until = Infinity, ...rest }) =>
+      by === client.you?.identity && role === "participant" && !uses && !name && Boolean(rest.knock) === knock &&
+      Number(until) > Date.now() / 1000 + MIN_LIFETIME_SECONDS;
+    draw(invitations.find(isReusable) ?? (await client.call("createInvitation", { knock, key: crypto.randomUUID?.() })));
   } catch (error) {
-    put(null, explain(error));
+    draw(null, explain(error));
   }
 }
 
-/** @param {Invitation | null} invitation @param {string} [said] */
-function put(invitation, said) {
-  const clock = new Intl.DateTimeFormat(spoken(), { dateStyle: "full", timeStyle: "short" });
+/** @param {Invitation | null} invitation @param {string} [status] */
+function draw(invitation, status) {
+  const clock = new Intl.DateTimeFormat(currentLanguage(), { dateStyle: "full", timeStyle: "short" });
   const ends = invitation?.until && clock.format(invitation.until * 1000);
   shown = invitation;
   $("invite-link").value = invitation ? invitationTo(invitation.code ?? "") : "";
   $("invite-copy").disabled = $("invite-revoke").disabled = !invitation;
-  $("invite-done").textContent = said ?? (ends ? say("invite.until", { ends }) : "");
+  $("invite-done").textContent = status ?? (ends ? translate("invite.until", { ends }) : "");
 }
 
 async function copy() {
   try {
     await navigator.clipboard.writeText($("invite-link").value);
-    $("invite-done").textContent = say("invite.copied");
+    $("invite-done").textContent = translate("invite.copied");
   } catch {
     $("invite-link").select(); // pages without https, and browsers that ask for permission
-    $("invite-done").textContent = say("invite.byHand");
+    $("invite-done").textContent = translate("invite.byHand");
   }
 }
 
 async function revoke() {
   try {
     if (shown) await client.call("revokeInvitation", { id: shown.id });
-    put(null, say("invite.revoked"));
+    draw(null, translate("invite.revoked"));
   } catch (error) {
     $("invite-done").textContent = explain(error);
   }

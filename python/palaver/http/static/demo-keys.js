@@ -3,15 +3,15 @@
 
 import { isOn } from "./demo-choices.js";
 
-/** Elements in which people type or select. */
-const WRITING = "input:not([type=radio], [type=checkbox]), textarea, select, [contenteditable]";
-/** Elements that the space bar activates. */
-const PRESSING = "button, a, summary, input";
+/** Selector of the input elements in which shortcuts are disabled. */
+const TEXT_INPUTS = "input:not([type=radio], [type=checkbox]), textarea, select, [contenteditable]";
+/** Selector of the elements that the space bar activates. */
+const ACTIVATED_BY_SPACE = "button, a, summary, input";
 const SOURCES = /** @type {Record<string, "microphone"|"camera">} */ ({ KeyM: "microphone", KeyV: "camera" });
 
 export class Keys {
-  #talks = false;
-  /** @type {Element | null} clicked by mouse, so that its focus does not reserve the space bar */ #clicked = null;
+  #isPushToTalk = false;
+  /** @type {Element | null} last element clicked by mouse; push-to-talk works although it has the focus */ #clicked = null;
   #listeners = new AbortController();
 
   /** @param {import("./palaver-call.js").Call} call @param {import("./palaver-sending.js").Sending} sending */
@@ -20,11 +20,11 @@ export class Keys {
     this.sending = sending;
     const { signal } = this.#listeners;
     addEventListener("click", ({ detail, target }) => {
-      this.#clicked = detail > 0 && target instanceof Element ? target.closest(PRESSING) : null; // detail is 0 for a click by keyboard
+      this.#clicked = detail > 0 && target instanceof Element ? target.closest(ACTIVATED_BY_SPACE) : null; // detail is 0 for a click by keyboard
     }, { signal });
     addEventListener("keydown", (event) => this.#down(event), { signal });
-    addEventListener("keyup", ({ code }) => code === "Space" && this.#hush(), { signal });
-    addEventListener("blur", () => this.#hush(), { signal }); // another window receives the keyup event
+    addEventListener("keyup", ({ code }) => code === "Space" && this.#endPushToTalk(), { signal });
+    addEventListener("blur", () => this.#endPushToTalk(), { signal }); // another window receives the keyup event
   }
 
   end() {
@@ -35,18 +35,18 @@ export class Keys {
   #down(event) {
     const { code, key, target } = event;
     if (event.ctrlKey || event.metaKey || event.altKey || !isOn("keys") || !this.call.client.you) return;
-    if (!(target instanceof Element) || target.matches(WRITING) || target.closest("dialog")) return;
+    if (!(target instanceof Element) || target.matches(TEXT_INPUTS) || target.closest("dialog")) return;
     const source = SOURCES[`Key${key.toUpperCase()}`]; // the letter, regardless of the keyboard layout
     if (source && !event.repeat) void this.sending.toggle(source);
-    if (code !== "Space" || (target.matches(PRESSING) && target !== this.#clicked)) return;
-    if (!this.#talks && !this.call.local.get("microphone")?.muted) return;
+    if (code !== "Space" || (target.matches(ACTIVATED_BY_SPACE) && target !== this.#clicked)) return;
+    if (!this.#isPushToTalk && !this.call.local.get("microphone")?.muted) return;
     event.preventDefault(); // prevents scrolling, and a click on the focused element
-    if (!this.#talks) void this.sending.toggle("microphone", true);
-    this.#talks = true;
+    if (!this.#isPushToTalk) void this.sending.toggle("microphone", true);
+    this.#isPushToTalk = true;
   }
 
-  #hush() {
-    if (this.#talks) void this.sending.toggle("microphone", false);
-    this.#talks = false;
+  #endPushToTalk() {
+    if (this.#isPushToTalk) void this.sending.toggle("microphone", false);
+    this.#isPushToTalk = false;
   }
 }

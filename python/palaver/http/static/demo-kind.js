@@ -1,7 +1,7 @@
 // @ts-check
 /**
- * Kind of call to start. The room states its kind, which the participant who created the room has chosen. Clients of earlier releases
- * choose for themselves and may announce their kind only by what they send. Among them, the first participant with a known kind decides.
+ * Choice between an SFU call and a peer-to-peer call. Normally the room's `call` property decides. Clients of earlier releases ignore that
+ * property, so the page follows the first participant whose kind of call is known from an attribute or a producer.
  */
 
 import { MediaNodeCall, PeerToPeerCall, callOf } from "./palaver-media.js";
@@ -9,21 +9,22 @@ import { MediaNodeCall, PeerToPeerCall, callOf } from "./palaver-media.js";
 /** @typedef {"node"|"p2p"} Kind */
 /** @typedef {Pick<import("./palaver.js").Palaver, "room"|"peers"|"producers">} Seen */
 
-/** @param {Seen} client after it has joined @param {Kind} [wished] from the join link @returns {Kind} */
-export function kindAmong({ room, peers, producers }, wished) {
+/** @param {Seen} client after it has joined @param {Kind} [preferred] from the join link @returns {Kind} */
+export function kindAmong({ room, peers, producers }, preferred) {
   const labels = new Map([...producers.values()].map(({ peer, label }) => [peer, label === "p2p" ? "p2p" : "node"]));
   const kinds = [...peers.values()].map(({ peer, attributes }) => attributes?.call ?? labels.get(peer));
-  const said = kinds.find((kind) => kind === "node" || kind === "p2p");
-  return /** @type {Kind} */ (said ?? ((peers.size > 0 && wished) || room?.call) ?? "node");
+  const announced = kinds.find((kind) => kind === "node" || kind === "p2p");
+  return /** @type {Kind} */ (announced ?? ((peers.size > 0 && preferred) || room?.call) ?? "node");
 }
 
-/** Create the call, and announce its kind to later participants. @param {import("./palaver.js").Palaver} client @param {Kind} [wished] */
-export function callAmong(client, wished) {
-  const kind = kindAmong(client, wished);
+/** Create the call, and announce its kind in the attribute `call`.
+ * @param {import("./palaver.js").Palaver} client @param {Kind} [preferred] */
+export function callAmong(client, preferred) {
+  const kind = kindAmong(client, preferred);
   const own = () => (kind === "p2p" ? new PeerToPeerCall(client) : new MediaNodeCall(client));
   const call = kind === client.room?.call ? callOf(client) : own();
-  const tell = () => void client.call("updatePeer", { attributes: { call: kind } }).catch(() => {}); // some participants may not change their attributes
-  call.listen({ snapshot: ({ fresh }) => fresh && tell() });
-  tell();
+  const announce = () => void client.call("updatePeer", { attributes: { call: kind } }).catch(() => {}); // some participants may not change their attributes
+  call.listen({ snapshot: ({ fresh }) => fresh && announce() });
+  announce();
   return call;
 }

@@ -1,8 +1,8 @@
 // @ts-check
-/** Languages and texts of the page. Each language has a file, demo-words-xx.js. */
+/** Localization of the meeting page. The texts of each language are in demo-words-xx.js. */
 
 import english from "./demo-words-en.js";
-import { keep, recall } from "./palaver-memory.js";
+import { store, load } from "./palaver-storage.js";
 import { isolated } from "./isolated.js";
 
 /** @typedef {typeof english} Words */
@@ -11,33 +11,34 @@ import { isolated } from "./isolated.js";
 
 /** Name of each language in that language. */
 export const LANGUAGES = { en: "English", de: "Deutsch", fr: "Français", es: "Español", pt: "Português" };
-const MEMORY = "palaver.language";
+const STORAGE_KEY = "palaver.language";
 
 /** @type {Record<string, string | Record<string, string>>} */ let words = english;
 let language = "en";
 let plurals = new Intl.PluralRules(language);
 
-/** Return the current language, for dates and lists. */
-export const spoken = () => language;
+/** Return the code of the current language, for `Intl` formats. */
+export const currentLanguage = () => language;
 
 /** @param {string} key @returns {key is Key} */
 export const isKnown = (key) => Object.hasOwn(english, key);
 
-/** Return a text with its values inserted, each in a bidirectional isolate. `count` selects the plural form.
+/** Return the translated text for a key, with each placeholder's value in a bidi isolate. `count` selects the plural form.
  * @param {Key} key @param {Record<string, string | number>} [values] */
-export function say(key, values = {}) {
+export function translate(key, values = {}) {
   const text = words[key] ?? english[key];
   const form = typeof text === "string" ? text : (text[plurals.select(Number(values.count))] ?? text.other);
   return form.replace(/\{(\w+)\}/g, (_, name) => isolated(String(values[name])));
 }
 
-/** Join several things to a list, as in "a, b and c". @param {string[]} things */
-export const listed = (things) => new Intl.ListFormat(language, { type: "conjunction" }).format(things);
+/** Format a list in the current language, as in "a, b and c". @param {string[]} items */
+export const formatList = (items) => new Intl.ListFormat(language, { type: "conjunction" }).format(items);
 
-/** Set the text of an element, and keep it up to date when the language changes. @template {HTMLElement} T @param {T} element @param {Key} key */
-export function named(element, key) {
+/** Set an element's content to a translated text that follows changes of the language.
+ * @template {HTMLElement} T @param {T} element @param {Key} key */
+export function withText(element, key) {
   element.dataset.text = key;
-  element.textContent = say(key);
+  element.textContent = translate(key);
   return element;
 }
 
@@ -47,26 +48,26 @@ export function named(element, key) {
  */
 function fill() {
   /** @param {string} name @param {(element: any, text: string) => void} put */
-  const each = (name, put) => {
+  const fillAll = (name, put) => {
     for (const element of document.querySelectorAll(`[data-${name}]`))
-      put(element, say(/** @type {Key} */ (element.getAttribute(`data-${name}`))));
+      put(element, translate(/** @type {Key} */ (element.getAttribute(`data-${name}`))));
   };
-  each("text", (element, text) => (element.textContent = text));
-  each("placeholder", (element, text) => (element.placeholder = text));
-  each("label", (element, text) => {
+  fillAll("text", (element, text) => (element.textContent = text));
+  fillAll("placeholder", (element, text) => (element.placeholder = text));
+  fillAll("label", (element, text) => {
     element.setAttribute("aria-label", text);
     if (element.localName === "button") element.title = text;
   });
 }
 
-/** Return the chosen language, or else the first supported one among those of the browser. */
-function wished() {
-  const languages = navigator.languages.map((one) => one.split("-")[0].toLowerCase());
-  return [recall(MEMORY), ...languages].find((one) => Object.hasOwn(LANGUAGES, one));
+/** Return the stored language, or else the first supported language among the browser's preferences. */
+function preferredLanguage() {
+  const languages = navigator.languages.map((tag) => tag.split("-")[0].toLowerCase());
+  return [load(STORAGE_KEY), ...languages].find((tag) => Object.hasOwn(LANGUAGES, tag));
 }
 
 /** Switch to a language. If its file fails to load, the page keeps the current one. @param {string} chosen */
-async function speak(chosen) {
+async function applyLanguage(chosen) {
   try {
     words = chosen === "en" ? english : (await import(`./demo-words-${chosen}.js`)).default;
   } catch {
@@ -78,13 +79,13 @@ async function speak(chosen) {
   fill();
 }
 
-/** Select the initial language. Call this before any text is shown. */
-export const begin = () => speak(wished() ?? "en");
+/** Load the initial language. Must be called before any text is shown. */
+export const initLanguage = () => applyLanguage(preferredLanguage() ?? "en");
 
 /** Switch to a language and remember it. The window then gets the event `languagechosen`, to update texts that `fill` does not cover.
  * @param {string} chosen */
 export async function choose(chosen) {
-  keep(MEMORY, chosen);
-  await speak(chosen);
+  store(STORAGE_KEY, chosen);
+  await applyLanguage(chosen);
   dispatchEvent(new Event("languagechosen"));
 }

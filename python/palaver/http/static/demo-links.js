@@ -1,17 +1,14 @@
 // @ts-check
-/** Join links: the values in their fragment, and the claims of their token. */
+/** Parsing of join links: the parameters in the URL fragment, and the claims of the token. */
 
-/** Return the claims of a token. They are not verified here; the server does that. @param {string} token */
+import { decodeJwtPart } from "./palaver-text.js";
+
+/** Return name, room and permissions from a JWT without verifying the signature, which the node does. @param {string} token */
 export function claims(token) {
-  try {
-    const bytes = Uint8Array.from(atob(token.split(".")[1].replace(/-/g, "+").replace(/_/g, "/")), (c) => c.charCodeAt(0));
-    const { sub, name, role, video } = JSON.parse(new TextDecoder().decode(bytes));
-    const canSend = video?.canPublish !== false && role !== "observer" && !video?.hidden;
-    const moderates = role === "moderator" || role === "owner";
-    return { name: String(name || sub || ""), room: String(video?.room ?? ""), canSend, moderates };
-  } catch {
-    return { name: "", room: "", canSend: true, moderates: false };
-  }
+  const { sub, name, role, video } = decodeJwtPart(token.split(".")[1]);
+  const canSend = video?.canPublish !== false && role !== "observer" && !video?.hidden;
+  const moderates = role === "moderator" || role === "owner";
+  return { name: String(name || sub || ""), room: String(video?.room ?? ""), canSend, moderates };
 }
 
 /** Format of an invitation code. It has no letters or digits that are easily confused. */

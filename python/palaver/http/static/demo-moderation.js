@@ -1,7 +1,7 @@
 // @ts-check
-/** Moderation buttons for a participant, which depend on what the participant sends. */
+/** Actions that a moderator can take on a participant, depending on both roles and on what the participant sends. */
 
-import { say } from "./demo-language.js";
+import { translate } from "./demo-language.js";
 import { above, moderates } from "./demo-roles.js";
 
 /** @typedef {import("./palaver-state.js").Participant} Participant */
@@ -12,29 +12,29 @@ import { above, moderates } from "./demo-roles.js";
 export function actionsFor(client, you, who) {
   if (!moderates(you) || who.isYou) return [];
   const { peer } = who;
-  const actions = [...device(client, who, "microphone", "moderate.mute"), ...device(client, who, "camera", "moderate.cameraOff")];
-  if (who.on.screen) actions.push({ label: say("moderate.endScreen"), run: () => endScreen(client, peer) });
+  const actions = [...deviceActions(client, who, "microphone", "moderate.mute"), ...deviceActions(client, who, "camera", "moderate.cameraOff")];
+  if (who.on.screen) actions.push({ label: translate("moderate.endScreen"), run: () => endScreen(client, peer) });
   if (above(you, who) < 0) return actions;
   if (who.attributes.hand)
-    actions.push({ label: say("moderate.lowerHand"), run: () => client.call("updatePeer", { peer, attributes: { hand: null } }) });
+    actions.push({ label: translate("moderate.lowerHand"), run: () => client.call("updatePeer", { peer, attributes: { hand: null } }) });
   if (above(you, who) === 0) return actions;
   const setRole = (/** @type {"participant"|"moderator"} */ role) => () => client.call("setRole", { peer, role });
-  if (who.role === "moderator") actions.push({ label: say("moderate.makeGuest"), run: setRole("participant") });
-  else if (who.role !== "owner") actions.push({ label: say("moderate.makeModerator"), run: setRole("moderator") });
+  if (who.role === "moderator") actions.push({ label: translate("moderate.makeGuest"), run: setRole("participant") });
+  else if (who.role !== "owner") actions.push({ label: translate("moderate.makeModerator"), run: setRole("moderator") });
   return actions;
 }
 
 /** @param {Palaver} client @param {Participant} who @param {"microphone"|"camera"} source @param {import("./demo-language.js").Key} off @returns {Action[]} */
-function device(client, { peer, on }, source, off) {
+function deviceActions(client, { peer, on }, source, off) {
   const target = { peer, source };
-  if (on[source]) return [{ label: say(off), run: () => client.call("mute", { target }) }];
-  const isThere = [...client.producers.values()].some((one) => one.peer === peer && one.source === source);
-  const ask = say(source === "camera" ? "moderate.askCamera" : "moderate.askMicrophone");
-  return isThere ? [{ label: ask, run: () => client.call("unmute", { target }) }] : [];
+  if (on[source]) return [{ label: translate(off), run: () => client.call("mute", { target }) }];
+  const hasProducer = [...client.producers.values()].some((producer) => producer.peer === peer && producer.source === source);
+  const label = translate(source === "camera" ? "moderate.askCamera" : "moderate.askMicrophone");
+  return hasProducer ? [{ label, run: () => client.call("unmute", { target }) }] : [];
 }
 
 /** @param {Palaver} client @param {string} peer */
 async function endScreen(client, peer) {
-  const theirs = [...client.producers.values()].filter((one) => one.peer === peer && one.source.startsWith("screen"));
-  await Promise.all(theirs.map(({ id }) => client.call("closeProducer", { id })));
+  const producers = [...client.producers.values()].filter((producer) => producer.peer === peer && producer.source.startsWith("screen"));
+  await Promise.all(producers.map(({ id }) => client.call("closeProducer", { id })));
 }

@@ -1,21 +1,21 @@
 // @ts-check
-/** Panels beside the tiles, of which one is open at a time. The panel `x` has a button `x-button` and an element `.close`. */
+/** Side panels of the meeting page, of which at most one is open. The panel with the id `x` is toggled by the button `x-button`. */
 
 import { $ } from "./demo-dom.js";
 
 const PANELS = ["people", "chat"];
 /** @type {Record<string, () => void>} */ const opened = {};
 
-/** Set the function that runs when a panel opens. Each call replaces the one of the previous call. @param {string} name @param {() => void} run */
+/** Set or replace the function that runs when a panel opens. @param {string} name @param {() => void} run */
 export function onOpen(name, run) {
   opened[name] = run;
 }
 
 /** @param {string | null} name null closes all panels */
 export function show(name) {
-  for (const one of PANELS) {
-    $(one).hidden = one !== name;
-    $(`${one}-button`).setAttribute("aria-expanded", String(one === name));
+  for (const panel of PANELS) {
+    $(panel).hidden = panel !== name;
+    $(`${panel}-button`).setAttribute("aria-expanded", String(panel === name));
   }
   if (name) opened[name]?.();
 }

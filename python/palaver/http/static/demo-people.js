@@ -2,7 +2,7 @@
 /** List of participants. Moderators can mute everybody there, and remove a participant, optionally for a day. */
 
 import { $, make } from "./demo-dom.js";
-import { named, say } from "./demo-language.js";
+import { withText, translate } from "./demo-language.js";
 import { actionsFor } from "./demo-moderation.js";
 import { attempt } from "./demo-notice.js";
 import { above, moderates, roleName } from "./demo-roles.js";
@@ -12,12 +12,12 @@ import { Views } from "./demo-views.js";
 /** @typedef {import("./palaver-state.js").Participant} Participant */
 /** @typedef {import("./demo-moderation.js").Action} Action */
 
-const LINES = /** @type {const} */ ({ good: "people.goodLine", weak: "people.weakLine", bad: "people.badLine" });
+const QUALITY_LABELS = /** @type {const} */ ({ good: "people.goodLine", weak: "people.weakLine", bad: "people.badLine" });
 
 export class People {
   /** @type {Views<Row>} */ #rows = new Views($("roll"), () => new Row());
 
-  /** @param {import("./palaver-call.js").Call} call @param {import("./demo-quality.js").Lines} lines */
+  /** @param {import("./palaver-call.js").Call} call @param {import("./demo-quality.js").QualityMonitor} lines */
   constructor(call, lines) {
     this.call = call;
     this.client = call.client;
@@ -35,19 +35,19 @@ export class People {
     if (!you) return;
     this.#rows.draw(participants, (row, who) => {
       const actions = actionsFor(this.client, you, who);
-      if (actions.length > 0 && above(you, who) > 0) actions.push({ label: say("moderate.remove"), run: () => this.#remove(who) });
-      const line = this.lines.of(who);
-      row.draw(who, line ? say(LINES[line]) : "", actions);
+      if (actions.length > 0 && above(you, who) > 0) actions.push({ label: translate("moderate.remove"), run: () => this.#remove(who) });
+      const quality = this.lines.of(who);
+      row.draw(who, quality ? translate(QUALITY_LABELS[quality]) : "", actions);
     });
     $("count").textContent = String(participants.length);
-    $("people-button").setAttribute("aria-label", say("people.count", { count: participants.length }));
+    $("people-button").setAttribute("aria-label", translate("people.count", { count: participants.length }));
     $("moderation").hidden = !moderates(you);
   }
 
   /** @param {Participant} who */
   async #remove({ peer, name }) {
     const dialog = $("remove");
-    $("remove-title").textContent = say("remove.title", { name });
+    $("remove-title").textContent = translate("remove.title", { name });
     $("remove-for-today").checked = false;
     dialog.returnValue = "";
     dialog.showModal();
@@ -58,14 +58,14 @@ export class People {
   }
 }
 
-/** An entry in the list. Its buttons are replaced only if their labels change, so that they keep the focus while the room changes. */
+/** Row of one participant in the list. The buttons are replaced only when their labels change, so that they keep the focus. */
 class Row {
   #face = make("div", { className: "face" });
   #name = make("b", { className: "name" });
   #about = make("small");
-  #more = named(make("button", { type: "button", className: "more" }), "people.manage");
+  #more = withText(make("button", { type: "button", className: "more" }), "people.manage");
   #actions = make("div", { className: "actions", hidden: true });
-  #offered = "";
+  #labels = "";
 
   constructor() {
     this.#more.setAttribute("aria-expanded", "false");
@@ -76,26 +76,26 @@ class Row {
     this.element = make("li", {}, this.#face, make("div", { className: "who" }, this.#name, this.#about), this.#more, this.#actions);
   }
 
-  /** @param {Participant} who @param {string} line @param {Action[]} actions */
-  draw(who, line, actions) {
+  /** @param {Participant} who @param {string} quality @param {Action[]} actions */
+  draw(who, quality, actions) {
     this.element.dataset.identity = who.identity;
     const name = nameOf(who);
     if (this.#name.textContent !== name) {
       this.#name.textContent = name;
       this.#face.replaceChildren(avatar(who));
     }
-    this.#more.ariaLabel = say("people.manageName", { name: who.name });
-    this.#about.textContent = aboutOf(who, line);
+    this.#more.ariaLabel = translate("people.manageName", { name: who.name });
+    this.#about.textContent = aboutOf(who, quality);
     this.#more.hidden = actions.length === 0;
     if (actions.length === 0) this.#actions.hidden = true;
-    this.#offer(actions);
+    this.#drawActions(actions);
   }
 
   /** @param {Action[]} actions */
-  #offer(actions) {
+  #drawActions(actions) {
     const labels = actions.map(({ label }) => label).join("\n");
-    if (labels === this.#offered) return;
-    this.#offered = labels;
+    if (labels === this.#labels) return;
+    this.#labels = labels;
     const hadFocus = this.#actions.contains(document.activeElement);
     this.#actions.replaceChildren(...actions.map(({ label, run }) =>
       make("button", { type: "button", textContent: label, onclick: () => attempt(run) })));
@@ -103,8 +103,8 @@ class Row {
   }
 }
 
-/** @param {Participant} who @param {string} line */
-const aboutOf = ({ role, attributes, on, suspended }, line) =>
-  [roleName(role), attributes.hand && say("tile.hand"), suspended ? say("tile.reconnecting") : role !== "observer" && !on.microphone && say("tile.muted"),
-    on.screen && say("people.sharing"), line]
+/** @param {Participant} who @param {string} quality */
+const aboutOf = ({ role, attributes, on, suspended }, quality) =>
+  [roleName(role), attributes.hand && translate("tile.hand"), suspended ? translate("tile.reconnecting") : role !== "observer" && !on.microphone && translate("tile.muted"),
+    on.screen && translate("people.sharing"), quality]
     .filter(Boolean).join(" · ");

@@ -1,16 +1,16 @@
 // @ts-check
 /** Connection quality of all participants, from local statistics and from the scores that participants report. */
 
-const LOOK_MS = 4000;
-/** Upper limits of the node's scores, which range from 0 to 5, for each word. */
+const MEASURE_MS = 4000;
+/** Score below which a connection is rated `bad` or `weak`. The node's quality scores range from 0 to 5. */
 const SCORES = /** @type {const} */ ({ bad: 2, weak: 3.5 });
 const WORST_FIRST = /** @type {const} */ (["bad", "weak", "good"]);
 
 /** @typedef {import("./palaver-stats.js").Quality} Quality */
 /** @typedef {import("./palaver-stats.js").CallStats} CallStats */
 
-/** Measures the connections every few seconds, and reports your own quality to the others. */
-export class Lines {
+/** Monitor that reads the call's statistics every few seconds, and reports the local round-trip time and loss to the node. */
+export class QualityMonitor {
   /** @type {CallStats | null} */ #stats = null;
   /** @type {Map<string, number>} by peer */ #scores = new Map();
   #timer;
@@ -24,23 +24,23 @@ export class Lines {
         call.state.changed();
       },
     });
-    this.#timer = setInterval(() => this.#look().catch(() => {}), LOOK_MS); // fails while no connection exists
+    this.#timer = setInterval(() => this.#measure().catch(() => {}), MEASURE_MS); // fails while no connection exists
   }
 
-  /** Return the worse of the local and the reported quality.
+  /** Return a participant's connection quality: the worse of the local measurement and the node's score.
    * @param {{peer: string, isYou: boolean}} who @returns {Quality | undefined} undefined if neither is known */
   of({ peer, isYou }) {
-    const seen = (isYou ? this.#stats?.you : this.#stats?.peers.get(peer))?.quality;
+    const measured = (isYou ? this.#stats?.you : this.#stats?.peers.get(peer))?.quality;
     const score = this.#scores.get(peer);
-    const said = score === undefined ? undefined : score < SCORES.bad ? "bad" : score < SCORES.weak ? "weak" : "good";
-    return WORST_FIRST.find((word) => word === seen || word === said);
+    const reported = score === undefined ? undefined : score < SCORES.bad ? "bad" : score < SCORES.weak ? "weak" : "good";
+    return WORST_FIRST.find((rating) => rating === measured || rating === reported);
   }
 
   end() {
     clearInterval(this.#timer);
   }
 
-  async #look() {
+  async #measure() {
     const { you } = (this.#stats = await this.call.stats());
     this.call.state.changed();
     if (you.rttMs !== null) await this.call.client.call("networkQuality", { rttMs: you.rttMs, lossUp: you.loss });

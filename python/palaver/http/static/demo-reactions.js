@@ -2,7 +2,7 @@
 /** Emoji reactions, shown briefly on the tile of the sender. They use lossy messages, because a late reaction is useless. */
 
 import { $, make } from "./demo-dom.js";
-import { say } from "./demo-language.js";
+import { translate } from "./demo-language.js";
 import { announce, attempt } from "./demo-notice.js";
 
 const TOPIC = "reaction";
@@ -36,10 +36,10 @@ export class Reactions {
 
   /** @param {string} peer @param {string} reaction */
   #show(peer, reaction) {
-    const who = this.call.state.participants.find((one) => one.peer === peer);
+    const who = this.call.state.participants.find((participant) => participant.peer === peer);
     if (!who) return;
     this.stage.react(peer, reaction);
-    if (!who.isYou) announce(say("told.reaction", { name: who.name, reaction }));
+    if (!who.isYou) announce(translate("told.reaction", { name: who.name, reaction }));
   }
 }
 

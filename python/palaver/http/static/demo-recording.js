@@ -1,13 +1,13 @@
 // @ts-check
-/** State of the recording: a mark and a message for everybody, and a button for moderators. */
+/** Recording indicator and notices for all participants, and the start and stop button for moderators. */
 
 import { $ } from "./demo-dom.js";
-import { named, say } from "./demo-language.js";
+import { withText, translate } from "./demo-language.js";
 import { notice } from "./demo-notice.js";
 
 export class Recording {
   #isRecorded = false;
-  /** Whether a recording was requested and has not started yet. */ #isComing = false;
+  /** Whether a recording was requested and has not started yet. */ #isStarting = false;
 
   /** @param {import("./palaver-call.js").Call} call @param {boolean} isPossible whether the server records calls */
   constructor(call, isPossible) {
@@ -19,41 +19,41 @@ export class Recording {
   }
 
   async #toggle() {
-    if (this.#isComing) return;
-    this.#isComing = !this.#isRecorded;
-    this.#name();
+    if (this.#isStarting) return;
+    this.#isStarting = !this.#isRecorded;
+    this.#drawButton();
     try {
       await this.call.client.call(this.#isRecorded ? "stopRecording" : "startRecording");
     } catch (/** @type {any} */ error) {
-      this.#isComing = false;
-      this.#name();
-      tell("recording.cannot", error.message);
+      this.#isStarting = false;
+      this.#drawButton();
+      notify("recording.cannot", error.message);
     }
   }
 
   /** @param {boolean} isRecorded */
   #draw(isRecorded) {
-    if (isRecorded && !this.#isRecorded) notice(say("recording.begun"), { about: "recording" });
-    if (isRecorded) this.#isComing = false;
+    if (isRecorded && !this.#isRecorded) notice(translate("recording.begun"), { about: "recording" });
+    if (isRecorded) this.#isStarting = false;
     this.#isRecorded = isRecorded;
     $("recorded").hidden = !isRecorded;
-    this.#name();
+    this.#drawButton();
   }
 
-  #name() {
-    named($("record"), this.#isComing ? "recording.coming" : this.#isRecorded ? "recording.stop" : "recording.start");
+  #drawButton() {
+    withText($("record"), this.#isStarting ? "recording.coming" : this.#isRecorded ? "recording.stop" : "recording.start");
   }
 
-  /** @param {string} [why] cause, if nobody has requested the end */
-  #end(why) {
-    this.#isComing = false;
-    this.#name();
-    tell("recording.ended", why);
+  /** @param {string} [reason] cause, if the recording ended without a request */
+  #end(reason) {
+    this.#isStarting = false;
+    this.#drawButton();
+    notify("recording.ended", reason);
   }
 }
 
 /** @param {"recording.ended"|"recording.cannot"} key @param {string} [detail] message of the server */
-function tell(key, detail) {
-  const sentence = say(key);
-  notice(detail ? say("withDetail", { sentence, detail }) : sentence, { about: "recording" });
+function notify(key, detail) {
+  const sentence = translate(key);
+  notice(detail ? translate("withDetail", { sentence, detail }) : sentence, { about: "recording" });
 }

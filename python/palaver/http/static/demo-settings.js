@@ -1,8 +1,8 @@
 // @ts-check
-/** Settings: the devices, in a dialog during a call, and the language. */
+/** Settings dialog of the meeting page, with the device selectors and the language selector. */
 
 import { $, make } from "./demo-dom.js";
-import { LANGUAGES, choose, named, spoken } from "./demo-language.js";
+import { LANGUAGES, choose, withText, currentLanguage } from "./demo-language.js";
 import { Picker } from "./demo-picker.js";
 
 /** @param {import("./palaver-devices.js").Devices} devices */
@@ -19,9 +19,9 @@ export function prepareSettings(devices) {
 function offerLanguages(place) {
   const options = Object.entries(LANGUAGES).map(([value, name]) => make("option", { value, lang: value }, name));
   const list = make("select", { name: "language" }, ...options);
-  place.append(make("label", { className: "device" }, named(make("span"), "settings.language"), list));
+  place.append(make("label", { className: "device" }, withText(make("span"), "settings.language"), list));
   list.onchange = () => choose(list.value);
-  const show = () => (list.value = spoken());
+  const show = () => (list.value = currentLanguage());
   addEventListener("languagechosen", show);
   show();
 }

@@ -2,7 +2,7 @@
 /** Preview of the screen that you share, with a button to stop. */
 
 import { $ } from "./demo-dom.js";
-import { say } from "./demo-language.js";
+import { translate } from "./demo-language.js";
 
 /** Values of `displaySurface` (Screen Capture § 5.4). */
 const SURFACES = /** @type {const} */ (["monitor", "window", "browser"]);
@@ -21,9 +21,9 @@ export class Sharing {
   #draw({ screen, screenAudio }) {
     $("sharing").hidden = !screen;
     if ($("shared").srcObject?.getTracks()[0] !== screen) $("shared").srcObject = screen ? new MediaStream([screen]) : null;
-    const surface = SURFACES.find((one) => one === screen?.getSettings().displaySurface);
-    const what = say(`sharing.${surface ?? "screen"}`);
-    const told = !screen ? "" : screenAudio ? `${what} ${say("sharing.sound")}` : what;
-    if ($("sharing-what").textContent !== told) $("sharing-what").textContent = told; // screen readers read each change aloud
+    const surface = SURFACES.find((name) => name === screen?.getSettings().displaySurface);
+    const sentence = translate(`sharing.${surface ?? "screen"}`);
+    const text = !screen ? "" : screenAudio ? `${sentence} ${translate("sharing.sound")}` : sentence;
+    if ($("sharing-what").textContent !== text) $("sharing-what").textContent = text; // screen readers read each change aloud
   }
 }

@@ -18,21 +18,21 @@ const LOUDNESS = 0.12;
 /** Minimum time between two sounds, in ms. */
 const PAUSE_MS = 1500;
 
-let last = -PAUSE_MS;
+let playedAt = -PAUSE_MS;
 /** @type {AudioContext | undefined} */ let context;
 
-/** Start the audio context. If the browser refuses before a gesture, try again at the next one. @param {AudioContext} context */
+/** Resume the audio context, at the next gesture if the autoplay policy requires one. @param {AudioContext} context */
 async function start(context) {
   const stop = onGesture(() => void context.resume().catch(() => {}));
   await context.resume().finally(stop);
 }
 
-/** Play a sound through the chosen speaker, unless the browser allows it too late. @param {keyof typeof SOUNDS} name */
+/** Play a sound through the chosen speaker. Skip a sound that the autoplay policy has delayed. @param {keyof typeof SOUNDS} name */
 export async function play(name) {
-  const asked = performance.now();
+  const requestedAt = performance.now();
   context ??= new AudioContext();
   await start(context);
-  if (performance.now() - asked > PAUSE_MS) return context.suspend();
+  if (performance.now() - requestedAt > PAUSE_MS) return context.suspend();
   await /** @type {any} */ (context).setSinkId?.(chosenSpeaker()).catch(() => {});
   let tone;
   for (const [frequency, begins, lasts] of SOUNDS[name]) {
@@ -51,7 +51,7 @@ export async function play(name) {
 
 /** Play a notification, unless sounds are turned off or another one was just played. @param {keyof typeof SOUNDS} name */
 export function ring(name) {
-  if (!isOn("sounds") || performance.now() - last < PAUSE_MS) return;
-  last = performance.now();
+  if (!isOn("sounds") || performance.now() - playedAt < PAUSE_MS) return;
+  playedAt = performance.now();
   play(name).catch(() => {}); // a missing sound must not disturb the call
 }

@@ -1,10 +1,10 @@
 // @ts-check
-/** Tiles of a call: their arrangement on the page, and the notes about their connections. */
+/** Video area of the meeting page: creates the tiles, arranges them, and labels connection problems. */
 
 import { $ } from "./demo-dom.js";
-import { say } from "./demo-language.js";
+import { translate } from "./demo-language.js";
 import { crowdOf, largest, placeOf } from "./demo-layout.js";
-import { notice, review, stands } from "./demo-notice.js";
+import { notice, dropStaleNotices, hasNotice } from "./demo-notice.js";
 import { Screen, Tile } from "./demo-tile.js";
 import { Views } from "./demo-views.js";
 import { onGesture } from "./palaver-gesture.js";
@@ -24,7 +24,7 @@ export class Stage {
   /** @type {Shown | null} */ #chosen = null;
   /** @type {Shown | null} */ #large = null;
 
-  /** @param {import("./palaver-call.js").Call} call @param {import("./demo-quality.js").Lines} lines */
+  /** @param {import("./palaver-call.js").Call} call @param {import("./demo-quality.js").QualityMonitor} lines */
   constructor(call, lines) {
     this.call = call;
     this.lines = lines;
@@ -62,7 +62,7 @@ export class Stage {
     this.#tiles.get(peer)?.react(reaction);
   }
 
-  /** Start all videos. Moving them to another window stops them. */
+  /** Play all videos again, which is needed after they have moved to another window. */
   play() {
     for (const { video } of [...this.#tiles.values(), ...this.#screens.values()]) this.#start(video);
   }
@@ -79,7 +79,7 @@ export class Stage {
     this.#screens.draw([], () => {});
   }
 
-  /** Enlarge a tile. The button of an enlarged tile undoes that, and with two participants, so does the button of the other tile.
+  /** Pin a tile as the large tile. Unpin if the tile is pinned already, or if one of only two tiles is pinned.
    * @param {Shown} shown */
   #choose(shown) {
     const isSame = this.#chosen?.peer === shown.peer && this.#chosen.source === shown.source;
@@ -87,20 +87,20 @@ export class Stage {
     this.draw();
   }
 
-  /** Play a video. If the browser refuses sound before a gesture, a message asks for one until the video plays. @param {HTMLVideoElement} video */
+  /** Play a video. If the autoplay policy blocks the video, show a notice that asks for a click. @param {HTMLVideoElement} video */
   #start(video) {
     const settled = () => {
       this.#refused.delete(video);
       if (this.#refused.size === 0) this.#stopWaiting();
-      review();
+      dropStaleNotices();
     };
     video.play().then(settled, (error) => {
-      if (error.name !== "NotAllowedError") return settled(); // another track came, or the tile was removed
+      if (error.name !== "NotAllowedError") return settled(); // new track, or tile removed
       if (this.#refused.size === 0) this.#stopWaiting = onGesture(this.#startRefused);
       this.#refused.add(video);
       // A video without a frame stops being `paused` once it may play, although its promise still waits for the first frame.
       const holds = () => [...this.#refused].some(({ isConnected, paused }) => isConnected && paused);
-      if (!stands("play")) notice(say("told.click"), { about: "play", holds, action: { label: say("told.play"), run: this.#startRefused } });
+      if (!hasNotice("play")) notice(translate("told.click"), { about: "play", holds, action: { label: translate("told.play"), run: this.#startRefused } });
     });
   }
 
@@ -115,14 +115,14 @@ const isBroken = ({ connection }) => connection === "failed" || connection === "
 /** @param {Participant} who @param {string} call kind of your call */
 function noteOf(who, call) {
   if (who.isYou) return "";
-  if (who.suspended) return say("tile.reconnecting");
-  if (who.call !== call) return say("tile.otherCall");
-  if (!who.sends) return say("tile.watching");
-  if (isBroken(who)) return say("tile.reconnectingMedia");
-  return who.connection === "connected" ? "" : say("tile.connecting");
+  if (who.suspended) return translate("tile.reconnecting");
+  if (who.call !== call) return translate("tile.otherCall");
+  if (!who.sends) return translate("tile.watching");
+  if (isBroken(who)) return translate("tile.reconnectingMedia");
+  return who.connection === "connected" ? "" : translate("tile.connecting");
 }
 
-/** Widest aspect ratio of a tile. A wider one would crop heads. */
+/** Maximum aspect ratio of a tile. Wider tiles would crop heads. */
 const WIDEST = 16 / 9;
 
 /** Choose the number of columns that makes 16:9 tiles largest. @param {HTMLElement} list */

@@ -2,7 +2,7 @@
 /** Tiles of participants and of shared screens. */
 
 import { icon, make } from "./demo-dom.js";
-import { named, say } from "./demo-language.js";
+import { withText, translate } from "./demo-language.js";
 import { playThroughSpeaker } from "./palaver-speaker.js";
 import { initials, tracksOf } from "./palaver-state.js";
 import { Viewer } from "./palaver-viewing.js";
@@ -11,10 +11,10 @@ import { isolated } from "./isolated.js";
 /** @typedef {import("./palaver-state.js").Participant} Participant */
 /** @typedef {import("./palaver-stats.js").Quality} Quality */
 
-/** Labels for the quality of a connection. A good one needs none. */
-const LINES = /** @type {const} */ ({ good: null, weak: "tile.weakLine", bad: "tile.badLine" });
-/** Labels for a video that is small or missing, because of your bandwidth or because your browser lacks the codec. */
-const REDUCED = /** @type {const} */ ({ small: "tile.weakLine", none: "tile.noPicture", codec: "tile.noCodec" });
+/** Text key of the label for each connection quality. A good connection has no label. */
+const QUALITY_LABELS = /** @type {const} */ ({ good: null, weak: "tile.weakLine", bad: "tile.badLine" });
+/** Text key of the label for each value of `Participant.reduced`: a low layer, no video for lack of bandwidth, or no codec. */
+const REDUCED_LABELS = /** @type {const} */ ({ small: "tile.weakLine", none: "tile.noPicture", codec: "tile.noCodec" });
 
 /** @param {string} text an identity; similar ones, such as guest-2 and guest-3, get distant hues */
 const hue = (text) => ([...text].reduce((sum, letter) => (sum * 31 + (letter.codePointAt(0) ?? 0)) % 360, 7) * 137) % 360;
@@ -27,37 +27,37 @@ export function avatar({ identity, name }) {
 }
 
 /** @param {{name: string, isYou: boolean}} who */
-export const nameOf = ({ name, isYou }) => (isYou ? say("tile.you", { name }) : isolated(name));
+export const nameOf = ({ name, isYou }) => (isYou ? translate("tile.you", { name }) : isolated(name));
 
 /** Base of both tiles: a video with its audio, a name plate, and a button to enlarge the tile. */
 class Frame {
   video = make("video", { autoplay: true, playsInline: true });
-  label = make("span", { className: "name", dir: "auto" }); // cuts off the end of a long name in any script
+  label = make("span", { className: "name", dir: "auto" }); // truncates a long name at its end in right-to-left scripts, too
   #line = make("span", { className: "line" });
   plate = make("div", { className: "plate" }, this.label, this.#line);
   enlarge = make("button", { type: "button", className: "enlarge" }, icon("enlarge"));
   viewer = new Viewer(this.video);
 
   /** @param {string} className @param {Participant} who @param {() => void} enlarge
-   * @param {() => void} seen called when the video starts or changes its shape */
-  constructor(className, { peer, identity }, enlarge, seen = () => {}) {
+   * @param {() => void} onResize called when the video starts or changes its shape */
+  constructor(className, { peer, identity }, enlarge, onResize = () => {}) {
     this.peer = peer;
     this.element = make("li", { className }, this.video, this.plate, this.enlarge);
     Object.assign(this.element.dataset, { peer, identity });
     this.enlarge.onclick = enlarge;
     this.video.onresize = () => {
       this.element.dataset.shape = this.video.videoWidth > this.video.videoHeight ? "wide" : "tall";
-      seen();
+      onResize();
     };
-    this.leaveSpeaker = playThroughSpeaker(this.video);
+    this.unregisterSpeaker = playThroughSpeaker(this.video);
   }
 
   /** @param {string} text @param {import("./demo-language.js").Key | null} [line] label for a problem with the video */
   name(text, line) {
     if (this.label.textContent !== text) Object.assign(this.label, { textContent: text, title: text });
     this.element.ariaLabel = text;
-    this.enlarge.ariaLabel = say("tile.enlarge", { name: text });
-    Object.assign(this.#line, { textContent: line ? say(line) : "", hidden: !line });
+    this.enlarge.ariaLabel = translate("tile.enlarge", { name: text });
+    Object.assign(this.#line, { textContent: line ? translate(line) : "", hidden: !line });
   }
 
   /** @param {boolean} isLarge */
@@ -68,7 +68,7 @@ class Frame {
 
   remove() {
     this.viewer.end();
-    this.leaveSpeaker();
+    this.unregisterSpeaker();
     this.video.srcObject = null;
   }
 }
@@ -80,7 +80,7 @@ export class Tile extends Frame {
   /** @type {HTMLElement | undefined} */ #reaction;
   #badge = make("span", { className: "badge", role: "img" }, icon("muted"));
   #note = make("span", { className: "note", hidden: true });
-  #hand = named(make("span", { className: "hand", hidden: true }), "tile.hand");
+  #hand = withText(make("span", { className: "hand", hidden: true }), "tile.hand");
   #face = "";
 
   /** @param {Participant} who @param {() => void} enlarge */
@@ -96,53 +96,53 @@ export class Tile extends Frame {
    * @param {boolean} isFaded @param {Quality} [quality] @returns {boolean} whether a new track has to be played */
   draw(who, note, isFaded, quality = "good") {
     const { dataset } = this.element;
-    this.name(nameOf(who), LINES[quality] ?? (who.reduced?.camera && REDUCED[who.reduced.camera]));
+    this.name(nameOf(who), QUALITY_LABELS[quality] ?? (who.reduced?.camera && REDUCED_LABELS[who.reduced.camera]));
     if (this.#face !== who.name) {
       this.#face = who.name;
       this.element.querySelector(".avatar")?.remove();
       this.element.prepend(avatar(who));
     }
-    const isFresh = this.viewer.put([...tracksOf(who, "microphone"), who.tracks.camera]);
+    const hasNewTrack = this.viewer.put([...tracksOf(who, "microphone"), who.tracks.camera]);
     dataset.microphone = who.on.microphone ? "on" : "off";
     dataset.camera = who.on.camera && who.tracks.camera ? "on" : "off";
     this.element.toggleAttribute("data-hand", Boolean(who.attributes.hand));
     this.element.toggleAttribute("data-speaks", who.speaks);
     this.element.classList.toggle("faded", isFaded);
-    this.#badge.ariaLabel = this.#badge.title = say("tile.muted");
+    this.#badge.ariaLabel = this.#badge.title = translate("tile.muted");
     this.#badge.hidden = who.on.microphone || !who.sends; // an observer has no microphone to mute
     this.#hand.hidden = !who.attributes.hand;
     Object.assign(this.#note, { textContent: note, hidden: !note });
-    return isFresh;
+    return hasNewTrack;
   }
 
   /** Show a reaction in place of the previous one. @param {string} reaction */
   react(reaction) {
     this.#reaction?.remove();
-    const shown = (this.#reaction = make("span", { className: "reaction", textContent: reaction, ariaHidden: "true" }));
-    this.element.append(shown);
-    setTimeout(() => shown.remove(), REACTION_MS);
+    const element = (this.#reaction = make("span", { className: "reaction", textContent: reaction, ariaHidden: "true" }));
+    this.element.append(element);
+    setTimeout(() => element.remove(), REACTION_MS);
   }
 }
 
 export class Screen extends Frame {
-  #coming = make("p", { className: "coming" });
+  #loading = make("p", { className: "coming" });
 
-  /** @param {Participant} who @param {() => void} enlarge @param {() => void} seen */
-  constructor(who, enlarge, seen) {
-    super("screen", who, enlarge, seen);
-    this.element.append(this.#coming);
+  /** @param {Participant} who @param {() => void} enlarge @param {() => void} onResize */
+  constructor(who, enlarge, onResize) {
+    super("screen", who, enlarge, onResize);
+    this.element.append(this.#loading);
     this.video.ondblclick = () => void this.element.requestFullscreen?.().catch(() => {});
   }
 
-  /** Whether the video has arrived. */
+  /** Whether the first video frame has arrived. */
   get isThere() {
     return this.video.videoWidth > 0;
   }
 
   /** @param {Participant} who */
   draw(who) {
-    this.name(say("tile.screen", { name: who.name }), who.reduced?.screen && REDUCED[who.reduced.screen]);
-    this.#coming.textContent = this.isThere ? "" : say("tile.screenComes", { name: who.name });
+    this.name(translate("tile.screen", { name: who.name }), who.reduced?.screen && REDUCED_LABELS[who.reduced.screen]);
+    this.#loading.textContent = this.isThere ? "" : translate("tile.screenComes", { name: who.name });
     this.plate.hidden = this.enlarge.hidden = !this.isThere;
     return this.viewer.put([...tracksOf(who, "screenAudio"), who.tracks.screen]);
   }

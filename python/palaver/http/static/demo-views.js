@@ -1,5 +1,5 @@
 // @ts-check
-/** Views of participants by peer id. A participant keeps the same element until they leave. */
+/** Map from peer id to the view of a participant, such as a tile or a list row. A view is reused until its participant leaves. */
 
 /** @typedef {import("./palaver-state.js").Participant} Participant */
 

@@ -1,21 +1,21 @@
 // @ts-check
-/** A visit to a call as this page shows it. Creates the parts of the page that show the call, and removes them at the end. */
+/** Subclass of the package's `Visit` that creates the user interface of the meeting page for a call, and removes it at the end. */
 
-import { Apart } from "./demo-apart.js";
-import { Awake } from "./demo-awake.js";
+import { PictureInPicture } from "./demo-apart.js";
+import { ScreenWakeLock } from "./demo-awake.js";
 import { ChatPanel } from "./demo-chat.js";
 import { Controls } from "./demo-controls.js";
-import { Door } from "./demo-door.js";
+import { AccessPanel } from "./demo-door.js";
 import { $ } from "./demo-dom.js";
-import { Happenings } from "./demo-happenings.js";
+import { ActivityNotices } from "./demo-happenings.js";
 import { prepareInvitation } from "./demo-invite.js";
 import { Keys } from "./demo-keys.js";
 import { callAmong } from "./demo-kind.js";
-import { isKnown, named, say } from "./demo-language.js";
-import { clearNotices, notice, review } from "./demo-notice.js";
+import { isKnown, withText, translate } from "./demo-language.js";
+import { clearNotices, notice, dropStaleNotices } from "./demo-notice.js";
 import { show } from "./demo-panels.js";
 import { People } from "./demo-people.js";
-import { Lines } from "./demo-quality.js";
+import { QualityMonitor } from "./demo-quality.js";
 import { Reactions } from "./demo-reactions.js";
 import { Recording } from "./demo-recording.js";
 import { Sending } from "./demo-sending.js";
@@ -23,12 +23,12 @@ import { Sharing } from "./demo-sharing.js";
 import { Stage } from "./demo-stage.js";
 import { explain } from "./demo-words.js";
 import { DEVICES } from "./palaver-devices.js";
-import { Visit as Shared } from "./palaver-visit.js";
+import { Visit as BaseVisit } from "./palaver-visit.js";
 
 /** @typedef {import("./palaver-call.js").Call} Call */
 
-export class Visit extends Shared {
-  /** @type {{end: () => void}[]} parts with listeners outside of the call */ #parts = [];
+export class Visit extends BaseVisit {
+  /** @type {{end: () => void}[]} components that need cleanup */ #parts = [];
   #redraw = () => this.call?.state.changed();
 
   /** @param {import("./palaver-visit.js").Where} where its `call` applies if you create the room
@@ -36,8 +36,8 @@ export class Visit extends Shared {
    * @param {{records?: boolean, name: string}} about whether the node can record calls, and your name in the token */
   constructor(where, devices, client, { records = false, name }) {
     super(where, devices, client);
-    this.wished = where.call ?? undefined;
-    new Door(client, this.guests);
+    this.preferredKind = where.call ?? undefined;
+    new AccessPanel(client, this.guests);
     new ChatPanel(this.chat);
     client.on("snapshot", () => client.you && (client.you.name ||= name));
     client.on("state", ({ state }) => this.#showState(state));
@@ -48,9 +48,9 @@ export class Visit extends Shared {
 
   /** @override @protected */
   makeCall() {
-    const wished = this.wished;
-    this.wished = undefined; // counts for the first call only: a room that is created again has a kind of its own
-    return callAmong(this.client, wished);
+    const preferred = this.preferredKind;
+    this.preferredKind = undefined; // applies to the first call only, because a recreated room has its own kind
+    return callAmong(this.client, preferred);
   }
 
   /** @override @protected @param {Call} call */
@@ -62,34 +62,34 @@ export class Visit extends Shared {
   #begin(call, sending, records) {
     const { client } = this;
     this.#end();
-    const lines = new Lines(call);
+    const lines = new QualityMonitor(call);
     const stage = new Stage(call, lines);
-    this.#parts = [new Apart(call, stage), new Awake(), lines, stage, new Keys(call, sending)];
+    this.#parts = [new PictureInPicture(call, stage), new ScreenWakeLock(), lines, stage, new Keys(call, sending)];
     new Controls(call, sending);
     new Sharing(call, sending);
     new Reactions(call, stage);
     new People(call, lines);
     new Recording(call, records);
-    new Happenings(call);
-    call.on("state", review);
+    new ActivityNotices(call);
+    call.on("state", dropStaleNotices);
     call.on("problem", ({ error }) => {
       if (error.reason === "other_call") return;
       if (call.isBlocked) return notice(explain(error), { about: "media", stays: true, holds: () => call.isBlocked });
-      const isOut = () => call.state.participants.some(({ isYou, connection }) => !isYou && connection !== "connected");
+      const isDisconnected = () => call.state.participants.some(({ isYou, connection }) => !isYou && connection !== "connected");
       // A temporary error is over when the media connect again.
-      if (error.retry !== "never" && isOut()) notice(explain(error), { about: "media", stays: true, holds: isOut });
+      if (error.retry !== "never" && isDisconnected()) notice(explain(error), { about: "media", stays: true, holds: isDisconnected });
       else notice(explain(error), { stays: error.retry === "never" });
     });
     prepareInvitation(client);
     const onlyWatches = () => client.you?.grants.canPublish === false || client.you?.role === "observer";
-    if (onlyWatches()) notice(say("told.onlyWatching"), { holds: onlyWatches });
-    else if (DEVICES.some((source) => this.devices.wanted.has(source) && !this.maySend(source))) notice(say("reason.forbidden"));
+    if (onlyWatches()) notice(translate("told.onlyWatching"), { holds: onlyWatches });
+    else if (DEVICES.some((source) => this.devices.wanted.has(source) && !this.maySend(source))) notice(translate("reason.forbidden"));
   }
 
   /** @param {string} state */
   #showState(state) {
     const key = `state.${state}`;
-    if (isKnown(key)) named($("state"), key);
+    if (isKnown(key)) withText($("state"), key);
     $("state").dataset.state = state;
     if (state !== "closed") return;
     removeEventListener("languagechosen", this.#redraw);

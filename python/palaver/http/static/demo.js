@@ -1,11 +1,11 @@
 // @ts-check
-/** The meeting page: the form for a link or token, joining the room, and the return to the form. */
+/** Entry point of the meeting page: the join form, and the switch between the form and the call. */
 
 import { openedLink } from "./demo-address.js";
 import { $ } from "./demo-dom.js";
-import { keepName, lastName, takeClient, whatFor } from "./demo-guest.js";
+import { keepName, lastName, takeClient, checkToken } from "./demo-guest.js";
 import { claims, readLink } from "./demo-links.js";
-import { begin, say } from "./demo-language.js";
+import { initLanguage, translate } from "./demo-language.js";
 import { Lobby } from "./demo-lobby.js";
 import { prepareSettings } from "./demo-settings.js";
 import { Visit } from "./demo-visit.js";
@@ -16,15 +16,15 @@ import { PalaverError } from "./palaver-errors.js";
 
 /** @type {Promise<any> | null} */ let config = null;
 void loadConfig().catch(() => {}); // loads while the page starts
-await begin();
+await initLanguage();
 const devices = new Devices();
-devices.nameOf = (kind, n) => `${say(`device.${kind}`)} ${n}`;
+devices.nameOf = (kind, n) => `${translate(`device.${kind}`)} ${n}`;
 devices.watch();
 const lobby = new Lobby(devices);
 /** @type {Visit | null} */ let visit = null;
 /** Whether the opened invitation is valid, after the node has replied. @type {Promise<boolean> | null} */ let invited = null;
 
-/** Load the addresses of the node. After a failure, the next call tries again. */
+/** Fetch and cache `config.json`, which has the gateway's URL. A failure is not cached. */
 async function loadConfig() {
   try {
     return await (config ??= fetch("config.json").then((answer) => answer.json()));
@@ -43,20 +43,20 @@ function fillForm() {
   $("looks").hidden = !canSend;
   $("travel").hidden = !moderates || Boolean(link.mode);
   showGuestFields(false);
-  invited = link.code ? receive(link.code) : null;
+  invited = link.code ? checkInvitation(link.code) : null;
   summarize();
   return { ...link, canSend };
 }
 
-/** Ask the node which room an invitation is for, while the guest enters a name. Return whether the invitation is valid. @param {string} code */
-async function receive(code) {
+/** Check an invitation and fill in its room while the guest enters a name. Return whether it is valid. @param {string} code */
+async function checkInvitation(code) {
   showProblem("");
   $("token-fields").hidden = $("other-token").hidden = true;
   $("looks").hidden = false;
   $("guest-name").value ||= lastName();
   showGuestFields(true);
   try {
-    const { room, name } = await whatFor((await loadConfig()).gateway, code);
+    const { room, name } = await checkToken((await loadConfig()).gateway, code);
     if (openedLink().code !== code) return false; // another link was opened in the meantime
     $("room").value = room;
     if (name && $("guest-name").value === lastName()) $("guest-name").value = name;
@@ -64,9 +64,9 @@ async function receive(code) {
     void lobby.open();
     return true;
   } catch (/** @type {any} */ error) {
-    const mayPass = ["timeout", "unreachable"].includes(error.reason);
-    $("looks").hidden = !mayPass;
-    showGuestFields(mayPass);
+    const isTransient = ["timeout", "unreachable"].includes(error.reason);
+    $("looks").hidden = !isTransient;
+    showGuestFields(isTransient);
     showProblem(explain(error));
     invited = null;
     return false;
@@ -75,11 +75,11 @@ async function receive(code) {
 
 function summarize() {
   const link = openedLink();
-  const { name, room: only } = claims(link.token);
-  const room = link.code ? $("room").value : link.room || only;
-  if (!link.token && !link.code) $("summary").textContent = room ? say("lobby.pasteFor", { room }) : say("lobby.paste");
-  else if (!name) $("summary").textContent = room ? say("lobby.joinRoom", { room }) : "";
-  else $("summary").textContent = room ? say("lobby.joinRoomAs", { room, name }) : say("lobby.joinAs", { name });
+  const { name, room: tokenRoom } = claims(link.token);
+  const room = link.code ? $("room").value : link.room || tokenRoom;
+  if (!link.token && !link.code) $("summary").textContent = room ? translate("lobby.pasteFor", { room }) : translate("lobby.paste");
+  else if (!name) $("summary").textContent = room ? translate("lobby.joinRoom", { room }) : "";
+  else $("summary").textContent = room ? translate("lobby.joinRoomAs", { room, name }) : translate("lobby.joinAs", { name });
 }
 
 /** @param {boolean} shown */
@@ -106,17 +106,17 @@ async function submit() {
   const opened = openedLink();
   if (opened.code) {
     showBusy("lobby.entering");
-    const isInvited = await (invited ??= receive(opened.code));
+    const isInvited = await (invited ??= checkInvitation(opened.code));
     showBusy();
     if (!isInvited || !$("join-form").reportValidity()) return;
   }
   const link = opened.code ? { ...opened, token: opened.code } : readLink($("token").value);
   if (link.code !== opened.code) return void (location.hash = link.code); // somebody pasted an invitation
   const call = callNamed(link.mode ?? opened.mode ?? new FormData($("join-form")).get("mode"));
-  const { name, room: only } = claims(link.token);
-  const room = $("room").value.trim() || link.room || only;
+  const { name, room: tokenRoom } = claims(link.token);
+  const room = $("room").value.trim() || link.room || tokenRoom;
   if (!link.token) return showProblem(explainLink($("token").value, link.room));
-  if (!room) return showProblem(say("link.anyRoom"));
+  if (!room) return showProblem(translate("link.anyRoom"));
   const guest = link.code ? { name: $("guest-name").value.trim() } : {};
   if (guest.name) keepName(guest.name);
   showProblem("");
@@ -128,11 +128,11 @@ async function submit() {
     visit.on("view", showVisit);
     await visit.join();
   } catch (error) {
-    stayOut(explain(error), "bad");
+    showForm(explain(error), "bad");
   }
 }
 
-/** Show the state of the visit: outside, in the call, or back at the form. @param {import("./palaver-visit.js").View} view */
+/** Show the waiting state, the call or the form, as the view requires. @param {import("./palaver-visit.js").View} view */
 function showVisit({ state, error, problem }) {
   const isInside = document.body.dataset.view === "call";
   const isOutside = state === "knocking" || state === "waiting";
@@ -142,28 +142,28 @@ function showVisit({ state, error, problem }) {
     showCall(visit?.client.room?.id ?? "");
   } else if (isOutside) {
     showBusy("lobby.waiting");
-    showProblem(problem ? `${explain(problem)} ${say("lobby.again")}` : say("lobby.knocked"), "calm");
+    showProblem(problem ? `${explain(problem)} ${translate("lobby.again")}` : translate("lobby.knocked"), "calm");
   } else if (state === "closed") {
     showBusy();
-    if (isInside) goOut(error);
-    else if (error) stayOut(explain(error), "bad");
-    else stayOut(say("lobby.stopped"));
+    if (isInside) returnToForm(error);
+    else if (error) showForm(explain(error), "bad");
+    else showForm(translate("lobby.stopped"));
   }
 }
 
-/** Show the current activity in the join button, or enable the button. @param {import("./demo-language.js").Key} [doing] */
-function showBusy(doing) {
-  $("join").disabled = doing !== undefined;
-  $("join").textContent = say(doing ?? "lobby.enter");
+/** Show the current activity in the join button, or enable the button. @param {import("./demo-language.js").Key} [activity] */
+function showBusy(activity) {
+  $("join").disabled = activity !== undefined;
+  $("join").textContent = translate(activity ?? "lobby.enter");
 }
 
 /** @param {unknown} mode from a link @returns {"node"|"p2p"|undefined} */
 const callNamed = (mode) => (mode === "p2p" || mode === "node" ? mode : undefined);
 
-/** @param {string} why @param {"bad"|"calm"} [tone] */
-function stayOut(why, tone = "calm") {
+/** @param {string} message @param {"bad"|"calm"} [tone] */
+function showForm(message, tone = "calm") {
   visit = null;
-  showProblem(why, tone);
+  showProblem(message, tone);
 }
 
 /** @param {string} room */
@@ -176,12 +176,12 @@ function showCall(room) {
 }
 
 /** @param {any} [error] */
-function goOut(error) {
+function returnToForm(error) {
   lobby.reset();
   document.body.dataset.view = "join";
   document.title = "Palaver";
-  if (error && error.reason !== "closed") stayOut(explain(error), "bad");
-  else stayOut(say("lobby.left"));
+  if (error && error.reason !== "closed") showForm(explain(error), "bad");
+  else showForm(translate("lobby.left"));
   $("join").focus();
 }
 
@@ -206,6 +206,6 @@ document.body.dataset.view = "join";
 $("starting").remove();
 if (auto) void submit();
 else if (token) {
-  void loadConfig().then(({ gateway }) => whatFor(gateway, token)).catch(() => {}); // "Join" shows what is wrong with the token
+  void loadConfig().then(({ gateway }) => checkToken(gateway, token)).catch(() => {}); // "Join" shows what is wrong with the token
   if (canSend) void lobby.open();
 }

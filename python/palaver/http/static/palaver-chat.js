@@ -2,14 +2,16 @@
 import { Emitter } from "./palaver-emitter.js";
 import { newId } from "./palaver-requests.js";
 const TOPIC = "chat";
-/** Maximum number of messages in `Chat.messages`. Older ones are removed. */
-const KEPT = 1000;
+/** Maximum length of `Chat.messages`. The oldest messages are dropped. */
+const MAX_MESSAGES = 1000;
+/** Pattern of a URL without trailing punctuation. Splitting a message by this pattern leaves the URLs at the odd indexes. */
+export const LINK = /(https?:\/\/[^\s<>"]*[^\s<>".,;:!?)\]}'])/;
 /** Chat of one client. Emits `message` for each message, including your own and those from before you joined. */
 export class Chat extends Emitter {
     /** All messages, the oldest first. Each new message replaces the array. */
     messages = [];
     #client;
-    /** Create the chat before the client joins, so that it receives earlier messages. */
+    /** The chat must be created before the client joins, because the history arrives with the join. */
     constructor(client) {
         super();
         this.#client = client;
@@ -30,7 +32,7 @@ export class Chat extends Emitter {
         const isYou = from === you?.peer || identity === you?.identity;
         const name = (isYou ? you?.name : peers.get(from)?.name || sender) || identity;
         const message = { id, identity, name, text: typeof data === "string" ? data : JSON.stringify(data), at, isYou };
-        this.messages = [...this.messages, message].slice(-KEPT);
+        this.messages = [...this.messages, message].slice(-MAX_MESSAGES);
         this.emit("message", message);
     }
 }

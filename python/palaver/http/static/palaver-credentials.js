@@ -1,16 +1,11 @@
 /** Credentials of a client and their renewal: the access token, and the user names and passwords of the TURN servers. */
 import { RequestRefused } from "./palaver-errors.js";
 import { isInvitation, takePass } from "./palaver-pass.js";
-/** Return identity and room of a token as one text, by which a page recognises a renewed token. Return other texts unchanged. */
+import { decodeJwtPart } from "./palaver-text.js";
+/** Return a key of a JWT's identity and room, which stays equal when the token is renewed. Return any other text unchanged. */
 export function holderOf(token) {
-    try {
-        const payload = token.split(".")[1]?.replace(/-/g, "+").replace(/_/g, "/") ?? "";
-        const { sub, video } = JSON.parse(atob(payload));
-        return JSON.stringify([sub, video?.room]);
-    }
-    catch {
-        return token;
-    }
+    const { sub, video } = decodeJwtPart(token.split(".")[1]);
+    return sub ? JSON.stringify([sub, video?.room]) : token;
 }
 export class Credentials {
     /** Whether the application has replaced the token since the client last sent a token to the node. */
@@ -22,21 +17,21 @@ export class Credentials {
     #passes = new Map();
     #latest = { text: "", at: -Infinity };
     #servers = null;
-    #next = Infinity;
-    begin(token) {
+    #renewAt = Infinity;
+    set(token) {
         this.#supplied = this.#token = token;
     }
-    /** Use another token for all later attempts, and send it now if the client has joined. If the node refuses it, keep the previous one. */
+    /** Use a new token for all later attempts, and send it now if the client has joined. Restore the old token if the node refuses. */
     async replace(client, token) {
         if (token === this.#supplied)
             return;
         const previous = this.#token;
-        this.begin(token);
+        this.set(token);
         this.isUnsent = true;
         if (client.state === "joined" && !(await this.renew(client)) && this.#token === token)
             this.#token = previous;
     }
-    /** Return a token, or the pass for an invitation. The previous one is used again if it was returned at most `maxAgeMs` ago. */
+    /** Return the token to send, which for an invitation code is the guest's pass. Reuse the previous result for up to `maxAgeMs`. */
     async token(maxAgeMs = 0) {
         const now = performance.now();
         if (this.isUnsent || now - this.#latest.at >= maxAgeMs) {
@@ -48,34 +43,34 @@ export class Credentials {
         }
         return this.#latest.text;
     }
-    /** Release the pass, so that the next client of this browser can use it. */
+    /** Release the locks on the guest passes, so that the next client in this browser joins as the same guest. */
     release() {
         for (const pass of this.#passes.values())
             void pass.then(({ release }) => release());
     }
     /** Store a renewed token for later attempts. Does nothing if the application supplies tokens by a function. */
-    keep(token) {
+    store(token) {
         if (token && typeof this.#token === "string")
             this.#token = token;
     }
-    /** Renew the token at half of its lifetime. If the node has sent no new one, the function of the application is called for it. */
-    async aged(client, token) {
+    /** Handle the event `youToken`: store the token that the node has renewed, or without one, get a new token from the application. */
+    async handleExpiry(client, token) {
         if (token || typeof this.#token === "string")
-            this.keep(token);
+            this.store(token);
         else
             await this.renew(client);
     }
-    /** Return whether to renew the TURN credentials, at each half of their remaining lifetime. `now` is the clock of the node, in seconds. */
-    aging(servers, now) {
-        const next = (now + Math.min(...servers.map(endOf))) / 2;
+    /** Return whether the TURN credentials are due for renewal, which is at half of their remaining lifetime. `now` is in Unix seconds. */
+    needsIceServers(servers, now) {
+        const next = (now + Math.min(...servers.map(expiryOf))) / 2;
         if (servers !== this.#servers)
-            [this.#servers, this.#next] = [servers, next];
-        if (now < this.#next)
+            [this.#servers, this.#renewAt] = [servers, next];
+        if (now < this.#renewAt)
             return false;
-        this.#next = next;
+        this.#renewAt = next;
         return true;
     }
-    /** Send a current token to the node, which replies with new TURN credentials. Return false if the node refuses the token. */
+    /** Send the current token with `refreshToken`, which also renews the TURN credentials. Return false if the node refuses the token. */
     async renew(client) {
         try {
             await client.call("refreshToken", { token: await this.token() });
@@ -88,5 +83,5 @@ export class Credentials {
         return true;
     }
 }
-/** Return when TURN credentials expire. Their user name begins with that time in seconds (draft-uberti-behave-turn-rest-00). */
-const endOf = ({ username }) => Number(/^\d+(?=:)/.exec(username ?? "")?.[0] ?? Infinity);
+/** Return the expiry of TURN credentials in Unix seconds, which is the prefix of the user name (draft-uberti-behave-turn-rest-00). */
+const expiryOf = ({ username }) => Number(/^\d+(?=:)/.exec(username ?? "")?.[0] ?? Infinity);

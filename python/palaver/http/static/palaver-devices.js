@@ -1,35 +1,36 @@
 /** Microphone, camera and speaker of this machine: the available devices, the chosen ones, and the open tracks. */
 import { Emitter } from "./palaver-emitter.js";
 import { PalaverError } from "./palaver-errors.js";
-import { mayGrow, SMALL } from "./palaver-layers.js";
-import { keep, recall } from "./palaver-memory.js";
+import { allowUpgrade, CAMERA_CONSTRAINTS } from "./palaver-layers.js";
 import { canChooseSpeaker, chooseSpeaker } from "./palaver-speaker.js";
+import { store, load } from "./palaver-storage.js";
 export const DEVICES = ["microphone", "camera"];
 /** `MediaDeviceInfo.kind` of each kind of device. */
 const KINDS = { microphone: "audioinput", camera: "videoinput", speaker: "audiooutput" };
 /** Key of the chosen devices in localStorage. */
-const MEMORY = "palaver.devices";
+const STORAGE_KEY = "palaver.devices";
+/** Manager of the local microphone, camera and speaker. Opens and closes tracks, and remembers the user's choice of devices. */
 export class Devices extends Emitter {
     tracks = {};
     /** Device ids that the user has chosen, stored in the browser. */
-    chosen = recallChoices();
+    chosen = loadChoices();
     options = { microphone: [], camera: [], speaker: [] };
-    /** Devices that should be open. A device that is closed while the browser still opens it is stopped as soon as its track arrives. */
+    /** Devices that are switched on, whether or not their tracks are open yet. A track that arrives for any other device is stopped. */
     wanted = new Set(DEVICES);
     /** Return the label for the nth device of a kind while the browser hides the real name. */
     nameOf = (kind, n) => `${kind} ${n}`;
-    #last = Promise.resolve();
+    #queue = Promise.resolve();
     #list = () => void this.list();
     /** Keep `options` up to date. Return a function that stops the updates. */
     watch() {
         if (this.chosen.speaker)
             chooseSpeaker(this.chosen.speaker);
         globalThis.navigator?.mediaDevices?.addEventListener?.("devicechange", this.#list);
-        const unlisten = this.on("change", this.#list);
+        const unsubscribe = this.on("change", this.#list);
         this.#list();
         return () => {
             navigator.mediaDevices?.removeEventListener?.("devicechange", this.#list);
-            unlisten();
+            unsubscribe();
         };
     }
     /** Update `options` and return them. Browsers reveal the names of devices after the user has allowed access to one. */
@@ -45,21 +46,23 @@ export class Devices extends Emitter {
         this.emit("options", this.options);
         return this.options;
     }
-    /** Choose a device and store the choice in the browser. An open device emits `chosen`, so that its track is replaced. */
+    /** Choose a device and store the choice in the browser. Emit `chosen` for a microphone or camera; a speaker is applied at once. */
     choose(kind, id) {
         this.chosen[kind] = id;
-        keep(MEMORY, JSON.stringify(this.chosen));
+        store(STORAGE_KEY, JSON.stringify(this.chosen));
         if (kind === "speaker")
             chooseSpeaker(id);
         else
             this.emit("chosen", { source: kind });
         this.#list();
     }
-    /** Open devices with one permission prompt, or one by one if that fails. Never rejects: failures are emitted as `problem`. */
+    /**
+     * Open devices with one `getUserMedia` request, or separately if that request fails. Never rejects: failures are emitted as `problem`.
+     */
     open(sources) {
         for (const source of sources)
             this.wanted.add(source);
-        return (this.#last = this.#last.then(() => this.#open(sources.filter((source) => !this.tracks[source]))));
+        return (this.#queue = this.#queue.then(() => this.#open(sources.filter((source) => !this.tracks[source]))));
     }
     /** Stop the tracks of devices, which also turns off the light of a camera. */
     close(sources = DEVICES) {
@@ -73,10 +76,10 @@ export class Devices extends Emitter {
     async #open(sources) {
         if (sources.length === 0)
             return;
-        const ask = (wanted) => this.#ask(wanted).then(() => [], (error) => wanted.map((source) => ({ source, error })));
-        let failures = await ask(sources);
+        const tryOpen = (wanted) => this.#getUserMedia(wanted).then(() => [], (error) => wanted.map((source) => ({ source, error })));
+        let failures = await tryOpen(sources);
         if (failures.length > 1)
-            failures = [...(await ask(["microphone"])), ...(await ask(["camera"]))];
+            failures = [...(await tryOpen(["microphone"])), ...(await tryOpen(["camera"]))];
         const missing = failures.map(({ source }) => source);
         for (const source of missing)
             this.wanted.delete(source);
@@ -84,27 +87,27 @@ export class Devices extends Emitter {
         if (failures[0])
             this.emit("problem", { error: failures[0].error, missing });
     }
-    async #ask(sources) {
-        const ask = (ids) => {
+    async #getUserMedia(sources) {
+        const request = (ids) => {
             const exact = (source) => ids[source] && { deviceId: { exact: ids[source] } };
             return mediaDevices().getUserMedia({
                 audio: sources.includes("microphone") && { ...exact("microphone") },
-                video: sources.includes("camera") && { ...exact("camera"), ...SMALL },
+                video: sources.includes("camera") && { ...exact("camera"), ...CAMERA_CONSTRAINTS },
             });
         };
         // If a chosen device is not connected, use the default one. (Chromium ignores an `ideal` microphone, so the request is `exact`.)
-        const stream = await ask(this.chosen).catch((error) => error.name === "OverconstrainedError" ? ask({}) : Promise.reject(error));
-        stream.getVideoTracks().forEach(mayGrow);
+        const stream = await request(this.chosen).catch((error) => error.name === "OverconstrainedError" ? request({}) : Promise.reject(error));
+        stream.getVideoTracks().forEach(allowUpgrade);
         for (const track of stream.getTracks()) {
             const source = track.kind === "audio" ? "microphone" : "camera";
             if (!this.wanted.has(source))
                 track.stop();
             else
                 this.tracks[source] = track;
-            track.onended = () => this.#lost(source, track); // `ended` does not fire after stop()
+            track.onended = () => this.#onUnplugged(source, track); // `ended` does not fire after stop()
         }
     }
-    #lost(source, track) {
+    #onUnplugged(source, track) {
         if (this.tracks[source] !== track)
             return;
         delete this.tracks[source];
@@ -112,9 +115,9 @@ export class Devices extends Emitter {
         this.emit("lost", { source });
     }
 }
-function recallChoices() {
+function loadChoices() {
     try {
-        return { ...JSON.parse(recall(MEMORY)) };
+        return { ...JSON.parse(load(STORAGE_KEY)) };
     }
     catch {
         return {}; // the browser stores nothing, or the stored text is damaged

@@ -6,17 +6,18 @@
  *
  * docs/browser-client.md describes its attributes, events, parts and words.
  */
+import { LINK } from "./palaver-chat.js";
 import { DEVICES, Devices } from "./palaver-devices.js";
 import { PalaverError } from "./palaver-errors.js";
-import { adopt, control, CONTROLS, make, relabel, sheet } from "./palaver-look.js";
-import { keep, recall } from "./palaver-memory.js";
+import { adopt, control, CONTROL_STYLES, make, relabel, sheet } from "./palaver-look.js";
 import { isInvitation } from "./palaver-pass.js";
-import { DeviceChoice, explainDevices, fill, LOOK as PREVIEW, PalaverPreview } from "./palaver-preview.js";
+import { DeviceChoice, explainDevices, fill, PalaverPreview, PREVIEW_STYLES } from "./palaver-preview.js";
 import { canShareScreen } from "./palaver-sending.js";
-import { Base, PalaverTile, takeGiven } from "./palaver-tile.js";
-import { NOBODY, Visit } from "./palaver-visit.js";
+import { store, load } from "./palaver-storage.js";
+import { ElementBase, PalaverTile, upgradeProperty } from "./palaver-tile.js";
+import { INITIAL_VIEW, Visit } from "./palaver-visit.js";
 export { PalaverPreview, PalaverTile };
-const LOOK = sheet(`
+const STYLES = sheet(`
 :host { display: flex; flex-direction: column; justify-content: safe center; gap: 0.75rem; box-sizing: border-box; padding: 0.75rem;
   min-height: 12rem; max-height: 100vh; max-height: 100dvh; overflow: auto; overflow-wrap: anywhere; font: 1rem/1.4 system-ui, sans-serif;
   border-radius: var(--palaver-radius, 0.5rem); background: var(--palaver-background, #12181f); color: var(--palaver-text, #fff) }
@@ -72,7 +73,7 @@ palaver-tile[part~=screen] { width: 100%; order: -1; max-height: 62vh }
 .narrow .beside palaver-tile { width: auto; height: 7rem }
 .narrow [part=panel] { flex: 1 1 16rem; min-height: 11rem }
 [part=chat-panel] { display: flex; flex-direction: column; gap: 0.6rem }
-[part=messages] { flex: 1; display: flex; flex-direction: column-reverse; min-height: 0; overflow: auto } /* which stays at its end */
+[part=messages] { flex: 1; display: flex; flex-direction: column-reverse; min-height: 0; overflow: auto } /* stays scrolled down */
 [part=messages] > ol { flex: 1 0 auto; display: flex; flex-direction: column; justify-content: end; gap: 0.6rem }
 [part~=message] { max-width: 88%; align-self: start; white-space: pre-wrap }
 [part~=own] { align-self: end }
@@ -93,13 +94,13 @@ palaver-tile[part~=screen] { width: 100%; order: -1; max-height: 62vh }
 [part=unread] { position: absolute; top: 0; right: calc(50% - 1.7rem); min-width: 1.2rem; padding: 0.05rem 0.25rem; box-sizing: border-box;
   border-radius: 1rem; background: #b8392f; color: #fff; font-weight: 600 }
 `);
-/** Width in pixels below which the panel moves under the tiles, and the controls lose their captions. */
+/** Width of the element below which the chat or device panel moves under the tiles and the buttons lose their captions, in pixels. */
 const NARROW_PX = 640;
-/** Number of participants from which a narrow call has two columns of tiles. */
-const MANY = 4;
+/** Minimum number of participants for two columns of tiles in the narrow layout. */
+const TWO_COLUMNS_FROM = 4;
 /** Storage key of the visitor's name, shared with the meeting page. */
-const NAME = "palaver.name";
-/** All texts of the element, which pages may replace. The text for an error has its `reason` as key. */
+const NAME_KEY = "palaver.name";
+/** User-visible texts of the element by key, which pages may replace. The key of an error text is the `reason` of the error. */
 const WORDS = {
     ...PalaverPreview.words,
     ready: "Ready to join?",
@@ -137,21 +138,22 @@ const WORDS = {
     token_expired: "Your time in this call is over.",
 };
 const SOURCES = [...DEVICES, "screen"];
-/** Contents of the panel beside the tiles, of which one is visible at a time. */
+/** Side panels next to the tiles. At most one panel is open. */
 const PANELS = ["chat", "devices"];
-export class PalaverCall extends Base {
+export class PalaverCall extends ElementBase {
     static words = WORDS;
     static observedAttributes = [...DEVICES, "token"];
-    view = NOBODY;
+    /** Current state of the call: connection, participants, chat messages and waiting guests. Replaced after each change. */
+    view = INITIAL_VIEW;
     /** Devices of this element, before and during a call. */
     devices = new Devices();
     #token = null;
     #visit = null;
-    /** Whether the current or latest visit has entered the room. */
+    /** Whether the latest `join` has succeeded at some time. Decides the message for an expired token. */
     #hasJoined = false;
     #panel = null;
-    /** Message about a device that did not open. */
-    #fault = "";
+    /** Error message for the latest failure to open a device. */
+    #deviceError = "";
     #frame;
     #guests;
     #chat;
@@ -162,17 +164,19 @@ export class PalaverCall extends Base {
     #controls;
     constructor() {
         super();
-        this.devices.on("problem", ({ error, missing }) => (this.#fault = explainDevices(this.#words, error, missing)));
+        this.devices.on("problem", ({ error, missing }) => (this.#deviceError = explainDevices(this.#words, error, missing)));
     }
-    /** Token, or a function that returns one. Replaces the attributes. A function is called again before the token expires. */
+    /**
+     * Token, invitation code, or function that returns either. Overrides the attributes `token` and `token-url`, and may change in a call.
+     */
     get token() {
         return this.#token;
     }
     set token(token) {
         this.#token = token;
-        this.#renew(token);
+        this.#applyToken(token);
     }
-    /** Client of the current call, for everything that this element does not offer. */
+    /** Underlying `Palaver` client, for requests and events that the element does not expose. Null outside of a call. */
     get client() {
         return this.#visit?.client ?? null;
     }
@@ -183,7 +187,7 @@ export class PalaverCall extends Base {
         return this.constructor.words;
     }
     connectedCallback() {
-        takeGiven(this, "token");
+        upgradeProperty(this, "token");
         if (!this.#frame) {
             this.#build();
             if (this.hasAttribute("auto"))
@@ -200,10 +204,10 @@ export class PalaverCall extends Base {
             this.devices.close();
         });
     }
-    /** Apply a changed attribute. The attributes of devices only set how a call begins. */
+    /** Apply a changed attribute. `microphone` and `camera` only set the initial state, and are ignored during a call. */
     attributeChangedCallback(name, _before, value) {
         if (name === "token")
-            return this.#renew(value);
+            return this.#applyToken(value);
         if (this.call)
             return;
         if (value === "off")
@@ -215,12 +219,12 @@ export class PalaverCall extends Base {
         if (this.#visit)
             return;
         const [url, room, name] = ["url", "room", "name"].map((attribute) => this.getAttribute(attribute) || undefined);
-        const shown = name ?? this.#name.value.trim();
-        const token = this.#token ?? this.getAttribute("token") ?? (() => this.#ask(shown));
+        const displayName = name ?? this.#name.value.trim();
+        const token = this.#token ?? this.getAttribute("token") ?? (() => this.#requestToken(displayName));
         if (!url)
-            return this.#changed({ ...NOBODY, state: "closed", error: new Error("<palaver-call> needs a url") });
+            return this.#changed({ ...INITIAL_VIEW, state: "closed", error: new Error("<palaver-call> needs a url") });
         this.#hasJoined = false;
-        const visit = (this.#visit = new Visit({ url, room, token, name: shown }, this.devices));
+        const visit = (this.#visit = new Visit({ url, room, token, name: displayName }, this.devices));
         visit.on("view", (view) => this.#changed(view));
         await visit.join();
     }
@@ -231,12 +235,12 @@ export class PalaverCall extends Base {
     async toggle(source) {
         await this.#visit?.toggle(source);
     }
-    #renew(token) {
+    #applyToken(token) {
         if (token)
             this.#visit?.setToken(token);
         this.#draw();
     }
-    async #ask(name) {
+    async #requestToken(name) {
         const from = this.getAttribute("token-url");
         if (from === null)
             throw new Error("<palaver-call> has neither a token nor a token-url");
@@ -252,16 +256,16 @@ export class PalaverCall extends Base {
         if (state === "closed")
             [this.#visit, this.#panel] = [null, null];
         this.#draw();
-        const tell = (type, detail) => this.dispatchEvent(new CustomEvent(type, { detail }));
+        const dispatch = (type, detail) => this.dispatchEvent(new CustomEvent(type, { detail }));
         if (state === "joined" && !["joined", "reconnecting"].includes(before.state))
-            tell("joined", { client, call });
+            dispatch("joined", { client, call });
         if (problem && problem !== before.problem)
-            tell("problem", { error: problem });
+            dispatch("problem", { error: problem });
         if (state === "closed" && before.state !== "closed")
-            tell("left", { error });
-        tell("view", this.view);
+            dispatch("left", { error });
+        dispatch("view", this.view);
     }
-    /** Return an error that names the source of a token that had expired before you joined. */
+    /** Return the error for a token that had expired before the join. The message names the `token-url` or the element as the source. */
     #explainExpired({ message }) {
         const url = this.#token === null && !this.hasAttribute("token") && this.getAttribute("token-url");
         const from = url ? `${addressOf(new URL(url, document.baseURI))} gave an old token` : "<palaver-call> has an old token";
@@ -274,12 +278,12 @@ export class PalaverCall extends Base {
         this.#preview.setAttribute("part", "preview");
         this.#preview.toggleAttribute("auto", this.hasAttribute("preview"));
         this.#name = make("input", "input");
-        Object.assign(this.#name, { required: true, autocomplete: "name", value: recall(NAME) });
-        const door = make("form", "door", "", make("p", "title", words["ready"]), make("label", "label", words["name"], this.#name), plain("join strong", words["join"]));
-        door.onsubmit = (event) => {
+        Object.assign(this.#name, { required: true, autocomplete: "name", value: load(NAME_KEY) });
+        const form = make("form", "door", "", make("p", "title", words["ready"]), make("label", "label", words["name"], this.#name), textButton("join", words["join"], true));
+        form.onsubmit = (event) => {
             event.preventDefault();
             if (!this.#name.disabled)
-                keep(NAME, this.#name.value.trim());
+                store(NAME_KEY, this.#name.value.trim());
             void this.join();
         };
         this.#guests = new GuestList(words, {
@@ -299,29 +303,28 @@ export class PalaverCall extends Base {
         const panel = make("section", "panel", "", this.#chat.element, make("div", "devices-panel", "", this.#choice.element));
         panel.onkeydown = ({ key }) => {
             if (key === "Escape" && this.#panel)
-                this.#show(this.#panel);
+                this.#togglePanel(this.#panel);
         };
         const controls = [...SOURCES, ...PANELS].map((name) => [name, control(name, words[name] ?? "")]);
         this.#controls = Object.fromEntries(controls);
         for (const source of SOURCES)
             this.#controls[source].onclick = () => void this.toggle(source);
         for (const name of PANELS)
-            this.#controls[name].onclick = () => this.#show(name);
+            this.#controls[name].onclick = () => this.#togglePanel(name);
         const leave = control("leave", words["leave"] ?? "");
         leave.onclick = () => void this.leave();
         const bar = make("div", "controls", "", ...controls.map(([, button]) => button), leave);
         Object.assign(bar, { role: "group", ariaLabel: words["controls"], tabIndex: -1 });
         const status = make("p", "status");
         status.setAttribute("role", "status");
-        this.#frame = make("div", "frame", "", this.#guests.element, make("p", "recorded", words["recorded"]), make("div", "stage", "", this.#tiles, panel), make("div", "lobby", "", door), status, bar);
+        this.#frame = make("div", "frame", "", this.#guests.element, make("p", "recorded", words["recorded"]), make("div", "stage", "", this.#tiles, panel), make("div", "lobby", "", form), status, bar);
         this.#frame.className = "frame";
         this.attachShadow({ mode: "open" }).append(this.#frame);
-        for (const look of [CONTROLS, PREVIEW, LOOK])
-            adopt(this.#frame, look);
+        for (const styles of [CONTROL_STYLES, PREVIEW_STYLES, STYLES])
+            adopt(this.#frame, styles);
         new ResizeObserver(([entry]) => this.#frame?.classList.toggle("narrow", (entry?.contentRect.width ?? 0) < NARROW_PX)).observe(this);
     }
-    /** Open a panel, or close it if it is open. */
-    #show(panel) {
+    #togglePanel(panel) {
         this.#panel = panel === this.#panel ? null : panel;
         this.#draw();
         if (this.#panel === "chat")
@@ -336,18 +339,18 @@ export class PalaverCall extends Base {
         if (!this.#frame)
             return;
         const { state, recorded, guests, messages, options } = this.view;
-        const [isOut, isIn] = [["idle", "closed"].includes(state), ["joined", "reconnecting"].includes(state)];
+        const [isIdle, isJoined] = [["idle", "closed"].includes(state), ["joined", "reconnecting"].includes(state)];
         const token = this.#token ?? this.getAttribute("token") ?? "";
         const asksName = !this.hasAttribute("name") && (!token || (typeof token === "string" && isInvitation(token)));
         this.#name.parentElement.hidden = this.#name.disabled = !asksName;
-        const isPreviewed = !isIn && this.getAttribute("preview") !== "off" && !(this.hasAttribute("auto") && state === "connecting");
+        const isPreviewed = !isJoined && this.getAttribute("preview") !== "off" && !(this.hasAttribute("auto") && state === "connecting");
         if (!isPreviewed)
             this.#preview.remove();
         else if (!this.#preview.isConnected)
             this.#part("lobby").prepend(this.#preview);
         this.#part("recorded").hidden = !recorded;
         this.#guests.draw(guests);
-        this.#guests.element.hidden ||= !isIn;
+        this.#guests.element.hidden ||= !isJoined;
         this.#drawTiles();
         this.#chat.draw(messages, this.#panel === "chat");
         this.#choice.draw(options);
@@ -355,13 +358,13 @@ export class PalaverCall extends Base {
         if (this.#part("status").textContent !== text)
             this.#part("status").textContent = text;
         this.#drawControls();
-        this.#part("stage").hidden = !isIn;
-        this.#swap(this.#part("door"), !isOut);
-        this.#part("lobby").hidden = !isPreviewed && !isOut;
-        this.#swap(this.#part("controls"), isOut);
+        this.#part("stage").hidden = !isJoined;
+        this.#setHidden(this.#part("door"), !isIdle);
+        this.#part("lobby").hidden = !isPreviewed && !isIdle;
+        this.#setHidden(this.#part("controls"), isIdle);
     }
-    /** Show or hide the door or the controls. The focus moves from the hidden element to the visible one. */
-    #swap(element, isHidden) {
+    /** Show or hide the join form or the control bar. If the hidden element had the focus, move the focus to the other one. */
+    #setHidden(element, isHidden) {
         const hadFocus = isHidden && !element.hidden && element.contains(this.shadowRoot?.activeElement ?? null);
         element.hidden = isHidden;
         if (!hadFocus)
@@ -369,21 +372,21 @@ export class PalaverCall extends Base {
         const next = element === this.#part("door") ? this.#part("controls") : this.#part("door").querySelector("button");
         queueMicrotask(() => next?.focus());
     }
-    /** Return the status line: an error, why you wait, or that you are alone. */
+    /** Return the text of the status line: an error, the reason for waiting, or a note that nobody else has joined. */
     #status() {
         const { state, error, problem, participants, you } = this.view;
-        const isShown = problem?.reason === "no_device" && !you; // the preview shows this error
-        const [words, wrong] = [this.#words, error ?? (isShown ? null : problem)];
-        if (!wrong)
+        const isInPreview = problem?.reason === "no_device" && !you; // the preview shows this error
+        const [words, failure] = [this.#words, error ?? (isInPreview ? null : problem)];
+        if (!failure)
             return fill(words[state] ?? (participants.length === 1 ? words["alone"] : ""), {});
-        if (wrong.reason === "no_device" && this.#fault)
-            return this.#fault;
-        if (wrong.reason === "token_expired" && !this.#hasJoined)
-            return wrong.message;
+        if (failure.reason === "no_device" && this.#deviceError)
+            return this.#deviceError;
+        if (failure.reason === "token_expired" && !this.#hasJoined)
+            return failure.message;
         if (state !== "waiting")
-            return words[wrong.reason ?? ""] ?? wrong.message;
-        const word = words[wrong.reason === "room_not_open" ? "room_not_open" : "waiting"];
-        return fill(word, { reason: wrong.message, time: timeOf(Number(wrong.data?.opensAt) * 1000) });
+            return words[failure.reason ?? ""] ?? failure.message;
+        const word = words[failure.reason === "room_not_open" ? "room_not_open" : "waiting"];
+        return fill(word, { reason: failure.message, time: formatTime(Number(failure.data?.opensAt) * 1000) });
     }
     #drawControls() {
         const { you } = this.view;
@@ -414,18 +417,19 @@ export class PalaverCall extends Base {
         this.#part("panel").hidden = !isBeside;
         this.#part("stage").classList.toggle("beside", isBeside);
     }
-    /** Arrange the tiles in about as many rows as columns. Shared screens are large and above the participants. */
+    /** Render the tiles in a roughly square grid, with shared screens at full width above the participants. */
     #drawTiles() {
         const { participants, screens } = this.view;
-        const shown = (people, isScreen) => people.map((who) => ({ who, isScreen, id: `${isScreen ? "screen" : "camera"} ${who.peer}` }));
-        put(this.#tiles, [...shown(screens, true), ...shown(participants, false)], () => new PalaverTile(), (tile, { who, isScreen }) => {
+        const tilesOf = (people, isScreen) => people.map((who) => ({ who, isScreen, id: `${isScreen ? "screen" : "camera"} ${who.peer}` }));
+        const tiles = [...tilesOf(screens, true), ...tilesOf(participants, false)];
+        reconcile(this.#tiles, tiles, () => new PalaverTile(), (tile, { who, isScreen }) => {
             tile.toggleAttribute("screen", isScreen);
             tile.who = who;
         });
         const columns = Math.ceil(Math.sqrt(participants.length)) || 1;
         this.#tiles.style.setProperty("--columns", String(columns));
         this.#tiles.style.setProperty("--rows", String(Math.ceil(participants.length / columns)));
-        this.#tiles.classList.toggle("many", participants.length >= MANY);
+        this.#tiles.classList.toggle("many", participants.length >= TWO_COLUMNS_FROM);
         this.#tiles.classList.toggle("presenting", screens.length > 0);
     }
 }
@@ -439,7 +443,7 @@ class GuestList {
     constructor(words, actions) {
         this.words = words;
         this.actions = actions;
-        this.#recall = plain("recall", words["recall"]);
+        this.#recall = textButton("recall", words["recall"]);
         this.#recall.hidden = true;
         this.#recall.onclick = () => {
             this.#recall.hidden = true;
@@ -450,8 +454,8 @@ class GuestList {
     }
     draw(guests) {
         const { words, actions } = this;
-        const button = (name, look, { identity }) => {
-            const button = plain(look, words[name]);
+        const button = (name, { identity }) => {
+            const button = textButton(name, words[name], name === "admit");
             button.onclick = () => {
                 if (name === "dismiss")
                     this.#recall.hidden = false;
@@ -459,38 +463,38 @@ class GuestList {
             };
             return button;
         };
-        put(this.#list, guests.map((guest) => ({ ...guest, id: guest.identity })), (guest) => make("li", "guest", "", make("span", "who", fill(words["guest"], { name: guest.name })), button("admit", "admit strong", guest), button("dismiss", "dismiss", guest)));
+        reconcile(this.#list, guests.map((guest) => ({ ...guest, id: guest.identity })), (guest) => make("li", "guest", "", make("span", "who", fill(words["guest"], { name: guest.name })), button("admit", guest), button("dismiss", guest)));
         this.element.hidden = guests.length === 0 && this.#recall.hidden;
     }
 }
 /** Chat messages of a call, with an input field. */
 class ChatPanel {
     element;
-    /** Number of messages from others since the panel was closed. */
+    /** Number of messages that other participants have sent since the panel was closed. */
     unread = 0;
     #list = make("ol", "list");
     #log = make("div", "messages", "", this.#list);
-    #line = make("input", "input");
+    #input = make("input", "input");
     #drawn = [];
     /** Id of the newest message that you have seen. */
     #lastRead = "";
-    /** `say` sends a message. If it rejects, the text returns to the input field. */
+    /** `say` sends a message. If `say` rejects, the text is put back into the input field. */
     constructor(words, say) {
-        Object.assign(this.#line, { required: true, autocomplete: "off", ariaLabel: words["message"], placeholder: words["message"] });
-        const form = make("form", "say", "", this.#line, plain("send strong", words["send"]));
+        Object.assign(this.#input, { required: true, autocomplete: "off", ariaLabel: words["message"], placeholder: words["message"] });
+        const form = make("form", "say", "", this.#input, textButton("send", words["send"], true));
         form.onsubmit = async (event) => {
             event.preventDefault();
-            const text = this.#line.value.trim();
+            const text = this.#input.value.trim();
             if (!text)
                 return;
-            this.#line.value = "";
-            await say(text).catch(() => (this.#line.value ||= text));
+            this.#input.value = "";
+            await say(text).catch(() => (this.#input.value ||= text));
         };
         this.element = make("div", "chat-panel", "", this.#log, form);
         Object.assign(this.#log, { role: "log", ariaLabel: words["chat"], tabIndex: 0 });
     }
     focus() {
-        this.#line.focus();
+        this.#input.focus();
     }
     draw(messages, isOpen) {
         if (isOpen)
@@ -499,37 +503,32 @@ class ChatPanel {
         this.unread = messages.slice(lastRead + 1).filter(({ isYou }) => !isYou).length;
         if (messages === this.#drawn)
             return;
-        const fresh = messages.slice(messages.indexOf(this.#drawn.at(-1)) + 1);
-        let before = messages[messages.length - fresh.length - 1];
-        for (const message of fresh) {
-            this.#list.append(lineOf(message, message.identity === before?.identity));
-            before = message;
+        const added = messages.slice(messages.indexOf(this.#drawn.at(-1)) + 1);
+        let previous = messages[messages.length - added.length - 1];
+        for (const message of added) {
+            this.#list.append(messageElement(message, message.identity === previous?.identity));
+            previous = message;
         }
         while (this.#list.children.length > messages.length)
             this.#list.firstChild?.remove();
         this.#drawn = messages;
-        if (fresh.at(-1)?.isYou)
+        if (added.at(-1)?.isYou)
             this.#log.scrollTop = 0; // the end, because the log is laid out in reverse
     }
 }
-/** Web addresses in a text, without the punctuation that follows. */
-const LINK = /(https?:\/\/[^\s<>"]*[^\s<>".,;:!?)\]}'])/;
-function lineOf({ name, text, at, isYou }, isSameAuthor) {
+function messageElement({ name, text, at, isYou }, isSameAuthor) {
     const content = text.split(LINK).map((piece, n) => {
         if (n % 2 === 0)
             return new Text(piece);
         return Object.assign(make("a", "link", piece), { href: piece, target: "_blank", rel: "noopener noreferrer" });
     });
-    const author = make("span", "author", `${isYou ? "" : `${name} · `}${timeOf(at)}`);
+    const author = make("span", "author", `${isYou ? "" : `${name} · `}${formatTime(at)}`);
     author.hidden = isSameAuthor;
     return make("li", isYou ? "message own" : "message", "", author, make("p", "text", "", ...content));
 }
-function plain(name, text = "") {
-    const [part = "", look = ""] = name.split(" ");
-    return Object.assign(make("button", `button ${part}`, text), { className: `plain ${look}` });
-}
-/** Show one element per item. Existing elements are kept, so that videos continue and buttons keep the focus. */
-function put(list, items, make, update) {
+const textButton = (part, text = "", isPrimary = false) => Object.assign(make("button", `button ${part}`, text), { className: isPrimary ? "plain strong" : "plain" });
+/** Reconcile the children of `list` with `items` by id. Existing elements are reused, so that videos play on and buttons keep focus. */
+function reconcile(list, items, make, update) {
     const old = new Map([...list.children].map((element) => [element.id, element]));
     for (const item of items) {
         const element = old.get(item.id) ?? Object.assign(make(item), { id: item.id });
@@ -541,8 +540,8 @@ function put(list, items, make, update) {
     for (const element of old.values())
         element.remove();
 }
-/** Return a time in the user's format, with the date unless it is today. */
-function timeOf(at) {
+/** Format a Unix time in ms in the user's locale, with the date unless the time is today. */
+function formatTime(at) {
     const time = new Date(at);
     if (Number.isNaN(time.valueOf()))
         return "";
@@ -550,18 +549,18 @@ function timeOf(at) {
     return time.toLocaleString([], isToday ? { timeStyle: "short" } : { dateStyle: "medium", timeStyle: "short" });
 }
 const addressOf = ({ origin, pathname }) => origin + pathname;
-/** Request a token from an address of the application. An error names the address, the response, and the cause. */
+/** Fetch a token from the application's `token-url`. Reject with a message that names the URL, the response and the likely cause. */
 async function fetchToken(url) {
     const address = addressOf(url);
-    const answer = await fetch(url).catch(async () => {
-        const isThere = await fetch(url, { mode: "no-cors", method: "HEAD" }).then(() => true, () => false);
-        throw new Error(isThere
+    const response = await fetch(url).catch(async () => {
+        const isReachable = await fetch(url, { mode: "no-cors", method: "HEAD" }).then(() => true, () => false);
+        throw new Error(isReachable
             ? `${address} answers, but not to pages from ${location.origin}: it has to send the header Access-Control-Allow-Origin`
             : `nobody answers at ${address}, which should give a token`);
     });
-    if (!answer.ok)
-        throw new Error(`${address} gave no token, but HTTP ${answer.status}`);
-    const text = (await answer.text()).trim();
+    if (!response.ok)
+        throw new Error(`${address} gave no token, but HTTP ${response.status}`);
+    const text = (await response.text()).trim();
     if (/^[\w.~-]+$/.test(text))
         return text;
     throw new Error(`${address} has to answer with a token as plain text, and nothing else; it sent ${JSON.stringify(text.slice(0, 40))}`);

@@ -1,7 +1,7 @@
 /** Typed event listeners. An error in one listener is logged, and the other listeners still run. */
 export class Emitter {
     #listeners = new Map();
-    /** Add a listener. Return a function that removes it. */
+    /** Add a listener for an event. Return a function that removes the listener. */
     on(type, listener) {
         const listeners = this.#listeners.get(type) ?? new Set();
         this.#listeners.set(type, listeners.add(listener));

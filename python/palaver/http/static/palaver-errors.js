@@ -1,6 +1,7 @@
 /** Errors of the client, and the WebSocket close codes after which it does not reconnect. */
-const ASK_MS = 3000;
-/** Stable reason by WebSocket close code. */
+/** Timeout of the HTTP request that diagnoses a failed WebSocket handshake, in ms. */
+const PROBE_MS = 3000;
+/** `ConnectionLost.reason` by WebSocket close code. */
 const CLOSE_REASONS = Object.freeze({
     1002: "protocol_error", 1003: "protocol_error", 1007: "protocol_error", 1009: "too_large",
     4001: "shutdown", 4002: "slow_consumer", 4003: "no_pong", 4005: "token_expired", 4010: "state_gap",
@@ -35,8 +36,10 @@ export class RequestRefused extends PalaverError {
     }
 }
 /**
- * Refusal by another participant, or by this client because that participant cannot answer. Throw this error in a handler given to
- * `answer`: the asking participant gets its reason, message and data. For any other error that participant only gets the reason `internal`.
+ * Error of `probe`: the called participant has refused the request, has left, or is not allowed to reply.
+ *
+ * A handler given to `answer` throws this error to send `reason`, `message` and `data` to the caller. For any other error, the caller only
+ * gets the reason `internal`.
  */
 export class PeerRefused extends PalaverError {
     data;
@@ -45,11 +48,11 @@ export class PeerRefused extends PalaverError {
         this.data = data;
     }
 }
-/** The WebSocket closed or did not open. If `final` is true, reconnecting with the same token is useless. */
+/** Error for a WebSocket that closed or did not open. If `final` is true, reconnecting with the same token is useless. */
 export class ConnectionLost extends PalaverError {
     code;
     final;
-    /** HTTP status of a server that answers but opens no WebSocket. 403 means that it does not allow the origin of this page. */
+    /** HTTP status of a server that refused the WebSocket handshake. 403 means that the origin of the page is not allowed. */
     status;
     constructor(code, text = "") {
         super(text || `the connection closed (${code})`, CLOSE_REASONS[code] ?? (code === 1000 ? "closed" : "unreachable"));
@@ -66,23 +69,23 @@ const CAUSES = {
     503: "the node is full or shuts down, or a proxy does not reach it",
     504: "a proxy does not reach the node",
 };
-/** Return an error that says why the WebSocket to `url` did not open. Browsers hide the reason, but the gateway answers plain HTTP requests. */
-export async function askWhy(lost, url) {
-    const question = new URL(url.replace(/^ws/, "http"), globalThis.location?.href);
+/** Find out why a WebSocket did not open, which browsers hide, by a plain HTTP request to `url`. Return an error with the cause. */
+export async function diagnoseHandshake(lost, url) {
+    const probeUrl = new URL(url.replace(/^ws/, "http"), globalThis.location?.href);
     const { origin } = globalThis.location ?? {}; // outside of a browser there is no origin
     if (origin)
-        question.search = String(new URLSearchParams({ origin })); // fetch sends no Origin header to the server of the page itself
-    const ask = (mode) => fetch(question, { mode, cache: "no-store", signal: AbortSignal.timeout(ASK_MS) });
+        probeUrl.search = String(new URLSearchParams({ origin })); // fetch sends no Origin header to the server of the page itself
+    const probe = (mode) => fetch(probeUrl, { mode, cache: "no-store", signal: AbortSignal.timeout(PROBE_MS) });
     try {
-        const { status, headers, redirected, url: target } = await ask("cors");
+        const { status, headers, redirected, url: target } = await probe("cors");
         const cause = redirected ? `it redirects to ${target.split("?")[0]}` : CAUSES[status] ?? "it is no gateway";
         const server = headers.get("server") ?? "the server";
         const text = `${url} opens no WebSocket: ${server} answers with HTTP ${status} (${cause})`;
         return Object.assign(new ConnectionLost(lost.code, text), { status });
     }
     catch {
-        // All pages may read the response of a gateway (CORS). Other servers only show that they answer.
-        const text = await ask("no-cors").then(() => `${url} opens no WebSocket: a server answers that is no gateway (the path is wrong, or a proxy does not reach the node)`, ({ cause }) => `nobody answers at ${url}${cause ? `: ${cause.message || cause.code}` : ""}`);
+        // A gateway allows all origins to read this response (CORS). An opaque response therefore comes from another server.
+        const text = await probe("no-cors").then(() => `${url} opens no WebSocket: a server answers that is no gateway (the path is wrong, or a proxy does not reach the node)`, ({ cause }) => `nobody answers at ${url}${cause ? `: ${cause.message || cause.code}` : ""}`);
         return new ConnectionLost(lost.code, text);
     }
 }

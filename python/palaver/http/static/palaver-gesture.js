@@ -1,7 +1,7 @@
-/** User activation: gestures after which a browser allows a page to play audio. */
+/** Detection of user gestures, after which a browser's autoplay policy allows a page to play audio. */
 /**
- * Events that count as user activation. `pointerdown` on a touch screen does not, because it may start a scroll (HTML § 6.4.2). Safari
- * sends no `click` for elements that are not clickable, so `touchend` is needed, too.
+ * DOM events that count as user activation. `pointerdown` on a touch screen does not count, because it may start a scroll (HTML § 6.4.2).
+ * Safari sends no `click` for elements that are not clickable, so `touchend` is needed, too.
  */
 const ACTIVATIONS = ["touchend", "click", "keydown"];
 /**
@@ -11,8 +11,8 @@ const ACTIVATIONS = ["touchend", "click", "keydown"];
  * itself only after playback has succeeded.
  */
 export function onGesture(listener) {
-    const end = new AbortController();
+    const controller = new AbortController();
     for (const type of ACTIVATIONS)
-        addEventListener(type, listener, { capture: true, passive: true, signal: end.signal });
-    return () => end.abort();
+        addEventListener(type, listener, { capture: true, passive: true, signal: controller.signal });
+    return () => controller.abort();
 }

@@ -1,10 +1,10 @@
-/** Guests who wait in front of a locked room until a moderator admits them. */
+/** Waiting room: the guests who ask to join a locked room, until a moderator admits them. */
 import { Emitter } from "./palaver-emitter.js";
-/** Time after the last `peerKnocking` until a guest counts as gone, in ms. Nodes repeat the event every 10 s while the guest waits. */
-const GONE_MS = 15_000;
-/** List of waiting guests. Only moderators receive any. Emits `change` after each change, and `knock` for each new guest. */
+/** Time without a `peerKnocking` event after which a guest is removed from the list, in ms. The node repeats the event every 10 s. */
+const EXPIRY_MS = 15_000;
+/** List of the guests who wait for admission, empty unless you moderate. Emits `change` for each change, and `knock` for a new guest. */
 export class WaitingGuests extends Emitter {
-    /** Waiting guests, the first to arrive first. Each change replaces the array. */
+    /** Waiting guests in the order of arrival. Each change replaces the array. */
     list = [];
     #client;
     #timers = new Map();
@@ -12,7 +12,7 @@ export class WaitingGuests extends Emitter {
     constructor(client) {
         super();
         this.#client = client;
-        client.on("peerKnocking", ({ identity, name }) => this.#hear({ identity, name: name || identity }));
+        client.on("peerKnocking", ({ identity, name }) => this.#onKnock({ identity, name: name || identity }));
         client.on("peerJoined", ({ identity }) => this.#remove(identity));
         client.on("state", ({ state }) => state === "closed" && this.#clear());
     }
@@ -21,39 +21,39 @@ export class WaitingGuests extends Emitter {
         await this.#client.call("admit", { identity });
         this.#remove(identity);
     }
-    /** Remove a guest from the list without an answer. The guest continues to wait. */
+    /** Hide a guest from the list without admitting or refusing the guest, who continues to wait. */
     dismiss(identity) {
         this.#dismissed.add(identity);
         this.#remove(identity);
     }
-    /** Show dismissed guests again if they still wait. */
+    /** Undo all `dismiss` calls. Guests who still wait reappear with their next knock. */
     recall() {
         this.#dismissed.clear();
     }
-    #hear(guest) {
+    #onKnock(guest) {
         const { identity } = guest;
         if (this.#dismissed.has(identity))
             return;
         const isNew = !this.#timers.has(identity);
         clearTimeout(this.#timers.get(identity));
-        this.#timers.set(identity, setTimeout(() => this.#remove(identity), GONE_MS));
+        this.#timers.set(identity, setTimeout(() => this.#remove(identity), EXPIRY_MS));
         if (!isNew)
             return;
-        this.#change([...this.list, guest]);
+        this.#setList([...this.list, guest]);
         this.emit("knock", guest);
     }
     #remove(identity) {
         clearTimeout(this.#timers.get(identity));
         if (this.#timers.delete(identity))
-            this.#change(this.list.filter((guest) => guest.identity !== identity));
+            this.#setList(this.list.filter((guest) => guest.identity !== identity));
     }
     #clear() {
         for (const timer of this.#timers.values())
             clearTimeout(timer);
         this.#timers.clear();
-        this.#change([]);
+        this.#setList([]);
     }
-    #change(list) {
+    #setList(list) {
         this.list = list;
         this.emit("change", list);
     }

@@ -1,56 +1,55 @@
 /** Liveness check of the WebSocket: regular heartbeats, and an earlier one when nothing arrives. */
 import { deadline } from "./palaver-deadline.js";
-/** Time without a message until a heartbeat is sent early, in ms. A frozen server still acknowledges TCP, and browsers have no timeout. */
-const QUIET_MS = 2500;
-/** Minimum time to wait for a reply to a heartbeat, in ms. On a slow network it is four times the last round trip. */
-const PATIENCE_MS = 1500;
-/** Reply timeout after a change of network, in ms. The old connection is probably dead, and resuming a live one costs little. */
-export const CHANGED_MS = 500;
-/** Reply timeout after media have stopped, in ms. Longer than `CHANGED_MS`, because the whole server may have stalled for a moment. */
+/** Time without a received message after which a heartbeat is sent early, in ms. TCP does not detect a frozen server. */
+const IDLE_MS = 2500;
+/** Minimum timeout for the reply to a heartbeat, in ms. On a slow network the timeout is four times the last round-trip time. */
+const TIMEOUT_MS = 1500;
+/** Heartbeat timeout after a network change, in ms. The socket is probably dead, and a needless resume costs little. */
+export const NETWORK_CHANGED_MS = 500;
+/** Heartbeat timeout after incoming RTP has stopped, in ms. Longer than `NETWORK_CHANGED_MS`, because the server may only have stalled. */
 export const MEDIA_STOPPED_MS = 700;
-/** Extra time after a missed deadline, in ms. It lets a busy page read messages that have already arrived. */
-const READ_MS = 100;
+/** Grace period after a heartbeat timeout, in ms, in which a busy page can read the messages that have already arrived. */
+const GRACE_MS = 100;
 export class Heartbeat {
     #timer;
-    #look = (_patienceMs) => { };
-    #heardAt = 0;
-    /** Cancels the reply timeout. */
-    #met = null;
-    /** Call `ask` every `ms`, and earlier if no message arrives. Call `silent` if nothing follows. `rttMs` returns the last round trip. */
-    start(ms, ask, silent, rttMs) {
+    #probe = (_timeoutMs) => { };
+    #receivedAt = 0;
+    #cancelTimeout = null;
+    /** Call `send` every `intervalMs`, and earlier on a quiet socket. Call `onTimeout` if no message follows a heartbeat in time. */
+    start(intervalMs, send, onTimeout, rttMs) {
         this.stop();
-        let askedAt = Date.now();
-        this.#look = (patienceMs = PATIENCE_MS) => {
-            askedAt = Date.now();
-            ask();
-            if (patienceMs < PATIENCE_MS)
-                this.#met?.();
-            else if (this.#met)
+        let sentAt = Date.now();
+        this.#probe = (timeoutMs = TIMEOUT_MS) => {
+            sentAt = Date.now();
+            send();
+            if (timeoutMs < TIMEOUT_MS)
+                this.#cancelTimeout?.();
+            else if (this.#cancelTimeout)
                 return;
-            this.#met = deadline(Math.max(patienceMs, 4 * rttMs()), () => (this.#met = deadline(READ_MS, silent)));
+            this.#cancelTimeout = deadline(Math.max(timeoutMs, 4 * rttMs()), () => (this.#cancelTimeout = deadline(GRACE_MS, onTimeout)));
         };
-        const leftMs = () => Math.min(Math.max(this.#heardAt, askedAt) + Math.min(QUIET_MS, ms), askedAt + ms) - Date.now();
-        const wait = () => {
+        const leftMs = () => Math.min(Math.max(this.#receivedAt, sentAt) + Math.min(IDLE_MS, intervalMs), sentAt + intervalMs) - Date.now();
+        const schedule = () => {
             this.#timer = setTimeout(() => {
                 if (leftMs() <= 0)
-                    this.#look();
-                wait();
-            }, Math.min(Math.max(leftMs(), 0), ms)); // the system clock may be set back
+                    this.#probe();
+                schedule();
+            }, Math.min(Math.max(leftMs(), 0), intervalMs)); // the system clock may be set back
         };
-        wait();
+        schedule();
     }
-    heard() {
-        this.#heardAt = Date.now();
-        this.#met?.();
-        this.#met = null;
+    onMessage() {
+        this.#receivedAt = Date.now();
+        this.#cancelTimeout?.();
+        this.#cancelTimeout = null;
     }
-    /** Send a heartbeat at once, because the network or the machine has changed state. Wait `patienceMs` for a reply. */
-    look(patienceMs) {
-        this.#look(patienceMs);
+    /** Send a heartbeat now, as after a network change, and wait `timeoutMs` for any message from the node. */
+    probe(timeoutMs) {
+        this.#probe(timeoutMs);
     }
     stop() {
         clearTimeout(this.#timer);
-        this.#look = () => { };
-        this.heard();
+        this.#probe = () => { };
+        this.onMessage();
     }
 }

@@ -1,60 +1,60 @@
-/** A call over the media node: one connection to send, and one for every 32 received tracks. */
+/** A call through the media node (SFU), with one RTCPeerConnection for sending and one for every 32 received tracks. */
 import { withStereo } from "./palaver-audio.js";
-import { Call, give, newId, P2P, retryMs, sentBy, Transport } from "./palaver-call.js";
+import { Call, assignTrack, newId, P2P, retryMs, assignedTrack, Transport } from "./palaver-call.js";
 import { PalaverError, RequestRefused } from "./palaver-errors.js";
-import { encodeAs, encodingsOf, sendUpTo, SentLayers, suits } from "./palaver-layers.js";
+import { setEncodings, encodingsOf, sendUpTo, SentLayers, canReuse } from "./palaver-layers.js";
 import { Preference } from "./palaver-preference.js";
-import { forget, told } from "./palaver-viewing.js";
-/** Number of calls of each client. Connection names contain it, because the node would take a repeated name for the old connection. */
-const calls = new WeakMap();
-/** Maximum number of tracks on one receiving connection. Browsers offer 5 KB for each video, and a node reads at most 200 KiB of an offer. */
-const RECEIVED = 32;
-/** Time without any connection after which the network counts as blocked, in ms. */
+import { unwatchSize, watchSize } from "./palaver-viewing.js";
+/** Number of calls that each client has created. The count makes transport names unique, since the node identifies transports by name. */
+const callCounts = new WeakMap();
+/** Maximum number of tracks on one receiving connection. Each video adds 5 KB to the offer, and a node accepts offers up to 200 KiB. */
+const MAX_RECEIVED = 32;
+/** Time after the first SDP answer within which a connection must succeed, in ms. Otherwise the call emits `media_blocked`. */
 const BLOCKED_MS = 12_000;
-/** Factor for the resolution requested for a source. Text on a screen has to be readable. */
+/** Video pixels to request per displayed pixel, by source; the default is 1. Text on a shared screen has to be readable. */
 const SHARPNESS = { screen: 1.5 };
 const trackOf = ({ peer, source, kind, id: producer }) => ({ peer, source, kind, producer });
-/** Yield a transceiver for each track: the one that already sends it, an unused one, or a new one. */
+/** Yield a transceiver for each local track: the transceiver that already sends the track, an idle one, or a new one. */
 function* sectionsFor(pc, locals) {
     const sections = pc.getTransceivers();
-    const free = sections.filter(({ sender }) => !sentBy(sender));
+    const free = sections.filter(({ sender }) => !assignedTrack(sender));
     for (const local of locals) {
         const sendEncodings = encodingsOf(local.source, local.track);
-        let transceiver = sections.find(({ sender }) => sentBy(sender) === local.track);
+        let transceiver = sections.find(({ sender }) => assignedTrack(sender) === local.track);
         if (!transceiver) {
-            transceiver = free.find(({ receiver, sender }) => receiver.track.kind === local.kind && suits(sender, sendEncodings));
+            transceiver = free.find(({ receiver, sender }) => receiver.track.kind === local.kind && canReuse(sender, sendEncodings));
             if (transceiver) {
                 free.splice(free.indexOf(transceiver), 1);
-                void give(transceiver.sender, local.track);
-                void encodeAs(transceiver.sender, sendEncodings);
+                void assignTrack(transceiver.sender, local.track);
+                void setEncodings(transceiver.sender, sendEncodings);
             }
         }
         yield { local, transceiver: transceiver ?? pc.addTransceiver(local.track, { direction: "sendonly", sendEncodings }) };
     }
 }
+/** A call through the media node (SFU). Uploads each local track once, and subscribes to all tracks of the other participants. */
 export class MediaNodeCall extends Call {
-    #name = "";
-    /** Number of restarts. Asynchronous work compares it after each step, and stops if the call has restarted since. */
-    #round = 0;
+    #nameSuffix = "";
+    /** Number of times that all connections were replaced. Asynchronous work stops when the number has changed since the work began. */
+    #epoch = 0;
     #failures = 0;
     #carriesLossy = false;
     /** Whether any connection of this call has ever succeeded. */
-    #wasUp = false;
+    #wasConnected = false;
     #send = null;
     #recv = [];
     /** Subscriptions by the id of their producer. */
     #consumers = new Map();
     #consuming = false;
     #publishing = Promise.resolve();
-    #layers;
-    #suspicion;
+    #layers = new SentLayers(this.client);
+    #blockedTimer;
     constructor(client) {
         super(client);
-        this.#layers = new SentLayers(client);
-        const earlier = calls.get(client) ?? 0;
-        calls.set(client, earlier + 1);
+        const earlier = callCounts.get(client) ?? 0;
+        callCounts.set(client, earlier + 1);
         if (earlier)
-            this.#name = `-${earlier}`;
+            this.#nameSuffix = `-${earlier}`;
     }
     get connections() {
         return this.#transports.map(({ pc }) => pc);
@@ -62,6 +62,7 @@ export class MediaNodeCall extends Call {
     get #transports() {
         return [...(this.#send ? [this.#send] : []), ...this.#recv];
     }
+    /** Subscribe to the tracks of all other participants, current and future. */
     start() {
         this.watchMedia();
         this.listen({
@@ -69,15 +70,14 @@ export class MediaNodeCall extends Call {
             producerAdded: () => this.#consume(),
             producerClosed: ({ id }) => (this.#drop(id), this.closedByOther(id)),
             consumerClosed: ({ producer }) => this.#drop(producer),
-            producerWanted: ({ id, layers }) => this.#watched(id, layers),
-            producerLayers: ({ id }) => this.#consumers.get(id)?.wish?.preference.repeat(),
+            producerWanted: ({ id, layers }) => this.#limitLayers(id, layers),
+            producerLayers: ({ id }) => this.#consumers.get(id)?.video?.preference.repeat(),
             consumerLayers: ({ id, spatial, reason }) => {
-                const consumer = [...this.#consumers.values()].find((one) => one.id === id);
+                const consumer = [...this.#consumers.values()].find((consumer) => consumer.id === id);
                 if (consumer)
                     this.emit("layers", { ...trackOf(consumer.producer), spatial, reason: reason ?? "asked" });
             },
-            // The node has lost a connection, for example because another node took over the room and its media node does not know the
-            // connection.
+            // The SFU has lost a connection, for example because the room has moved to another node.
             transportState: ({ transport, state }) => {
                 const lost = this.#transports.find(({ name }) => name === transport);
                 if (state === "failed" && lost?.isAnswered)
@@ -87,13 +87,13 @@ export class MediaNodeCall extends Call {
         if (this.client.state === "joined")
             void this.#consume();
     }
-    /** Publish further tracks. Never rejects: failures are emitted as `problem`. */
+    /** Send tracks in addition to those already published. Never rejects: failures are emitted as `problem`. */
     publish(tracks) {
         this.take(tracks);
-        const round = this.#round;
+        const epoch = this.#epoch;
         return (this.#publishing = this.#publishing
-            .then(() => this.#produce(round))
-            .catch((error) => this.#failed(error, round)));
+            .then(() => this.#produce(epoch))
+            .catch((error) => this.#onError(error, epoch)));
     }
     async replace(source, track) {
         await super.replace(source, track);
@@ -101,26 +101,26 @@ export class MediaNodeCall extends Call {
         if (local)
             await this.#enlarge(local);
     }
-    /** Send a video in the highest resolution that the node can use. */
+    /** Raise a published video to the highest resolution that the SFU can use. */
     async #enlarge(local) {
         const sender = this.#senderOf(local.track);
         if (local.producer && sender)
             await this.#layers.enlarge(local, sender);
     }
     #senderOf(track) {
-        return this.#send?.pc.getSenders().find((one) => sentBy(one) === track);
+        return this.#send?.pc.getSenders().find((sender) => assignedTrack(sender) === track);
     }
     mutedChanged() {
         const tracks = [...this.local.values()].map(({ track }) => track);
         for (const sender of this.#send?.pc.getSenders() ?? []) {
-            const track = sentBy(sender);
+            const track = assignedTrack(sender);
             if (track && !tracks.includes(track))
-                void give(sender, null).catch(() => { });
+                void assignTrack(sender, null).catch(() => { });
         }
     }
     close() {
         super.close();
-        clearTimeout(this.#suspicion);
+        clearTimeout(this.#blockedTimer);
         this.#reset(false);
     }
     async restoreMedia() {
@@ -139,21 +139,21 @@ export class MediaNodeCall extends Call {
         else
             void this.#consume();
     }
-    async #produce(round) {
-        const fresh = [...this.local.values()].filter(({ producer }) => !producer);
-        const isDone = fresh.length === 0 && (!this.#send || (this.#send.isAnswered && !this.#send.needsRestart));
-        if (isDone || round !== this.#round || this.closed)
+    async #produce(epoch) {
+        const unannounced = [...this.local.values()].filter(({ producer }) => !producer);
+        const isDone = unannounced.length === 0 && (!this.#send || (this.#send.isAnswered && !this.#send.needsRestart));
+        if (isDone || epoch !== this.#epoch || this.closed)
             return;
-        const send = (this.#send ??= this.#transport(this.#nameOf("send")));
-        const parts = [...sectionsFor(send.pc, fresh)];
+        const send = (this.#send ??= this.#createTransport(this.#nameOf("send")));
+        const parts = [...sectionsFor(send.pc, unannounced)];
         const { sdp } = await send.offer({ direction: "send" });
-        if (round !== this.#round)
+        if (epoch !== this.#epoch)
             return;
         await send.accept({ type: "answer", sdp: this.#withStereoScreen(send, sdp) });
-        this.#suspect();
-        this.#layers.answered(sdp);
+        this.#startBlockedTimer();
+        this.#layers.readAnswer(sdp);
         for (const { local, transceiver } of parts) {
-            if (round !== this.#round)
+            if (epoch !== this.#epoch)
                 return;
             if (this.local.get(local.source) !== local)
                 continue; // unpublished in the meantime
@@ -169,26 +169,26 @@ export class MediaNodeCall extends Call {
             }
         }
         for (const local of this.local.values())
-            void this.#enlarge(local); // including earlier ones, because the node may have changed
+            void this.#enlarge(local); // also earlier tracks, because the SFU may have changed
     }
-    /** Request stereo in the node's answer for the audio of your screen. Otherwise the browser sends it in mono. */
+    /** Return the SFU's answer with stereo enabled for the audio of your shared screen, which the browser would otherwise send in mono. */
     #withStereoScreen({ pc }, answer) {
         const track = this.local.get("screenAudio")?.track;
-        const section = pc.getTransceivers().find(({ sender }) => track !== undefined && sentBy(sender) === track);
+        const section = pc.getTransceivers().find(({ sender }) => track !== undefined && assignedTrack(sender) === track);
         return withStereo(answer, (mid) => mid === section?.mid);
     }
-    /** Adjust the sent layers of a local track to those that other participants watch. */
-    #watched(producer, layers) {
-        const local = [...this.local.values()].find((one) => one.producer === producer);
+    /** Limit the simulcast layers of a local track to the highest layer that has a subscriber. */
+    #limitLayers(producer, layers) {
+        const local = this.localOf(producer);
         const sender = local && this.#senderOf(local.track);
         if (sender)
             sendUpTo(sender, Math.max(...layers));
     }
     /** Return a connection name that this client has not used before. */
-    #nameOf(what) {
-        return `${what}${this.#name}${this.#round ? `.${this.#round}` : ""}`;
+    #nameOf(prefix) {
+        return `${prefix}${this.#nameSuffix}${this.#epoch ? `.${this.#epoch}` : ""}`;
     }
-    #transport(name) {
+    #createTransport(name) {
         // A receiving section may carry speech first and the audio of a screen later. Mono packets stay mono.
         const transport = new Transport(this.client, name, undefined, () => name.startsWith("recv"));
         this.#carryLossy(transport);
@@ -196,8 +196,8 @@ export class MediaNodeCall extends Call {
             const states = this.connections.map((pc) => pc.connectionState);
             const worst = ["failed", "disconnected", "new", "connecting", "connected"].find((state) => states.includes(state));
             if (worst === "connected")
-                this.#isUp();
-            this.#show(worst);
+                this.#onConnected();
+            this.#emitState(worst);
             if (worst === "failed")
                 this.#restartLater();
             else if (transport.pc.connectionState === "disconnected" && this.client.state === "joined")
@@ -205,44 +205,44 @@ export class MediaNodeCall extends Call {
         };
         return transport;
     }
-    #isUp() {
-        [this.#failures, this.#wasUp, this.isBlocked] = [0, true, false];
-        clearTimeout(this.#suspicion);
+    #onConnected() {
+        [this.#failures, this.#wasConnected, this.isBlocked] = [0, true, false];
+        clearTimeout(this.#blockedTimer);
     }
-    /** Emit the problem `media_blocked` unless a connection succeeds soon. */
-    #suspect() {
-        this.#suspicion ??= setTimeout(() => {
-            if (this.#wasUp || this.closed)
+    /** Start the timer that emits the problem `media_blocked` if no connection succeeds within `BLOCKED_MS`. */
+    #startBlockedTimer() {
+        this.#blockedTimer ??= setTimeout(() => {
+            if (this.#wasConnected || this.closed)
                 return;
             this.isBlocked = true;
             this.problem(new PalaverError("nothing gets through to the media node, over UDP or TCP: a firewall may be in the way", "media_blocked"));
         }, BLOCKED_MS);
     }
-    /** Add the data channel for lossy messages to the first connection. */
+    /** Add the data channel for lossy messages to a connection, unless another connection of the call has the channel. */
     #carryLossy(transport) {
         if (!this.#carriesLossy)
             this.client.carryLossy(transport.pc);
         this.#carriesLossy = true;
     }
-    /** Emit the state of all connections as one. After a failure it is `disconnected`, not `connecting`, until media flow again. */
-    #show(state) {
-        const isBack = state === "connected" || state === "failed";
-        this.emit("connection", { peer: null, state: this.#wasUp && this.#failures > 0 && !isBack ? "disconnected" : state });
+    /** Emit the combined state of all connections. During recovery from a failure, emit `disconnected` in place of `connecting`. */
+    #emitState(state) {
+        const isSettled = state === "connected" || state === "failed";
+        this.emit("connection", { peer: null, state: this.#wasConnected && this.#failures > 0 && !isSettled ? "disconnected" : state });
     }
-    #failed(error, round) {
-        if (round !== this.#round)
+    #onError(error, epoch) {
+        if (epoch !== this.#epoch)
             return;
         this.problem(error);
         if (error.retry !== "never")
             this.#restartLater();
     }
     #restartLater(atOnce = false) {
-        const round = this.#round;
-        const wait = retryMs(this.#failures++);
-        this.#show("connecting");
-        setTimeout(() => round === this.#round && this.#restart(false), atOnce ? 0 : wait);
+        const epoch = this.#epoch;
+        const delayMs = retryMs(this.#failures++);
+        this.#emitState("connecting");
+        setTimeout(() => epoch === this.#epoch && this.#restart(false), atOnce ? 0 : delayMs);
     }
-    /** Replace all connections. Producers keep their ids, except in a `fresh` session, where the node no longer knows them. */
+    /** Replace all connections. Producers keep their ids, except in a new session (`fresh`), where the node has forgotten the ids. */
     #restart(fresh) {
         if (this.closed || this.client.state === "closed")
             return;
@@ -258,23 +258,22 @@ export class MediaNodeCall extends Call {
         void this.#consume();
         void this.publish({});
     }
-    /** Create a connection with the name and sections of another one. The room identifies what you send by both. */
+    /** Create a sending connection with the name and media sections of `old`, because the node identifies producers by name and `mid`. */
     #replacement(old) {
-        const transport = this.#transport(old.name);
+        const transport = this.#createTransport(old.name);
         transport.generation = old.generation;
-        const tracks = old.pc.getTransceivers().map(({ sender, receiver }) => {
-            return { track: sentBy(sender) ?? receiver.track.kind, sendEncodings: sender.getParameters().encodings };
-        });
-        const place = [...old.sdp.matchAll(/^m=(\w+)/gm)].findIndex(([, kind]) => kind === "application");
-        if (place >= 0 && place < tracks.length)
-            tracks.splice(place, 0, { track: "audio", sendEncodings: [] }); // its data section comes last
+        const tracks = old.pc.getTransceivers().map(({ sender, receiver }) => ({ track: assignedTrack(sender) ?? receiver.track.kind, sendEncodings: sender.getParameters().encodings }));
+        const dataIndex = [...old.sdp.matchAll(/^m=(\w+)/gm)].findIndex(([, kind]) => kind === "application");
+        // The new data section comes last, so an empty section takes its old place and keeps the following mids.
+        if (dataIndex >= 0 && dataIndex < tracks.length)
+            tracks.splice(dataIndex, 0, { track: "audio", sendEncodings: [] });
         for (const { track, sendEncodings } of tracks)
             transport.pc.addTransceiver(track, { direction: "sendonly", sendEncodings });
         return transport;
     }
-    /** Close all connections. Except in a `fresh` session, close their consumers at the node, too. */
+    /** Close all connections, and close their consumers at the node unless the session is new (`fresh`). */
     #reset(fresh) {
-        this.#round++;
+        this.#epoch++;
         this.#consuming = false;
         for (const [producer, { id, recv }] of [...this.#consumers]) {
             this.#drop(producer);
@@ -290,57 +289,57 @@ export class MediaNodeCall extends Call {
         if (this.#consuming || this.closed)
             return;
         this.#consuming = true;
-        const round = this.#round;
+        const epoch = this.#epoch;
         try {
             for (;;) {
-                const cut = this.#recv.find(({ needsRestart }) => needsRestart);
-                const wanted = this.#wanted();
-                if (cut)
-                    await this.#offerToReceive(cut, round);
+                const broken = this.#recv.find(({ needsRestart }) => needsRestart);
+                const wanted = this.#unsubscribed();
+                if (broken)
+                    await this.#offerToReceive(broken, epoch);
                 else if (wanted.length > 0)
-                    await this.#subscribe(wanted, round);
+                    await this.#subscribe(wanted, epoch);
                 else
                     break;
-                if (round !== this.#round)
+                if (epoch !== this.#epoch)
                     return;
             }
         }
         catch (error) {
-            this.#failed(error, round);
+            this.#onError(error, epoch);
         }
-        if (round === this.#round)
+        if (epoch === this.#epoch)
             this.#consuming = false;
     }
-    #wanted() {
+    #unsubscribed() {
         return [...this.client.producers.values()].filter(({ id, kind, label }) => kind !== "data" && label !== P2P && !this.#consumers.has(id));
     }
     /** Return the number of subscriptions on a connection. */
     #load(recv) {
-        return [...this.#consumers.values()].filter((one) => one.recv === recv).length;
+        return [...this.#consumers.values()].filter((consumer) => consumer.recv === recv).length;
     }
-    /** Return the kind of each section of a connection that carries nothing. */
+    /** Return the kind, `audio` or `video`, of each receiving transceiver that no subscription uses. */
     #freeSections({ pc }) {
         const used = [...this.#consumers.values()].flatMap(({ recv, producer }) => (recv?.pc === pc ? [producer.kind] : []));
         const sections = pc.getTransceivers().filter(({ direction }) => direction === "recvonly").map(({ receiver }) => receiver.track.kind);
         return sections.filter((kind) => !used.includes(kind) || !used.splice(used.indexOf(kind), 1));
     }
-    /** Return the first connection with room for another track, or a new one. */
+    /** Return the first receiving connection with capacity for another track, or create a connection. */
     #receiver() {
-        const free = this.#recv.find((one) => this.#load(one) < RECEIVED);
+        const free = this.#recv.find((recv) => this.#load(recv) < MAX_RECEIVED);
         if (free)
             return free;
-        const next = this.#transport(this.#nameOf(this.#recv.length ? `recv+${this.#recv.length}` : "recv"));
+        const next = this.#createTransport(this.#nameOf(this.#recv.length ? `recv+${this.#recv.length}` : "recv"));
         this.#recv.push(next);
         return next;
     }
     /**
-     * Subscribe to as many producers as one connection takes. The offer for new sections is sent together with the request, which saves a
-     * round trip. If the node needs more sections than expected, a second offer adds them.
+     * Subscribe to as many producers as fit on one connection. The offer with the new transceivers is sent together with `createConsumer`,
+     * which saves a round trip. If the node needs more transceivers than expected, a second offer adds them.
      */
-    async #subscribe(wanted, round) {
+    async #subscribe(wanted, epoch) {
         const recv = this.#receiver();
         const free = this.#freeSections(recv);
-        const items = wanted.slice(0, RECEIVED - this.#load(recv)).map((producer) => {
+        const items = wanted.slice(0, MAX_RECEIVED - this.#load(recv)).map((producer) => {
             const consumer = { id: newId(), producer, recv, live: false };
             this.#consumers.set(producer.id, consumer);
             return { id: consumer.id, producer: producer.id, transport: recv.name };
@@ -350,27 +349,27 @@ export class MediaNodeCall extends Call {
         for (const kind of missing)
             recv.pc.addTransceiver(kind, { direction: "recvonly" });
         const [reply, offered] = await Promise.all([
-            this.client.call("createConsumer", { items }), missing.length > 0 ? this.#offerToReceive(recv, round) : {},
+            this.client.call("createConsumer", { items }), missing.length > 0 ? this.#offerToReceive(recv, epoch) : {},
         ]);
-        if (round !== this.#round)
+        if (epoch !== this.#epoch)
             return;
-        /** Section id (`mid`) by consumer id. */
+        /** Media section (`mid`) by consumer id. */
         const mids = new Map(Object.entries(offered));
         let sections = 0;
-        const answers = "items" in reply ? reply.items : [];
-        for (const [index, one] of answers.entries()) {
-            if (one.error)
-                this.#refused(items[index]?.producer ?? "", one.error);
-            else if (one.mid != null)
-                mids.set(one.id, one.mid);
-            else if (!mids.has(one.id)) {
-                recv.pc.addTransceiver(one.kind, { direction: "recvonly" });
+        const results = "items" in reply ? reply.items : [];
+        for (const [index, result] of results.entries()) {
+            if (result.error)
+                this.#onRefused(items[index]?.producer ?? "", result.error);
+            else if (result.mid != null)
+                mids.set(result.id, result.mid);
+            else if (!mids.has(result.id)) {
+                recv.pc.addTransceiver(result.kind, { direction: "recvonly" });
                 sections++;
             }
         }
         if (sections > 0) {
-            const consumers = await this.#offerToReceive(recv, round);
-            if (round !== this.#round)
+            const consumers = await this.#offerToReceive(recv, epoch);
+            if (epoch !== this.#epoch)
                 return;
             for (const [id, mid] of Object.entries(consumers))
                 mids.set(id, mid);
@@ -379,7 +378,7 @@ export class MediaNodeCall extends Call {
         for (const { producer } of items) {
             const consumer = this.#consumers.get(producer);
             const mid = consumer && mids.get(consumer.id);
-            const transceiver = recv.pc.getTransceivers().find((one) => one.mid !== null && one.mid === mid);
+            const transceiver = recv.pc.getTransceivers().find((transceiver) => transceiver.mid !== null && transceiver.mid === mid);
             if (!consumer || !transceiver)
                 continue; // closed in the meantime
             consumer.live = true;
@@ -389,23 +388,23 @@ export class MediaNodeCall extends Call {
             if (track.kind === "audio")
                 continue;
             const preference = new Preference(this.client, consumer.id, SHARPNESS[consumer.producer.source]);
-            consumer.wish = { preference, track };
-            told(track, (shown) => preference.show(shown));
+            consumer.video = { preference, track };
+            watchSize(track, (size) => preference.setSize(size));
         }
         if (ids.length > 0)
             await this.client.call("resumeConsumer", { ids });
     }
     /** Send an offer for a receiving connection and apply the answer. Return the section id (`mid`) of each consumer. */
-    async #offerToReceive(recv, round) {
+    async #offerToReceive(recv, epoch) {
         const { sdp, consumers } = await recv.offer({ direction: "recv" });
-        if (round !== this.#round)
+        if (epoch !== this.#epoch)
             return {};
         await recv.accept({ type: "answer", sdp });
-        this.#suspect();
+        this.#startBlockedTimer();
         return consumers ?? {};
     }
-    /** Handle a refused subscription. A closed or hidden producer is no problem: `producerClosed` then removes the entry. */
-    #refused(producer, error) {
+    /** Record a refused subscription. Emit `problem` unless the producer no longer exists, in which case `producerClosed` follows. */
+    #onRefused(producer, error) {
         const consumer = this.#consumers.get(producer);
         if (consumer)
             consumer.recv = null;
@@ -415,8 +414,8 @@ export class MediaNodeCall extends Call {
     #drop(id) {
         const consumer = this.#consumers.get(id);
         this.#consumers.delete(id);
-        if (consumer?.wish)
-            (consumer.wish.preference.end(), forget(consumer.wish.track));
+        if (consumer?.video)
+            (consumer.video.preference.end(), unwatchSize(consumer.video.track));
         if (consumer?.live)
             this.emit("trackEnded", trackOf(consumer.producer));
     }

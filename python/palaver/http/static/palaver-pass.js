@@ -1,33 +1,33 @@
-/** Passes for guests. A pass is made from the code of an invitation, and replaces the token. */
-import { keep, recall } from "./palaver-memory.js";
+/** Guest passes. A pass is an invitation code plus a random guest id, and is sent to the node in place of a token. */
 import { newId } from "./palaver-requests.js";
+import { store, load } from "./palaver-storage.js";
 /** Format of an invitation code. Applications pass the code to the client as its token. */
 const CODE = /^\w{18}$/;
-/** Prefix of the storage keys for the guest's part of a pass. The invitation code follows. */
-const KEY = "palaver.guest.";
+/** Prefix of the storage key for the guest id. The invitation code completes the key. */
+const KEY_PREFIX = "palaver.guest.";
 /** Time that a reloaded page waits until the browser releases the lock of the previous page, in ms. */
 const RELEASE_MS = 500;
 export const isInvitation = (token) => CODE.test(token);
 /**
- * Return the pass of this browser for an invitation. The node recognises a guest by the pass, so it stays the same after a reload, and when
- * the link is opened again on another day. Two clients at the same time, as in two tabs, get different passes.
+ * Return this browser's pass for an invitation code. The pass is stored, so that the guest keeps the identity after a reload or on another
+ * day. Concurrent clients, as in two tabs, get different passes.
  */
 export async function takePass(code) {
-    const key = KEY + code;
-    let guest = recall(key, "sessionStorage") || (globalThis.navigator?.locks ? recall(key) : "");
+    const key = KEY_PREFIX + code;
+    let guest = load(key, "sessionStorage") || (globalThis.navigator?.locks ? load(key) : "");
     let release = guest && (await lock(key + guest));
     if (!release) {
         guest = newId();
         release = await lock(key + guest);
     }
     if (globalThis.document) {
-        keep(key, guest, "sessionStorage");
-        if (!recall(key))
-            keep(key, guest);
+        store(key, guest, "sessionStorage");
+        if (!load(key))
+            store(key, guest);
     }
     return { text: `${code}~${guest}`, release: release || (() => { }) };
 }
-/** Acquire a lock that lasts until the returned function is called or the page closes. Return null if another client has the lock. */
+/** Acquire a Web Lock and return the function that releases the lock, or null if another client holds the lock. */
 const lock = (name) => new Promise((settle) => {
     if (!globalThis.document || !navigator.locks)
         return settle(() => { });

@@ -1,29 +1,30 @@
-/** A peer-to-peer call: a connection to each participant, with the rules for who sends offers and who repairs a failed connection. */
+/** A full-mesh call with one RTCPeerConnection per participant, including glare resolution and the recovery of failed connections. */
 import { preferRedundancy } from "./palaver-audio.js";
-import { Call, give, P2P, retryMs, Transport } from "./palaver-call.js";
+import { Call, assignTrack, P2P, retryMs, Transport } from "./palaver-call.js";
 import { RequestRefused } from "./palaver-errors.js";
 import { bySource, isLabelled, isOfScreen, kindOf, labelled, SCREEN_AUDIO } from "./palaver-sections.js";
-/** Generation of the last offer to or from each peer. The node compares it across calls, so a new call continues the number. */
+/** Number of the last offer exchanged with each peer, by client. A new call continues the count, because the node rejects lower numbers. */
 const generations = new WeakMap();
-/** Timeout of a request for a new offer, in ms. A peer accepts five a minute (protocol § 5), so a sixth one waits this long. */
+/** Timeout of an `iceRestart` request, in ms. The node allows five a minute for each peer (protocol § 5), so a sixth has to wait. */
 const RESTART_MS = 60_000;
-/** Extra time that the answering side leaves to the offering side to repair their connection, in ms. */
-const PATIENCE_MS = 5000;
+/** Extra delay before the answerer restarts a failed connection, in ms, so that the offerer can restart the connection first. */
+const ANSWERER_DELAY_MS = 5000;
 /** Return the certificate fingerprint of a description. Each connection has a certificate of its own (RFC 8827 § 6.5). */
 const certificateOf = (sdp) => /^a=fingerprint:.*/m.exec(sdp)?.[0] ?? "";
-class Link extends Transport {
+/** Connection to one peer, with the tracks received from that peer. */
+class PeerConnection extends Transport {
+    offerer;
     failures = 0;
     /** Received tracks, including those that carry no media yet. */
     tracks = new Map();
-    /** Sources for which `track` was emitted. */
-    told = new Set();
-    /** Whether the other client supports separate sections for a shared screen. */
-    knowsScreens = false;
-    /** Generation of our last offer that was delivered to the other client. */
-    taken = 0;
-    /** Whether we sent the last offer. */
-    offerer;
+    /** Sources for which the event `track` was emitted, and `trackEnded` not yet. */
+    emitted = new Set();
+    /** Whether the peer supports separate media sections for a shared screen. */
+    supportsScreens = false;
+    /** Generation of the last local offer that the node delivered to the peer. */
+    deliveredGeneration = 0;
     #certificate = "";
+    /** `offerer` is whether this side sends, or has sent, the latest offer. */
     constructor(client, peer, offerer) {
         super(client, P2P, peer, (section) => section === SCREEN_AUDIO);
         this.offerer = offerer;
@@ -32,69 +33,71 @@ class Link extends Transport {
         return labelled(super.sdp);
     }
     accept(description) {
-        this.knowsScreens = isLabelled(description.sdp ?? "");
+        this.supportsScreens = isLabelled(description.sdp ?? "");
         this.#certificate = certificateOf(description.sdp ?? "");
         return super.accept(description);
     }
-    /** Make and apply the answer to the offer that was accepted last. Rejects when the connection is closed. */
+    /** Create the answer to the current remote offer and set it as local description. Reject if the connection closes. */
     answer() {
         return this.whileOpen(this.pc.createAnswer().then((answer) => this.describe(answer)));
     }
-    /** Return whether a description belongs to a new connection, which means that the other client has closed the old one. */
-    isOver(sdp) {
+    /** Return whether a remote description has a new DTLS fingerprint, which means that the peer has replaced its connection. */
+    isReplacedBy(sdp) {
         return this.#certificate !== "" && this.#certificate !== certificateOf(sdp);
     }
 }
+/** A call without a media node. Uploads each local track once per participant, and so suits small rooms. */
 export class PeerToPeerCall extends Call {
     kind = P2P;
-    #links = new Map();
+    #connections = new Map();
     /** Last unanswered offer of each peer. */
     #offers = new Map();
     /** Queue of signaling steps by peer. */
-    #turns = new Map();
+    #queues = new Map();
     /** Streams that group tracks for lip synchronisation: microphone with camera, and the audio of a screen with its video. */
     #streams;
     /** Sources that each peer has announced at some time. */
     #announced = new Map();
     get connections() {
-        return [...this.#links.values()].map(({ pc }) => pc);
+        return [...this.#connections.values()].map(({ pc }) => pc);
     }
+    /** Connect to all other participants, current and future. */
     start() {
         this.watchMedia();
         this.listen({
-            snapshot: ({ fresh }) => this.#begin(fresh),
+            snapshot: ({ fresh }) => this.#connectAll(fresh),
             peerLeft: ({ peer }) => {
-                this.#unlink(peer);
-                for (const known of [this.#offers, this.#turns, this.#announced])
-                    known.delete(peer);
+                this.#disconnect(peer);
+                for (const byPeer of [this.#offers, this.#queues, this.#announced])
+                    byPeer.delete(peer);
             },
-            changed: () => [...this.#links.keys()].forEach((peer) => this.#tell(peer)),
+            changed: () => [...this.#connections.keys()].forEach((peer) => this.#emitTracks(peer)),
             producerClosed: ({ id }) => this.closedByOther(id),
             transportOffer: (offer) => {
                 if (offer.transport === P2P)
                     this.#offers.set(offer.from, offer);
-                void this.#inTurn(offer.from, offer.transport, (link) => this.#answer(offer.from, link));
+                void this.#enqueue(offer.from, offer.transport, (connection) => this.#answer(offer.from, connection));
             },
-            transportAnswer: (answer) => this.#inTurn(answer.from, answer.transport, async (link) => {
-                if (answer.generation !== link.generation || link.pc.signalingState !== "have-local-offer")
+            transportAnswer: (answer) => this.#enqueue(answer.from, answer.transport, async (connection) => {
+                if (answer.generation !== connection.generation || connection.pc.signalingState !== "have-local-offer")
                     return;
-                await link.accept({ type: "answer", sdp: answer.sdp });
-                await this.#widen(answer.from, link);
+                await connection.accept({ type: "answer", sdp: answer.sdp });
+                await this.#addMissingSections(answer.from, connection);
             }),
-            transportIce: (ice) => this.#inTurn(ice.from, ice.transport, async (link) => {
-                if (ice.generation >= link.generation)
-                    await link.addCandidates(ice.candidates ?? []);
+            transportIce: (ice) => this.#enqueue(ice.from, ice.transport, async (connection) => {
+                if (ice.generation >= connection.generation)
+                    await connection.addCandidates(ice.candidates ?? []);
             }),
-            transportRestart: ({ from, transport }) => this.#inTurn(from, transport, async (link) => {
-                // The other client started its call after our offer, and has not received the offer.
-                if (link.pc.signalingState === "have-local-offer")
-                    await this.#offer(from, this.#renew(from, true));
+            transportRestart: ({ from, transport }) => this.#enqueue(from, transport, async (connection) => {
+                // The peer started its call after the pending offer was sent, and has missed that offer.
+                if (connection.pc.signalingState === "have-local-offer")
+                    await this.#offer(from, this.#reconnect(from, true));
             }),
         });
         if (this.client.state === "joined")
-            this.#begin(true);
+            this.#connectAll(true);
     }
-    /** Publish further tracks. Never rejects: failures are emitted as `problem`. */
+    /** Send tracks in addition to those already published. Never rejects: failures are emitted as `problem`. */
     async publish(tracks) {
         this.take(tracks);
         for (const local of [...this.local.values()]) {
@@ -107,241 +110,241 @@ export class PeerToPeerCall extends Call {
                 this.problem(error);
             }
         }
-        for (const [peer, link] of this.#links) {
-            this.#attach(link);
-            void this.#inTurn(peer, P2P, () => this.#widen(peer, link));
+        for (const [peer, connection] of this.#connections) {
+            this.#attach(connection);
+            void this.#enqueue(peer, P2P, () => this.#addMissingSections(peer, connection));
         }
     }
     close() {
         super.close();
-        for (const peer of [...this.#links.keys()])
-            this.#unlink(peer);
+        for (const peer of [...this.#connections.keys()])
+            this.#disconnect(peer);
     }
     async restoreMedia() {
-        await Promise.all([...this.#links].map(async ([peer, link]) => {
-            const { generation } = link;
-            if (!(await link.isCut(this.isSilent)))
+        await Promise.all([...this.#connections].map(async ([peer, connection]) => {
+            const { generation } = connection;
+            if (!(await connection.isCut(this.isSilent)))
                 return;
-            await this.#inTurn(peer, P2P, async () => {
-                if (link.generation !== generation)
+            await this.#enqueue(peer, P2P, async () => {
+                if (connection.generation !== generation)
                     return; // the other peer has restarted ICE since
-                link.needsRestart = true;
-                await this.#offer(peer, link);
+                connection.needsRestart = true;
+                await this.#offer(peer, connection);
             });
         }));
     }
-    /** Connect to all peers. A participant who joins sends offers to everybody present. After missed events, offers go to unconnected peers. */
-    #begin(fresh) {
+    /** Send an offer to each peer without a working connection. In a new session (`fresh`), replace all connections first. */
+    #connectAll(fresh) {
         if (fresh) {
-            for (const peer of [...this.#links.keys()])
-                this.#unlink(peer);
+            for (const peer of [...this.#connections.keys()])
+                this.#disconnect(peer);
             for (const local of this.local.values())
                 local.producer = "";
         }
         for (const peer of this.client.peers.keys()) {
-            const link = this.#links.get(peer) ?? this.#link(peer, true);
-            if (link.pc.connectionState !== "connected")
-                void this.#inTurn(peer, P2P, () => this.#offer(peer, link));
+            const connection = this.#connections.get(peer) ?? this.#connect(peer, true);
+            if (connection.pc.connectionState !== "connected")
+                void this.#enqueue(peer, P2P, () => this.#offer(peer, connection));
         }
         if (fresh)
             void this.publish({});
     }
     /** Run a signaling step after all earlier steps with the same peer. */
-    async #inTurn(peer, transport, step) {
+    async #enqueue(peer, transport, step) {
         if (transport !== P2P)
             return;
-        const turn = (this.#turns.get(peer) ?? Promise.resolve()).then(async () => {
+        const done = (this.#queues.get(peer) ?? Promise.resolve()).then(async () => {
             if (this.closed || !this.client.peers.has(peer))
                 return;
-            const link = this.#links.get(peer) ?? this.#link(peer, false);
-            await step(link).catch((error) => {
+            const connection = this.#connections.get(peer) ?? this.#connect(peer, false);
+            await step(connection).catch((error) => {
                 if (error.reason !== "closed")
                     this.problem(error); // closed by another step or by the page
             });
         });
-        this.#turns.set(peer, turn);
-        await turn;
+        this.#queues.set(peer, done);
+        await done;
     }
-    #link(peer, offerer) {
-        const link = new Link(this.client, peer, offerer);
-        link.generation = generations.get(this.client)?.get(peer) ?? 0;
-        this.#links.set(peer, link);
+    #connect(peer, offerer) {
+        const connection = new PeerConnection(this.client, peer, offerer);
+        connection.generation = generations.get(this.client)?.get(peer) ?? 0;
+        this.#connections.set(peer, connection);
         if (offerer) {
             // Sections for both kinds from the start: turning on a device later needs no new offer.
             for (const kind of ["audio", "video"])
-                link.pc.addTransceiver(kind, { direction: "sendrecv" });
-            this.#attach(link);
+                connection.pc.addTransceiver(kind, { direction: "sendrecv" });
+            this.#attach(connection);
         }
-        link.pc.ontrack = ({ track, transceiver }) => {
-            // Transceivers without a `mid` belong to an offer of ours that lost against the other one.
-            const agreed = bySource(link.pc.getTransceivers().filter(({ mid }) => mid !== null));
-            const known = [...agreed].find(([, section]) => section === transceiver)?.[0];
-            const source = link.knowsScreens && known ? known : track.kind === "audio" ? "microphone" : "camera";
-            link.tracks.set(source, track);
-            link.told.delete(source);
-            this.#tell(peer);
+        connection.pc.ontrack = ({ track, transceiver }) => {
+            // Transceivers without a `mid` belong to a local offer that was rolled back after glare.
+            const negotiated = bySource(connection.pc.getTransceivers().filter(({ mid }) => mid !== null));
+            const assigned = [...negotiated].find(([, section]) => section === transceiver)?.[0];
+            const source = connection.supportsScreens && assigned ? assigned : track.kind === "audio" ? "microphone" : "camera";
+            connection.tracks.set(source, track);
+            connection.emitted.delete(source);
+            this.#emitTracks(peer);
         };
-        link.pc.onconnectionstatechange = () => {
-            const state = link.pc.connectionState;
+        connection.pc.onconnectionstatechange = () => {
+            const state = connection.pc.connectionState;
             this.emit("connection", { peer, state });
             if (state === "connected")
-                link.failures = 0;
-            if (state === "disconnected" && link.offerer && this.client.state === "joined")
+                connection.failures = 0;
+            if (state === "disconnected" && connection.offerer && this.client.state === "joined")
                 void this.restoreMedia();
             if (state !== "failed")
                 return;
-            // If both sides answered last, as after an offer request of the node to both, one of them has to begin.
-            const isFailed = () => link.offerer || link.pc.connectionState === "failed";
-            const patience = retryMs(link.failures++) + (link.offerer ? 0 : PATIENCE_MS);
-            setTimeout(() => this.#inTurn(peer, P2P, async () => (isFailed() ? this.#offer(peer, link) : undefined)), patience);
+            // The answerer restarts, too, because after the node has asked both sides for offers, neither side may be the offerer.
+            const isFailed = () => connection.offerer || connection.pc.connectionState === "failed";
+            const delayMs = retryMs(connection.failures++) + (connection.offerer ? 0 : ANSWERER_DELAY_MS);
+            setTimeout(() => this.#enqueue(peer, P2P, async () => (isFailed() ? this.#offer(peer, connection) : undefined)), delayMs);
         };
-        return link;
+        return connection;
     }
-    #unlink(peer) {
-        const link = this.#links.get(peer);
-        if (!link)
+    #disconnect(peer) {
+        const connection = this.#connections.get(peer);
+        if (!connection)
             return;
-        this.#links.delete(peer);
-        link.close();
-        this.#remember(peer, link.generation);
-        for (const source of link.told)
+        this.#connections.delete(peer);
+        connection.close();
+        this.#saveGeneration(peer, connection.generation);
+        for (const source of connection.emitted)
             this.emit("trackEnded", { peer, source, producer: null });
     }
-    #remember(peer, generation) {
-        const known = generations.get(this.client) ?? new Map();
-        generations.set(this.client, known);
+    #saveGeneration(peer, generation) {
+        const byPeer = generations.get(this.client) ?? new Map();
+        generations.set(this.client, byPeer);
         if (this.client.peers.has(peer))
-            known.set(peer, generation);
+            byPeer.set(peer, generation);
         else
-            known.delete(peer);
+            byPeer.delete(peer);
     }
-    /** Replace the connection to a peer who has replaced theirs. */
-    #renew(peer, offerer) {
-        this.#unlink(peer);
-        return this.#link(peer, offerer);
+    /** Close the connection to a peer and create a new one. */
+    #reconnect(peer, offerer) {
+        this.#disconnect(peer);
+        return this.#connect(peer, offerer);
     }
-    /** Return whether the node allows a peer to send a source. An announced source counts only while its producer exists and is not paused. */
+    /** Return whether a peer's source may be played, since no SFU enforces mutes. Once announced, a source needs an unpaused producer. */
     #maySend(peer, source) {
-        const known = this.client.peers.get(peer);
-        if (!known || known.role === "observer")
+        const participant = this.client.peers.get(peer);
+        if (!participant || participant.role === "observer")
             return false;
-        const theirs = [...this.client.producers.values()].filter((one) => one.peer === peer && one.source === source);
+        const producers = [...this.client.producers.values()].filter((producer) => producer.peer === peer && producer.source === source);
         const announced = this.#announced.get(peer) ?? new Set();
-        if (theirs.length > 0)
+        if (producers.length > 0)
             this.#announced.set(peer, announced.add(source));
-        return announced.has(source) ? theirs.some(({ paused }) => !paused) : !known.muted.includes(source);
+        return announced.has(source) ? producers.some(({ paused }) => !paused) : !participant.muted.includes(source);
     }
-    /** Emit `track` and `trackEnded` for a peer. The section of a screen stays open after sharing ends, so the announcement decides. */
-    #tell(peer) {
-        const link = this.#links.get(peer);
-        const theirs = [...this.client.producers.values()].filter((one) => one.peer === peer);
-        for (const [source, track] of link?.tracks ?? []) {
+    /** Emit `track` and `trackEnded` for a peer. A screen track follows its producer, because the transceiver outlives the screen share. */
+    #emitTracks(peer) {
+        const connection = this.#connections.get(peer);
+        const producers = [...this.client.producers.values()].filter((producer) => producer.peer === peer);
+        for (const [source, track] of connection?.tracks ?? []) {
             track.enabled = this.#maySend(peer, source); // a disabled track is black or silent
-            const isThere = source === "microphone" || source === "camera" || theirs.some((one) => one.source === source);
-            if (isThere === link?.told.has(source))
+            const isSent = source === "microphone" || source === "camera" || producers.some((producer) => producer.source === source);
+            if (isSent === connection?.emitted.has(source))
                 continue;
-            if (isThere) {
-                link?.told.add(source);
+            if (isSent) {
+                connection?.emitted.add(source);
                 this.emit("track", { peer, source, kind: track.kind, producer: null, track });
             }
             else {
-                link?.told.delete(source);
+                connection?.emitted.delete(source);
                 this.emit("trackEnded", { peer, source, producer: null });
             }
         }
     }
     /** Assign the local tracks to the senders of a connection. Sources that are muted or not announced send nothing. */
-    #attach(link) {
+    #attach(connection) {
         const sending = (source) => {
             const local = this.local.get(source);
             return local?.producer && !local.muted && !local.held ? local.track : null;
         };
         const streams = (this.#streams ??= { person: new MediaStream(), screen: new MediaStream() });
-        for (const [source, transceiver] of bySource(link.pc.getTransceivers())) {
+        for (const [source, transceiver] of bySource(connection.pc.getTransceivers())) {
             transceiver.direction = "sendrecv";
             transceiver.sender.setStreams?.(streams[isOfScreen(source) ? "screen" : "person"]);
             // Clients without support for a second video see the screen in place of the camera.
-            const track = (source === "camera" && !link.knowsScreens && sending("screen")) || sending(source);
-            void give(transceiver.sender, track).catch(() => { }); // closed in the meantime
+            const track = (source === "camera" && !connection.supportsScreens && sending("screen")) || sending(source);
+            void assignTrack(transceiver.sender, track).catch(() => { }); // closed in the meantime
         }
     }
     mutedChanged() {
-        for (const link of this.#links.values())
-            this.#attach(link);
+        for (const connection of this.#connections.values())
+            this.#attach(connection);
     }
-    /** Add the sections for a shared screen, if they are missing, with another offer. */
-    async #widen(peer, link) {
-        if (!link.knowsScreens || link.pc.signalingState !== "stable")
+    /** Add transceivers for local sources that have none yet, such as a shared screen, and renegotiate. */
+    async #addMissingSections(peer, connection) {
+        if (!connection.supportsScreens || connection.pc.signalingState !== "stable")
             return;
-        const sections = bySource(link.pc.getTransceivers());
+        const sections = bySource(connection.pc.getTransceivers());
         const missing = [...this.local.keys()].filter((source) => !sections.has(source));
         if (missing.length === 0)
             return;
         for (const source of missing)
-            link.pc.addTransceiver(kindOf(source), { direction: "sendrecv" });
-        this.#attach(link);
-        await this.#offer(peer, link);
+            connection.pc.addTransceiver(kindOf(source), { direction: "sendrecv" });
+        this.#attach(connection);
+        await this.#offer(peer, connection);
     }
-    async #offer(peer, link) {
-        if (this.#links.get(peer) !== link || link.pc.signalingState !== "stable")
+    async #offer(peer, connection) {
+        if (this.#connections.get(peer) !== connection || connection.pc.signalingState !== "stable")
             return;
-        link.offerer = true;
+        connection.offerer = true;
         try {
-            await link.offer({ direction: P2P }, { iceRestart: link.isAnswered && link.pc.connectionState !== "connected" });
-            link.taken = link.generation;
+            await connection.offer({ direction: P2P }, { iceRestart: connection.isAnswered && connection.pc.connectionState !== "connected" });
+            connection.deliveredGeneration = connection.generation;
         }
         catch (error) {
             if (!(error instanceof RequestRefused))
                 throw error;
-            link.offerer = false;
-            await this.#giveWay(peer, link, error);
+            connection.offerer = false;
+            await this.#recoverOffer(peer, connection, error);
         }
     }
-    /** Handle a refused offer. Rejects with `refused` unless a competing or outdated offer explains the refusal. */
-    async #giveWay(peer, link, refused) {
+    /** Recover from an offer that the node refused because of glare or an outdated generation. Rethrow any other refusal. */
+    async #recoverOffer(peer, connection, refused) {
         if (refused.reason === "not_found")
             return; // `peerLeft` is on its way
         if (!["conflict", "stale_generation"].includes(refused.reason))
             throw refused;
         if (this.#offers.has(peer))
             return; // the offer of the peer wins and is handled next
-        // The other client made its offer before this call started to listen.
+        // The peer sent an offer before this call was started.
         if (refused.reason === "stale_generation") {
-            link.generation = Number(refused.data["generation"]);
-            await this.#offer(peer, link);
+            connection.generation = Number(refused.data["generation"]);
+            await this.#offer(peer, connection);
         }
         else
-            void this.client.call("iceRestart", link.address, { timeoutMs: RESTART_MS }).catch((error) => this.problem(error));
+            void this.client.call("iceRestart", connection.address, { timeoutMs: RESTART_MS }).catch((error) => this.problem(error));
     }
-    async #answer(peer, link) {
+    async #answer(peer, connection) {
         const offer = this.#offers.get(peer);
         this.#offers.delete(peer);
         if (!offer)
             return; // an earlier step has answered the newest offer
         const { sdp, generation } = offer;
         // Glare: both sides sent an offer. The offer of the larger peer id wins.
-        if (generation <= link.taken && (this.client.you?.peer ?? "") > peer)
+        if (generation <= connection.deliveredGeneration && (this.client.you?.peer ?? "") > peer)
             return;
-        if (link.isOver(sdp))
-            link = this.#renew(peer, false);
-        link.hold();
-        link.refresh();
-        await link.accept({ type: "offer", sdp }); // rolls back our offer if it lost
-        // The offer of the other side has these sections, too. Without this, both would exist.
-        for (const transceiver of link.pc.getTransceivers())
+        if (connection.isReplacedBy(sdp))
+            connection = this.#reconnect(peer, false);
+        connection.hold();
+        connection.refresh();
+        await connection.accept({ type: "offer", sdp }); // implicitly rolls back a pending local offer
+        // Stop the transceivers of a rolled-back offer, which would duplicate those of the remote offer.
+        for (const transceiver of connection.pc.getTransceivers())
             if (transceiver.mid === null)
                 transceiver.stop();
-        link.generation = generation;
-        link.offerer = false;
-        this.#attach(link);
-        preferRedundancy(link.pc);
-        await link.answer();
-        const answer = this.client.call("sdpAnswer", { ...link.address, sdp: link.sdp, generation });
-        link.release();
+        connection.generation = generation;
+        connection.offerer = false;
+        this.#attach(connection);
+        preferRedundancy(connection.pc);
+        await connection.answer();
+        const answer = this.client.call("sdpAnswer", { ...connection.address, sdp: connection.sdp, generation });
+        connection.release();
         await answer.catch((error) => {
             if (!this.#offers.has(peer))
                 throw error; // the peer has sent a newer offer since
         });
-        await this.#widen(peer, link);
+        await this.#addMissingSections(peer, connection);
     }
 }

@@ -1,52 +1,53 @@
-/** Resolution that a client requests from the media node for one video. An invisible video is paused. */
-/** Time that a new size must stay unchanged before it is requested, in ms. Dragging a window causes many. */
+/** Adaptive subscription of one video: requests the simulcast layer that fits the displayed size, and pauses an invisible video. */
+/** Debounce time for a changed display size, in ms. Resizing a window causes many changes. */
 const SETTLE_MS = 200;
 /** Time that a video stays active after it became invisible, in ms. A user who scrolls away often scrolls back. */
 const HIDDEN_MS = 2000;
 /** Granularity of requested sizes, in pixels. */
 const STEP = 64;
 export class Preference {
-    #client;
-    #id;
-    /** Video pixels per screen pixel. Text needs more than faces. */
-    #sharpness;
-    #told = null;
+    client;
+    id;
+    sharpness;
+    #requested = null;
     #isPaused = false;
     #timer;
-    /** `id` names a consumer that is not paused. */
+    /** `id` names a video consumer that is not paused. `sharpness` is the number of video pixels to request per displayed pixel. */
     constructor(client, id, sharpness = 1) {
-        [this.#client, this.#id, this.#sharpness] = [client, id, sharpness];
+        this.client = client;
+        this.id = id;
+        this.sharpness = sharpness;
     }
-    show(shown) {
+    setSize(size) {
         clearTimeout(this.#timer);
-        const settle = this.#told && !this.#isPaused ? SETTLE_MS : 0;
-        this.#timer = setTimeout(() => this.#tell(shown), shown ? settle : HIDDEN_MS);
+        const settle = this.#requested && !this.#isPaused ? SETTLE_MS : 0;
+        this.#timer = setTimeout(() => this.#apply(size), size ? settle : HIDDEN_MS);
     }
-    /** Request the same size again, because the layer that fits may have changed. */
+    /** Send the last requested size again. Needed after the publisher's layers have changed, because another layer may fit now. */
     repeat() {
-        if (this.#told)
+        if (this.#requested)
             this.#prefer();
     }
     end() {
         clearTimeout(this.#timer);
     }
-    #tell(shown) {
-        if (shown) {
-            const [width = 1, height = 1] = [shown.width, shown.height].map((side) => STEP * Math.ceil((side * this.#sharpness) / STEP));
-            const isNew = width !== this.#told?.width || height !== this.#told.height;
-            this.#told = { width, height };
+    #apply(size) {
+        if (size) {
+            const [width = 1, height = 1] = [size.width, size.height].map((side) => STEP * Math.ceil((side * this.sharpness) / STEP));
+            const isNew = width !== this.#requested?.width || height !== this.#requested.height;
+            this.#requested = { width, height };
             if (isNew)
                 this.#prefer();
         }
-        if (this.#isPaused === !shown)
+        if (this.#isPaused === !size)
             return;
-        this.#isPaused = !shown;
-        this.#call(shown ? "resumeConsumer" : "pauseConsumer", {});
+        this.#isPaused = !size;
+        this.#call(size ? "resumeConsumer" : "pauseConsumer", {});
     }
     #prefer() {
-        this.#call("preferredLayers", { ...this.#told });
+        this.#call("preferredLayers", { ...this.#requested });
     }
     #call(method, params) {
-        this.#client.call(method, { id: this.#id, ...params }).catch(() => { }); // the consumer was closed, or the whole call restarts
+        this.client.call(method, { id: this.id, ...params }).catch(() => { }); // the consumer was closed, or the whole call restarts
     }
 }

@@ -1,13 +1,11 @@
 /** `<palaver-preview>`: preview of your camera and microphone before a call, with a choice of devices. */
 import { Devices, DEVICES } from "./palaver-devices.js";
-import { adopt, control, CONTROLS, make, relabel, sheet } from "./palaver-look.js";
-import { Base, takeGiven } from "./palaver-tile.js";
-import { listenTo } from "./palaver-voice.js";
+import { adopt, control, CONTROL_STYLES, make, relabel, sheet } from "./palaver-look.js";
+import { ElementBase, upgradeProperty } from "./palaver-tile.js";
+import { createMeter } from "./palaver-voice.js";
 const KINDS = [...DEVICES, "speaker"];
-/** Factor from the audio level to the length of the meter. Speech has a level of some hundredths, and should fill about half. */
-const GAIN = 8;
-/** Styles of the preview, and of a `DeviceChoice` anywhere in a page. */
-export const LOOK = sheet(`
+/** Style sheet for `<palaver-preview>` and `DeviceChoice`. */
+export const PREVIEW_STYLES = sheet(`
 :where(palaver-preview) { display: grid; grid-template-columns: minmax(0, 1fr); gap: 0.75rem; min-width: 0;
   font: 1rem/1.4 system-ui, sans-serif }
 :where(palaver-preview > [part=mirror]) { position: relative; display: grid; place-items: center; align-content: center; gap: 0.75rem;
@@ -51,20 +49,20 @@ const WORDS = {
     missing: "The browser finds no {devices}. Plug one in, and try again.",
     busy: "Another program may be using your {devices}. Close it, and try again.",
 };
-/** Text key for each error name of `getUserMedia`. */
-const FAULTS = {
+/** Key in `WORDS` by the name of a `getUserMedia` error. */
+const ERROR_KEYS = {
     NotAllowedError: "denied", NotFoundError: "missing", OverconstrainedError: "missing", NotReadableError: "busy", AbortError: "busy",
 };
-/** Insert values into the `{places}` of a text. */
+/** Replace each `{name}` placeholder in a text with its value. */
 export const fill = (text = "", values) => text.replace(/\{(\w+)\}/g, (_, name) => values[name] ?? "");
-/** Return a message that says why devices did not open, and what helps. */
+/** Return a message for the user that explains a `getUserMedia` error and how to fix the cause. */
 export function explainDevices(words, { name, message }, missing) {
     const [first = "", second] = missing.map((device) => words[device]?.toLocaleLowerCase());
     const devices = second ? fill(words["both"], { first, second }) : first;
-    const word = navigator.mediaDevices ? FAULTS[name] : "insecure";
-    return word ? fill(words[word], { devices }) : message;
+    const key = navigator.mediaDevices ? ERROR_KEYS[name] : "insecure";
+    return key ? fill(words[key], { devices }) : message;
 }
-/** Replace the track of an open device when the user chooses another one. Return a function that stops this. */
+/** Reopen an open microphone or camera whenever the user chooses another device. Return a function that removes the listener. */
 export const followChoice = (devices) => devices.on("chosen", ({ source }) => {
     if (!devices.tracks[source])
         return;
@@ -88,7 +86,7 @@ export class DeviceChoice {
     }
     draw(options) {
         if (options === this.#drawn)
-            return; // redrawing would close an open list
+            return; // redrawing would close an open drop-down list
         this.#drawn = options;
         for (const kind of KINDS) {
             const list = this.#lists[kind];
@@ -99,26 +97,24 @@ export class DeviceChoice {
     }
 }
 /**
- * Preview of your devices. Opens them when a button is pressed, or at once with the attribute `auto`. The page must pass `devices` to a
- * call, which continues with them, or close them. The parts are in the light DOM, where any style sheet applies.
+ * Element with a camera preview, a microphone level meter and device selectors. Opens the devices after a click, or at once with the
+ * attribute `auto`. The page must pass `devices` to a call or close them. The content is in the light DOM, so page styles apply.
  */
-export class PalaverPreview extends Base {
+export class PalaverPreview extends ElementBase {
     static words = WORDS;
-    /** Texts of this element. Set them before the element is inserted into a page. */
+    /** User-visible texts by key. Must be set before the element is inserted into a page. */
     words = this.constructor.words;
     #devices;
     #choice;
     #video;
     #hint;
-    #look;
-    #level;
-    #fault;
+    #startButton;
+    #meter;
+    #error;
     #switches;
     /** Whether the preview has requested a device from the browser. */
-    #isAsked = false;
-    #heard;
-    #deafen = () => { };
-    #ears = [];
+    #hasRequested = false;
+    #cleanups = [];
     get devices() {
         return (this.#devices ??= new Devices());
     }
@@ -131,11 +127,11 @@ export class PalaverPreview extends Base {
             this.#start();
     }
     connectedCallback() {
-        takeGiven(this, "devices");
+        upgradeProperty(this, "devices");
         if (!this.#choice)
             this.#build();
-        for (const look of [CONTROLS, LOOK])
-            adopt(this, look);
+        for (const styles of [CONTROL_STYLES, PREVIEW_STYLES])
+            adopt(this, styles);
         this.#start();
     }
     disconnectedCallback() {
@@ -143,8 +139,8 @@ export class PalaverPreview extends Base {
     }
     /** Open all devices that are not turned off. */
     async open() {
-        this.#isAsked = true;
-        this.#say("");
+        this.#hasRequested = true;
+        this.#showError("");
         await this.devices.open([...this.devices.wanted]);
     }
     /** Turn a device on or off. */
@@ -152,28 +148,28 @@ export class PalaverPreview extends Base {
         const { devices } = this;
         if (devices.wanted.has(device))
             return devices.close([device]);
-        this.#isAsked = true;
-        this.#say("");
+        this.#hasRequested = true;
+        this.#showError("");
         await devices.open([device]);
     }
     #start() {
         const { devices, words } = this;
         this.#stop();
-        this.#ears = [
+        this.#cleanups = [
             devices.on("change", () => this.#draw()),
             devices.on("options", () => this.#draw()),
-            devices.on("problem", ({ error, missing }) => this.#say(explainDevices(words, error, missing))),
+            devices.on("problem", ({ error, missing }) => this.#showError(explainDevices(words, error, missing))),
             followChoice(devices),
             devices.watch(),
         ];
         this.#draw();
-        if (this.hasAttribute("auto") && !this.#isAsked)
+        if (this.hasAttribute("auto") && !this.#hasRequested)
             void this.open();
     }
     #stop() {
-        for (const unlisten of this.#ears.splice(0))
-            unlisten();
-        this.#hear(undefined);
+        for (const cleanup of this.#cleanups.splice(0))
+            cleanup();
+        this.#meter?.();
         if (this.#video)
             this.#video.srcObject = null;
     }
@@ -182,23 +178,23 @@ export class PalaverPreview extends Base {
         this.#video = make("video", "video");
         Object.assign(this.#video, { autoplay: true, playsInline: true, muted: true });
         this.#hint = make("p", "hint");
-        this.#look = make("button", "button look", words["look"]);
-        Object.assign(this.#look, { type: "button", onclick: () => void this.open() });
+        this.#startButton = make("button", "button look", words["look"]);
+        Object.assign(this.#startButton, { type: "button", onclick: () => void this.open() });
         const switches = DEVICES.map((device) => {
             const button = control(device, words[device] ?? "");
             button.onclick = () => void this.toggle(device);
             return [device, button];
         });
         this.#switches = Object.fromEntries(switches);
-        this.#level = make("div", "level");
-        this.#level.hidden = true;
-        Object.assign(this.#level, { role: "meter", ariaLabel: words["level"], ariaValueMin: "0", ariaValueMax: "100" });
-        this.#fault = make("p", "fault");
-        this.#fault.hidden = true;
-        this.#fault.setAttribute("aria-live", "polite");
+        const level = make("div", "level");
+        this.#meter = createMeter(level);
+        Object.assign(level, { role: "meter", ariaLabel: words["level"], ariaValueMin: "0", ariaValueMax: "100" });
+        this.#error = make("p", "fault");
+        this.#error.hidden = true;
+        this.#error.setAttribute("aria-live", "polite");
         this.#choice = new DeviceChoice(words, (kind, id) => this.devices.choose(kind, id));
         const buttons = make("div", "switches", "", ...switches.map(([, button]) => button));
-        this.append(make("div", "mirror", "", this.#video, this.#hint, this.#look, buttons, this.#level), this.#fault, this.#choice.element);
+        this.append(make("div", "mirror", "", this.#video, this.#hint, this.#startButton, buttons, level), this.#error, this.#choice.element);
     }
     #draw() {
         const { devices, words } = this;
@@ -209,7 +205,7 @@ export class PalaverPreview extends Base {
             this.#video.srcObject = camera ? new MediaStream([camera]) : null;
         this.#video.hidden = !camera;
         this.#hint.hidden = Boolean(camera);
-        this.#look.hidden = !isIdle;
+        this.#startButton.hidden = !isIdle;
         this.#hint.textContent = words[isIdle ? "later" : isOff("microphone") ? "all_off" : "camera_off"] ?? "";
         for (const device of DEVICES) {
             const [button, name = ""] = [this.#switches[device], words[device]];
@@ -217,25 +213,11 @@ export class PalaverPreview extends Base {
             relabel(button, isOff(device) ? fill(words["off"], { name }) : name);
         }
         this.#choice?.draw(devices.options);
-        this.#hear(microphone);
+        this.#meter?.(microphone);
     }
-    #hear(microphone) {
-        if (microphone === this.#heard)
-            return;
-        this.#heard = microphone;
-        this.#deafen();
-        this.#deafen = microphone ? listenTo(microphone, (level) => this.#measure(level)) : () => { };
-        this.#level.hidden = !microphone;
-        this.#measure(0);
-    }
-    #measure(level) {
-        const shown = Math.min(1, level * GAIN);
-        this.#level.style.setProperty("--level", String(shown));
-        this.#level.setAttribute("aria-valuenow", String(Math.round(shown * 100)));
-    }
-    #say(fault) {
-        this.#fault.textContent = fault;
-        this.#fault.hidden = !fault;
+    #showError(message) {
+        this.#error.textContent = message;
+        this.#error.hidden = !message;
     }
 }
 globalThis.customElements?.get("palaver-preview") ?? globalThis.customElements?.define("palaver-preview", PalaverPreview);

@@ -1,26 +1,26 @@
-/** Pending requests. They outlive a lost socket: the client sends them again after a resume. */
+/** JSON-RPC requests that wait for a reply. The client sends pending requests again after resuming a session on a new socket. */
 import { deadline } from "./palaver-deadline.js";
 import { PalaverError, RequestRefused } from "./palaver-errors.js";
 import { toJson } from "./palaver-text.js";
-/** Return a random id for an object that you create, so that the request can be repeated safely. */
+/** Return a random id for a new producer, consumer or message. An id chosen by the client makes the creating request idempotent. */
 export const newId = () => [...crypto.getRandomValues(new Uint8Array(12))].map((byte) => byte.toString(16).padStart(2, "0")).join("");
-export class Requests {
-    #waiting = new Map();
+export class PendingRequests {
+    #pending = new Map();
     #lastId = 0;
     /** Pending requests in the order of their creation. */
     get messages() {
-        return [...this.#waiting.values()].map(({ message }) => message);
+        return [...this.#pending.values()].map(({ message }) => message);
     }
     /**
-     * Create a request, which the caller must send. `onResult` runs before the next message is handled, because an event in the same batch
-     * may refer to the result. Throws a TypeError for params that JSON cannot represent.
+     * Register a request, which the caller must send. `onResult` runs synchronously with the reply, because an event in the same batch may
+     * refer to the result. Throw a TypeError for params that JSON cannot represent.
      */
-    make(method, params, timeoutMs, onResult) {
+    create(method, params, timeoutMs, onResult) {
         const id = ++this.#lastId;
         const message = { id, method, text: toJson({ jsonrpc: "2.0", id, method, params }) };
         const reply = new Promise((resolve, reject) => {
-            const met = deadline(timeoutMs, () => {
-                this.#waiting.delete(id);
+            const cancelTimeout = deadline(timeoutMs, () => {
+                this.#pending.delete(id);
                 reject(new PalaverError(`${method}: no answer in ${timeoutMs / 1000} s`, "timeout"));
             });
             const take = (result) => {
@@ -31,11 +31,11 @@ export class Requests {
                     reject(new PalaverError(`${method}: the answer breaks the protocol: ${error}`, "protocol_error"));
                 }
             };
-            this.#waiting.set(id, { message, met, reject, resolve: take });
+            this.#pending.set(id, { message, cancelTimeout, reject, resolve: take });
         });
         return { message, reply };
     }
-    /** Handle a reply. Replies to requests that are no longer pending are ignored. */
+    /** Resolve or reject the request that a reply belongs to. Ignore a reply to a request that is no longer pending. */
     settle({ id, result, error }) {
         const request = this.#take(id);
         if (error)
@@ -43,15 +43,15 @@ export class Requests {
         else
             request?.resolve(result);
     }
-    fail(error, which = () => true) {
+    fail(error, matches = () => true) {
         for (const { id, method } of this.messages)
-            if (which(method))
+            if (matches(method))
                 this.#take(id)?.reject(error);
     }
     #take(id) {
-        const request = this.#waiting.get(id);
-        this.#waiting.delete(id);
-        request?.met();
+        const request = this.#pending.get(id);
+        this.#pending.delete(id);
+        request?.cancelTimeout();
         return request;
     }
 }

@@ -1,14 +1,14 @@
 /**
- * Assignment of sources to the sections of a peer-to-peer connection. The first section of each kind is the microphone or camera, the
- * second one the audio or video of a shared screen. The second ones are added when somebody first shares a screen.
+ * Mapping of sources to the SDP media sections of a peer-to-peer connection. The first audio and video sections carry microphone and
+ * camera. The second ones carry a shared screen, and are added at the first screen share.
  *
- * Clients that support this mark each section with its `content` (RFC 4796). To other clients a second video would be another camera, so
- * they are not sent one.
+ * Clients signal support for this layout with `a=content` (RFC 4796). Clients without the attribute would take a second video for another
+ * camera, so they are sent no second video.
  */
 const ORDER = { audio: ["microphone", "screenAudio"], video: ["camera", "screen"] };
 const CONTENT = ["main", "slides"];
 export const kindOf = (source) => (ORDER["audio"]?.includes(source) ? "audio" : "video");
-/** Index of the audio section for a shared screen. */
+/** Index, among the audio sections, of the section for the audio of a shared screen. */
 export const SCREEN_AUDIO = 1;
 export const isOfScreen = (source) => source === "screen" || source === "screenAudio";
 /** Return the transceivers by source, without stopped ones. */
@@ -17,13 +17,13 @@ export function bySource(transceivers) {
     for (const transceiver of transceivers) {
         if (transceiver.direction === "stopped")
             continue;
-        const source = ORDER[transceiver.receiver.track.kind]?.find((one) => !sections.has(one));
+        const source = ORDER[transceiver.receiver.track.kind]?.find((source) => !sections.has(source));
         if (source)
             sections.set(source, transceiver);
     }
     return sections;
 }
-/** Return the description with a `content` attribute in each section. */
+/** Return the SDP with `a=content:main` in the first section of each kind, and `a=content:slides` in the second. */
 export function labelled(sdp) {
     const count = {};
     return sdp.replace(/^m=(\w+) .*\r?\n(?:[ic]=.*\r?\n)*/gm, (head, kind) => {

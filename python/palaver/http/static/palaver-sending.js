@@ -1,32 +1,32 @@
-/** Sources that you send in a call: microphone, camera and screen. You or a moderator can mute or end them. */
+/** Publishing, muting and switching of the local microphone, camera and screen during a call. */
 import { DEVICES, mediaDevices } from "./palaver-devices.js";
 import { PalaverError } from "./palaver-errors.js";
-import { SCREEN } from "./palaver-layers.js";
-import { listenTo, speech } from "./palaver-voice.js";
+import { SCREEN_CONSTRAINTS } from "./palaver-layers.js";
+import { watchLevel, detectSpeech } from "./palaver-voice.js";
 /** Return whether the browser can share a screen. Browsers on phones cannot. */
 export const canShareScreen = () => Boolean(globalThis.navigator?.mediaDevices?.getDisplayMedia);
-/** Connects the devices with a call. No promise rejects: failures are emitted as `problem` by the call or the devices. */
+/** Controller that publishes the tracks of `Devices` in a `Call`. No method rejects: the call or the devices emit failures as `problem`. */
 export class Sending {
     call;
     devices;
-    /** Functions that remove the listeners, for `end`. */
-    ears;
-    #shared = {};
-    #isOver = false;
+    /** Functions that `end` calls to remove listeners. */
+    cleanups;
+    #screenTracks = {};
+    #isEnded = false;
     /** Queue of operations by source, so that quick clicks run one after the other. */
-    #turns = new Map();
+    #queues = new Map();
     /** The caller must close `devices` after the call, or may use them for the next one. */
     constructor(call, devices) {
         this.call = call;
         this.devices = devices;
-        this.ears = [
-            devices.on("lost", ({ source }) => void this.#inTurn(source, () => this.lost(source))),
-            devices.on("chosen", ({ source }) => void this.change(source)),
+        this.cleanups = [
+            devices.on("lost", ({ source }) => void this.#enqueue(source, () => this.onUnplugged(source))),
+            devices.on("chosen", ({ source }) => void this.#switchDevice(source)),
             call.client.on("youMuted", ({ producers = [] }) => {
                 for (const source of DEVICES) {
                     const local = call.local.get(source);
                     if (local && !local.muted && producers.includes(local.producer))
-                        void this.#inTurn(source, () => this.#mute(source));
+                        void this.#enqueue(source, () => this.#mute(source));
                 }
             }),
             call.on("unpublished", ({ source }) => this.#stop(source)),
@@ -35,20 +35,20 @@ export class Sending {
     /** Open devices that are not open yet, and publish their tracks. */
     async open(sources) {
         await this.devices.open(sources);
-        if (this.#isOver)
+        if (this.#isEnded)
             return;
         const { tracks } = this.devices;
-        const fresh = sources.filter((source) => tracks[source] && !this.call.local.has(source));
-        await this.call.publish(Object.fromEntries(fresh.map((source) => [source, tracks[source]])));
-        if (fresh.includes("microphone"))
-            this.#listen();
-        const refused = fresh.filter((source) => !this.call.local.has(source));
-        if (refused.length > 0 && !this.#isOver)
+        const unpublished = sources.filter((source) => tracks[source] && !this.call.local.has(source));
+        await this.call.publish(Object.fromEntries(unpublished.map((source) => [source, tracks[source]])));
+        if (unpublished.includes("microphone"))
+            this.#reportSpeech();
+        const refused = unpublished.filter((source) => !this.call.local.has(source));
+        if (refused.length > 0 && !this.#isEnded)
             this.devices.close(refused);
     }
-    /** Turn a source on if it is off, and off if it is on. With `isOn`, do nothing if the source is in that state already. */
+    /** Toggle a source. If `isOn` is given, toggle only a published source that is not in that state yet. */
     toggle(source, isOn) {
-        return this.#inTurn(source, async () => {
+        return this.#enqueue(source, async () => {
             const local = this.call.local.get(source);
             if (isOn !== undefined && local?.muted !== isOn)
                 return;
@@ -62,9 +62,9 @@ export class Sending {
                 await this.#unmute(source);
         });
     }
-    /** Replace the open device by the chosen one. A closed device changes when it is opened next. */
-    change(source) {
-        return this.#inTurn(source, async () => {
+    /** Switch a source to the device that the user has chosen. A source that is off switches when it is turned on. */
+    #switchDevice(source) {
+        return this.#enqueue(source, async () => {
             if (!this.devices.wanted.has(source))
                 return;
             this.devices.close([source]);
@@ -72,44 +72,44 @@ export class Sending {
         });
     }
     end() {
-        this.#isOver = true;
-        for (const unlisten of this.ears)
-            unlisten();
+        this.#isEnded = true;
+        for (const cleanup of this.cleanups)
+            cleanup();
         this.#stopScreen();
     }
-    /** Replace an unplugged device by another one. Return whether there is one. */
-    async lost(source) {
+    /** Replace an unplugged device with another device, or unpublish the source. Return whether a replacement was opened. */
+    async onUnplugged(source) {
         if (!this.call.local.has(source))
             return false;
-        const isBack = await this.#reopen(source);
-        if (!isBack)
+        const isReplaced = await this.#reopen(source);
+        if (!isReplaced)
             await this.call.unpublish(source);
-        return isBack;
+        return isReplaced;
     }
-    /** Called when you unmute a source that a moderator has muted. */
-    held(source) {
+    /** Report that the user tried to unmute a source that a moderator keeps muted. */
+    onUnmuteDenied(source) {
         throw new PalaverError(`only a moderator can turn your ${source} on again`, "forbidden");
     }
-    /** Called when the browser shares no screen. NotAllowedError mostly means that the user has cancelled the dialog. */
-    unshared(error) {
+    /** Report a failure of `getDisplayMedia`. NotAllowedError is ignored, because it usually means that the user cancelled the dialog. */
+    onShareFailed(error) {
         if (error.name !== "NotAllowedError")
             throw error;
     }
-    #inTurn(source, step) {
-        const turn = (this.#turns.get(source) ?? Promise.resolve()).then(async () => {
-            if (!this.#isOver)
+    #enqueue(source, step) {
+        const done = (this.#queues.get(source) ?? Promise.resolve()).then(async () => {
+            if (!this.#isEnded)
                 await step();
         }).catch((error) => this.call.problem(error));
-        this.#turns.set(source, turn);
-        return turn;
+        this.#queues.set(source, done);
+        return done;
     }
     #stop(source) {
         if (source === "microphone" || source === "camera")
             this.devices.close([source]);
         else
-            this.#shared[source]?.stop();
+            this.#screenTracks[source]?.stop();
     }
-    /** Mute a source. A muted camera is closed, so that its light turns off. */
+    /** Mute a source. Close a muted camera, so that its indicator light turns off. */
     async #mute(source) {
         const muted = this.call.setMuted(source, true);
         if (source === "camera")
@@ -121,33 +121,33 @@ export class Sending {
             return;
         if (await this.call.setMuted(source, false))
             return;
-        await this.#mute(source); // the button must not claim that others receive it
-        this.held(source);
+        await this.#mute(source); // the button must show the source as off
+        this.onUnmuteDenied(source);
     }
     /** Open a device again and replace its track. Return whether the device opened. */
     async #reopen(source) {
         await this.devices.open([source]);
         const track = this.devices.tracks[source];
-        if (!track || this.#isOver)
+        if (!track || this.#isEnded)
             return false;
         await this.call.replace(source, track);
         if (source === "microphone")
-            this.#listen();
+            this.#reportSpeech();
         return true;
     }
     async #share() {
         const devices = mediaDevices();
         if (!canShareScreen())
             throw new PalaverError("this browser cannot share a screen", "unsupported");
-        const stream = await devices.getDisplayMedia(SCREEN).catch((error) => this.unshared(error));
+        const stream = await devices.getDisplayMedia(SCREEN_CONSTRAINTS).catch((error) => this.onShareFailed(error));
         if (!stream)
             return;
         const [screen, screenAudio] = [stream.getVideoTracks()[0], stream.getAudioTracks()[0]];
-        this.#shared = { screen, screenAudio };
-        screen?.addEventListener("ended", () => void this.#inTurn("screen", () => this.#unshare())); // the browser has a button for this, too
-        if (!this.#isOver)
-            await this.call.publish(this.#shared);
-        if (this.#isOver || !this.call.local.has("screen"))
+        this.#screenTracks = { screen, screenAudio };
+        screen?.addEventListener("ended", () => void this.#enqueue("screen", () => this.#unshare())); // the browser's "Stop sharing"
+        if (!this.#isEnded)
+            await this.call.publish(this.#screenTracks);
+        if (this.#isEnded || !this.call.local.has("screen"))
             this.#stopScreen();
     }
     async #unshare() {
@@ -155,19 +155,19 @@ export class Sending {
         await Promise.all([this.call.unpublish("screen"), this.call.unpublish("screenAudio")]);
     }
     #stopScreen() {
-        for (const track of Object.values(this.#shared))
+        for (const track of Object.values(this.#screenTracks))
             track?.stop();
     }
-    /** Report the audio level to the room while you speak. */
-    #listen() {
-        if (this.#isOver)
+    /** Start sending the microphone's level to the node during speech, for the detection of active speakers. */
+    #reportSpeech() {
+        if (this.#isEnded)
             return;
-        const say = speech((level) => {
+        const onLevel = detectSpeech((level) => {
             const local = this.call.local.get("microphone");
-            if (local && !local.muted && !local.held && !this.#isOver)
+            if (local && !local.muted && !local.held && !this.#isEnded)
                 void this.call.client.call("audioLevel", { level }).catch(() => { });
         });
         if (this.devices.tracks.microphone)
-            listenTo(this.devices.tracks.microphone, say);
+            watchLevel(this.devices.tracks.microphone, onLevel);
     }
 }

@@ -1,11 +1,10 @@
-/** Choice of the speaker that plays a call, in browsers that support it. */
+/** Selection of the audio output device for all media elements of a page, in browsers with `setSinkId`. */
 const players = new Set();
 let speaker = "";
-/** Return whether this browser lets a page choose a speaker. */
 export const canChooseSpeaker = () => "setSinkId" in (globalThis.HTMLMediaElement?.prototype ?? {});
-/** Return the device id of the chosen speaker, or an empty text for the default one. */
+/** Return the device id of the chosen audio output, or an empty string for the default output. */
 export const chosenSpeaker = () => speaker;
-/** Play an element through the chosen speaker, and follow later choices. Return a function that stops this. */
+/** Route a media element to the chosen audio output, now and after each change. Return a function that unregisters the element. */
 export function playThroughSpeaker(player) {
     players.add(player);
     restoreSpeaker(player);
@@ -20,7 +19,7 @@ export function chooseSpeaker(id) {
     speaker = id;
     players.forEach(apply);
 }
-/** Set the speaker of an element. If the speaker was unplugged, the element keeps the default one. */
+/** Route a media element to the chosen audio output. If that device was unplugged, the element keeps its current output. */
 function apply(player) {
     void player.setSinkId?.(speaker).catch(() => { });
 }

@@ -1,39 +1,39 @@
 /** Connection quality of a call, from WebRTC statistics (W3C webrtc-stats). */
-/** Limits of a good connection: [loss, round trip in ms]. Beyond them, people notice the quality. */
+/** Packet loss (0 to 1) and round-trip time (ms) above which a connection is rated `weak`. */
 const WEAK = [0.03, 300];
-/** Limits of a weak connection: [loss, round trip in ms]. Beyond them, people interrupt each other or miss words. */
+/** Packet loss (0 to 1) and round-trip time (ms) above which a connection is rated `bad`. */
 const BAD = [0.1, 800];
 function qualityOf(loss, rttMs) {
-    const isPast = ([most, slowest]) => loss > most || (rttMs ?? 0) > slowest;
+    const isPast = ([maxLoss, maxRttMs]) => loss > maxLoss || (rttMs ?? 0) > maxRttMs;
     return isPast(BAD) ? "bad" : isPast(WEAK) ? "weak" : "good";
 }
-const fresh = () => ({ packets: 0, lost: 0, bytes: 0, rttMs: null });
-/** Converts the cumulative counters of connections into rates between two readings. */
-export class Meter {
+const zeroCounters = () => ({ packets: 0, lost: 0, bytes: 0, rttMs: null });
+/** Converter from the cumulative counters of `getStats` to rates between two readings. */
+export class StatsMeter {
     #last = new Map();
     #at = performance.now();
     /** Return the statistics since the previous call. `owners` maps the id of each received track to its peer. */
     read(reports, owners) {
-        const [you, peers] = [fresh(), new Map()];
+        const [you, peers] = [zeroCounters(), new Map()];
         for (const peer of owners.values())
-            peers.set(peer, fresh());
+            peers.set(peer, zeroCounters());
         for (const report of reports)
-            count(report, owners, you, peers);
+            addReport(report, owners, you, peers);
         const seconds = Math.max(0.001, (performance.now() - this.#at) / 1000);
-        const line = (key, now) => {
-            const then = this.#last.get(key) ?? now;
-            const since = (field) => Math.max(0, now[field] - then[field]);
+        const ratesOf = (key, now) => {
+            const before = this.#last.get(key) ?? now;
+            const since = (field) => Math.max(0, now[field] - before[field]);
             const sent = since("packets") + since("lost");
             const loss = sent > 0 ? since("lost") / sent : 0;
             return { rttMs: now.rttMs, loss, bitrate: Math.round((8 * since("bytes")) / seconds), quality: qualityOf(loss, now.rttMs) };
         };
-        const stats = { you: line("", you), peers: new Map([...peers].map(([peer, each]) => [peer, line(peer, each)])) };
+        const stats = { you: ratesOf("", you), peers: new Map([...peers].map(([peer, counters]) => [peer, ratesOf(peer, counters)])) };
         this.#last = new Map([["", you], ...peers]);
         this.#at = performance.now();
         return stats;
     }
 }
-function count(report, owners, you, peers) {
+function addReport(report, owners, you, peers) {
     const entries = [...report.values()];
     const pair = entries.find(({ type, state, nominated }) => type === "candidate-pair" && state === "succeeded" && nominated);
     const rttMs = pair?.currentRoundTripTime === undefined ? null : Math.round(1000 * pair.currentRoundTripTime);
@@ -47,7 +47,7 @@ function count(report, owners, you, peers) {
         }
         else if (entry.type === "outbound-rtp")
             add(you, entry.packetsSent, 0, entry.bytesSent);
-        // Packets that the other side reports as lost are included in those sent.
+        // `packetsSent` includes the packets that the receiver reports as lost.
         else if (entry.type === "remote-inbound-rtp")
             add(you, -(entry.packetsLost ?? 0), entry.packetsLost, 0);
     }

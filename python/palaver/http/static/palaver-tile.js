@@ -6,13 +6,13 @@ import { playThroughSpeaker } from "./palaver-speaker.js";
 import { initials, tracksOf } from "./palaver-state.js";
 import { Viewer } from "./palaver-viewing.js";
 /** Base class of custom elements. Servers have no HTMLElement, but may import this module. */
-export const Base = globalThis.HTMLElement ?? class {
+export const ElementBase = globalThis.HTMLElement ?? class {
 };
-/** Texts of a tile. The last three label a video that arrives in low resolution or not at all. */
+/** User-visible texts of a tile. `small`, `none` and `codec` label the values of `Participant.reduced`. */
 const WORDS = {
     muted: "muted", small: "weak line", none: "no picture: weak line", codec: "your browser cannot play this video",
 };
-const LOOK = sheet(`
+const STYLES = sheet(`
 :where(palaver-tile) { position: relative; display: block; overflow: hidden; aspect-ratio: 16 / 9; color: var(--palaver-text, #fff);
   border-radius: var(--palaver-radius, 0.5rem); font: 1rem system-ui, sans-serif;
   background: var(--palaver-tile, color-mix(in srgb, var(--palaver-text, #fff) 14%, var(--palaver-background, #12181f))) }
@@ -32,22 +32,22 @@ const LOOK = sheet(`
 :where(palaver-tile :is([part=muted], [part=line])) { opacity: 0.7 }
 :where(palaver-tile [hidden]) { display: none }
 `);
-/** Apply a property that the page set before this module defined the custom element. */
-export function takeGiven(element, name) {
-    const given = Object.getOwnPropertyDescriptor(element, name);
-    if (given && Reflect.deleteProperty(element, name))
-        element[name] = given.value;
+/** Pass a property that the page set before the custom element was defined through the element's setter. */
+export function upgradeProperty(element, name) {
+    const descriptor = Object.getOwnPropertyDescriptor(element, name);
+    if (descriptor && Reflect.deleteProperty(element, name))
+        element[name] = descriptor.value;
 }
-/** Tile of a participant. Set `who` again after each change. Its parts are in the light DOM, where any style sheet applies. */
-export class PalaverTile extends Base {
+/** Element that plays and labels the participant in `who`, which must be set after each change. The content is in the light DOM. */
+export class PalaverTile extends ElementBase {
     static words = WORDS;
     #who = null;
     #video;
     #viewer;
     /** Whether the browser blocks audio until the next tap, click or key press. */
-    #isSilenced = false;
+    #isAudioBlocked = false;
     #stopWaiting;
-    #leaveSpeaker;
+    #unregisterSpeaker;
     get who() {
         return this.#who;
     }
@@ -56,16 +56,16 @@ export class PalaverTile extends Base {
         this.#draw();
     }
     connectedCallback() {
-        adopt(this, LOOK);
-        takeGiven(this, "who");
+        adopt(this, STYLES);
+        upgradeProperty(this, "who");
         this.#draw();
         void this.#play(); // moving an element within the page pauses its video
     }
     disconnectedCallback() {
         this.#endWait();
         this.#viewer?.end();
-        this.#leaveSpeaker?.();
-        this.#viewer = this.#leaveSpeaker = undefined;
+        this.#unregisterSpeaker?.();
+        this.#viewer = this.#unregisterSpeaker = undefined;
     }
     #draw() {
         const who = this.#who;
@@ -73,34 +73,34 @@ export class PalaverTile extends Base {
             return;
         const { words } = this.constructor;
         const isScreen = this.hasAttribute("screen");
-        const video = (this.#video ??= this.#make());
+        const video = (this.#video ??= this.#build());
         this.#part("face").textContent = isScreen ? "" : initials(who.name);
         Object.assign(this.#part("name"), { textContent: who.name, title: who.name });
         this.#part("muted").hidden = isScreen || who.on.microphone;
         const reduced = who.reduced?.[isScreen ? "screen" : "camera"];
         Object.assign(this.#part("line"), { hidden: !reduced, textContent: reduced ? words[reduced] : "" });
         const { camera, screen } = who.tracks;
-        video.muted = who.isYou || this.#isSilenced;
+        video.muted = who.isYou || this.#isAudioBlocked;
         const parts = {
             tile: true, screen: isScreen, you: who.isYou && !isScreen, speaking: who.speaks && !isScreen, muted: !who.on.microphone,
             camera: who.on.camera && camera !== undefined, away: who.suspended,
         };
-        for (const [part, isSo] of Object.entries(parts))
-            this.part.toggle(part, isSo);
+        for (const [part, isPresent] of Object.entries(parts))
+            this.part.toggle(part, isPresent);
         const tracks = isScreen ? [screen, ...tracksOf(who, "screenAudio")] : [camera, ...tracksOf(who, "microphone")];
-        this.#leaveSpeaker ??= playThroughSpeaker(video);
-        const isFresh = (this.#viewer ??= new Viewer(video)).put(tracks);
-        if (isFresh)
+        this.#unregisterSpeaker ??= playThroughSpeaker(video);
+        const hasNewTrack = (this.#viewer ??= new Viewer(video)).put(tracks);
+        if (hasNewTrack)
             void this.#play();
     }
     #part(name) {
         return this.querySelector(`[part=${name}]`);
     }
-    #make() {
+    #build() {
         const video = make("video", "video");
         Object.assign(video, { autoplay: true, playsInline: true });
         const name = make("span", "name");
-        name.dir = "auto"; // so that a long name is cut off at its end in any script
+        name.dir = "auto"; // truncates a long name at its end in right-to-left scripts, too
         this.prepend(make("span", "face"), video, make("span", "plate", "", name, make("span", "muted", _a.words.muted), make("span", "line")));
         return video;
     }
@@ -109,15 +109,15 @@ export class PalaverTile extends Base {
         const video = this.#video;
         try {
             await video?.play();
-            if (!this.#isSilenced)
+            if (!this.#isAudioBlocked)
                 this.#endWait();
         }
         catch (error) {
-            if (error.name !== "NotAllowedError" || this.#isSilenced || !this.isConnected)
-                return; // another track came, or the tile was removed
-            this.#silence(true);
+            if (error.name !== "NotAllowedError" || this.#isAudioBlocked || !this.isConnected)
+                return; // new track, or tile removed
+            this.#setAudioBlocked(true);
             this.#stopWaiting ??= onGesture(() => {
-                this.#silence(false);
+                this.#setAudioBlocked(false);
                 void this.#play();
             });
             await video?.play().catch(() => { });
@@ -127,10 +127,10 @@ export class PalaverTile extends Base {
         this.#stopWaiting?.();
         this.#stopWaiting = undefined;
     }
-    #silence(isSilenced) {
-        this.#isSilenced = isSilenced;
+    #setAudioBlocked(isBlocked) {
+        this.#isAudioBlocked = isBlocked;
         if (this.#video)
-            this.#video.muted = isSilenced || this.#who?.isYou === true;
+            this.#video.muted = isBlocked || this.#who?.isYou === true;
     }
 }
 _a = PalaverTile;

@@ -1,4 +1,4 @@
-/** One visit to a call, from waiting outside to leaving. Shared by the React hook, `<palaver-call>` and the meeting page. */
+/** Controller of a whole call, from the waiting room to leaving. Shared by the React hook, `<palaver-call>` and the meeting page. */
 import { prepareConnections } from "./palaver-call.js";
 import { Chat } from "./palaver-chat.js";
 import { DEVICES, Devices } from "./palaver-devices.js";
@@ -8,89 +8,92 @@ import { WaitingGuests } from "./palaver-guests.js";
 import { callOf } from "./palaver-media.js";
 import { Sending } from "./palaver-sending.js";
 import { Palaver } from "./palaver.js";
-/** View before a call, and on a server. */
-export const NOBODY = {
+/** Initial view, used before a call and for server-side rendering. */
+export const INITIAL_VIEW = {
     state: "idle", error: null, problem: null, participants: [], you: null, screens: [], recorded: false,
     messages: [], guests: [], options: { microphone: [], camera: [], speaker: [] },
 };
-/** A single visit; create another one to join again. Devices that a preview has opened in `devices` are published at once. */
+/**
+ * Controller that joins a room once, runs the media call, chat and waiting room, and exposes their state as `view`. Joining again needs a
+ * new `Visit`. Tracks that a preview has opened in `devices` are published right after the join.
+ */
 export class Visit extends Emitter {
     devices;
     client;
     view;
     chat;
     guests;
-    #where;
-    /** Current call. Null before you have joined, because the room decides the kind of call. */
+    #options;
+    /** Media call and the controller of its local tracks. Null before the join, because the room determines the kind of call. */
     #media = null;
     #hasLeft = false;
-    #ears;
-    constructor(where, devices = new Devices(), client = new Palaver(where.url)) {
+    #cleanups;
+    constructor(options, devices = new Devices(), client = new Palaver(options.url)) {
         super();
         this.devices = devices;
         this.client = client;
-        this.#where = where;
+        this.#options = options;
         this.chat = new Chat(client);
         this.guests = new WaitingGuests(client);
-        this.view = { ...NOBODY, options: devices.options };
-        this.chat.on("message", () => this.#show({ messages: this.chat.messages }));
-        this.guests.on("change", (guests) => this.#show({ guests }));
-        this.#ears = [
-            devices.on("problem", ({ error, missing }) => this.#show({ problem: error.reason ? error : noDevice(missing, error) })),
-            devices.on("options", (options) => this.#show({ options })),
+        this.view = { ...INITIAL_VIEW, options: devices.options };
+        this.chat.on("message", () => this.#update({ messages: this.chat.messages }));
+        this.guests.on("change", (guests) => this.#update({ guests }));
+        this.#cleanups = [
+            devices.on("problem", ({ error, missing }) => this.#update({ problem: error.reason ? error : noDevice(missing, error) })),
+            devices.on("options", (options) => this.#update({ options })),
             devices.watch(),
-            client.on("youRole", () => this.#show({})), // new grants change `maySend`, which is not part of the view
+            client.on("youRole", () => this.#update({})), // new grants change `maySend`, which is not part of the view
             client.on("state", ({ state, error = null }) => {
                 if (state === "closed")
                     this.#end(this.#hasLeft ? null : error);
                 else if (state === "waiting")
-                    this.#wait(error);
+                    this.#onWaiting(error);
                 else if (state !== "connecting" || this.view.state === "idle")
-                    this.#enter(state);
+                    this.#onState(state);
             }),
         ];
     }
     get call() {
         return this.#media?.call ?? null;
     }
-    /** Join the room. Never rejects: a failure is the `error` of the view. Does not wait for your devices. */
+    /** Join the room without waiting for the devices to open. Never rejects: a failure appears as `view.error`. */
     async join() {
-        const { room, token, name, attributes, call } = this.#where;
+        const { room, token, name, attributes, call } = this.#options;
         setTimeout(prepareConnections); // after the join request is on its way
         await this.client.join({ room, token, name: name || undefined, attributes, call, wait: true }).catch(() => { }); // the view has the error
     }
     /** Replace the token by a newer one for the same identity and room, in any state of the visit. */
     setToken(token) {
-        this.#where = { ...this.#where, token };
+        this.#options = { ...this.#options, token };
         this.client.setToken(token);
     }
-    #wait(error) {
+    #onWaiting(error) {
         const state = error?.reason === "room_locked" ? "knocking" : "waiting";
         const problem = state === "waiting" ? error : null;
         if (state !== this.view.state || problem?.reason !== this.view.problem?.reason)
-            this.#show({ state, problem });
+            this.#update({ state, problem });
     }
-    #enter(state) {
+    #onState(state) {
         if (state === "joined" && !this.#media) {
-            this.#show({ problem: null });
-            this.#begin(DEVICES.filter((device) => this.#where[device] !== false && this.devices.wanted.has(device)));
+            this.#update({ problem: null });
+            this.#startCall(DEVICES.filter((device) => this.#options[device] !== false && this.devices.wanted.has(device)));
         }
-        this.#show({ state });
+        this.#update({ state });
     }
-    /** Create the kind of call that the room has, and publish the wanted devices. */
-    #begin(wanted) {
+    /** Create and start the media call, and publish the `wanted` devices as far as the token allows. */
+    #startCall(wanted) {
         const call = this.makeCall();
         const sending = this.makeSending(call);
         this.#media = { call, sending };
         call.on("problem", ({ error }) => {
             if (error.reason === "other_call")
-                this.#beginAgain();
+                this.#restartCall();
             else
-                this.#show({ problem: error });
+                this.#update({ problem: error });
         });
         call.on("state", ({ participants, recorded }) => {
             if (participants !== this.view.participants || recorded !== this.view.recorded)
-                this.#show({ ...sorted(participants), recorded });
+                this.#update({ ...grouped(participants), recorded });
         });
         this.emit("call", this.#media);
         call.start();
@@ -103,11 +106,11 @@ export class Visit extends Emitter {
     makeSending(call) {
         return new Sending(call, this.devices);
     }
-    /** Create another call after the room was created anew with the other kind. */
-    #beginAgain() {
+    /** Replace the media call after the room was recreated with the other kind of call. */
+    #restartCall() {
         const wanted = DEVICES.filter((device) => this.view.you?.on[device]);
-        this.#stop();
-        this.#begin(wanted);
+        this.#stopCall();
+        this.#startCall(wanted);
     }
     /** Return whether your token and role allow you to send a source. */
     maySend(source) {
@@ -119,7 +122,7 @@ export class Visit extends Emitter {
     /** Turn your microphone or camera on or off, or start or stop sharing your screen. */
     async toggle(source) {
         if (this.view.problem)
-            this.#show({ problem: null });
+            this.#update({ problem: null });
         await this.#media?.sending.toggle(source);
     }
     /** Turn your devices off and leave the room. */
@@ -129,10 +132,10 @@ export class Visit extends Emitter {
         await this.client.leave();
     }
     /**
-     * End the call and close the devices. The next call begins with the devices that were on. Without a call, do nothing, so that a preview
-     * continues.
+     * End the media call and close the devices, but remember for the next call which devices were on. Without a media call, do nothing, so
+     * that a preview keeps its devices.
      */
-    #stop() {
+    #stopCall() {
         if (!this.#media)
             return;
         const { devices } = this;
@@ -150,18 +153,18 @@ export class Visit extends Emitter {
     #end(error) {
         if (this.view.state === "closed")
             return;
-        this.#stop();
-        for (const unlisten of this.#ears)
-            unlisten();
-        this.#show({ ...NOBODY, state: "closed", error, messages: this.view.messages, options: this.view.options });
+        this.#stopCall();
+        for (const cleanup of this.#cleanups)
+            cleanup();
+        this.#update({ ...INITIAL_VIEW, state: "closed", error, messages: this.view.messages, options: this.view.options });
     }
-    #show(change) {
+    #update(change) {
         this.view = { ...this.view, ...change };
         this.emit("view", this.view);
     }
 }
 const noDevice = (missing, { message, name }) => new PalaverError(`the browser gives no ${missing.join(" and no ")}: ${message || name}`, "no_device");
-const sorted = (participants) => ({
+const grouped = (participants) => ({
     participants,
     you: participants.find(({ isYou }) => isYou) ?? null,
     screens: participants.filter(({ isYou, on, tracks }) => !isYou && on.screen && tracks.screen),

@@ -1,39 +1,42 @@
 /** Audio level of a microphone, and detection of speech. */
 import { onGesture } from "./palaver-gesture.js";
-const LISTEN_MS = 100;
-/** Number of samples per measurement. 8192 last 170 ms at the usual 48 kHz, so nothing falls between two measurements. */
+/** Interval between two measurements of the audio level, in ms. */
+const MEASURE_MS = 100;
+/** Number of samples per measurement. 8192 samples last 170 ms at 48 kHz, so successive measurements overlap. */
 const SAMPLES = 8192;
 /** Interval at which continued speech is reported, in ms. */
-const SAY_MS = 1000;
-/** Audio level of speech, as the root mean square of the samples. A quiet room is below it. */
-const SPEECH = 0.02;
-/** Shared by the whole page, because each context needs a real-time thread. */
+const REPORT_MS = 1000;
+/** Minimum audio level that counts as speech, as the root mean square of the samples. */
+const SPEECH_LEVEL = 0.02;
+/** Factor from the RMS audio level to the filled fraction of a level meter. Normal speech should fill about half. */
+const GAIN = 8;
+/** The only AudioContext of the level meters in a page, because each context needs a real-time thread. */
 let context;
-function open() {
-    const opened = new AudioContext();
+function createContext() {
+    const created = new AudioContext();
     // Some browsers start a context only during a gesture, and suspend it for a phone call.
     onGesture(() => {
-        if (opened.state !== "running")
-            void opened.resume().catch(() => { });
+        if (created.state !== "running")
+            void created.resume().catch(() => { });
     });
-    return opened;
+    return created;
 }
 /**
- * Call `hear` ten times a second with the level of a track, from 0 to 1, until the track ends. Return a function that stops this.
+ * Call `onLevel` ten times a second with the RMS level of a track, from 0 to 1, until the track ends or the returned function is called.
  *
- * Never throws: if the browser refuses to measure a microphone, as some do at certain sample rates, the call continues without a meter.
+ * Never throws: if the browser cannot measure a microphone, as at certain sample rates, the call continues without a meter.
  */
-export function listenTo(track, hear) {
+export function watchLevel(track, onLevel) {
     try {
-        return measure(track, hear);
+        return measure(track, onLevel);
     }
     catch (error) {
         console.warn("this browser cannot measure the level of the microphone", error);
         return () => { };
     }
 }
-function measure(track, hear) {
-    context ??= open();
+function measure(track, onLevel) {
+    context ??= createContext();
     const source = context.createMediaStreamSource(new MediaStream([track]));
     const analyser = new AnalyserNode(context, { fftSize: SAMPLES });
     source.connect(analyser); // not connected to the output, so nothing is played
@@ -46,17 +49,35 @@ function measure(track, hear) {
         if (track.readyState === "ended")
             return end();
         analyser.getFloatTimeDomainData(samples);
-        hear(Math.min(1, Math.sqrt(samples.reduce((sum, value) => sum + value * value, 0) / samples.length)));
-    }, LISTEN_MS);
+        onLevel(Math.min(1, Math.sqrt(samples.reduce((sum, value) => sum + value * value, 0) / samples.length)));
+    }, MEASURE_MS);
     return end;
 }
-/** Return a function that takes audio levels and calls `speaks` once a second while they are loud enough for speech. */
-export function speech(speaks) {
-    let said = -SAY_MS;
+/** Return a listener for audio levels that calls `onSpeech` at most once a second while the level indicates speech. */
+export function detectSpeech(onSpeech) {
+    let reportedAt = -REPORT_MS;
     return (level) => {
-        if (level <= SPEECH || performance.now() - said < SAY_MS)
+        if (level <= SPEECH_LEVEL || performance.now() - reportedAt < REPORT_MS)
             return;
-        said = performance.now();
-        speaks(level);
+        reportedAt = performance.now();
+        onSpeech(level);
+    };
+}
+/** Return a function that connects a meter element to a microphone track, or hides the element. The level is the CSS variable `--level`. */
+export function createMeter(element) {
+    let current;
+    let stop;
+    const draw = (level) => {
+        const fraction = Math.min(1, level * GAIN);
+        element.style.setProperty("--level", String(fraction));
+        element.setAttribute("aria-valuenow", String(Math.round(fraction * 100)));
+    };
+    return (microphone) => {
+        element.hidden = !microphone;
+        if (microphone === current)
+            return;
+        stop?.();
+        [current, stop] = [microphone, microphone && watchLevel(microphone, draw)];
+        draw(0);
     };
 }

@@ -5,7 +5,7 @@ import { ConnectionLost, PalaverError } from "./palaver-errors.js";
 
 const SUBPROTOCOL = "palaver.v1";
 const CONNECT_MS = 10_000;
-/** Head start of each attempt before the next one begins in parallel, in ms. A reachable server has mostly answered by then. */
+/** Delay before the next connection attempt starts in parallel, in ms. A reachable server usually answers sooner. */
 const STAGGER_MS = 300;
 
 /** The part of the WebSocket interface that the client uses. */
@@ -27,8 +27,8 @@ export interface Opened {
   socket: Socket;
 }
 
-/** Create a socket. Throws PalaverError for an invalid address, or one that the page may not use, such as `ws:` on a page from `https:`. */
-function begin(url: string, Socket: SocketClass): Socket {
+/** Create a WebSocket. Throw PalaverError for an invalid or forbidden address, such as `ws:` on a page from `https:`. */
+function createSocket(url: string, Socket: SocketClass): Socket {
   try {
     return new Socket(url, [SUBPROTOCOL]);
   } catch (error: any) {
@@ -36,12 +36,12 @@ function begin(url: string, Socket: SocketClass): Socket {
   }
 }
 
-/** Open one WebSocket. Aborting `signal` before it is open closes it. */
+/** Open one WebSocket. `signal` aborts the attempt, but has no effect on an open socket. */
 function open(url: string, signal: AbortSignal, Socket: SocketClass): Promise<Opened> {
   return new Promise((resolve, reject) => {
-    const socket = begin(url, Socket);
+    const socket = createSocket(url, Socket);
     const settle = () => {
-      met();
+      cancelTimeout();
       signal.removeEventListener("abort", abort);
       socket.onopen = socket.onclose = null;
     };
@@ -51,7 +51,7 @@ function open(url: string, signal: AbortSignal, Socket: SocketClass): Promise<Op
       reject(new ConnectionLost(code, text));
     };
     const abort = () => fail(1006, "given up");
-    const met = deadline(CONNECT_MS, () => fail(1006, "the server does not answer"));
+    const cancelTimeout = deadline(CONNECT_MS, () => fail(1006, "the server does not answer"));
     signal.addEventListener("abort", abort);
     socket.onerror = () => {}; // `close` follows; the `ws` package ends the process if an error has no listener
     socket.onopen = () => (settle(), resolve({ url, socket }));
@@ -60,8 +60,8 @@ function open(url: string, signal: AbortSignal, Socket: SocketClass): Promise<Op
 }
 
 /**
- * Open the first of `urls` that answers. The next attempt starts when one has failed, or after `STAGGER_MS` without an answer. Rejects with
- * the last failure when all have failed. `race` aborts all attempts, and also those that lose.
+ * Open a WebSocket to the first of `urls` that answers. The next attempt starts when one fails, or after `STAGGER_MS` without an answer.
+ * Reject with the last error if all attempts fail. Aborting `race` cancels all attempts; the winner aborts `race` to cancel the others.
  *
  * `urls` must not be empty. The caller must set the listeners of the socket at once.
  */

@@ -1,21 +1,21 @@
 "use strict";
 Object.defineProperty(exports, "__esModule", { value: true });
-exports.Lossy = void 0;
+exports.UnreliableChannel = void 0;
 const palaver_text_js_1 = require("./palaver-text.js");
 const LABEL = "lossy";
-const LARGEST = 16 * 1024;
-const WAITING = 64 * 1024;
-class Lossy {
+const MAX_LENGTH = 16 * 1024;
+const MAX_BUFFERED = 64 * 1024;
+class UnreliableChannel {
+    onEvent;
     #channel;
-    #hear;
-    constructor(hear) {
-        this.#hear = hear;
+    constructor(onEvent) {
+        this.onEvent = onEvent;
     }
     open(pc) {
         this.#channel = pc.createDataChannel(LABEL, { ordered: false, maxRetransmits: 0 });
         this.#channel.onmessage = ({ data }) => {
             const { method, params } = JSON.parse(data);
-            this.#hear(method, params);
+            this.onEvent(method, params);
         };
     }
     send(params) {
@@ -23,11 +23,11 @@ class Lossy {
         if (channel?.readyState !== "open")
             return false;
         const text = (0, palaver_text_js_1.toJson)({ jsonrpc: "2.0", method: "sendMessage", params });
-        if (text.length > LARGEST)
+        if (text.length > MAX_LENGTH)
             return false;
-        if (channel.bufferedAmount <= WAITING)
+        if (channel.bufferedAmount <= MAX_BUFFERED)
             channel.send(text);
         return true;
     }
 }
-exports.Lossy = Lossy;
+exports.UnreliableChannel = UnreliableChannel;

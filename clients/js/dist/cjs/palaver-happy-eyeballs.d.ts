@@ -16,8 +16,8 @@ export interface Opened {
     socket: Socket;
 }
 /**
- * Open the first of `urls` that answers. The next attempt starts when one has failed, or after `STAGGER_MS` without an answer. Rejects with
- * the last failure when all have failed. `race` aborts all attempts, and also those that lose.
+ * Open a WebSocket to the first of `urls` that answers. The next attempt starts when one fails, or after `STAGGER_MS` without an answer.
+ * Reject with the last error if all attempts fail. Aborting `race` cancels all attempts; the winner aborts `race` to cancel the others.
  *
  * `urls` must not be empty. The caller must set the listeners of the socket at once.
  */

@@ -6,7 +6,7 @@ const palaver_errors_js_1 = require("./palaver-errors.js");
 const SUBPROTOCOL = "palaver.v1";
 const CONNECT_MS = 10_000;
 const STAGGER_MS = 300;
-function begin(url, Socket) {
+function createSocket(url, Socket) {
     try {
         return new Socket(url, [SUBPROTOCOL]);
     }
@@ -16,9 +16,9 @@ function begin(url, Socket) {
 }
 function open(url, signal, Socket) {
     return new Promise((resolve, reject) => {
-        const socket = begin(url, Socket);
+        const socket = createSocket(url, Socket);
         const settle = () => {
-            met();
+            cancelTimeout();
             signal.removeEventListener("abort", abort);
             socket.onopen = socket.onclose = null;
         };
@@ -28,7 +28,7 @@ function open(url, signal, Socket) {
             reject(new palaver_errors_js_1.ConnectionLost(code, text));
         };
         const abort = () => fail(1006, "given up");
-        const met = (0, palaver_deadline_js_1.deadline)(CONNECT_MS, () => fail(1006, "the server does not answer"));
+        const cancelTimeout = (0, palaver_deadline_js_1.deadline)(CONNECT_MS, () => fail(1006, "the server does not answer"));
         signal.addEventListener("abort", abort);
         socket.onerror = () => { };
         socket.onopen = () => (settle(), resolve({ url, socket }));

@@ -4,26 +4,23 @@ import { toJson } from "./palaver-text.js";
 import type { SendMessage } from "./protocol.js";
 
 const LABEL = "lossy";
-/** Maximum length of a message. The node refuses longer ones, and can report that only over the WebSocket. */
-const LARGEST = 16 * 1024;
+/** Maximum length of a message on the data channel, in characters. Longer messages use the WebSocket, where the node can refuse them. */
+const MAX_LENGTH = 16 * 1024;
 /** Maximum number of bytes in the send buffer. Further messages are dropped. */
-const WAITING = 64 * 1024;
+const MAX_BUFFERED = 64 * 1024;
 
-export class Lossy {
+export class UnreliableChannel {
   #channel: RTCDataChannel | undefined;
-  readonly #hear: (type: string, params: any) => void;
 
-  /** `hear` is called with each message of another participant. */
-  constructor(hear: (type: string, params: any) => void) {
-    this.#hear = hear;
-  }
+  /** `onEvent` receives the name and params of each event that arrives on the channel. */
+  constructor(private readonly onEvent: (type: string, params: any) => void) {}
 
-  /** Add the data channel to the next offer of a connection. It replaces the previous channel. */
+  /** Create the data channel on a connection to the SFU, before its next offer. The new channel replaces the previous one. */
   open(pc: RTCPeerConnection): void {
     this.#channel = pc.createDataChannel(LABEL, { ordered: false, maxRetransmits: 0 });
     this.#channel.onmessage = ({ data }) => {
       const { method, params } = JSON.parse(data);
-      this.#hear(method, params);
+      this.onEvent(method, params);
     };
   }
 
@@ -32,8 +29,8 @@ export class Lossy {
     const channel = this.#channel;
     if (channel?.readyState !== "open") return false;
     const text = toJson({ jsonrpc: "2.0", method: "sendMessage", params });
-    if (text.length > LARGEST) return false;
-    if (channel.bufferedAmount <= WAITING) channel.send(text);
+    if (text.length > MAX_LENGTH) return false;
+    if (channel.bufferedAmount <= MAX_BUFFERED) channel.send(text);
     return true;
   }
 }

@@ -1,0 +1,24 @@
+/** Retry timing of the client: backoff for reconnecting after a lost WebSocket, and delays for repeating a refused join. */
+import { type ConnectionLost } from "./palaver-errors.js";
+import { type Opened, type SocketClass } from "./palaver-happy-eyeballs.js";
+import type { Route } from "./palaver-route.js";
+/** Return the delay before a failed join is repeated, in ms, or null if the error is permanent. */
+export declare function joinRetryMs({ reason, status, data }: any): number | null;
+/** An attempt to reconnect: its number, the delay before it, the error that caused it, and the address. */
+export interface Attempt {
+    attempt: number;
+    waitMs: number;
+    error: Error;
+    url: string;
+}
+/** Backoff state for one lost connection. Call `open` until the session resumes. A delay comes only before each round over all nodes. */
+export declare class Reconnector {
+    #private;
+    private readonly route;
+    private readonly onAttempt;
+    /** End the current backoff delay early, as after a network change. */
+    wake: () => void;
+    constructor(loss: ConnectionLost, route: Route, onAttempt: (attempt: Attempt) => void);
+    /** Open a socket to the next node that answers. `cause` is the error of the previous attempt; see `openFirst` for the rest. */
+    open(cause: Error, race: AbortController, Socket?: SocketClass): Promise<Opened>;
+}

@@ -1,0 +1,77 @@
+/** Retry timing of the client: backoff for reconnecting after a lost WebSocket, and delays for repeating a refused join. */
+
+import { RequestRefused, type ConnectionLost } from "./palaver-errors.js";
+import { openFirst, type Opened, type SocketClass } from "./palaver-happy-eyeballs.js";
+import type { Route } from "./palaver-route.js";
+
+/** Maximum random delay of the first attempt, in ms. Many clients may have lost the same node. */
+const INITIAL_JITTER_MS = 100;
+/** Initial and maximum backoff after all nodes were tried, in ms. Full jitter spreads the clients of a restarted node. */
+const BACKOFF_MS = 500;
+const BACKOFF_LIMIT_MS = 10_000;
+/** Interval at which a guest asks to be admitted to a locked room, in ms. */
+const KNOCK_MS = 900;
+/** Base and maximum delay before a join is repeated after a transient error, in ms. */
+const RETRY_MS = 3000;
+const RETRY_LIMIT_MS = 10_000;
+/** Reasons of transient errors, after which a client with `wait: true` repeats the join. */
+const TRANSIENT = ["timeout", "unreachable", "unavailable", "node_draining", "shutdown", "room_not_open"];
+
+/** Return the delay before a failed join is repeated, in ms, or null if the error is permanent. */
+export function joinRetryMs({ reason, status, data }: any): number | null {
+  if (reason === "room_locked") return data?.mode === "knock" ? KNOCK_MS : null;
+  if (!TRANSIENT.includes(reason) || status) return null; // an HTTP status means that the server refuses this page
+  return Math.min(Math.max(data?.afterMs ?? 0, RETRY_MS * (1 - Math.random() / 2)), RETRY_LIMIT_MS);
+}
+
+/** An attempt to reconnect: its number, the delay before it, the error that caused it, and the address. */
+export interface Attempt {
+  attempt: number;
+  waitMs: number;
+  error: Error;
+  url: string;
+}
+
+/** Backoff state for one lost connection. Call `open` until the session resumes. A delay comes only before each round over all nodes. */
+export class Reconnector {
+  /** End the current backoff delay early, as after a network change. */
+  wake = (): void => {};
+  #attempt = 0;
+  #round = 0;
+
+  constructor(loss: ConnectionLost, private readonly route: Route, private readonly onAttempt: (attempt: Attempt) => void) {
+    route.lost(loss);
+  }
+
+  /** Open a socket to the next node that answers. `cause` is the error of the previous attempt; see `openFirst` for the rest. */
+  async open(cause: Error, race: AbortController, Socket?: SocketClass): Promise<Opened> {
+    const isNewRound = !this.route.left.length;
+    const waitMs = isNewRound ? this.#nextBackoffMs() : 0;
+    const url = this.#next(cause, waitMs);
+    if (isNewRound) {
+      const afterMs = cause instanceof RequestRefused ? cause.data.afterMs ?? 0 : 0;
+      await new Promise<void>((resolve) => {
+        const timer = setTimeout(resolve, waitMs + afterMs);
+        this.wake = () => (clearTimeout(timer), resolve());
+      });
+    }
+    return openFirst(this.#urls(url, cause), race, Socket);
+  }
+
+  #nextBackoffMs(): number {
+    const longest = this.#round ? Math.min(BACKOFF_LIMIT_MS, BACKOFF_MS * 2 ** (this.#round - 1)) : INITIAL_JITTER_MS;
+    this.#round++;
+    return Math.random() * longest;
+  }
+
+  #next(error: Error, waitMs: number): string {
+    const url = this.route.next();
+    this.onAttempt({ attempt: this.#attempt++, waitMs, error, url });
+    return url;
+  }
+
+  *#urls(first: string, cause: Error): Generator<string, void> {
+    yield first;
+    while (this.route.left.length) yield this.#next(cause, 0);
+  }
+}

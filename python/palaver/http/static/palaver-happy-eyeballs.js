@@ -1,0 +1,70 @@
+/** Connection attempts to several WebSocket addresses, of which the first to answer wins (as in RFC 8305 § 5, "Happy Eyeballs"). */
+import { deadline } from "./palaver-deadline.js";
+import { ConnectionLost, PalaverError } from "./palaver-errors.js";
+const SUBPROTOCOL = "palaver.v1";
+const CONNECT_MS = 10_000;
+/** Delay before the next connection attempt starts in parallel, in ms. A reachable server usually answers sooner. */
+const STAGGER_MS = 300;
+/** Create a WebSocket. Throw PalaverError for an invalid or forbidden address, such as `ws:` on a page from `https:`. */
+function createSocket(url, Socket) {
+    try {
+        return new Socket(url, [SUBPROTOCOL]);
+    }
+    catch (error) {
+        throw new PalaverError(`${url} cannot be opened: ${error.message}`, "invalid_params");
+    }
+}
+/** Open one WebSocket. `signal` aborts the attempt, but has no effect on an open socket. */
+function open(url, signal, Socket) {
+    return new Promise((resolve, reject) => {
+        const socket = createSocket(url, Socket);
+        const settle = () => {
+            cancelTimeout();
+            signal.removeEventListener("abort", abort);
+            socket.onopen = socket.onclose = null;
+        };
+        const fail = (code, text) => {
+            settle();
+            socket.close();
+            reject(new ConnectionLost(code, text));
+        };
+        const abort = () => fail(1006, "given up");
+        const cancelTimeout = deadline(CONNECT_MS, () => fail(1006, "the server does not answer"));
+        signal.addEventListener("abort", abort);
+        socket.onerror = () => { }; // `close` follows; the `ws` package ends the process if an error has no listener
+        socket.onopen = () => (settle(), resolve({ url, socket }));
+        socket.onclose = ({ code, reason }) => fail(code, reason);
+    });
+}
+/**
+ * Open a WebSocket to the first of `urls` that answers. The next attempt starts when one fails, or after `STAGGER_MS` without an answer.
+ * Reject with the last error if all attempts fail. Aborting `race` cancels all attempts; the winner aborts `race` to cancel the others.
+ *
+ * `urls` must not be empty. The caller must set the listeners of the socket at once.
+ */
+export function openFirst(urls, race, Socket = WebSocket) {
+    return new Promise((resolve, reject) => {
+        let running = 0;
+        let timer;
+        const next = (failure) => {
+            clearTimeout(timer);
+            const step = race.signal.aborted ? null : urls.next();
+            if (!step || step.done) {
+                if (!running)
+                    reject(failure);
+                return;
+            }
+            running++;
+            timer = setTimeout(next, STAGGER_MS, failure);
+            open(step.value, race.signal, Socket).then((first) => {
+                clearTimeout(timer);
+                resolve(first);
+                race.abort();
+            }, (error) => {
+                running--;
+                next(error);
+            });
+        };
+        next(new ConnectionLost(1006, "given up"));
+    });
+}

@@ -1,0 +1,35 @@
+/** Data channel to the media node for unreliable, unordered messages. */
+import { toJson } from "./palaver-text.js";
+const LABEL = "lossy";
+/** Maximum length of a message on the data channel, in characters. Longer messages use the WebSocket, where the node can refuse them. */
+const MAX_LENGTH = 16 * 1024;
+/** Maximum number of bytes in the send buffer. Further messages are dropped. */
+const MAX_BUFFERED = 64 * 1024;
+export class UnreliableChannel {
+    onEvent;
+    #channel;
+    /** `onEvent` receives the name and params of each event that arrives on the channel. */
+    constructor(onEvent) {
+        this.onEvent = onEvent;
+    }
+    /** Create the data channel on a connection to the SFU, before its next offer. The new channel replaces the previous one. */
+    open(pc) {
+        this.#channel = pc.createDataChannel(LABEL, { ordered: false, maxRetransmits: 0 });
+        this.#channel.onmessage = ({ data }) => {
+            const { method, params } = JSON.parse(data);
+            this.onEvent(method, params);
+        };
+    }
+    /** Send a message, or drop it if the buffer is full. Return false if the message must take the WebSocket instead. */
+    send(params) {
+        const channel = this.#channel;
+        if (channel?.readyState !== "open")
+            return false;
+        const text = toJson({ jsonrpc: "2.0", method: "sendMessage", params });
+        if (text.length > MAX_LENGTH)
+            return false;
+        if (channel.bufferedAmount <= MAX_BUFFERED)
+            channel.send(text);
+        return true;
+    }
+}
