@@ -18,7 +18,7 @@ from harness.operator import ADMIN_TOKEN, OPERATOR
 from harness.raw_client import CALL_EVENTS, join_publish_and_leave, joined_client
 from integration.test_refusals import tries
 from integration.test_rooms_of_others import three_nodes
-from palaver.admin import event_feed, streams
+from palaver.admin import event_feed, web
 from palaver.http.pages import CONSOLE_FILES
 from palaver.protocol.methods.prepared import PrepareRoom
 from palaver.protocol.methods.session import PeerInfo
@@ -77,7 +77,7 @@ async def test_a_silent_stream_has_a_heartbeat_and_ends_whole_when_the_node_stop
 
 
 async def test_who_may_not_read_is_refused_before_the_stream_begins(monkeypatch: pytest.MonkeyPatch) -> None:
-    monkeypatch.setattr(streams, "MAX_READERS", 1)
+    monkeypatch.setattr(web, "MAX_READERS", 1)
     async with node_of_an_operator() as node, event_stream(node) as reader:
         await reader.wait_until_started()
         for query, headers, status in (
@@ -90,7 +90,7 @@ async def test_who_may_not_read_is_refused_before_the_stream_begins(monkeypatch:
 
 
 async def test_a_reader_that_takes_nothing_is_cut_off(monkeypatch: pytest.MonkeyPatch) -> None:
-    monkeypatch.setattr(streams, "WRITE_TIMEOUT_SECONDS", 0.2)
+    monkeypatch.setattr(web, "WRITE_TIMEOUT_SECONDS", 0.2)
     async with node_of_an_operator() as node:
         reader, writer = await asyncio.open_connection(*node.node.http_address, limit=1024)
         request = f"GET /v1/events/stream HTTP/1.1\r\nHost: a\r\nAuthorization: Bearer {ADMIN_TOKEN}\r\n\r\n"
