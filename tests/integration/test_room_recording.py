@@ -7,8 +7,9 @@ import json
 import os
 import signal
 import sys
-from collections.abc import AsyncIterator, Iterator
+from collections.abc import AsyncIterator, Callable, Iterator
 from contextlib import asynccontextmanager, contextmanager
+from functools import partial
 from itertools import pairwise
 from pathlib import Path
 from typing import Any
@@ -17,12 +18,15 @@ import av
 import pytest
 from aiortc import RTCPeerConnection, RTCRtpSender, RTCRtpTransceiver
 
-from harness.cluster import ClusterNode, process_cluster, wait_until_clients_know_all_nodes
+from harness.cluster import ClusterNode, poll_until, process_cluster, wait_until_clients_know_all_nodes
 from harness.failing_disk import FailingDisk
+from harness.host_cluster import HostNode, host_cluster
+from harness.host_network import needs_hosts
 from harness.media import LOOPBACK, Reports, eventually, no_tasks_left
 from harness.node import RunningNode, running_node
 from harness.operator import ADMIN_TOKEN
 from harness.process import serving_process
+from harness.video_measurements import NATIVE
 from palaver.client import Client, Event, connect, recording_folder
 from palaver.client.recording import RecordingError
 from palaver.client.room_recorder import RoomRecorder
@@ -368,6 +372,7 @@ async def test_a_recording_outlives_killed_and_stopped_nodes_and_its_recorder(tm
     """Nobody in the room notices, and nothing is missing but seconds."""
     folder = tmp_path / "calls"
     flags = ("--set", "media.embedded=true", "--set", "media.addresses=127.0.0.1")
+    long_drain = ("--set", "gateway.drain_seconds=3600")  # only a second signal ends a node
 
     def recorders(node: ClusterNode) -> list[int]:
         return [each["pid"] for each in node.running.logged("recording")]
@@ -381,7 +386,7 @@ async def test_a_recording_outlives_killed_and_stopped_nodes_and_its_recorder(tm
         before = seconds()
         await eventually(lambda: seconds() > before + 2, "there is more of it")
 
-    with process_cluster(tmp_path, "abc", *flags, "--set", f"recording.folder={folder}") as cluster:
+    with process_cluster(tmp_path, "abc", *flags, *long_drain, "--set", f"recording.folder={folder}") as cluster:
         await wait_until_clients_know_all_nodes(cluster)
         running = cluster.nodes["a"].running
         async with connect(running.url, running.token("alice", role="owner"), addresses=LOOPBACK) as alice:
@@ -395,6 +400,7 @@ async def test_a_recording_outlives_killed_and_stopped_nodes_and_its_recorder(tm
             (recorder,) = recorders(first)
 
             first.running.kill()
+            await eventually(lambda: cluster.owners("r"), "another node takes over")
             await it_goes_on()
             (second,) = cluster.owners("r")
             assert recorders(second) == [], "the same recorder goes on"
@@ -405,7 +411,9 @@ async def test_a_recording_outlives_killed_and_stopped_nodes_and_its_recorder(tm
 
             second.process.send_signal(signal.SIGTERM)
             (third,) = (each for each in cluster.alive if each is not second)
-            await eventually(lambda: len(recorders(third)) == 1, "so has the last node")
+            await eventually(lambda: len(recorders(third)) == 1, "the last node does so while the recorder still runs")
+            await eventually(lambda: not Path(f"/proc/{recorders(second)[0]}").exists(), "the replaced recorder ends")
+            await asyncio.to_thread(second.running.stop)
             await it_goes_on()
             assert (alice.room.recorded, ends) == (True, [])
             await alice.call("stopRecording")
@@ -414,18 +422,33 @@ async def test_a_recording_outlives_killed_and_stopped_nodes_and_its_recorder(tm
         assert pictures(file)
 
 
-async def test_a_recording_goes_on_when_its_room_moves_from_a_node_that_lives_on(tmp_path: Path) -> None:
-    """The owner of the room is frozen until another node has taken over, and then runs on."""
-    folder = tmp_path / "calls"
-    flags = ("--set", "media.embedded=true", "--set", "media.addresses=127.0.0.1")
+async def wait_for_more_video(folder: Path) -> None:
+    """Wait until alice's files have grown three times. A recorder that is ending writes only once more."""
 
     def size() -> int:
         return sum(file.stat().st_size for file in folder.glob("*/alice*.webm"))
 
-    async def grows() -> None:
-        before = size()
-        await eventually(lambda: size() > before + 50_000, "the recording goes on")
+    for _ in range(3):
+        await eventually(partial(lambda before: size() > before + 1_500, size()), "the recording goes on")
 
+
+async def drain_until(nodes: list[ClusterNode], condition: Callable[[], bool]) -> None:
+    """Drain the nodes until the condition holds, so slowly that their clients stay."""
+
+    def drain() -> bool:
+        for node in nodes:  # repeated, because a drain skips a room while no other node is known to accept rooms
+            node.post("/v1/drain", {"deadlineS": 3600})
+        return condition()
+
+    await asyncio.to_thread(poll_until, drain)
+    for node in nodes:
+        node.post("/v1/undrain")
+
+
+async def test_a_recording_goes_on_when_its_room_moves_from_a_node_that_lives_on(tmp_path: Path) -> None:
+    """The node of the recorder drains and gets the room back. Then it is frozen until another node has taken over."""
+    folder = tmp_path / "calls"
+    flags = ("--set", "media.embedded=true", "--set", "media.addresses=127.0.0.1")
     with process_cluster(tmp_path, "abc", *flags, "--set", f"recording.folder={folder}") as cluster:
         await wait_until_clients_know_all_nodes(cluster)
         home = cluster.nodes["a"].running
@@ -435,17 +458,86 @@ async def test_a_recording_goes_on_when_its_room_moves_from_a_node_that_lives_on
             await alice.join("r", call="node")
             await alice.publish(TestPicture())
             await alice.call("startRecording")
-            await grows()
+            await wait_for_more_video(folder)
             (owner,) = cluster.owners("r")
             others = [node for node in cluster.alive if node is not owner]
+            await drain_until([owner], lambda: any("r" in node.rooms() for node in others))
+            await wait_for_more_video(folder)
+            assert sum(len(node.running.logged("recording")) for node in cluster.alive) == 1, (
+                "the same recorder goes on"
+            )
+            await drain_until(others, lambda: cluster.owners("r") == [owner])
+            await eventually(lambda: "successor" in owner.get("/v1/rooms/r"), "the room has a replica")
             os.kill(owner.running.process.pid, signal.SIGSTOP)
             await eventually(lambda: any("r" in node.rooms() for node in others), "another node takes over")
             os.kill(owner.running.process.pid, signal.SIGCONT)
             given_up = "one of both has given the room up"
-            await eventually(lambda: any(each.running.logged("handed over rooms") for each in cluster.alive), given_up)
-            await grows()
-            await grows()
+            await eventually(lambda: len(cluster.owners("r")) == 1, given_up)
+            await wait_for_more_video(folder)
             assert (alice.room.recorded, ends) == (True, [])
+
+
+@needs_hosts()
+async def test_a_recording_goes_on_during_and_after_a_partition(tmp_path: Path) -> None:
+    """The recorder is cut off with the room's owner, and the sender is on the other side."""
+    folder, people = tmp_path / "calls", 4
+    flags = {
+        host: (
+            *NATIVE,
+            *("--set", f"media.addresses=10.77.0.{host}", "--set", f"gateway.host=10.77.0.{host}"),
+            *("--set", f"recording.folder={folder}"),
+        )
+        for host in (1, 2, 3)
+    }
+    with host_cluster(tmp_path, 3, flags) as cluster:
+        network = cluster.network
+        network.add(people)
+
+        def owners() -> list[HostNode]:
+            return [node for node in cluster.alive if "r" in node.rooms()]
+
+        await eventually(cluster.is_settled, "the nodes know each other")
+        with network.inside(people):
+            await wait_until_clients_know_all_nodes(cluster)
+            home = cluster.nodes[1].running
+            async with connect(home.url, home.token("alice", "owner"), addresses=(network.address(people),)) as alice:
+                ends: list[Event] = []
+                alice.on("recordingEnded", ends.append)
+                await alice.join("r", call="node")
+                await alice.publish(TestPicture())
+                await alice.call("startRecording")
+                await wait_for_more_video(folder)
+                (owner,) = owners()
+                network.isolate(owner.host, people, *(node.host for node in cluster.others(owner)))
+                await eventually(lambda: len(owners()) == 2, "each side has an owner")
+                (other,) = (node for node in owners() if node is not owner)
+                await eventually(lambda: other.running.logged("recording"), "the other side starts a recorder")
+                assert not other.running.logged("a member is dead"), "it does not wait until the owner counts as dead"
+                await wait_for_more_video(folder)
+                network.remove_faults()
+                await eventually(lambda: len(owners()) == 1, "the two halves are merged")
+                await wait_for_more_video(folder)
+                assert (alice.room.recorded, ends) == (True, [])
+                await alice.call("stopRecording")
+                await eventually(lambda: not alice.room.recorded, "no recorder of either side is left")
+        (index,) = folder.glob("*/recording.json")
+        listed = {file["file"] for file in json.loads(index.read_text())["files"]}
+        assert listed >= {"alice.webm", "alice-2.webm"}
+
+
+async def test_the_index_has_the_final_length_of_the_files_of_a_replaced_recorder(tmp_path: Path) -> None:
+    async with running_node() as node, participant(node, "alice") as alice:
+        picture = TestPicture()
+        await alice.publish(picture)
+        async with recorder(node, tmp_path) as first:
+            await eventually(lambda: "file" in first, "a file is begun")
+            begun = picture.frames
+            await eventually(lambda: picture.frames > begun + 15, "a second of video")
+            async with recorder(node, tmp_path) as second:
+                await eventually(lambda: "ended" in first and "file" in second, "the second recorder has taken over")
+    index = json.loads((tmp_path / "recording.json").read_text())
+    assert [file["file"] for file in index["files"]] == ["alice.webm", "alice-2.webm"]
+    assert index["files"][0]["seconds"] == pytest.approx(duration(tmp_path / "alice.webm"), abs=0.2)
 
 
 async def test_everybody_is_told_why_a_recording_has_ended(tmp_path: Path, failing_disk_library: Path) -> None:

@@ -55,8 +55,8 @@ def record(
     for_node: Annotated[
         bool,
         typer.Option(
-            help="Run as started by a node: do not wait for participants, and leave the recording open after SIGTERM, "
-            "so that another recorder can continue.",
+            help="Run as started by a node: do not wait for participants, and after SIGTERM record until another "
+            "recorder continues.",
             hidden=True,
         ),
     ] = False,
@@ -74,7 +74,10 @@ def record(
       palaver record --room demo
       palaver record --room demo --to monday --seconds 600
     """
+    import asyncio
+    import os
     import secrets
+    import signal
     import time
 
     from palaver.cli.protocol_names import protocol_name
@@ -90,7 +93,15 @@ def record(
     async def live() -> None:
         client = connect(url, secret, addresses=tuple(address or ()), tls=trust, decode=False)
         recorder = RoomRecorder(client, folder, waits=not for_node, report=Reporter(json).report)
-        handle_signals(recorder.stop, partial(recorder.stop, goes_on_elsewhere=for_node))
+        if for_node:  # node/recorders.py lists the signals
+            node, give_way = os.getppid(), partial(recorder.stop, goes_on_elsewhere=True)
+            # systemd restarts a crashed node only after its recorders have ended, so these must not wait.
+            handle_signals(
+                recorder.stop, lambda: recorder.request_replacement() if os.getppid() == node else give_way()
+            )
+            asyncio.get_running_loop().add_signal_handler(signal.SIGUSR1, give_way)
+        else:
+            handle_signals(recorder.stop)
         await recorder.run(room, seconds)
 
     run_participant(live(), url, is_dev_token=token is None)

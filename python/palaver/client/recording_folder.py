@@ -1,12 +1,17 @@
 """Folder of a recording with its media files and their index `recording.json`.
 
-A folder with a recording of the same room is continued: new files are added, with the same time base.
+A folder with a recording of the same room is continued: new files are added, with the same time base. Two recorders
+can use a folder at once, during a replacement or a network partition; the index then lists the files of both.
 """
 
 from __future__ import annotations
 
+import fcntl
+import os
 import re
 import shutil
+from collections.abc import Iterator
+from contextlib import contextmanager, suppress
 from datetime import UTC, datetime
 from pathlib import Path
 from typing import Final
@@ -55,6 +60,18 @@ class Index(Struct, rename="camel"):
 def read_index(folder: Path) -> Index:
     """Return the index of a recording. Raise OSError or msgspec.DecodeError (a ValueError)."""
     return msgspec.json.decode((folder / INDEX).read_bytes(), type=Index)
+
+
+@contextmanager
+def _lock(folder: Path) -> Iterator[None]:
+    """Keep other recorders from writing the index during the block."""
+    descriptor = os.open(folder, os.O_RDONLY)
+    try:
+        with suppress(OSError):  # some network file systems have no locks
+            fcntl.flock(descriptor, fcntl.LOCK_EX)
+        yield
+    finally:
+        os.close(descriptor)
 
 
 class RecordingFolder:
@@ -133,11 +150,24 @@ class RecordingFolder:
             entry.seconds = file.length_ms / 1000
         self.index.seconds = round(now - self._start, 3)
         written = self.path / f".{INDEX}"
-        written.write_bytes(msgspec.json.format(msgspec.json.encode(self.index), indent=2) + b"\n")
-        written.replace(self.path / INDEX)
+        with _lock(self.path):
+            self._merge_stored_index()
+            written.write_bytes(msgspec.json.format(msgspec.json.encode(self.index), indent=2) + b"\n")
+            written.replace(self.path / INDEX)
         if free < RESERVED_BYTES and not self.index.ended:
             raise RecordingError(f"the disk is full: {free // 1_000_000} MB free")
         return self.size
+
+    def _merge_stored_index(self) -> None:
+        """Adopt what other recorders have written about their files."""
+        try:
+            stored = read_index(self.path)
+        except (FileNotFoundError, msgspec.DecodeError):
+            return
+        own = [entry for entry, _ in self._open]
+        files = {entry.file: entry for entry in (*self.index.files, *stored.files, *own)}
+        self.index.files = [*files.values()]
+        self.index.missing = [*dict.fromkeys((*stored.missing, *self.index.missing))]
 
     def _unused_path(self, stem: str) -> Path:
         """Return a path whose name is unused, whatever the suffix."""

@@ -19,7 +19,7 @@ from aiortc.mediastreams import MediaStreamError
 from av import Packet
 
 from palaver.client.client import Client
-from palaver.client.errors import ClientError, MediaEnded, RequestRefused
+from palaver.client.errors import ClientError, ConnectionLost, MediaEnded, RequestRefused
 from palaver.client.file_repair import start_repair
 from palaver.client.media_file import MediaFile
 from palaver.client.peer_calls import TRANSPORT
@@ -27,6 +27,8 @@ from palaver.client.recording import RecordingError
 from palaver.client.recording_folder import RecordingFolder
 from palaver.client.room import Peer, Producer
 from palaver.client.stream_recorder import StreamRecorder
+from palaver.protocol.close_codes import CloseCode
+from palaver.protocol.methods.recording import WANTS_REPLACEMENT
 
 Report = Callable[[str, Mapping[str, Any]], None]
 """Function called with the name and details of each reported event; see `RoomRecorder`."""
@@ -42,6 +44,8 @@ EMPTY_ROOM_SECONDS: Final = 60.0
 """Time after which a recording ends if everybody has left, in seconds."""
 NO_NODE_SECONDS: Final = 300.0
 """Time after which a recording ends if no node answers, in seconds."""
+MAX_REPLACEMENT_SECONDS: Final = 30.0
+"""Time after which a recorder that has asked for a replacement ends without one, in seconds."""
 FLUSH_SECONDS: Final = 0.5
 """Minimum time for which audio and video wait for each other, in seconds."""
 SAVE_SECONDS: Final = 5.0
@@ -102,6 +106,21 @@ class RoomRecorder:
         self._continues_elsewhere = goes_on_elsewhere
         if not self._end_reason.done():
             self._end_reason.set_result(reason)
+
+    def request_replacement(self) -> None:
+        """Ask the room's owner for another recorder, and record until that one joins. Only for recorders of a node."""
+        give_way = partial(self.stop, goes_on_elsewhere=True)
+        if not self._tasks:  # nothing is being recorded
+            give_way()
+            return
+
+        async def ask() -> None:
+            with contextlib.suppress(ClientError):
+                await self.client.call("updatePeer", attributes={WANTS_REPLACEMENT: "true"})
+            await asyncio.sleep(MAX_REPLACEMENT_SECONDS)
+            give_way()
+
+        self._spawn(ask(), "recorder: replacement")
 
     async def run(self, room: str, seconds: float | None = None) -> None:
         """Join and record until `seconds` have passed, the session has ended or `stop` is called.
@@ -282,6 +301,8 @@ class RoomRecorder:
         error = None if task.cancelled() else task.exception()
         if isinstance(error, RequestRefused):
             self._report("problem", {"message": str(error)})
+        elif isinstance(error, ConnectionLost) and error.code == CloseCode.REPLACED:
+            self.stop("replaced", goes_on_elsewhere=True)
         elif error is not None:
             self._fail(error)
 

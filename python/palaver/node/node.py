@@ -128,7 +128,7 @@ class SignalingNode:
             await self._stop.wait()
             if self._parts.lock is not None:
                 self._parts.lock.mark_stopping(self)
-            draining = asyncio.create_task(self._drain.drain_before_shutdown(), name="drain")
+            draining = asyncio.create_task(self._drain_before_shutdown(), name="drain")
             second_signal = asyncio.create_task(self._stop_at_once.wait(), name="second signal")
             await asyncio.wait({draining, second_signal}, return_when=asyncio.FIRST_COMPLETED)
             self._closes_quickly = True  # all clients were notified, or the operator does not want to wait
@@ -141,6 +141,11 @@ class SignalingNode:
             self._stop_at_once.clear()
             for number in (*signals, signal.SIGHUP):
                 loop.remove_signal_handler(number)
+
+    async def _drain_before_shutdown(self) -> None:
+        self.recorders.request_replacements()
+        await self._drain.drain_before_shutdown()
+        await self.recorders.wait_for_replacements()
 
     async def reload(self) -> bool:
         """Reload the settings and apply those that can change at runtime. A warning lists those that need a restart.

@@ -1,6 +1,14 @@
 """Recorder processes for the rooms of this node, with restarts after failures and checks of the disk space.
 
 A recorder is an ordinary client. If its node dies, it continues with the next owner of the room, which replaces lost recorders.
+A recorder cannot outlive a planned stop, which ends all processes of a container or service. So the recorder asks the next owner
+for a replacement and records until the replacement has joined.
+
+| signal to a recorder | effect |
+|---|---|
+| SIGINT | ends the recording |
+| SIGTERM | asks for a replacement; systemd sends this signal to node and recorders alike |
+| SIGUSR1 | ends the process now, and leaves the recording open for another recorder |
 """
 
 from __future__ import annotations
@@ -21,6 +29,8 @@ from typing import IO, Final
 
 from palaver.gateway import ClientGateway
 from palaver.node.drain import NodeDrain
+from palaver.protocol.methods.recording import WANTS_REPLACEMENT
+from palaver.rooms.participant import Participant
 from palaver.rooms.room import Room
 from palaver.rooms.session_manager import SessionManager
 from palaver.settings import LiveSettings
@@ -43,6 +53,8 @@ STABLE_SECONDS: Final = 60.0
 """Runtime after which a recorder that ends does not count as a repeated failure, in seconds."""
 RESTART_DELAY_SECONDS: Final = 2.0
 """Delay before a new recorder of the same room, in seconds."""
+REPLACEMENT_SECONDS: Final = 4.0
+"""Time that a stopping node waits after its drain for other nodes to replace its recorders, in seconds."""
 CLOSE_SECONDS: Final = 5.0
 """Time that recorders have to complete their files when the node stops, in seconds."""
 MIN_FREE_BYTES: Final = 200_000_000
@@ -65,6 +77,8 @@ class RecorderManager:
         self._rooms: dict[str, Room] = {}
         """Rooms of running recorders by recording id. Another node may own them by now."""
         self._failures: dict[str, int] = {}
+        self._disconnected_at: dict[str, float] = {}
+        """Time at which the recorder was first seen without a connection, by recording id."""
         self.storage_problem = ""
         """Reason why this node cannot store recordings. Empty if it can, or if recordings are disabled."""
 
@@ -124,18 +138,27 @@ class RecorderManager:
         for id in self._processes.keys() - wanted.keys():
             if not self._rooms[id].has_moved:
                 _send_signal(self._processes[id], signal.SIGINT)
+        now = sessions.now()
+        # Not `lost_at` of the session: after the loss of a machine, that time is up to half a minute in the future.
+        self._disconnected_at = {
+            id: self._disconnected_at.get(id, now)
+            for id, room in wanted.items()
+            if room.recorders and not _connected_recorders(room)
+        }
         for id in wanted.keys() - self._tasks.keys():
             room = wanted[id]
-            if not _lacks_recorder(room, sessions.now()):
+            recorders = _connected_recorders(room)
+            may_reconnect = id in self._disconnected_at and now - self._disconnected_at[id] <= RECONNECT_SECONDS
+            if may_reconnect or any(WANTS_REPLACEMENT not in recorder.attributes for recorder in recorders):
                 continue
-            if why := self._refusal_reason(id):
+            if not (why := self._refusal_reason(id)):
+                self._rooms[id] = room
+                self._tasks[id] = asyncio.create_task(self._record(room.id, id), name=f"recording {id}")
+            elif not recorders:  # the end must not be announced while a recorder still records
                 log.warning("a room cannot be recorded", extra={"room": room.id, "recording": id, "why": why})
                 self._failures.pop(id, None)
                 room.recording.fail(why)
                 sessions.deliver_all()
-            else:
-                self._rooms[id] = room
-                self._tasks[id] = asyncio.create_task(self._record(room.id, id), name=f"recording {id}")
 
     def _refusal_reason(self, id: str) -> str:
         """Return the reason why no further recorder should be started, or an empty string."""
@@ -201,6 +224,16 @@ class RecorderManager:
     def _token(self, room: str, id: str) -> str:
         return mint_for_room(self._settings.auth, id, room, time.time(), hidden=True, recorder=True)
 
+    def request_replacements(self) -> None:
+        """Make the recorders ask for replacements, because this node is about to stop."""
+        for process in self._processes.values():
+            _send_signal(process, signal.SIGTERM)
+
+    async def wait_for_replacements(self) -> None:
+        """Wait until other nodes have replaced the recorders of rooms that have moved, for at most REPLACEMENT_SECONDS."""
+        if tasks := [self._tasks[id] for id in self._processes if self._rooms[id].has_moved]:
+            await asyncio.wait(tasks, timeout=REPLACEMENT_SECONDS)
+
     async def close(self) -> None:
         """Let the recorders complete their files. Rooms that move to another node are recorded there."""
         tasks, processes = [*self._tasks.values()], [*self._processes.values()]
@@ -208,7 +241,7 @@ class RecorderManager:
             task.cancel()
         await asyncio.gather(*tasks, return_exceptions=True)
         for process in processes:
-            _send_signal(process, signal.SIGTERM)
+            _send_signal(process, signal.SIGUSR1)
         if processes:
             ends = asyncio.gather(*(each.wait() for each in processes))
             with contextlib.suppress(TimeoutError):
@@ -242,12 +275,10 @@ def _folder_problem(folder: str) -> str:
 
 
 def _send_signal(process: Process, number: signal.Signals) -> None:
-    """Send a signal to a recorder: SIGINT ends the recording, SIGTERM only the process, so that another recorder continues."""
     if process.returncode is None:
         process.send_signal(number)
 
 
-def _lacks_recorder(room: Room, now: float) -> bool:
-    """Return whether a room has no recorder that is connected or may still reconnect."""
-    recorders = (room.participants[each].session for each in room.recorders)
-    return all(each.sink is None and now - each.lost_at > RECONNECT_SECONDS for each in recorders)
+def _connected_recorders(room: Room) -> list[Participant]:
+    recorders = (room.participants[peer] for peer in room.recorders)
+    return [recorder for recorder in recorders if recorder.session.sink is not None]
