@@ -1,8 +1,8 @@
-//! Errors of rejected arguments. An argument is rejected before anything changes, so the state stays as it was.
+//! Error type of the native core. An operation that fails with one of these errors has changed nothing.
 
 use std::fmt;
 
-/// Violated rule. `Display` explains it to the caller in one sentence.
+/// Reason why an argument or input was rejected. `Display` gives a one-sentence message for the caller.
 #[derive(Debug, Clone, PartialEq)]
 #[non_exhaustive]
 #[expect(missing_docs, reason = "`Display` says of each what it means")]

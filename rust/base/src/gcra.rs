@@ -35,13 +35,12 @@ impl Gcra {
         self.interval
     }
 
-    /// Return how far the state of a bucket may be ahead of the time of an event, in seconds.
+    /// Return the burst tolerance in seconds: how far the due time of a bucket may be ahead of the current time.
     pub fn tolerance(&self) -> f64 {
         self.tolerance
     }
 
-    /// Return the new state of a bucket after `count` simultaneous events, or None if they exceed the limit. `due` is its state, 0 at
-    /// first.
+    /// Return a bucket's new due time after `count` simultaneous events, or None if they exceed the limit. A new bucket has `due` 0.
     pub fn admit(&self, due: f64, now: f64, count: u32) -> Option<f64> {
         let due = due.max(now);
         let count = f64::from(count);

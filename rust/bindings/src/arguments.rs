@@ -13,7 +13,7 @@ use pyo3::pyclass::boolean_struct::True;
 use crate::convert::{with_rule, wrong_type};
 use crate::error::CoreException;
 
-/// Bytes that stay valid while the GIL is released.
+/// Python `bytes` argument that stays valid while the GIL is released.
 pub(crate) struct Octets<T = PyBackedBytes>(pub(crate) T);
 
 /// Bytes borrowed from an immutable Python object.
@@ -41,7 +41,7 @@ impl<'a, 'py, T: FromPyObject<'a, 'py>> FromPyObject<'a, 'py> for Octets<T> {
     }
 }
 
-/// Object of a native class.
+/// Argument that must be an instance of the native class `T`.
 pub(crate) struct Instance<'a, T>(&'a T);
 
 impl<T> Deref for Instance<'_, T> {

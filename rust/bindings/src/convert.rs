@@ -57,7 +57,7 @@ impl<'a, 'py> FromPyObject<'a, 'py> for TextArgument<'a> {
     }
 }
 
-/// Identifying data: bytes, or a str in UTF-8.
+/// Argument that is bytes, or a str that is encoded as UTF-8.
 pub(crate) struct BytesOrText<'a>(pub(crate) Cow<'a, [u8]>);
 
 impl<'a, 'py> FromPyObject<'a, 'py> for BytesOrText<'a> {
@@ -82,7 +82,7 @@ pub(crate) fn count(number: &Bound<'_, PyAny>, what: &'static str) -> CoreResult
     Ok(number.extract().map_err(|_| Error::Count { what })?)
 }
 
-/// Extract a non-negative int, or return `usual` if the argument is absent.
+/// Extract a non-negative int, or return `default` if the argument is absent.
 pub(crate) fn count_or(usual: usize, number: Option<&Bound<'_, PyAny>>, what: &'static str) -> CoreResult<usize> {
     number.map_or(Ok(usual), |number| count(number, what))
 }
@@ -127,7 +127,7 @@ pub(crate) fn wall_clock(given: Option<Number>) -> CoreResult<f64> {
     }
 }
 
-/// Convert a member from the form of `Members`: an id, and `(incarnation, status, last_heartbeat)`.
+/// Convert a Python tuple or list `(incarnation, status, last_heartbeat)` to the entry of the member `id`.
 fn entry(id: NodeId, row: &Bound<'_, PyAny>) -> CoreResult<Entry> {
     const FORM: &str = "a member is (incarnation, status, last_heartbeat)";
     let (incarnation, status, last_heartbeat) =
@@ -146,7 +146,7 @@ fn entry(id: NodeId, row: &Bound<'_, PyAny>) -> CoreResult<Entry> {
     Ok(Entry { id, precedence, last_heartbeat: seconds(last_heartbeat)? })
 }
 
-/// Convert all members of a dict. Also return the ids whose text must be remembered.
+/// Convert a Python dict of members to table entries. Also return the hashed ids, whose original text must be stored for display.
 pub(crate) fn entries<'a>(members: &'a Pairs<'_>) -> CoreResult<(Vec<Entry>, Vec<NamedId<'a>>)> {
     let (mut entries, mut names) = (Vec::with_capacity(members.0.len()), Vec::new());
     for (id, row) in &members.0 {
@@ -171,7 +171,7 @@ impl<'py> FromPyObject<'_, 'py> for Pairs<'py> {
     }
 }
 
-/// Return members as a dict in the form of `Members`.
+/// Convert table entries to the Python dict `{id: (incarnation, status, last_heartbeat)}`.
 pub(crate) fn members<'py>(py: Python<'py>, rows: impl IntoIterator<Item = Entry>) -> PyResult<Bound<'py, PyDict>> {
     let members = PyDict::new(py);
     for entry in rows {
@@ -180,7 +180,7 @@ pub(crate) fn members<'py>(py: Python<'py>, rows: impl IntoIterator<Item = Entry
     Ok(members)
 }
 
-/// Return `(incarnation, status, last_heartbeat)`.
+/// Convert a table entry to the Python tuple `(incarnation, status, last_heartbeat)`.
 pub(crate) fn row<'py>(py: Python<'py>, entry: &Entry) -> (u64, Bound<'py, PyString>, f64) {
     let Entry { precedence, last_heartbeat, .. } = entry;
     (precedence.incarnation(), status_text(py, precedence.status()), last_heartbeat.seconds())

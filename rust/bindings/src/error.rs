@@ -17,7 +17,7 @@ pyo3::import_exception!(palaver.core.errors, StoppedError);
 /// Result of a binding. The operator `?` accepts both Python exceptions and core errors.
 pub(crate) type CoreResult<T> = Result<T, CoreException>;
 
-/// Exception on its way to Python.
+/// Python exception that can be created from any error of the native crates, so that `?` converts them.
 pub(crate) struct CoreException(PyErr);
 
 impl From<PyErr> for CoreException {

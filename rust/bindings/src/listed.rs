@@ -41,7 +41,7 @@ pub(crate) fn numbers(sequence: &Bound<'_, PyAny>, count: usize, what: &'static 
     if list.len() == count { Ok(list) } else { Err(pairs(list.len()).into()) }
 }
 
-/// Reject strings and dicts, which are iterable but rarely intended, and objects without a length, which may be endless.
+/// Raise TypeError for a str or dict, which are iterable but rarely intended, and for objects without a length, which may be endless.
 fn refuse_what_is_no_sequence(object: &Bound<'_, PyAny>) -> PyResult<()> {
     let endless = object.len().is_err_and(|error| error.is_instance_of::<PyTypeError>(object.py()));
     if endless || object.is_instance_of::<PyString>() || object.is_instance_of::<PyDict>() {

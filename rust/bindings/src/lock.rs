@@ -1,4 +1,4 @@
-//! Locked state, which makes classes thread-safe with and without the GIL.
+//! Mutex that makes the Python classes thread-safe, with and without the GIL.
 
 use std::sync::{Mutex, MutexGuard, PoisonError};
 

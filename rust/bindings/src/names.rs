@@ -1,5 +1,4 @@
-//! Node ids as text. Short names and hex digits can be converted back from the id. Any other text is hashed, so the process remembers it
-//! and shows it again.
+//! Conversion between node ids and Python strings. A long name is hashed to an id, so its text is stored to convert the id back.
 
 use std::collections::HashMap;
 use std::sync::atomic::{AtomicBool, Ordering};
@@ -12,22 +11,21 @@ use pyo3::types::{PyBytes, PyString};
 use crate::convert::{hasher, text, wrong_type};
 use crate::error::{CoreException, CoreResult};
 
-/// Maximum number of remembered texts: the default maximum of members in a table. A text of 36 characters, like a UUID, takes about 150
-/// bytes.
+/// Maximum number of stored long node names: the default maximum of members in a table. A UUID takes about 150 bytes.
 const MAX_TEXTS: usize = DEFAULT_MAX_MEMBERS;
 
 type Texts = HashMap<NodeId, Py<PyString>, IdHashBuilder>;
 
-/// Remembered texts by id. The lock is never held while Python code runs.
+/// Original names of hashed node ids. The lock is never held while Python code runs.
 static TEXTS: LazyLock<RwLock<Texts>> = LazyLock::new(|| RwLock::new(HashMap::with_hasher(hasher())));
 
-/// Whether any text is remembered. Most processes have none, and avoid the lookup.
+/// Whether any long node name is stored. Most processes have none, and skip the lookup.
 static HAS_TEXTS: AtomicBool = AtomicBool::new(false);
 
-/// Node id argument of a query: any text, or 16 bytes. The text is not remembered.
+/// Node id argument, as a str or 16 bytes. For lookups only: the text of a long name is not stored.
 pub(crate) struct IdArgument(pub(crate) NodeId);
 
-/// Node id argument of an object that will return it, so its text is remembered.
+/// Node id argument for an object that returns the id later, so the text of a long name is stored.
 pub(crate) struct KeptIdArgument(pub(crate) NodeId);
 
 impl<'py> FromPyObject<'_, 'py> for IdArgument {
@@ -48,14 +46,14 @@ impl<'py> FromPyObject<'_, 'py> for KeptIdArgument {
     }
 }
 
-/// Node id, with the text to remember once an object stores it.
+/// Node id argument, with its original text if the id is the hash of a long name.
 pub(crate) struct NamedId<'a> {
     pub(crate) id: NodeId,
     pub(crate) name: Option<&'a str>,
 }
 
 impl NamedId<'_> {
-    /// Remember the text.
+    /// Store the original text of a hashed id, so that [`id_text`] can return it.
     pub(crate) fn keep(&self, py: Python<'_>) -> CoreResult<()> {
         self.name.map_or(Ok(()), |name| remember(py, self.id, name))
     }
@@ -69,12 +67,12 @@ impl<'a, 'py> FromPyObject<'a, 'py> for NamedId<'a> {
     }
 }
 
-/// Return the id for a short name or hex digits, the usual case.
+/// Parse a node id that is given as a short name or as 32 hex digits, the usual case.
 fn short(object: Borrowed<'_, '_, PyAny>) -> Option<NodeId> {
     object.cast::<PyString>().ok()?.to_str().ok()?.parse().ok()
 }
 
-/// Return the id for 16 bytes, or for any other text.
+/// Convert 16 bytes to a node id, or hash a long name to one.
 #[cold]
 fn long<'a>(object: Borrowed<'a, '_, PyAny>) -> CoreResult<NamedId<'a>> {
     if object.is_instance_of::<PyString>() {
@@ -109,7 +107,7 @@ fn remembered<'py>(py: Python<'py>, id: &NodeId) -> Option<Bound<'py, PyString>>
     texts.get(id).map(|text| text.bind(py).clone())
 }
 
-/// Return the text of an id, in the form that this process was given.
+/// Convert a node id to a Python str: the original name if it was hashed in this process, otherwise the short name or hex digits.
 pub(crate) fn id_text<'py>(py: Python<'py>, id: &NodeId) -> Bound<'py, PyString> {
     remembered(py, id).unwrap_or_else(|| id.with_text(|text| PyString::new(py, text)))
 }

@@ -5,7 +5,7 @@ use palaver_gossip::engine::Counters;
 /// Counters of a driver. They only increase, except for `connections`.
 #[derive(Debug, Clone, Copy, Default, PartialEq)]
 pub struct Counts {
-    /// Counters of the engine.
+    /// Counters of the gossip engine.
     pub engine: Counters,
     /// Bytes of datagrams received.
     pub received_bytes: u64,
@@ -19,7 +19,7 @@ pub struct Counts {
     pub connections_dropped: u64,
     /// Number of open connections.
     pub connections: u64,
-    /// Broadcasts dropped, because the application was too slow.
+    /// Broadcasts dropped, because the application did not drain the event queue in time.
     pub broadcasts_lost: u64,
     /// Bytes of membership records that were not written, because the disk was too slow or failed.
     pub log_bytes_lost: u64,

@@ -23,24 +23,24 @@ const INTERVAL: Duration = Duration::from_millis(200);
 /// Kind of log entries with membership records.
 const RECORDS: u8 = 1;
 
-/// State saved by an earlier run.
+/// Reserved incarnation and membership records, as loaded from disk at the start.
 #[derive(Default)]
 pub(crate) struct RestoredState {
     pub(crate) ceiling: Option<u64>,
     pub(crate) records: Vec<u8>,
 }
 
-/// Files with their writer thread.
+/// State directory and write-ahead log of a node, with the thread that writes them.
 #[derive(Debug)]
 pub(crate) struct Disk {
     store: Arc<Mutex<Store>>,
     queue: Arc<QueueState>,
-    /// Queue of the writer, or None when it must end.
+    /// Sending end of the writer thread's queue. Set to None to end the thread.
     tasks: Option<Sender<Task>>,
     writer: Option<JoinHandle<()>>,
 }
 
-/// State shared with the writer.
+/// Backlog and loss counters, shared between the node's thread and the disk writer thread.
 #[derive(Debug, Default)]
 struct QueueState {
     /// Number of queued bytes of records. A queued snapshot counts as one.
@@ -53,7 +53,7 @@ struct QueueState {
 enum Task {
     Append(Vec<u8>),
     View(Vec<u8>),
-    /// No task has arrived for an interval.
+    /// Sync the log, because no other task has arrived for [`SYNC_INTERVAL`].
     Sync,
 }
 
@@ -124,7 +124,7 @@ impl Disk {
         }
     }
 
-    /// Return whether a snapshot is needed, because the log is long or has gaps. Return true only once.
+    /// Return whether a snapshot must be written, because the log is long or has gaps, and clear that flag.
     pub(crate) fn needs_snapshot(&self) -> bool {
         self.queue.queued_bytes.load(Relaxed) == 0 && self.queue.needs_snapshot.swap(false, Relaxed)
     }

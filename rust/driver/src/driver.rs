@@ -1,4 +1,4 @@
-//! Handle of a running node: it starts the thread, sends requests to it, and ends it.
+//! Handle for starting the thread of a cluster node, sending requests to that thread, and stopping it.
 
 use std::fmt;
 use std::net::SocketAddr;
@@ -27,7 +27,7 @@ const JOBS: usize = 256;
 
 pub(crate) type Job = Box<dyn FnOnce(&mut Reactor) + Send>;
 
-/// State shared between the thread and its handle.
+/// Event queue, heartbeat count and counters, shared between the node's thread and its [`Driver`].
 #[derive(Debug)]
 pub(crate) struct Shared {
     pub(crate) events: Arc<EventQueue>,
@@ -54,7 +54,7 @@ pub enum Seeds {
     None,
     /// No seed has answered yet.
     Asking,
-    /// No seed has answered within three rounds. The node continues to try.
+    /// No seed has answered after three attempts. The node continues to try.
     Silent,
     /// A seed has answered.
     Joined,
@@ -138,7 +138,7 @@ impl Driver {
         Ok(Self { shared, jobs, waker, thread: Mutex::new(Some(thread)), bound, advertised, process })
     }
 
-    /// Run a job on the thread, and wait for its result.
+    /// Run a closure on the node's thread, and wait for its result.
     fn ask<R: Send + 'static>(&self, job: impl FnOnce(&mut Reactor) -> R + Send + 'static) -> Result<R, NodeStopped> {
         if self.process != std::process::id() {
             return Err(NodeStopped); // a forked process: the thread belongs to the parent
@@ -162,17 +162,17 @@ impl Driver {
         self.advertised
     }
 
-    /// Return the file descriptor that is readable while notices are pending.
+    /// Return the file descriptor that is readable while events are queued.
     pub fn fd(&self) -> RawFd {
         self.shared.events.fd()
     }
 
-    /// Return all pending notices. Never blocks for long.
+    /// Remove and return all queued events, without waiting for new ones.
     pub fn drain(&self) -> Vec<Notice> {
         self.shared.events.drain()
     }
 
-    /// Record a heartbeat of the application.
+    /// Signal to the watchdog that the application's event loop is running.
     pub fn record_heartbeat(&self) {
         self.shared.heartbeats.fetch_add(1, Relaxed);
     }
@@ -193,7 +193,7 @@ impl Driver {
         self.ask(|reactor| reactor.join(seeds))
     }
 
-    /// Set the load of the application.
+    /// Set the load that this node reports to the other members.
     pub fn set_vitals(&self, vitals: Vitals) -> Result<Result<(), Error>, NodeStopped> {
         self.ask(move |reactor| reactor.set_vitals(vitals))
     }
@@ -213,7 +213,7 @@ impl Driver {
         })
     }
 
-    /// Set whether the application accepts links, which arrive as [`Notice::LinkOffered`].
+    /// Set whether the application accepts TCP links from other nodes, which arrive as [`DriverEvent::LinkOffered`].
     pub fn take_links(&self, take: bool) -> Result<(), NodeStopped> {
         self.ask(move |reactor| reactor.streams.takes_links = take)
     }
@@ -273,7 +273,7 @@ impl Driver {
         self.ask(|reactor| reactor.engine.incarnation())
     }
 
-    /// Return the hash of the view. Equal values mean equal views.
+    /// Return the hash of the membership table. Nodes with equal hashes have equal tables.
     pub fn root(&self) -> Result<u128, NodeStopped> {
         self.ask(|reactor| reactor.engine.root())
     }

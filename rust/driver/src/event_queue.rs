@@ -1,9 +1,8 @@
-//! Bounded queue of notices for the application.
+//! Bounded queue of events from the node's thread to the application.
 //!
-//! Changes of the view are merged, so that at most one batch is queued, with one change for each member. The same applies to suspicions.
-//! The number of broadcasts is limited; beyond it, an urgent one displaces an ordinary one, and others are dropped and counted. Of links
-//! the latest [`LINKS`] are kept, and of other notices, which are rare, the latest [`REST`]. A file descriptor is readable while the queue
-//! is not empty.
+//! Membership changes are merged, so that at most one batch is queued, with one change for each member. So are suspicions. The number of
+//! broadcasts is limited; beyond the limit, an urgent one displaces an ordinary one, and others are dropped and counted. The latest
+//! [`MAX_LINKS`] links and [`MAX_OTHER_EVENTS`] other events are kept. A file descriptor is readable while the queue is not empty.
 
 use std::collections::{BTreeMap, VecDeque};
 use std::io;
@@ -16,12 +15,12 @@ use palaver_gossip::engine::{Change, Event};
 use palaver_gossip::{NodeId, Priority};
 use rustix::event::{EventfdFlags, eventfd};
 
-/// Maximum number of notices that are neither view changes, suspicions, broadcasts nor links.
+/// Maximum number of queued events other than membership changes, suspicions, broadcasts and links.
 const REST: usize = 256;
-/// Maximum number of links, each of which has a file descriptor. A node whose link is dropped tries again.
+/// Maximum number of queued incoming links, each of which holds a file descriptor. A node whose link is dropped tries again.
 const LINKS: usize = 64;
 
-/// Connection from another node's application, positioned after the link prefix. Dropping it closes it.
+/// Incoming TCP connection from another node's application, with the link prefix already read. Closed when dropped.
 #[derive(Debug)]
 pub struct LinkSocket(pub OwnedFd);
 
@@ -31,16 +30,16 @@ impl PartialEq for LinkSocket {
     }
 }
 
-/// Notice for the application.
+/// Event that the node's thread reports to the application.
 #[derive(Debug, PartialEq)]
 pub enum Notice {
     /// Event of the engine.
     Engine(Event),
     /// Number of broadcasts dropped, because the application was too slow.
     BroadcastsLost(u64),
-    /// Seconds since the application's latest heartbeat. The node now counts as draining.
+    /// The application's event loop has sent no heartbeat for this many seconds. The node now reports that it is draining.
     Blocked(f64),
-    /// Seconds for which the application had sent no heartbeat, until now.
+    /// The application's event loop sends heartbeats again, after a stall of this many seconds.
     Unblocked(f64),
     /// Another node's application has opened a link.
     LinkOffered {
@@ -51,16 +50,16 @@ pub enum Notice {
     },
     /// Error message of a failed write of the membership log.
     LogFailed(String),
-    /// The node has stopped. No notices follow.
+    /// The node has stopped. No events follow.
     Stopped {
         /// Number of members that have acknowledged the departure.
         acknowledged: usize,
-        /// Reason, as a word or a sentence.
+        /// Reason: "left", "banned", "blocked", "closed", or an error message.
         why: String,
     },
 }
 
-/// Queue of notices, and the file descriptor that signals them.
+/// Bounded queue of events for the application, with an eventfd that is readable while the queue is not empty.
 #[derive(Debug)]
 pub(crate) struct EventQueue {
     queued: Mutex<QueuedNotices>,
@@ -95,7 +94,7 @@ impl EventQueue {
         Ok(Self { queued: Mutex::new(QueuedNotices { bound, ..QueuedNotices::default() }), signal })
     }
 
-    /// Return the file descriptor that is readable while notices are queued. It is closed with the queue.
+    /// Return the file descriptor that is readable while events are queued. It is closed with the queue.
     pub(crate) fn fd(&self) -> RawFd {
         self.signal.as_raw_fd()
     }
@@ -110,7 +109,7 @@ impl EventQueue {
         self.queued.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
-    /// Add a notice.
+    /// Queue an event, and wake the application if the queue was empty.
     pub(crate) fn push(&self, notice: Notice) {
         let mut waiting = self.lock();
         let empty = waiting.slots.is_empty();
@@ -121,7 +120,7 @@ impl EventQueue {
         }
     }
 
-    /// Remove and return all notices in order.
+    /// Remove and return all events in order.
     pub(crate) fn drain(&self) -> Vec<Notice> {
         let mut waiting = self.lock();
         let _ = rustix::io::read(&self.signal, &mut [0; 8]); // fails if the queue is empty
@@ -158,7 +157,7 @@ impl QueuedNotices {
         }
     }
 
-    /// Add an entry, and drop the oldest of the same kind if there are more than `most`.
+    /// Append an entry. If `max` entries of the same variant are queued already, drop the oldest of them.
     fn put_latest(&mut self, place: Slot, most: usize) {
         let is_alike = |other: &Slot| discriminant(other) == discriminant(&place);
         if self.slots.iter().filter(|other| is_alike(other)).count() == most {

@@ -32,7 +32,7 @@ const DATAGRAM: usize = 64 << 10;
 /// Maximum time between iterations of the loop in seconds, for connection timeouts, the watchdog and metrics.
 const TICK: f64 = 1.0;
 
-/// Everything that the thread owns.
+/// Event loop of the node's thread, which owns the engine, the sockets and the disk.
 pub(crate) struct Reactor {
     pub(crate) engine: Engine,
     pub(crate) bound: SocketAddr,
@@ -50,7 +50,7 @@ pub(crate) struct Reactor {
     vitals: Vitals,
     /// Reason why the node is leaving the cluster.
     leave_reason: Option<&'static str>,
-    /// Number of acknowledgements and reason, once the node has ended.
+    /// Number of members that acknowledged the departure, and the reason for stopping. None while the node runs.
     ended: Option<(usize, String)>,
     last_tick: f64,
 }
@@ -88,7 +88,7 @@ impl Reactor {
         })
     }
 
-    /// Run until the node ends. The last notice tells the reason.
+    /// Restore `records`, join through `seeds`, and run the event loop until the node stops. The last event gives the reason.
     pub(crate) fn run(mut self, records: Vec<u8>, seeds: Vec<SocketAddr>) {
         let begun = if records.is_empty() { Ok(()) } else { self.command(Command::Restore(records)) };
         // The saved records may be of another version or another cluster. Other members have the current ones.
@@ -253,7 +253,7 @@ impl Reactor {
         self.command(Command::Join(seeds))
     }
 
-    /// Set the load of the application.
+    /// Set the load that this node reports. The node also reports that it is draining while the application's event loop is blocked.
     pub(crate) fn set_vitals(&mut self, vitals: Vitals) -> Result<(), Error> {
         self.vitals = vitals;
         let draining = vitals.draining || self.watchdog.is_blocked;
@@ -298,7 +298,7 @@ impl Reactor {
         self.publish();
     }
 
-    /// Update and return the counters.
+    /// Refresh the counters, copy them to the state shared with the [`crate::Driver`], and return them.
     pub(crate) fn publish(&mut self) -> Counts {
         self.counts.engine = self.engine.counters();
         self.counts.connections = self.streams.open_count() as u64;

@@ -18,7 +18,7 @@ pub struct Settings {
     pub keys: KeyManager,
     /// Display name.
     pub name: String,
-    /// Location of the node.
+    /// Region and zone of the node.
     pub place: NodeMetadata,
     /// Admission ticket, for clusters in which authorities admit members.
     pub ticket: Option<AdmissionTicket>,
@@ -41,9 +41,9 @@ pub struct Settings {
 /// Reason why a driver did not start. Everything has been released.
 #[derive(Debug)]
 pub enum StartError {
-    /// Anybody could join, and other machines can reach the address.
+    /// No admission rules are set, so anybody could join, and other machines can reach this address.
     Exposed(SocketAddr),
-    /// The advertised address does not identify a machine.
+    /// The advertised address is a wildcard address or has port 0, so other nodes cannot connect to it.
     Unspecified(SocketAddr),
     /// The socket cannot be bound.
     Bind(SocketAddr, io::Error),

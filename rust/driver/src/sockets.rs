@@ -14,7 +14,7 @@ const TRIES: usize = 32;
 /// Size of the receive buffer in bytes, for bursts in a large cluster. The system may allow less (net.core.rmem_max).
 const RECEIVE_BUFFER: usize = 4 << 20;
 
-/// Both sockets and their address.
+/// UDP socket and TCP listener on the same port, with their address.
 pub(crate) type Bound = (UdpSocket, TcpListener, SocketAddr);
 
 /// Listen at `address` with both protocols.

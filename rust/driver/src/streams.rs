@@ -26,14 +26,14 @@ const OUTBOUND_DEADLINE: f64 = 5.0;
 /// Maximum number of connections accepted at once.
 const ACCEPTS: usize = 64;
 const LENGTH: usize = 4;
-/// Prefix of a link. As a length it is invalid, so nodes that do not know links close the connection.
+/// First four bytes of a connection that is an application link. Invalid as a length, so older nodes close the connection.
 const LINK: [u8; LENGTH] = *b"PLNK";
 const SCRATCH: usize = 64 << 10;
 
-/// All open connections.
+/// Open TCP connections of the gossip port, each of which carries one message.
 #[derive(Debug, Default)]
 pub(crate) struct Streams {
-    /// Whether the application accepts links.
+    /// Whether connections that start with [`LINK_PREFIX`] are passed to the application. Otherwise they are closed.
     pub(crate) takes_links: bool,
     inbound: HashMap<Token, Inbound>,
     outbound: HashMap<Token, Outbound>,
@@ -57,16 +57,16 @@ struct Outbound {
     since: f64,
 }
 
-/// Result of a connection, which then ends.
+/// Result of reading an incoming TCP connection.
 pub(crate) enum Arrival {
     /// Complete message.
     Message(Vec<u8>),
-    /// Link for the application.
+    /// Connection that has started with [`LINK_PREFIX`], to be handed over to the application.
     Link(OwnedFd),
 }
 
 impl Streams {
-    /// Create an empty set of connections, whose tokens follow `first`.
+    /// Create an empty set of connections, whose poll tokens start after `first`.
     pub(crate) fn new(first: usize) -> Self {
         Self { next_token: first, scratch: vec![0; SCRATCH], ..Self::default() }
     }
@@ -148,7 +148,7 @@ impl Streams {
         }
     }
 
-    /// Continue a connection. Return the complete message or link and its source, if any.
+    /// Read or write a connection that has become ready. Return the sender's address with its message or link once that is complete.
     pub(crate) fn ready(
         &mut self,
         token: Token,

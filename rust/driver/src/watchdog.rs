@@ -1,6 +1,6 @@
 //! Watchdog for the application: a node whose event loop has stalled must not look healthy to nodes that would send work to it.
 
-/// Time since the application's latest heartbeat, without the time in which this thread did not run either.
+/// Watchdog that measures the time since the last heartbeat of the application's event loop. Stalls of the whole process do not count.
 #[derive(Debug)]
 pub(crate) struct LoopWatchdog {
     blocked_after: f64,
@@ -11,12 +11,12 @@ pub(crate) struct LoopWatchdog {
     pub(crate) is_blocked: bool,
 }
 
-/// Change that the watchdog has detected, with the seconds since the latest heartbeat.
+/// State change of the application's event loop, with the seconds since its latest heartbeat.
 #[derive(Debug, Clone, Copy, PartialEq)]
 pub(crate) enum LoopChange {
     Blocked(f64),
     Unblocked(f64),
-    /// The application has been silent for so long that the node must leave.
+    /// The event loop has been blocked for so long that the node must leave the cluster.
     Given(f64),
 }
 
@@ -33,7 +33,7 @@ impl LoopWatchdog {
         self.heartbeats > 0
     }
 
-    /// Check the application. `heartbeats` is its total number of heartbeats.
+    /// Return the state change of the application's event loop since the last call, if any. `heartbeats` is the total count so far.
     pub(crate) fn check(&mut self, heartbeats: u64, now: f64) -> Option<LoopChange> {
         let gap = (now - self.last_check).clamp(0.0, 2.0 * CHECK_INTERVAL);
         self.last_check = now;

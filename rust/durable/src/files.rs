@@ -27,10 +27,10 @@ impl fmt::Display for FileError {
     }
 }
 
-/// Error of a durable operation.
+/// Error of the write-ahead log or the state directory.
 #[derive(Debug, Clone)]
 pub enum Failure {
-    /// Error of the system.
+    /// I/O error from the operating system.
     File(FileError),
     /// Invalid argument, or invalid content of a file.
     Refused(Error),
@@ -129,7 +129,7 @@ pub(crate) fn read(path: &Path) -> Result<Option<Vec<u8>>, FileError> {
     }
 }
 
-/// Complete and synced file under a temporary name.
+/// File that has been written and synced under a temporary name, and still has to be renamed.
 pub(crate) struct Prepared {
     path: PathBuf,
     new: PathBuf,

@@ -16,20 +16,19 @@ use crate::files::{self, Failure, FileError, with_path};
 pub enum Policy {
     /// Sync before `append` returns.
     Always,
-    /// Sync before an append returns if a change has been pending for the interval, and with each call of `sync`. [`crate::SharedLog`] has
-    /// a thread that does this earlier, also after the last change.
+    /// Sync in `append` if a change has been unsynced for the interval. [`crate::SharedLog`] also syncs in the background.
     Interval,
-    /// Leave it to the system.
+    /// Never sync in `append`; the operating system decides when to write.
     Never,
 }
 
-/// Size of a frame's length and checksum in bytes.
+/// Size of a frame's length and checksum in bytes. These bytes are read back to detect another writer.
 const MARK: usize = 8;
 
 /// Maximum size of the buffer that is kept between appends, in bytes.
 const SCRATCH: usize = 1 << 20;
 
-/// Open log file, valid up to `length`.
+/// Write-ahead log file that is open for appending, and locked against other processes.
 #[derive(Debug)]
 pub struct Log {
     path: PathBuf,
@@ -45,7 +44,7 @@ pub struct Log {
     unsynced_since: Option<Instant>,
     /// Whether a sync is running. The system reports an error only once, so a second sync could miss it.
     is_syncing: bool,
-    /// None after a failure that makes the content uncertain, and when closed.
+    /// Open file, or None after `close` or after a failure that makes the content uncertain.
     file: Option<Arc<File>>,
     lock: Option<File>,
     scratch: Vec<u8>,
@@ -178,7 +177,7 @@ impl Log {
         Ok(())
     }
 
-    /// Write the prepared frames. `writer` is the state for the following ones.
+    /// Write the frames encoded in the scratch buffer. If that succeeds, `writer` becomes the encoder for the next frames.
     fn write(&mut self, writer: LogWriter) -> Result<(), Failure> {
         let Some(mut file) = self.file.as_deref() else { return Err(Failure::Broken(self.path.clone())) };
         let written = file.write_all(&self.scratch);
@@ -236,7 +235,7 @@ impl Log {
         Ok(())
     }
 
-    /// Check that the synced data can be found again. Doing this for each append would increase its cost by half.
+    /// Check that no other process has removed, truncated or appended to the file. Too slow to be done for each append.
     fn check(&self, file: &File) -> io::Result<()> {
         let now = file.metadata()?;
         if now.nlink() == 0 && matches!(self.path.try_exists(), Ok(false)) {
@@ -275,7 +274,7 @@ impl Log {
     }
 }
 
-/// State of a log at a certain time, for syncing it without a lock.
+/// File and length of a log at the start of an fsync, which then runs without the log's lock.
 pub(crate) struct PendingSync {
     pub(crate) file: Arc<File>,
     length: u64,
@@ -292,7 +291,7 @@ pub struct LogDamage {
 }
 
 impl LogDamage {
-    /// Keep the damaged file under an unused name.
+    /// Preserve a corrupt log as `<path>.corrupt-N`.
     fn quarantine(&mut self, path: &Path) -> Result<(), FileError> {
         let free = (1_u32..).map(|n| files::with_suffix(path, &format!("corrupt-{n}"))).find(|name| !name.exists());
         let aside = free.expect("a directory has fewer than 2^32 files");

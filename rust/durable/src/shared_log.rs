@@ -29,7 +29,7 @@ struct Shared {
 struct State {
     log: Log,
     has_thread: bool,
-    /// Whether the thread waits for a signal.
+    /// Whether the sync thread is asleep until the next change.
     is_idle: bool,
     is_closing: bool,
 }
@@ -60,7 +60,7 @@ impl Shared {
         }
     }
 
-    /// Sync the log without locking it.
+    /// Sync the log to disk. The log's lock is released during the fsync, so that others can append.
     fn sync(&self) -> Result<(), Failure> {
         let _turn = self.lock_sync();
         let Some(written) = self.lock().log.pending_sync()? else { return Ok(()) };

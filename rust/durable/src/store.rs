@@ -1,4 +1,4 @@
-//! Directory with the saved view and the reserved incarnation.
+//! State directory of a node, with the membership snapshot and the highest reserved incarnation number.
 
 use std::fs::File;
 use std::os::unix::fs::DirBuilderExt;
@@ -82,7 +82,7 @@ impl Store {
         Ok(())
     }
 
-    /// Reserve `incarnation` if necessary, which takes one write for each 1,024.
+    /// Make sure that `incarnation` is reserved on disk before it is used. Writes once per 1,024 incarnations.
     pub fn cover(&mut self, incarnation: u64) -> Result<(), Failure> {
         if self.lock.is_none() {
             return Err(Failure::Broken(self.directory.clone()));

@@ -1,17 +1,17 @@
-//! Changes waiting to be gossiped. The most urgent and least sent come first, and each is sent a limited number of times.
+//! Priority queue of updates to gossip. The most urgent and least sent come first, and each is sent a limited number of times.
 //!
-//! Changes with the same priority and number of transmissions form a ring, a linked list within one slab. So a newer change replaces the
-//! old one of the same subject in O(1).
+//! Changes with the same priority and transmission count form a linked list within one slab. So a newer change replaces the old one about
+//! the same subject in O(1).
 
 use std::collections::HashMap;
 
 use crate::{Error, IdHashBuilder, NodeId, Status};
 
-/// Priority of a change, most urgent first.
+/// Priority of a queued gossip update, most urgent first.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash)]
 #[repr(u8)]
 pub enum Priority {
-    /// This node refutes an accusation. Urgent, because others may act on the accusation every second.
+    /// This node announces that it is alive after it was reported as failed. Urgent, because others may act on that report at any time.
     Refutation = 0,
     /// A node is dead, has left or is banned.
     Gone = 1,
@@ -27,12 +27,12 @@ impl Priority {
     /// All priorities, most urgent first.
     pub const ALL: [Self; 5] = [Self::Refutation, Self::Gone, Self::Suspect, Self::Alive, Self::Application];
 
-    /// Return the priority of an application message. Revocations and bans are urgent.
+    /// Return the priority of an application broadcast. Urgent ones, such as token revocations, rank with deaths and bans.
     pub fn of_broadcast(is_urgent: bool) -> Self {
         if is_urgent { Self::Gone } else { Self::Application }
     }
 
-    /// Return the priority of a change to this status.
+    /// Return the priority of the news that a member now has `status`.
     pub fn of(status: Status) -> Self {
         match status {
             Status::Dead | Status::Left | Status::Banned => Self::Gone,
@@ -61,7 +61,7 @@ impl std::str::FromStr for Priority {
     }
 }
 
-/// Key of a change. A newer change with the same key replaces the older one.
+/// Identity of a queued gossip update. A newer update with the same key replaces the older one.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Hash)]
 pub struct ChangeKey {
     /// Kind of record, so that a node's status does not replace its address.
@@ -71,7 +71,7 @@ pub struct ChangeKey {
 }
 
 impl ChangeKey {
-    /// Return the key of a change that only its subject identifies.
+    /// Return the key of an update that the application queues itself. The key never collides with that of a membership record.
     pub fn given(subject: NodeId) -> Self {
         Self { kind: 0, subject } // no record has this kind
     }
@@ -89,7 +89,7 @@ struct Change {
     next: u32,
 }
 
-/// First and last change of a ring.
+/// First and last slab index of a linked list of changes with equal priority and transmission count.
 #[derive(Debug, Clone, Copy)]
 struct Ring {
     first: u32,
@@ -99,16 +99,16 @@ struct Ring {
 const NONE: u32 = u32::MAX;
 const EMPTY: Ring = Ring { first: NONE, last: NONE };
 
-/// Number of rings for each priority. The transmission limit stays below it for up to 10^15 members.
+/// Number of linked lists for each priority, one for each transmission count. Enough for clusters of up to 10^15 members.
 const RINGS: usize = 64;
 
-/// Number of changes that are skipped because they do not fit into the packet, before the search ends.
+/// Maximum number of changes that `next_batch` skips for being too large before it stops filling the packet.
 const MAX_SKIPPED: usize = 16;
 
 /// Initial capacity for the changes of one packet: more than fit into 1,200 bytes.
 const PACKET_CHANGES: usize = 128;
 
-/// Buffer of changes, from which packets are filled.
+/// Priority queue of updates that are piggybacked on outgoing gossip packets, each a limited number of times.
 #[derive(Debug, Clone)]
 pub struct BroadcastBuffer {
     capacity: usize,
@@ -149,7 +149,7 @@ impl BroadcastBuffer {
         self.members = members;
     }
 
-    /// Return the number of members last set.
+    /// Return the cluster size given to [`Self::set_members`].
     pub fn members(&self) -> usize {
         self.members
     }
@@ -169,8 +169,7 @@ impl BroadcastBuffer {
         self.add_limited_change(key, priority, bytes, u8::MAX)
     }
 
-    /// Add a change that is sent at most `times` times, because it may miss some members: it will be repeated, or anti-entropy delivers it.
-    /// Otherwise like [`Self::add_change`].
+    /// Like [`Self::add_change`], but send the change at most `times` times. For changes that anti-entropy or a repetition delivers anyway.
     pub fn add_limited_change(
         &mut self,
         key: ChangeKey,
@@ -284,14 +283,14 @@ impl BroadcastBuffer {
         self.index.is_empty()
     }
 
-    /// Return the oldest of the most sent changes with the lowest priority.
+    /// Return the slot of the change to evict from a full buffer: lowest priority first, then most sent, then oldest.
     fn least_urgent(&self) -> Option<u32> {
         let priority = (0..self.rings.len()).rev().find(|&priority| self.occupied[priority] != 0)?;
         let ring = 63 - self.occupied[priority].leading_zeros() as usize;
         Some(self.rings[priority][ring].first)
     }
 
-    /// Append a change to its ring.
+    /// Append a change to the linked list for its priority and transmission count.
     fn link(&mut self, slot: u32) {
         let change = &self.slab[slot as usize];
         let (priority, sent) = (change.priority as usize, usize::from(change.sent));
@@ -305,7 +304,7 @@ impl BroadcastBuffer {
         self.occupied[priority] |= 1 << sent;
     }
 
-    /// Remove a change from its ring.
+    /// Remove a change from its linked list.
     fn unlink(&mut self, slot: u32) {
         let change = &self.slab[slot as usize];
         let (priority, sent) = (change.priority as usize, usize::from(change.sent));
@@ -324,7 +323,7 @@ impl BroadcastBuffer {
         }
     }
 
-    /// Release the slot of a change that is in no ring.
+    /// Free the slab slot of an unlinked change.
     fn release(&mut self, slot: u32) {
         let change = &mut self.slab[slot as usize];
         change.bytes = Box::default();

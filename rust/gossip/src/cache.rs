@@ -58,7 +58,7 @@ impl MessageCache {
         Ok(Self { capacity, young: generation()?, old: generation()?, in_both: 0 })
     }
 
-    /// Return the number of latest ids that are certainly contained.
+    /// Return the number of most recent ids that the cache is guaranteed to remember.
     pub fn capacity(&self) -> usize {
         self.capacity
     }
@@ -78,7 +78,7 @@ impl MessageCache {
         self.young.contains(id) || self.old.contains(id)
     }
 
-    /// Record `id` as the latest. Return whether it is new.
+    /// Mark `id` as seen. Return whether the id is new.
     pub fn track(&mut self, id: MessageId) -> bool {
         if self.young.contains(&id) {
             return false;

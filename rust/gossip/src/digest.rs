@@ -1,4 +1,4 @@
-//! Digest of a view: an incremental sum of hashes, which tells two nodes whether their views are equal.
+//! Incremental hash of the membership table, with which two nodes find out whether their tables are equal.
 //!
 //! Each row has a fingerprint, the first 16 bytes of a keyed BLAKE3 hash of its gossiped data. 256 buckets, chosen by the first byte of the
 //! id, contain the sums of the fingerprints modulo 2^128. The root is the sum of the buckets. The order of the rows does not matter.
@@ -12,15 +12,15 @@ use blake3::platform::Platform;
 
 use crate::{NodeId, Precedence};
 
-/// Hashed data of a row: id, precedence and digest of its signed record, padded with zeros to one block of BLAKE3.
+/// Hash input for one member: id, incarnation, status and digest of its signed record, padded to one BLAKE3 block.
 type Block = [u8; 64];
 
-/// Maximum number of queued rows: what AVX-512 hashes at once.
+/// Maximum number of table rows waiting to be hashed: as many as AVX-512 hashes in parallel.
 const LANES: usize = 16;
 
 const KEY: &[u8; 32] = b"palaver membership digest v1 key";
 
-/// Fingerprints by row, and their sums.
+/// Hash of each row of the membership table, with the sums of these hashes per bucket and in total.
 #[derive(Debug, Clone)]
 pub(crate) struct Digest {
     fingerprints: Vec<u128>,
@@ -43,14 +43,14 @@ impl Digest {
         }
     }
 
-    /// Add a row at the end.
+    /// Add the hash of a member that was appended to the membership table.
     pub(crate) fn push(&mut self, id: &NodeId, precedence: Precedence, record: &[u8; 16]) {
         let row = self.fingerprints.len();
         self.fingerprints.push(0); // contributes nothing until it is hashed
         self.change(row, id, precedence, record);
     }
 
-    /// Set the gossiped data of a row.
+    /// Queue a row of the membership table for rehashing, because the member's status or record has changed.
     pub(crate) fn change(&mut self, row: usize, id: &NodeId, precedence: Precedence, record: &[u8; 16]) {
         let row = u32::try_from(row).expect("a row number has 32 bits");
         let waiting = &self.rows[..self.queued];
@@ -66,7 +66,7 @@ impl Digest {
         }
     }
 
-    /// Remove a row. The last one takes its place.
+    /// Remove a member's hash, and move the last row into its place, as `Vec::swap_remove` does.
     pub(crate) fn swap_remove(&mut self, row: usize, id: &NodeId) {
         self.hash_queued();
         let bucket = &mut self.buckets[bucket_of(id.as_bytes())];
@@ -75,12 +75,12 @@ impl Digest {
         self.fingerprints.swap_remove(row);
     }
 
-    /// Return the sum of all fingerprints.
+    /// Return the hash of the whole membership table: the sum of the hashes of all members.
     pub(crate) fn root(&self) -> u128 {
         self.hashed().fold(self.root, |sum, (_, old, new)| sum.wrapping_sub(old).wrapping_add(new))
     }
 
-    /// Return the sums of fingerprints by the first byte of the id.
+    /// Return the sum of the members' hashes in each of 256 buckets. The first byte of a member's id selects the bucket.
     pub(crate) fn buckets(&self) -> [u128; 256] {
         let mut buckets = *self.buckets;
         for (bucket, old, new) in self.hashed() {
@@ -89,7 +89,7 @@ impl Digest {
         buckets
     }
 
-    /// Hash all queued rows.
+    /// Hash the rows that have changed since the last call, and update the sums.
     pub(crate) fn hash_queued(&mut self) {
         if self.queued == 0 {
             return;
@@ -106,7 +106,7 @@ impl Digest {
         self.queued = 0;
     }
 
-    /// For each queued row, return its bucket, the fingerprint in the sums and the new one.
+    /// Return the bucket, the old hash and the new hash of each row that waits to be hashed.
     fn hashed(&self) -> impl Iterator<Item = (usize, u128, u128)> + '_ {
         let blocks = &self.blocks[..self.queued];
         let rows = self.rows.iter().map(|&row| self.fingerprints[row as usize]);

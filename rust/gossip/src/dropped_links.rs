@@ -5,7 +5,7 @@ use std::collections::{HashMap, VecDeque};
 use crate::replay::Window;
 use crate::{IdHashBuilder, NodeId};
 
-/// State of a link at the time when it was dropped.
+/// Epoch, replay window and forgery count of an encrypted link at the time when it was dropped.
 #[derive(Debug, Clone)]
 pub(crate) struct DroppedLink {
     pub(crate) epoch: u64,
@@ -13,7 +13,7 @@ pub(crate) struct DroppedLink {
     pub(crate) forged: u64,
 }
 
-/// State of the latest dropped links, for a limited number of peers.
+/// Bounded store of the replay protection state of recently dropped links, by peer.
 #[derive(Debug, Clone)]
 pub(crate) struct DroppedLinks {
     limit: usize,
@@ -27,7 +27,7 @@ impl DroppedLinks {
         Self { limit, count: 0, peers: HashMap::with_hasher(hasher), oldest_first: VecDeque::new() }
     }
 
-    /// Store a link. The oldest one is removed if there are too many.
+    /// Store the state of a dropped link, and evict the oldest one if the store is full.
     pub(crate) fn remember(&mut self, peer: NodeId, link: DroppedLink) {
         self.count += 1;
         self.peers.insert(peer, (self.count, link));

@@ -24,7 +24,7 @@ use crate::{Error, KeyManager, NodeId, PublicKey, Signed, verify};
 const MAGIC: [u8; 2] = *b"PV";
 const VERSION: u8 = 1;
 const ED25519: u8 = 1;
-/// Algorithm of encrypted packets between two nodes after a handshake.
+/// Value of the header's algorithm field for packets encrypted with a pairwise key.
 pub(crate) const PAIRWISE: u8 = 2;
 /// Length of the header that all packets have, in bytes.
 pub(crate) const HEAD: usize = 48;
@@ -51,7 +51,7 @@ impl ClusterTag {
 /// Header fields of a packet that the sender chooses.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct PacketHeader {
-    /// Type of the payload, defined by the protocol above.
+    /// Message type of the payload, which the caller defines.
     pub kind: u8,
     /// Cluster of the packet.
     pub cluster: ClusterTag,

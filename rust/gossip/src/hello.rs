@@ -53,7 +53,7 @@ impl Hello {
         Self { bytes, node_id: NodeId::of_public_key(public_key) }
     }
 
-    /// Return everything but the signature. The derived keys depend on it.
+    /// Return the message without its signature. This is an input of the key derivation.
     pub(crate) fn content(&self) -> &[u8; SIGNED] {
         self.bytes.first_chunk().expect("the length is fixed")
     }

@@ -46,7 +46,7 @@ impl NodeId {
         &self.0
     }
 
-    /// Return the name that this id represents, if any.
+    /// Return the short name that this id encodes, or None if the id is a hash.
     fn name(&self) -> Option<&str> {
         let length = self.0.iter().position(|&byte| byte == 0)?;
         let (name, padding) = self.0.split_at(length);

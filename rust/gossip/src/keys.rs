@@ -8,7 +8,7 @@ use ed25519_dalek::{Signer, SigningKey};
 use crate::trusted_key::{Tables, TrustedKey};
 use crate::{Error, NodeId, PublicKey, Signed, verify, verify_batch};
 
-/// Unverified signature from an untrusted source. Not even the lengths have been checked.
+/// Signature to verify, with its data and public key, as received from an untrusted source. Not even the lengths have been checked.
 #[derive(Debug, Clone, Copy)]
 pub struct Claim<'a> {
     /// Signed data.
@@ -96,7 +96,7 @@ impl KeyManager {
             .any(|public_key| verify(&Signed { data, signature, public_key }))
     }
 
-    /// Return whether a signature is valid. Faster than [`Self::verify_claims`] for a trusted key that signs often.
+    /// Return whether a signature is valid. Faster than [`Self::verify_many`] for a trusted key that signs often.
     #[must_use]
     pub fn verify_claim(&self, claim: &Claim<'_>) -> bool {
         let (Ok(bytes), Ok(signature)) = (claim.public_key.try_into(), claim.signature.try_into()) else {

@@ -18,16 +18,16 @@ use crate::{Error, NodeId, PairwiseLinks};
 const LENGTH: usize = 4;
 const NUMBER: usize = 8;
 const NUMBER_AT: usize = LENGTH + PairwiseLinks::HEAD;
-/// Number of bytes before the piece of the stream.
+/// Offset in a packet at which the message data starts, after length field, header and packet number.
 const BEFORE: usize = NUMBER_AT + NUMBER;
 /// Maximum size of a packet before encryption, in bytes. It is still in the processor's cache when the system copies it.
 const PACKET: usize = 64 << 10;
 /// Maximum size of a packet with its length field, in bytes.
 const LONGEST: usize = PACKET + PairwiseLinks::OVERHEAD;
-/// Type of these packets in the envelope header.
+/// Message type in the header of link packets.
 const KIND: u8 = 1;
 
-/// Time since the latest write after which a message is written at once.
+/// Idle time after which the next message is written at once, and not batched until the end of the event loop iteration.
 const CALM: Duration = Duration::from_micros(150);
 
 /// Sending direction of a connection to another node.
@@ -40,7 +40,7 @@ pub struct LinkWriter {
     to: NodeId,
     /// Number of the next packet.
     number: u64,
-    /// Packets that are not encrypted yet, and the total size of the stream in them.
+    /// Packets waiting to be encrypted, and the number of message bytes in them.
     packets: VecDeque<Vec<u8>>,
     size: usize,
     /// Packet that is being written, and the number of bytes written.
@@ -48,7 +48,7 @@ pub struct LinkWriter {
     taken: usize,
     /// Buffer of a written packet, for reuse.
     spare: Vec<u8>,
-    /// Whether a write at the end of this iteration is scheduled.
+    /// Whether a write is scheduled for the end of this event loop iteration.
     is_due: bool,
     /// Whether the latest write was incomplete because the socket was full.
     is_full: bool,
@@ -79,7 +79,7 @@ impl LinkWriter {
         self.size + self.sealed().len()
     }
 
-    /// Return whether [`end`](Self::end) has been called.
+    /// Return whether [`close`](Self::close) has been called.
     pub fn is_over(&self) -> bool {
         self.is_over
     }
@@ -124,7 +124,7 @@ impl LinkWriter {
         self.packets.push_back(packet);
     }
 
-    /// Return whether a write at the end of this iteration is scheduled.
+    /// Return whether a write is scheduled for the end of this event loop iteration.
     pub fn is_due(&self) -> bool {
         self.is_due
     }
@@ -134,12 +134,12 @@ impl LinkWriter {
         !self.is_full && now.saturating_duration_since(self.written) > CALM
     }
 
-    /// Schedule a write at the end of this iteration. Return whether the caller has to arrange for it.
+    /// Mark a write as scheduled for the end of this event loop iteration. Return true if the caller must schedule it.
     pub fn write_soon(&mut self) -> bool {
         !self.is_over && !mem::replace(&mut self.is_due, true)
     }
 
-    /// Start the next iteration of the event loop.
+    /// Clear the mark that a write is scheduled. Call this when the scheduled write runs.
     pub fn begin_iteration(&mut self) {
         self.is_due = false;
     }
@@ -153,7 +153,7 @@ impl LinkWriter {
         self.is_full
     }
 
-    /// Return the data for the socket. If it is empty, call [`seal`](Self::seal) first.
+    /// Return the encrypted bytes to write to the socket next. If there are none, call [`seal`](Self::seal) first.
     pub fn sealed(&self) -> &[u8] {
         &self.packet[self.taken..]
     }
@@ -189,10 +189,10 @@ impl LinkWriter {
     }
 }
 
-/// Location of a received message.
+/// Message that [`LinkReader::read_messages`] has decrypted.
 #[derive(Debug)]
 pub enum Unpacked {
-    /// Range within the bytes passed to `take`.
+    /// Range of the message in the caller's read buffer.
     InPlace(Range<usize>),
     /// Message assembled from several packets.
     Assembled(Vec<u8>),
@@ -253,7 +253,7 @@ impl LinkReader {
         Ok(found)
     }
 
-    /// Split the stream at offset `at` into messages.
+    /// Split decrypted data into messages, and append them to `found`. `at` is the offset of the data in the caller's read buffer.
     fn split(&mut self, mut stream: &[u8], mut at: usize, found: &mut Vec<Unpacked>) -> Result<(), Error> {
         while !self.partial_message.is_empty() {
             let length = self.partial_message.first_chunk().map(|length| self.message(length)).transpose()?;

@@ -1,11 +1,11 @@
-//! Links to the runs (epochs) of one node: one, or two while the later run has sent a handshake but no valid packet.
+//! Choice between the encrypted links to a peer's old and new process, while the peer's restart is not confirmed by a valid packet.
 
-/// Links to the latest run of a node, and to an earlier one until the latest has proven itself.
+/// Link to a peer's latest epoch. The link to the previous epoch is kept until a packet of the latest one has been decrypted.
 #[derive(Debug, Clone)]
 pub(crate) struct LinkRuns<L> {
     pub(crate) latest: L,
     earlier: Option<Box<L>>,
-    /// Whether packets are encrypted for the earlier run.
+    /// Whether outgoing packets use the link of the previous epoch.
     sends_to_earlier: bool,
 }
 
@@ -14,20 +14,20 @@ impl<L> LinkRuns<L> {
         Self { latest: link, earlier: None, sends_to_earlier: false }
     }
 
-    /// Add a later run after its handshake. The run that has proven itself is kept, and others are dropped.
+    /// Add the link of a restarted peer. The confirmed link is kept as the previous one, and an unconfirmed one is dropped.
     pub(crate) fn add_later(self, later: L) -> Self {
         let proven = self.earlier.unwrap_or_else(|| Box::new(self.latest));
         Self { latest: later, earlier: Some(proven), sends_to_earlier: false }
     }
 
-    /// Record that a packet of a matching run has been decrypted. If it is the latest run, the earlier one is dropped.
+    /// Record that a packet was decrypted with the link that `is` matches. If that is the latest link, drop the previous one.
     pub(crate) fn confirm(&mut self, is: impl Fn(&L) -> bool) {
         if is(&self.latest) {
             (self.earlier, self.sends_to_earlier) = (None, false);
         }
     }
 
-    /// Choose a matching run as the receiver of packets. Return whether there is one.
+    /// Use the link that `is` matches for outgoing packets. Return whether there is such a link.
     pub(crate) fn select(&mut self, is: impl Fn(&L) -> bool) -> bool {
         let earlier = !is(&self.latest);
         if earlier && !self.earlier.as_deref().is_some_and(is) {
@@ -37,12 +37,12 @@ impl<L> LinkRuns<L> {
         true
     }
 
-    /// Return the run that packets are encrypted for.
+    /// Return the link to use for outgoing packets.
     pub(crate) fn selected(&self) -> &L {
         self.earlier.as_deref().filter(|_| self.sends_to_earlier).unwrap_or(&self.latest)
     }
 
-    /// Return a matching run.
+    /// Return the link that `is` matches, the latest or the previous one.
     pub(crate) fn find_mut(&mut self, is: impl Fn(&L) -> bool) -> Option<&mut L> {
         if is(&self.latest) { Some(&mut self.latest) } else { self.earlier.as_deref_mut().filter(|link| is(link)) }
     }

@@ -40,11 +40,11 @@ struct Link {
     send_key: PacketKey,
     receive_key: PacketKey,
     received: Option<Window>,
-    /// Number of forged packets in the peer's name.
+    /// Number of packets from this peer that have failed authentication.
     forged: u64,
 }
 
-/// Links of one node in one epoch. Never encrypt with two copies of this value: they would use the same nonces.
+/// Encrypted links from this node to all peers. Never encrypt with two copies of this value: they would use the same nonces.
 #[derive(Clone)]
 pub struct PairwiseLinks {
     secret: Zeroizing<[u8; 32]>,
@@ -72,8 +72,8 @@ impl PairwiseLinks {
     /// Maximum number of forged packets for one key, the limit of RFC 9001 §6.6 for this cipher. After that, the peer needs a later epoch.
     pub const MAX_FORGED: u64 = 1 << 36;
 
-    /// Create a value without links. `secret` must come from the operating system, be used only once and never be stored: two values with
-    /// the same secret would reuse nonces.
+    /// Create an empty set of links. `secret` is the X25519 private key. It must be random, be used only once and never be stored: two
+    /// values with the same secret would reuse nonces.
     pub fn new(
         keys: &KeyManager,
         cluster: ClusterTag,
@@ -165,7 +165,7 @@ impl PairwiseLinks {
         Ok(packet)
     }
 
-    /// Encrypt a payload in place. It is at the end of `packet`, behind [`PairwiseLinks::HEAD`] free bytes from `start` on.
+    /// Encrypt in place. `packet[start..]` must hold [`PairwiseLinks::HEAD`] free bytes and then the payload; the tag is appended.
     pub fn seal_in_place(&mut self, peer: &NodeId, kind: u8, packet: &mut Vec<u8>, start: usize) -> Result<(), Error> {
         let (max, got) = (GossipEnvelope::MAX_PAYLOAD, packet.len() - start - HEAD);
         if got > max {

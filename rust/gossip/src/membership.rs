@@ -1,4 +1,4 @@
-//! The view of the cluster: a join-semilattice on each node, so that the order of gossip does not matter.
+//! Membership table: one node's view of the cluster. Merging is a join-semilattice, so the order of gossip does not matter.
 //!
 //! Members are stored in parallel arrays, and a hash table maps ids to indices. The digest (a root and 256 bucket sums) is updated with
 //! every change: equal roots mean equal views.
@@ -13,7 +13,7 @@ use crate::{Error, IdHashBuilder, NodeId, NodeRecord, Precedence, RecordOrder, S
 /// Default maximum number of members: 2^20.
 pub const DEFAULT_MAX_MEMBERS: usize = 1 << 20;
 
-/// Row of the view, and statement about a node.
+/// Incarnation, status and last heartbeat of one member.
 #[derive(Debug, Clone, Copy, PartialEq)]
 pub struct Entry {
     /// Id of the node.
@@ -31,7 +31,7 @@ pub struct MembershipTable {
     max_members: usize,
     leaving: bool,
     slots: HashTable<u32>,
-    /// Data that every merge needs: half a cache line for each member.
+    /// Id, status and last heartbeat of each member. Stored apart from the rest, because every merge reads them.
     rows: Vec<Entry>,
     changed: Vec<Time>,
     records: Vec<Option<Arc<StoredRecord>>>,
@@ -46,7 +46,7 @@ pub(crate) struct StoredRecord {
     pub(crate) bytes: Box<[u8]>,
 }
 
-/// Value in the digest for a node without a signed record.
+/// Record digest used for a member whose signed record is unknown.
 const NO_RECORD: [u8; 16] = [0; 16];
 
 impl StoredRecord {
@@ -56,7 +56,7 @@ impl StoredRecord {
     }
 }
 
-/// Index of this node.
+/// Row of the local node in the table.
 const OWN: usize = 0;
 
 impl MembershipTable {
@@ -99,7 +99,7 @@ impl MembershipTable {
         self.rows.is_empty()
     }
 
-    /// Return the row of `id`.
+    /// Return the entry of the member `id`.
     pub fn get(&self, id: &NodeId) -> Option<Entry> {
         self.find(id).map(|row| self.entry(row))
     }
@@ -109,7 +109,7 @@ impl MembershipTable {
         self.rows.iter().copied()
     }
 
-    /// Merge statements of other nodes. Return the rows whose precedence has increased, with their new values.
+    /// Merge entries received from other nodes. Return the entries whose incarnation or status has advanced, with their new values.
     ///
     /// The operation is commutative, associative and idempotent for a fixed `now`. A heartbeat counts as max(own, min(theirs, now)). A node
     /// accused in its own table refutes that with the next incarnation; one that has left stays left. If the table would become too large,
@@ -125,7 +125,7 @@ impl MembershipTable {
         Ok(Vec::new())
     }
 
-    /// Continue a merge after the first new row.
+    /// Merge the remaining entries after [`Self::merge`] has found the first change, in row `first`. Return all changed entries.
     #[inline(never)]
     fn merge_rest(&mut self, first: usize, rest: &[Entry], now: Time) -> Vec<Entry> {
         let mut news = vec![self.entry(first)];
@@ -137,7 +137,7 @@ impl MembershipTable {
         news
     }
 
-    /// Merge a statement of this node itself. Return whether it was new.
+    /// Set a member's status from local knowledge, by the same rules as [`Self::merge`]. Return whether the status was new.
     ///
     /// Without `incarnation`, the known one or 0 is used. Without `last_heartbeat`, a node that is alive gets `now`, and others keep their
     /// value. Declaring this node as left makes it leave, if the statement is accepted.
@@ -183,18 +183,18 @@ impl MembershipTable {
         }
     }
 
-    /// Return the sum of all fingerprints. Two tables with the same members, precedences and records have the same root.
+    /// Return the hash of the whole table. Two tables with the same members, incarnations, statuses and records have the same hash.
     pub fn root(&self) -> u128 {
         self.digest.root()
     }
 
-    /// Return the root and cache it until the next change.
+    /// Return the same hash as [`Self::root`], and cache it until the next change.
     pub fn cached_root(&mut self) -> u128 {
         self.digest.hash_queued();
         self.digest.root()
     }
 
-    /// Return the sums of fingerprints by the first byte of the id, which show where two views differ.
+    /// Return the hashes of 256 buckets of members, by the first byte of the id. Anti-entropy compares them to find differences.
     pub fn buckets(&self) -> [u128; 256] {
         self.digest.buckets()
     }
@@ -272,7 +272,7 @@ impl MembershipTable {
         if self.len() + unknown.len() <= self.max_members { Ok(()) } else { Err(self.full()) }
     }
 
-    /// Merge one statement. Return the row if its precedence has increased.
+    /// Merge one entry. Return the member's row if its incarnation or status has advanced.
     pub(crate) fn join(&mut self, statement: &Entry, now: Time) -> Option<usize> {
         let heartbeat = statement.last_heartbeat.min(now);
         let Some(row) = self.find(&statement.id) else {
@@ -290,7 +290,7 @@ impl MembershipTable {
         Some(row)
     }
 
-    /// Return the effect of a statement about a row. This node answers it.
+    /// Return the incarnation and status to store for a report about `row`. A failure report about the local node is refuted instead.
     fn effective_precedence(&self, row: usize, precedence: Precedence) -> Precedence {
         match (row, self.leaving) {
             (OWN, false) => precedence.refuted(),
@@ -299,12 +299,12 @@ impl MembershipTable {
         }
     }
 
-    /// Return whether `id` is known with exactly this precedence.
+    /// Return whether the table has exactly this encoded incarnation and status for `id`.
     pub(crate) fn has_exactly(&self, id: &NodeId, bits: u64) -> bool {
         self.find(id).is_some_and(|row| self.rows[row].precedence.bits() == bits)
     }
 
-    /// Return whether `join` would change more than a heartbeat.
+    /// Return whether merging `precedence` would add the member `id`, or advance its incarnation or status.
     pub(crate) fn is_news(&self, id: &NodeId, precedence: Precedence) -> bool {
         self.find(id).is_none_or(|row| self.effective_precedence(row, precedence) > self.rows[row].precedence)
     }

@@ -1,4 +1,4 @@
-//! Binary form of the membership table, for packets and snapshots.
+//! Binary encoding and merging of the membership table, for packets and snapshots.
 //!
 //! The order of checks is: form, precedence (outdated records are dropped before their signatures are verified), signatures in one batch,
 //! and room in the table. If any check fails, nothing is merged: honest nodes forward only what they have verified, so the sender is at
@@ -19,7 +19,7 @@ pub struct Merged {
     pub news: Vec<u8>,
     /// Changed rows with their new values.
     pub changed: Vec<Entry>,
-    /// Pairs of different records that a node has signed for the same moment, which proves misbehaviour.
+    /// Pairs of different records that a node has signed with the same incarnation and timestamp, which proves misbehaviour.
     pub equivocations: Vec<(NodeRecord, NodeRecord)>,
 }
 
@@ -58,8 +58,8 @@ impl MembershipTable {
         self.join_checked(self.read_news(bytes)?.check()?, now)
     }
 
-    /// Parse the records in `bytes`, and keep those that are new. This is the first step of [`merge_bytes`](Self::merge_bytes), for callers
-    /// that share the table and must not lock it while signatures are verified. Changes in between only make more records outdated.
+    /// Parse `bytes`, and return the records that are new to the table. This is the first step of [`merge_bytes`](Self::merge_bytes), for
+    /// callers that must not lock the table while signatures are verified. Changes in between only make more records outdated.
     pub fn read_news(&self, bytes: &[u8]) -> Result<Unchecked, Error> {
         let (mut entries, mut fresh, mut reports) = (Vec::new(), Vec::new(), Vec::new());
         for part in record::split(bytes) {
@@ -156,7 +156,7 @@ impl MembershipTable {
         self.write_rows(|_| true)
     }
 
-    /// Encode the rows in buckets whose sums differ from `theirs`: the records that the other node may lack.
+    /// Encode the members in all hash buckets that differ from a peer's (`theirs`). These are the records that the peer may lack.
     pub fn difference(&self, theirs: &[u128; 256]) -> Vec<u8> {
         let own = self.buckets();
         self.write_rows(|id| {

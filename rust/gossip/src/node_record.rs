@@ -26,7 +26,7 @@ const TAG_RUN: u8 = 5;
 const TAG_ADMISSION: u8 = 6;
 const TAG_LINKS: u8 = 7;
 
-/// Data of a running node that allows others to communicate with it without a handshake.
+/// Fields of a node record from which peers derive link keys without a handshake round trip. They change with every restart.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct NodeRun {
     /// Epoch, which increases with every start of the node.
@@ -35,7 +35,7 @@ pub struct NodeRun {
     pub exchange: [u8; 32],
     /// Lowest and highest supported version of the protocol.
     pub versions: (u8, u8),
-    /// Whether the application accepts links. Release 0.1 does not, and has no such field.
+    /// Whether the application accepts TCP links from other nodes. Release 0.1 does not, and has no such field.
     pub takes_links: bool,
 }
 
@@ -222,7 +222,7 @@ impl NodeRecord {
         Ok(())
     }
 
-    /// Return whether two records differ only in their signing time.
+    /// Return whether two encoded node records differ only in their signing time and signature.
     pub(crate) fn renews(body: &[u8], before: &[u8]) -> bool {
         body.len() == before.len()
             && body.len() > FIXED + SIGNATURE
@@ -256,7 +256,7 @@ impl NodeRecord {
         self.body.as_bytes()
     }
 
-    /// Return the record with its header, for `merge_bytes` and packets.
+    /// Return the record with its type-length header, for `merge_bytes` and packets.
     pub fn framed(&self) -> Vec<u8> {
         record::framed(record::KIND_NODE, self.as_bytes())
     }
@@ -281,7 +281,7 @@ impl NodeRecord {
         &self.address
     }
 
-    /// Return the data for communicating with the node, if it is a running one.
+    /// Return the node's epoch, X25519 key and protocol versions, if the record has them.
     pub fn node_run(&self) -> Option<&NodeRun> {
         self.node_run.as_ref()
     }
@@ -309,7 +309,7 @@ impl RecordOrder {
         &self.digest
     }
 
-    /// Return whether these are different records that a node has signed for the same moment, which proves misbehaviour.
+    /// Return whether these are different records with the same incarnation and timestamp, which proves misbehaviour of their signer.
     pub fn equivocates(&self, other: &Self) -> bool {
         (self.incarnation, self.issued_at) == (other.incarnation, other.issued_at) && self.digest != other.digest
     }

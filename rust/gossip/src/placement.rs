@@ -32,7 +32,7 @@ fn words(bytes: &[u8]) -> [u64; 2] {
     [word(bytes, 0), word(bytes, 8)]
 }
 
-/// Combine a hashed key and an id to 64 bits, with two rounds of the splitmix64 finalizer.
+/// Hash a key and a node id together to 64 bits, with two rounds of the splitmix64 finalizer.
 fn mix(key: [u64; 2], id: &NodeId) -> u64 {
     let id = words(id.as_bytes());
     finalize(finalize(key[0] ^ id[0]).wrapping_add(key[1]) ^ id[1])

@@ -9,28 +9,28 @@
 
 use crate::{Error, NodeId, NodeRecord, Precedence, SignedVitals};
 
-/// Bit in the kind of records that must not be skipped.
+/// Flag in a record's type byte: a reader that does not know the type must reject the input instead of skipping the record.
 pub const CRITICAL: u8 = 0x80;
 
-/// Kind of a node's id and precedence, without a signature.
+/// Record type of a member's id, incarnation and status, without a signature.
 pub const KIND_STATUS: u8 = 0x01;
 
-/// Kind of a node's signed record about itself: see [`NodeRecord`].
+/// Record type of a [`NodeRecord`].
 pub const KIND_NODE: u8 = 0x02;
 
-/// Kind of a node's signed load report: see [`SignedVitals`].
+/// Record type of a load report, [`SignedVitals`].
 pub const KIND_VITALS: u8 = 0x03;
 
-/// Kind of one member's accusation against another: see [`crate::engine::Accusation`].
+/// Record type of an [`Accusation`](crate::engine::Accusation).
 pub const KIND_ACCUSATION: u8 = 0x04;
 
-/// Kind of a quorum's accusations against a member: see [`crate::engine::Certificate`].
+/// Record type of a [`FailureCertificate`](crate::engine::FailureCertificate).
 pub const KIND_CERTIFICATE: u8 = 0x05;
 
-/// Kind of an administrator's ban: see [`crate::engine::Ban`].
+/// Record type of a [`Ban`](crate::engine::Ban).
 pub const KIND_BAN: u8 = 0x06;
 
-/// Kind of a signed application message.
+/// Record type of a signed application broadcast.
 pub const KIND_BROADCAST: u8 = 0x07;
 
 const HEAD: usize = 3;
@@ -42,7 +42,7 @@ pub const STATUS_RECORD_LENGTH: usize = HEAD + STATUS;
 /// Parsed record.
 #[derive(Debug, Clone, PartialEq)]
 pub enum Record {
-    /// Precedence of a node.
+    /// Id of a member, with its incarnation and status.
     Status(NodeId, Precedence),
     /// Record of a node about itself. The signature is not checked.
     Node(Box<NodeRecord>),
@@ -63,7 +63,7 @@ pub fn write(out: &mut Vec<u8>, kind: u8, body: &[u8]) {
     out.extend_from_slice(body);
 }
 
-/// Return a record with its header. Panics like [`write`].
+/// Return `body` as a record with a type-length header. Panics like [`write`].
 pub fn framed(kind: u8, body: &[u8]) -> Vec<u8> {
     let mut record = Vec::with_capacity(HEAD + body.len());
     write(&mut record, kind, body);
@@ -86,7 +86,7 @@ pub fn read(bytes: &[u8]) -> Result<Vec<Record>, Error> {
 /// Record that has not been parsed yet.
 #[derive(Debug, Clone, Copy)]
 pub struct RawRecord<'a> {
-    /// Kind, which may be unknown.
+    /// Record type, which may be unknown to this release.
     pub kind: u8,
     /// Header and body, for forwarding.
     pub whole: &'a [u8],
@@ -103,7 +103,7 @@ impl RawRecord<'_> {
         Ok((id, Precedence::from_bits(bits)?))
     }
 
-    /// Parse a status record without checking the precedence.
+    /// Return the member id and the encoded incarnation and status of a status record, without validating the latter.
     pub(crate) fn status_bits(&self) -> Result<(NodeId, u64), Error> {
         let body: &[u8; STATUS] = self.body().try_into().map_err(|_| Error::Decode("a status record has 24 bytes"))?;
         let (id, bits) = body.split_first_chunk().expect("24 is more than 16");
@@ -127,7 +127,7 @@ pub(crate) fn word(bytes: &[u8], from: usize) -> u64 {
     u64::from_le_bytes(bytes[from..from + 8].try_into().expect("8 bytes"))
 }
 
-/// Return all variants of `bytes` with one flipped bit or a missing end.
+/// Return all copies of `bytes` with one bit flipped, and all truncations, for tests.
 #[cfg(test)]
 pub(crate) fn damaged(bytes: &[u8]) -> impl Iterator<Item = Vec<u8>> {
     let flipped = |bit: usize| {

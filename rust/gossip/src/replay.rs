@@ -13,7 +13,7 @@ pub const DEFAULT_MAX_SENDERS: usize = 1 << 16;
 
 const WORDS: usize = (REPLAY_WINDOW / 64) as usize;
 
-/// The newest packet of one sender, and the received ones among the 1,023 before it.
+/// Replay window of one sender: its highest sequence number, and a bitmap of the received ones among the 1,023 before it.
 #[derive(Debug, Clone)]
 pub(crate) struct Window {
     epoch: u64,
@@ -46,8 +46,7 @@ impl ReplayGuard {
         Ok(window.accept(epoch, seq))
     }
 
-    /// Forget a sender. Return whether it was known. Its old packets would be accepted again, so its key must no longer be trusted, or its
-    /// epoch be rejected otherwise.
+    /// Remove a sender's replay window, and return whether it had one. The caller must reject the sender's old packets by other means.
     pub fn forget(&mut self, sender: &NodeId) -> bool {
         self.windows.remove(sender).is_some()
     }

@@ -6,7 +6,7 @@ use std::hash::{BuildHasherDefault, DefaultHasher};
 use rand_core::{Rng as _, SeedableRng};
 use rand_xoshiro::Xoshiro256PlusPlus;
 
-/// Number of selected values up to which a linear search for duplicates is faster than a hash set.
+/// Sample size up to which [`Rng::select`] finds duplicates faster by linear search than with a hash set.
 const SCAN: usize = 24;
 
 /// Seeded random number generator. The same calls return the same numbers on every platform.

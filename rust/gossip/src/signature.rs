@@ -25,7 +25,7 @@ impl PublicKey {
         Ok(Self { bytes: *bytes, negated: -point })
     }
 
-    /// Return the 32 bytes of RFC 8032.
+    /// Return the key in the encoding of RFC 8032.
     pub fn as_bytes(&self) -> &[u8; 32] {
         &self.bytes
     }
@@ -36,13 +36,13 @@ impl PublicKey {
 pub struct Signed<'a> {
     /// Signed data.
     pub data: &'a [u8],
-    /// The 64 bytes of RFC 8032.
+    /// Ed25519 signature in the encoding of RFC 8032.
     pub signature: &'a [u8; 64],
     /// Public key of the claimed signer.
     pub public_key: &'a PublicKey,
 }
 
-/// Signature with valid encodings, as the values of the equation `8·(s·B − R − k·A) = 0`.
+/// Decoded terms of the Ed25519 verification equation `8·(s·B − R − k·A) = 0` for one signature.
 struct Equation {
     s: Scalar,
     k: Scalar,
@@ -72,7 +72,7 @@ impl Equation {
     }
 }
 
-/// Precomputed multiples of one key, which speed up the verification of its signatures. Takes 30 KiB.
+/// Public key with a precomputed table of its multiples, which speeds up Ed25519 verification. Takes 30 KiB.
 pub(crate) struct Multiples(Box<EdwardsBasepointTable>);
 
 impl Multiples {
@@ -136,11 +136,10 @@ pub fn verify_batch(items: &[Signed<'_>]) -> Vec<bool> {
     valid
 }
 
-/// Number of equations in one multiplication. The tables of 64 points are the largest that malloc takes from the heap, and not from the
-/// system each time.
+/// Number of signatures in one multiscalar multiplication. More would need tables so large that malloc maps new memory each time.
 const AT_ONCE: usize = 32;
 
-/// Return the indices of the equations that hold.
+/// Return the indices of the valid signatures. A batch that fails is split in halves recursively.
 fn bisect(equations: &[(usize, Equation)], coefficients: &[Scalar]) -> Vec<usize> {
     match equations {
         [] => Vec::new(),
@@ -165,7 +164,7 @@ fn sum_holds(equations: &[(usize, Equation)], coefficients: &[Scalar]) -> bool {
     vanishes(EdwardsPoint::mul_base(&base) + points.sum::<EdwardsPoint>())
 }
 
-/// Return whether the left side of the equation is zero up to torsion.
+/// Return whether a curve point multiplied by the cofactor is the identity, which means that the signature is valid.
 fn vanishes(difference: EdwardsPoint) -> bool {
     difference.mul_by_cofactor().is_identity()
 }
@@ -203,7 +202,7 @@ fn is_of_small_order(bytes: &[u8; 32]) -> bool {
     Y.contains(&y)
 }
 
-/// Return a number of 32 little-endian bytes, most of which are equal.
+/// Build a 32-byte constant from its first byte, the value of all middle bytes, and its last byte.
 const fn number(first: u8, middle: u8, last: u8) -> [u8; 32] {
     let mut bytes = [middle; 32];
     (bytes[0], bytes[31]) = (first, last);

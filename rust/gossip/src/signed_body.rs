@@ -53,7 +53,7 @@ impl SignedBody {
         self.bytes.last_chunk().expect("at least LEAST bytes")
     }
 
-    /// Return the id of the signer of an encoded record.
+    /// Return the node id of the claimed signer of an encoded record, without verifying the signature.
     pub(crate) fn signer_of(body: &[u8]) -> Result<NodeId, Error> {
         body.first_chunk().map(NodeId::of_public_key).ok_or(Error::Decode("a signed record begins with a key"))
     }

@@ -93,7 +93,7 @@ impl SignedVitals {
         (order(self), self.body.as_bytes()) > (order(other), other.body.as_bytes())
     }
 
-    /// Return the record with its header, for `merge_bytes` and packets.
+    /// Return the report as a record with a type-length header, for `merge_bytes` and packets.
     pub fn framed(&self) -> Vec<u8> {
         record::framed(record::KIND_VITALS, self.body.as_bytes())
     }

@@ -1,4 +1,4 @@
-//! State that a node keeps across restarts: its view, and an incarnation that never decreases.
+//! File formats of the state that survives a restart: the membership snapshot, and the highest reserved incarnation number.
 
 use crate::record::word;
 use crate::{Error, MAX_INCARNATION};
@@ -7,7 +7,7 @@ const MAGIC: [u8; 8] = *b"PVSTATE\x01";
 const HEAD: usize = 24;
 const SUM: usize = 32;
 
-/// Saved view: the records of the table, and the number of the last log entry that they include.
+/// Membership snapshot on disk, with the number of the last write-ahead log entry that it includes.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct SavedState {
     /// Records from `snapshot_bytes`.
@@ -43,11 +43,11 @@ impl SavedState {
     }
 }
 
-/// Number of incarnations that one disk write reserves.
+/// Number of incarnation numbers that one disk write reserves in advance, so that refutations rarely wait for the disk.
 pub const INCARNATIONS_RESERVED: u64 = 1024;
 
-/// Return the first incarnation of a new run. It is greater than any that the previous run may have used, and, as far as the wall clock is
-/// right, than those of runs whose disk was lost. Fails if no incarnation is left, or the clock is out of range.
+/// Return the incarnation number to start with: above the reserved `ceiling`, and at least 2^16 × Unix time in case the disk was lost.
+/// Fails if no incarnation is left, or the clock is out of range.
 pub fn first_incarnation(ceiling: Option<u64>, unix_seconds: u64) -> Result<u64, Error> {
     if unix_seconds > MAX_INCARNATION >> 16 {
         return Err(Error::UnixTime);
@@ -59,7 +59,7 @@ pub fn first_incarnation(ceiling: Option<u64>, unix_seconds: u64) -> Result<u64,
     Ok(above.max(unix_seconds << 16))
 }
 
-/// Return the limit to write to the disk before `incarnation` is used, or None if the written one is sufficient.
+/// Return the new highest reserved incarnation to persist before `incarnation` is used, or None if `written` already covers it.
 pub fn ceiling_for(incarnation: u64, written: Option<u64>) -> Result<Option<u64>, Error> {
     if incarnation > MAX_INCARNATION {
         return Err(Error::Incarnation);
@@ -70,7 +70,7 @@ pub fn ceiling_for(incarnation: u64, written: Option<u64>) -> Result<Option<u64>
     Ok(Some((incarnation + INCARNATIONS_RESERVED).min(MAX_INCARNATION)))
 }
 
-/// Encode a reserved incarnation as a file: the number and its CRC-32.
+/// Encode the file with the highest reserved incarnation: the number and its CRC-32.
 pub fn encode_ceiling(ceiling: u64) -> [u8; 12] {
     let mut file = [0; 12];
     file[..8].copy_from_slice(&ceiling.to_le_bytes());

@@ -1,12 +1,11 @@
-//! Status and precedence of a member, which decide between contradicting statements.
+//! Status of a member, and the order that decides between conflicting reports about it.
 
 use std::fmt;
 use std::str::FromStr;
 
 use crate::Error;
 
-/// Maximum incarnation, because a precedence needs three bits for the status. Nobody can be accused at it, since no next incarnation is
-/// left for the refutation.
+/// Highest incarnation number; the other three bits hold the status. A member at this number cannot be accused, as it could not refute.
 pub const MAX_INCARNATION: u64 = (1 << 61) - 1;
 
 /// Status of a member. Within one incarnation, a later variant overrides an earlier one.
@@ -16,11 +15,11 @@ pub const MAX_INCARNATION: u64 = (1 << 61) - 1;
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash)]
 #[repr(u8)]
 pub enum Status {
-    /// The member answers.
+    /// The member answers probes.
     Alive = 0,
-    /// One member has had no answer.
+    /// A probe of the member has failed, but no quorum has confirmed the failure yet.
     Suspect = 1,
-    /// A quorum has had no answer, so routes avoid the member.
+    /// A quorum of members has confirmed that the member does not answer probes, so routes avoid it.
     Unreachable = 2,
     /// The member has been unreachable for too long.
     Dead = 3,
@@ -79,13 +78,13 @@ impl Precedence {
         Ok(Self(incarnation << 3 | status as u64))
     }
 
-    /// Parse the number that `bits` returns. Fails in the same cases as `new`.
+    /// Decode the number that [`Self::bits`] returns. Fails for an unknown status, or an incarnation that is too high.
     pub fn from_bits(bits: u64) -> Result<Self, Error> {
         let status = Status::ALL.get((bits & 7) as usize).ok_or(Error::Status)?;
         Self::new(bits >> 3, *status)
     }
 
-    /// Return the number for comparison and encoding.
+    /// Return incarnation and status packed into one number, for comparison and encoding.
     pub fn bits(self) -> u64 {
         self.0
     }
@@ -100,8 +99,7 @@ impl Precedence {
         Status::ALL[(self.0 & 7) as usize]
     }
 
-    /// Return how a running node answers this statement about itself: if accused or declared gone, it is alive at the next incarnation
-    /// (SWIM §4.2).
+    /// Return the answer of a running node to this report about itself: alive at the next incarnation if reported as failed (SWIM §4.2).
     pub fn refuted(self) -> Self {
         match self.status() {
             Status::Alive | Status::Banned => self,
@@ -110,7 +108,7 @@ impl Precedence {
         }
     }
 
-    /// Return how a node that has left answers this statement about itself: left at the same incarnation.
+    /// Return the answer of a departed node to this report about itself: the status "left" at the same incarnation.
     pub fn departed(self) -> Self {
         Self::new(self.incarnation(), Status::Left).map_or(self, |left| self.max(left))
     }

@@ -1,7 +1,7 @@
-//! Trusted keys that sign often get a table of multiples, which reduces the time for verifying a signature to two thirds.
+//! Faster Ed25519 verification for public keys that are used often: a precomputed table for the key saves a third of the time.
 //!
-//! The table takes 30 KiB, and its computation as long as a hundred verifications. So it is created only after as many, and for a limited
-//! number of keys.
+//! A table takes 30 KiB, and computing it costs as much as a hundred verifications. So a key gets one only after a hundred verifications,
+//! and the number of tables is limited.
 
 use std::sync::atomic::{AtomicU32, AtomicUsize, Ordering};
 use std::sync::{Arc, OnceLock};
@@ -9,18 +9,17 @@ use std::sync::{Arc, OnceLock};
 use crate::signature::Multiples;
 use crate::{PublicKey, Signed, verify};
 
-/// Maximum number of tables for the keys of one manager, 8 MiB in total. The first busy keys get them, and revoking a key releases its
-/// table.
+/// Maximum number of precomputed key tables in one `KeyManager`, 8 MiB in total. Revoking a key releases its table.
 const MAX_TABLES: usize = 256;
 
-/// Number of verifications after which a key gets a table: they have cost as much as the table does.
+/// Number of verifications with one key after which its table is precomputed. By then they have cost as much as the table does.
 const BUSY: u32 = 100;
 
-/// Number of existing tables.
+/// Shared count of precomputed key tables, which enforces [`MAX_TABLES`].
 #[derive(Debug, Clone, Default)]
 pub(crate) struct Tables(Arc<AtomicUsize>);
 
-/// Trusted key, with its table of multiples if it is used often.
+/// Trusted public key, which gets a precomputed table for faster verification once it is used often.
 #[derive(Debug)]
 pub(crate) struct TrustedKey {
     key: PublicKey,
@@ -54,7 +53,7 @@ impl TrustedKey {
 }
 
 impl Tables {
-    /// Reserve a table, unless the maximum is reached.
+    /// Count one more precomputed table. Return false if the limit is reached.
     fn take(&self) -> bool {
         let more = |count| (count < MAX_TABLES).then_some(count + 1);
         self.0.fetch_update(Ordering::Relaxed, Ordering::Relaxed, more).is_ok()

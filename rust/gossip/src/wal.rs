@@ -18,16 +18,16 @@ const FRAME_HEAD: usize = 17;
 pub struct Frame<'a> {
     /// Number of the entry. Consecutive entries have consecutive numbers.
     pub seq: u64,
-    /// Kind of the change, defined by the writer.
+    /// Type of the entry, which the caller defines.
     pub kind: u8,
-    /// Encoded change.
+    /// Payload of the entry.
     pub change: &'a [u8],
 }
 
 /// State of the log after the last valid frame.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum LogEnd {
-    /// The log ends there.
+    /// The file ends with the last valid frame.
     Clean,
     /// An incomplete frame from a crash. It was never acknowledged, and can be cut off.
     Torn,
@@ -155,7 +155,7 @@ fn checksum<const PARTS: usize>(salt: u64, parts: [&[u8]; PARTS]) -> u32 {
     hasher.finalize()
 }
 
-/// Return a frame without its checksum.
+/// Return the two parts of a frame that its checksum covers.
 fn without_checksum(frame: &[u8]) -> [&[u8]; 2] {
     [&frame[..4], &frame[8..]]
 }

@@ -39,7 +39,7 @@ pub fn is_plain(opcode: u8, payload: &[u8]) -> bool {
     opcode == BINARY || payload.is_ascii()
 }
 
-/// Frames that `process_frames` has processed.
+/// Totals of the WebSocket frames that [`process_frames`] has consumed.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct ProcessedFrames {
     /// Total size of the frames in bytes.
@@ -50,8 +50,7 @@ pub struct ProcessedFrames {
     pub payload: usize,
 }
 
-/// Pass the frames at the start of `bytes` to `take`, up to the first one that needs the slow path, according to `take` or
-/// [`ClientFrame::read`].
+/// Pass each complete WebSocket frame at the start of `bytes` to `take`. Stop at the first frame that needs the slow path.
 ///
 /// # Errors
 /// Those of `take`.

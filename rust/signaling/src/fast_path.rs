@@ -16,19 +16,19 @@ pub enum Outcome {
     Close,
 }
 
-/// Negotiation of two peers, with the conditions that prevent the fast path.
+/// Offer/answer state of two peers, with the flags that force their messages onto the slow path.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct PeerExchange {
-    /// State of the negotiation.
+    /// Pending offer and generation numbers.
     pub progress: OfferAnswer,
-    /// Whether candidates are buffered until their offer arrives.
+    /// Whether ICE candidates have arrived before their offer, and are buffered until it arrives.
     pub has_early: bool,
-    /// Whether descriptions must be checked or modified, which needs the slow path.
+    /// Whether each SDP must be checked against the peers' media rights, which needs the slow path.
     pub is_guarded: bool,
 }
 
 impl PeerExchange {
-    /// Return the state after a message of `by`, or None if the message needs the slow path: a repetition, glare or an error.
+    /// Return the offer/answer state after a message from the side `by`. Return None for a repetition, glare or an error (slow path).
     pub fn after(&self, method: RelayMethod, by: Side, generation: u32) -> Option<OfferAnswer> {
         let mut progress = self.progress;
         let is_next = match method {
@@ -41,8 +41,8 @@ impl PeerExchange {
     }
 }
 
-/// Return the side of `from` in its negotiation with `to`, and the key of the negotiation in replicas: transport, smaller and larger peer
-/// id, separated by line breaks. None of them contains a line break, because they are printable.
+/// Return the side that `from` has in its negotiation with `to`, and the key under which replicas store that negotiation. The key is the
+/// transport and both peer ids in ascending order, joined by line breaks, which none of the three can contain.
 pub fn negotiation_key(transport: &str, from: &str, to: &str) -> (Side, String) {
     let (side, smaller, larger) = if from > to { (Side::Larger, to, from) } else { (Side::Smaller, from, to) };
     (side, [transport, smaller, larger].join("\n"))
@@ -58,8 +58,8 @@ pub struct Acknowledged {
 }
 
 impl Acknowledged {
-    /// Return whether an acknowledgement of event `seen` is no news. If `seen` is the last event sent to the client, `last_seq`, the client
-    /// has everything up to the end of the log, `log_seq`, because the entries after it were for others.
+    /// Return whether the room already has this acknowledgement of event `seen`. If `seen` is the last event sent to the client
+    /// (`last_seq`), it also acknowledges the log up to its end (`log_seq`), because the later entries were for others.
     pub fn covers(&self, seen: u64, last_seq: u64, log_seq: u64) -> bool {
         let up_to = if seen == last_seq { log_seq } else { seen };
         seen == self.seen && up_to <= self.done

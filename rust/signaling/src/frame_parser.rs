@@ -11,12 +11,12 @@ const CLOSE: u8 = 0x8;
 const PING: u8 = 0x9;
 const PONG: u8 = 0xA;
 
-/// Bit masks for the first byte of a frame, and for the second.
+/// FIN bit in the first byte of a frame header.
 const FINAL: u8 = 0x80;
 const RESERVED: u8 = 0x70;
 const MASKED: u8 = 0x80;
 
-/// Values of the short size that announce a size of two or eight bytes.
+/// Value of the 7-bit payload length which announces that a 16-bit length follows (§ 5.2).
 const WIDE: u8 = 126;
 const WIDEST: u8 = 127;
 
@@ -36,7 +36,7 @@ pub struct MessageLimits {
 /// Reason for failing the connection of a client (§ 7.1.7).
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum FrameFailure {
-    /// Violation of a rule in § 5, described by the text.
+    /// Protocol violation (RFC 6455 § 5), with a description of the violated rule.
     Protocol(&'static str),
     /// Binary data on a connection that started with text, or the reverse.
     OtherType,
@@ -155,7 +155,7 @@ enum Step {
     Wait,
     /// A fragment is complete, but not its message.
     Fragment,
-    /// `FrameParser::message` is complete.
+    /// A message is complete, and is in `FrameParser::message`.
     Message,
     Control(ControlFrame),
 }
@@ -180,7 +180,7 @@ pub struct FrameParser {
 }
 
 impl FrameParser {
-    /// Create a parser for a connection whose first messages another parser has processed.
+    /// Create a parser for a connection whose first messages took the fast path, and have already decided between text and binary.
     pub fn resumed(binary: bool) -> Self {
         Self { data_opcode: Some(if binary { BINARY } else { TEXT }), ..Self::default() }
     }
@@ -267,7 +267,7 @@ impl FrameParser {
         Ok((taken, step))
     }
 
-    /// Check the opcode and size of a frame (§ 5.4).
+    /// Check that a frame's opcode is allowed at this point of the message (§ 5.4), and that the message stays within its limits.
     fn admit(&mut self, head: &Head, limits: MessageLimits) -> Result<(), FrameFailure> {
         match (head.opcode, self.fragments) {
             (CLOSE | PING | PONG, _) => return Ok(()),

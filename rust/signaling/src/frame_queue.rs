@@ -2,7 +2,7 @@
 
 use std::collections::VecDeque;
 
-/// Capacity that an empty queue keeps.
+/// Number of frames for which an empty queue keeps memory allocated.
 const KEPT_CAPACITY: usize = 4;
 
 /// Queue of frames of any type `F`. The caller provides the size of each frame, which must not change.
@@ -45,7 +45,7 @@ impl<F> FrameQueue<F> {
         (taken, bytes)
     }
 
-    /// Remove all frames. A single one is returned; several are passed to `join`, oldest first.
+    /// Empty the queue. Return the frame if there is exactly one; otherwise pass each frame to `join`, oldest first.
     pub fn take_all(&mut self, join: impl FnMut(&F)) -> Option<F> {
         let single = if self.frames.len() == 1 { self.frames.pop_front() } else { None };
         self.frames.iter().for_each(join);

@@ -2,7 +2,7 @@
 
 use std::collections::VecDeque;
 
-/// Frames in order of arrival. One common buffer is easier on the memory allocator and the processor's caches than a thousand small ones.
+/// Ring buffer of frames in order of arrival. One shared buffer causes fewer allocations and cache misses than one for each frame.
 #[derive(Clone, Debug, Default)]
 pub(crate) struct FrameTail {
     bytes: VecDeque<u8>,
@@ -31,7 +31,7 @@ impl FrameTail {
         size
     }
 
-    /// Iterate over the newest `count` frames or all of them, oldest first. Each is in two parts. Takes O(count) time in total.
+    /// Iterate over the newest `count` frames, oldest first. Each comes as two slices, because it may wrap around the end of the buffer.
     pub(crate) fn newest(&self, count: usize) -> impl Iterator<Item = (&[u8], &[u8])> {
         let (front, rest) = self.bytes.as_slices();
         let cut = front.len();

@@ -1,11 +1,11 @@
-//! Encoder for objects with names and numbers, as JSON or MessagePack.
+//! Encoder for the replies and events of the fast path, as JSON or MessagePack in WebSocket frames.
 
 use crate::plain::Encoding;
 use crate::request::RequestId;
 
 const FINAL_TEXT: u8 = 0x81;
 const FINAL_BINARY: u8 = 0x82;
-/// Maximum payload size that fits into the second byte of a frame.
+/// Maximum payload size that fits into the 7-bit length field of a WebSocket frame, in bytes.
 const MAX_SHORT: u8 = 125;
 
 /// Return the header of a server frame (RFC 6455 § 5.2), and its length.
@@ -18,7 +18,7 @@ pub(crate) fn header(encoding: Encoding, size: u16) -> ([u8; 4], usize) {
     if size <= MAX_SHORT.into() { ([first, low, 0, 0], 2) } else { ([first, 126, high, low], 4) }
 }
 
-/// Return the reply to a request as a complete server frame. `result` writes `fields` fields. Return None above 64 KiB.
+/// Encode a JSON-RPC reply as a complete WebSocket frame. `result` writes the `fields` fields of the result. Return None above 64 KiB.
 pub(crate) fn reply(
     encoding: Encoding,
     id: RequestId<'_>,
@@ -110,7 +110,7 @@ impl Writer {
         }
     }
 
-    /// Write a number in one, two, four or eight bytes of MessagePack, after the type byte of that size. `mark` is that for one byte.
+    /// Write a MessagePack number or length in one, two, four or eight bytes. `mark` is the format byte of the one-byte variant.
     pub(crate) fn wide(&mut self, mark: u8, number: u64) {
         let size = (u64::BITS - number.leading_zeros()).div_ceil(8).max(1).next_power_of_two();
         self.bytes.push(mark + size.trailing_zeros() as u8);

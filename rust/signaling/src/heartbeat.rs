@@ -1,4 +1,4 @@
-//! Fast path for heartbeats in their usual form, with integers only.
+//! Fast path for client heartbeats whose parameters are all integers.
 //!
 //! The fields and their limits are those of `palaver/protocol/methods/session.py`; `tests/unit/signaling/test_relayed_fields.py` compares
 //! the two.
@@ -20,7 +20,7 @@ pub struct Heartbeat<'a> {
     /// Id of the request, or None for a notification, which gets no reply.
     pub id: Option<RequestId<'a>>,
     t: u64,
-    /// Latest event that the client has received, if given.
+    /// Sequence number of the latest room event that the client has received, if given.
     pub seq_seen: Option<u64>,
 }
 

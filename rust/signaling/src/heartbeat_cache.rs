@@ -2,16 +2,16 @@
 //!
 //! The owner of the room receives a heartbeat of each client now and then, and at once if it contains news.
 
-/// Intervals for forwarding heartbeats without news to the owner of the room, in seconds.
+/// Limits on how often a client's heartbeats are forwarded to the node that owns its room, in seconds.
 #[derive(Clone, Copy, Debug, PartialEq)]
 pub struct HeartbeatIntervals {
     /// Maximum interval between forwarded heartbeats.
     pub max_interval: f64,
-    /// Interval between heartbeats below which all are forwarded, so that they count towards the client's rate limit at the owner.
+    /// Heartbeats that follow each other faster than this are all forwarded, so that the owner's rate limit applies to them.
     pub min_interval: f64,
 }
 
-/// State of the heartbeats of one client.
+/// Record of what the room's owner knows about one client, for deciding which of its heartbeats this node can answer itself.
 #[derive(Clone, Debug)]
 pub struct HeartbeatCache {
     intervals: HeartbeatIntervals,
@@ -22,7 +22,7 @@ pub struct HeartbeatCache {
 }
 
 impl HeartbeatCache {
-    /// Create a cache for a client that the owner has no heartbeat of yet.
+    /// Create the cache for a client none of whose heartbeats has been forwarded yet.
     pub fn new(intervals: HeartbeatIntervals) -> Self {
         let never = f64::NEG_INFINITY;
         Self { intervals, owner_state: None, last_forwarded: never, last_heartbeat: never }

@@ -1,5 +1,5 @@
-//! Parser for plain JSON (RFC 8259): printable ASCII text without escapes, and integers. All methods return None for everything else, which
-//! needs the slow path.
+//! Fast-path parser for a subset of JSON (RFC 8259): printable ASCII strings without escapes, and integers. All methods return None for
+//! everything else, which needs the slow path.
 
 use std::ops::Range;
 
@@ -8,7 +8,7 @@ use memchr::memchr2;
 use crate::plain::{Encoding, Plain, is_printable};
 use crate::sdp::valid_json_prefix;
 
-/// Position in a message. All reading methods skip white space first.
+/// Read position in a JSON message. All reading methods skip white space first.
 pub(crate) struct Cursor<'a> {
     bytes: &'a [u8],
     at: usize,

@@ -19,18 +19,18 @@ pub struct LogTail<R, E> {
 
 #[derive(Debug)]
 enum Entry<R, E> {
-    /// Receiver of the next frame in `frames`.
+    /// Recipient of a frame, whose bytes are in `LogTail::frames`.
     Frame(R),
-    /// Other entry with its size.
+    /// Object of the caller, with its size in bytes.
     Other(E, usize),
 }
 
 /// Entry of the log.
 #[derive(Debug, PartialEq, Eq)]
 pub enum LogEntry<'a, R, E> {
-    /// Receiver of a frame, and the frame in two parts.
+    /// Recipient of an encoded event, and its WebSocket frame as two slices of the ring buffer.
     Frame(&'a R, (&'a [u8], &'a [u8])),
-    /// Other entry.
+    /// Object that the caller has appended with [`LogTail::push`].
     Other(&'a E),
 }
 
@@ -76,7 +76,7 @@ impl<R, E> LogTail<R, E> {
         true
     }
 
-    /// Append a frame. Return whether the caller must send it to the replica, which gets no frames while it lacks an entry.
+    /// Append an encoded event for one recipient. Return whether to replicate it now, which is the case if the replica is up to date.
     pub fn push_frame(&mut self, frame: &[u8], receiver: R) -> bool {
         let before = self.seq;
         self.seq += 1;

@@ -1,9 +1,9 @@
-//! Tracking of requests, replies and events for clients whose room is on another node. Only the start of a JSON message is parsed, because
-//! its usual form is enough to classify the message. The rest is often a long SDP.
+//! Classification of messages as requests, replies and events, for clients whose room is on another node. Only the start of a JSON message
+//! is parsed; the rest is often a long SDP.
 
 use memchr::memmem;
 
-/// Number of digits that certainly fit into 64 bits.
+/// Maximum number of decimal digits in an id or sequence number, so that it fits into 64 bits.
 const DIGITS: usize = 18;
 const BEGIN: &[u8] = br#"{"jsonrpc":"2.0","#;
 

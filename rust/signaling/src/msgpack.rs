@@ -1,4 +1,4 @@
-//! Parser for plain MessagePack: the same values as in plain JSON.
+//! Fast-path parser for a subset of MessagePack: the same values as `json.rs` accepts.
 
 use std::ops::Range;
 
@@ -9,7 +9,7 @@ const NIL: u8 = 0xc0;
 const FALSE: u8 = 0xc2;
 const TRUE: u8 = 0xc3;
 
-/// Position in a message.
+/// Read position in a MessagePack message.
 pub(crate) struct Msgpack<'a> {
     bytes: &'a [u8],
     at: usize,
@@ -35,8 +35,8 @@ impl<'a> Msgpack<'a> {
         Some(self.take(bytes)?.iter().fold(0, |number, byte| number << 8 | u64::from(*byte)))
     }
 
-    /// Parse a size. It is in the first byte if that matches `short` outside of `mask`. Otherwise it follows one of the type bytes `wide`,
-    /// which stand for one, two or four bytes.
+    /// Parse the length of a string, array or map. `short` and `mask` describe the fix format, whose first byte contains the length. `wide`
+    /// has the format bytes for a length of one, two and four bytes.
     fn size(&mut self, short: u8, mask: u8, wide: [u8; 3]) -> Option<usize> {
         let first = self.take(1)?[0];
         if first & !mask == short {

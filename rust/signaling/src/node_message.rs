@@ -1,5 +1,5 @@
-//! Messages between two nodes about one client: a message from the client for the owner of its room, or frames for the client. Also relays
-//! for replicas.
+//! Fast-path codec for the most frequent messages between nodes: a client's message for the owner of its room, frames for a client, and
+//! relayed events for a room's replica.
 //!
 //! Relays for replicas start with a byte that starts no MessagePack array. The others are `ClientMessages` and `ClientFrames` of
 //! `palaver/sharing/wire.py` as MessagePack arrays; `tests/unit/sharing/test_client_links.py` compares the two.
@@ -8,16 +8,16 @@ use crate::frame_writer::Writer;
 use crate::msgpack::Msgpack;
 use crate::plain::{Encoding, Plain};
 
-/// First byte of a message with relays for replicas.
+/// First byte of a message that carries relayed events to a room's replica.
 pub(crate) const RELAYS: u8 = 1;
-/// First byte of the other messages.
+/// First byte of client messages and client frames: the MessagePack header of an array with three elements.
 const ARRAY_OF_THREE: u8 = 0x93;
 const ARRAY_OF_ONE: u8 = 0x91;
 
-/// Message between two nodes in one of the usual forms.
+/// Message from another node that the fast path can handle.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum NodeMessage<'a> {
-    /// Relays for replicas: see [`RelayCopy::read`](crate::RelayCopy::read).
+    /// Relayed offers, answers and candidates for a room's replica: see [`ReplicatedRelay::read`](crate::ReplicatedRelay::read).
     Relays(&'a [u8]),
     /// Message from a client, with the client's number at the node that it is connected to.
     ClientMessage(u64, &'a [u8]),
@@ -26,7 +26,7 @@ pub enum NodeMessage<'a> {
 }
 
 impl<'a> NodeMessage<'a> {
-    /// Parse a message. Return None for all others, including those that combine several messages.
+    /// Parse a message from another node. Return None for any other type or a batch of client messages, which need the slow path.
     pub fn read(message: &'a [u8]) -> Option<Self> {
         if let Some((&RELAYS, relays)) = message.split_first() {
             return Some(Self::Relays(relays));

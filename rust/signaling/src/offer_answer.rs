@@ -15,7 +15,7 @@ pub enum Side {
 /// Decision about an offer. Only `New` and `Glare` change the negotiation.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum OfferVerdict {
-    /// Deliver the offer.
+    /// Deliver the offer, which is the next one of the negotiation.
     New,
     /// Deliver the offer, which replaces the pending one of the other peer.
     Glare,
@@ -42,7 +42,7 @@ pub enum AnswerVerdict {
     Ahead,
 }
 
-/// State of a negotiation, which can be stored and continued elsewhere. Only its methods may change it.
+/// Offer/answer state of two peers: the pending offer and the generation numbers. Can be serialized for a replica.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct OfferAnswer {
     /// Generation of the latest delivered offer of either side, or None before the first.
@@ -100,7 +100,7 @@ impl OfferAnswer {
         })
     }
 
-    /// Process an offer.
+    /// Check an offer from the side `by`, and record it as pending if it is to be delivered.
     pub fn offer(&mut self, by: Side, generation: u32) -> OfferVerdict {
         let last = self.offers[by as usize];
         if last == Some(generation) {

@@ -1,4 +1,4 @@
-//! Common interface of the parsers for plain messages in both encodings: text of printable ASCII, and integers.
+//! Common interface of the fast-path parsers for JSON and MessagePack, which accept only printable ASCII strings and integers.
 
 use std::ops::Range;
 
@@ -11,7 +11,7 @@ pub enum Encoding {
     MessagePack,
 }
 
-/// Position in a message. All reading methods return None for values that need the slow path.
+/// Parser for the simple values of one encoding. All reading methods return None for values that need the slow path.
 pub(crate) trait Plain<'a>: Sized {
     const ENCODING: Encoding;
 
@@ -38,7 +38,7 @@ pub(crate) trait Plain<'a>: Sized {
     /// Parse null, or a value with `read`.
     fn null_or(&mut self, read: impl FnOnce(&mut Self) -> Option<()>) -> Option<()>;
 
-    /// Skip a plain value.
+    /// Skip a null, Boolean, integer or printable ASCII string.
     fn scalar(&mut self) -> Option<()> {
         self.null_or(|cursor| {
             if cursor.is_string()? {

@@ -1,18 +1,18 @@
-//! Rate limit that applies to several accounts at once: those of a client, its address and its identity.
+//! Rate limit that is charged to several buckets ("accounts") at once: one each for a client, its address and its identity.
 //!
 //! The caller stores a number for each account, the time at which the next event is due (see [`Gcra`]).
 
 use palaver_base::{Error, Gcra};
 
-/// Limits of all accounts, in a fixed order.
+/// Rate limit with one leaky bucket per account, such as client, address and identity. An event must pass all buckets.
 #[derive(Clone, Debug, PartialEq)]
 pub struct RateLimit(Vec<Gcra>);
 
-/// New due times of the accounts after an event. Values beyond the number of accounts have no meaning.
+/// State of each account's leaky bucket: the time at which its next event is due. Unused elements have no meaning.
 pub type Due = [f64; RateLimit::MAX_ACCOUNTS];
 
 impl RateLimit {
-    /// Maximum number of accounts.
+    /// Maximum number of leaky buckets in one rate limit.
     pub const MAX_ACCOUNTS: usize = 4;
 
     /// Create a limit from the average number of events a second and the maximum burst of each account.
@@ -23,7 +23,7 @@ impl RateLimit {
         accounts.iter().map(|&(rate, burst)| Gcra::new(rate, burst)).collect::<Result<_, _>>().map(Self)
     }
 
-    /// Return the limit of each account.
+    /// Return the rate and burst size of each leaky bucket.
     pub fn accounts(&self) -> &[Gcra] {
         &self.0
     }

@@ -21,7 +21,7 @@ const MAX_FRAGMENT: usize = 256;
 /// Maximum payload size in bytes, so that the forwarded frame has a size of 16 bits.
 const MAX_PAYLOAD: usize = 48 * 1024;
 
-/// Kind of a relay.
+/// Signaling method of a message that is relayed to another peer.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum RelayMethod {
     /// An offer: `sdpOffer`.
@@ -32,7 +32,7 @@ pub enum RelayMethod {
     Candidates,
 }
 
-/// Request to forward something to another peer.
+/// Client request to relay an offer, an answer or ICE candidates to another peer.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Relay<'a> {
     /// Id of the request, or None for a notification, which gets no reply.
@@ -48,11 +48,11 @@ pub struct Relay<'a> {
 pub struct RelayContent {
     /// Encoding of the message.
     pub encoding: Encoding,
-    /// Kind of the relay.
+    /// Whether the message is an offer, an answer or ICE candidates.
     pub method: RelayMethod,
     /// Range of the transport's name in the message.
     pub transport: Range<usize>,
-    /// Generation of the offer that the relay belongs to.
+    /// Generation number of the offer/answer round that the message belongs to.
     pub generation: u32,
     /// Whether these are the last candidates (RFC 8838 § 14).
     pub end: bool,
@@ -103,7 +103,7 @@ struct Fields<'a> {
 }
 
 impl<'a> Fields<'a> {
-    /// Parse the value of a parameter.
+    /// Parse the value of the request parameter `key`, and store it. Return None if the message needs the slow path.
     fn param<P: Plain<'a>>(&mut self, cursor: &mut P, key: &[u8], max_sdp: usize) -> Option<()> {
         match key {
             b"transport" => set(&mut self.transport, name(cursor)?.1),
@@ -125,7 +125,7 @@ impl<'a> Fields<'a> {
         }
     }
 
-    /// Return the relay if the fields are exactly those of its method.
+    /// Build the request from the parsed fields. Return None if a field is missing, or does not belong to the method.
     fn relay(self, encoding: Encoding) -> Option<Relay<'a>> {
         let id = self.head.finish()?;
         let method = self.method?;

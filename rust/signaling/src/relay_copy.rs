@@ -1,4 +1,4 @@
-//! Relays for the replica of a room, as a sequence of binary records.
+//! Binary format in which the owner of a room replicates relayed offers, answers and candidates to the room's replica.
 
 use std::mem;
 
@@ -7,7 +7,7 @@ use crate::{Error, OfferAnswer};
 
 const FIXED_BYTES: usize = 18;
 
-/// Relay that the owner of a room has added to its log, for the replicas.
+/// Relayed offer, answer or ICE candidates, as the owner of a room sends them to the room's replica.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct RelayCopy<'a> {
     /// Id of the room.
@@ -18,14 +18,14 @@ pub struct RelayCopy<'a> {
     pub to: &'a str,
     /// Event as a complete server frame.
     pub frame: &'a [u8],
-    /// Key of the negotiation that the relay has changed, from `negotiation_key`. Empty if it has changed none.
+    /// Key of the negotiation whose state has changed, from `negotiation_key`. Empty if no state has changed.
     pub link: &'a str,
     /// New state of the negotiation: see [`OfferAnswer::to_bytes`].
     pub progress: [u8; OfferAnswer::BYTES],
 }
 
 impl<'a> RelayCopy<'a> {
-    /// Append everything before the frame. Panics if a name has 64 KiB or the frame 4 GiB.
+    /// Append the record's header and names to `into`; the caller appends the frame. Panics if a name has 64 KiB or the frame 4 GiB.
     pub fn write_head(&self, into: &mut Vec<u8>) {
         let size = |name: &str| u16::try_from(name.len()).expect("names have at most 128 characters").to_le_bytes();
         let frame = u32::try_from(self.frame.len()).expect("a frame of a relay has at most 64 KiB");
@@ -42,7 +42,7 @@ impl<'a> RelayCopy<'a> {
         }
     }
 
-    /// Append everything before the frame of a message that contains only this relay.
+    /// Like [`Self::write_head`], but for the first record of a message between nodes, which starts with the message type.
     pub fn begin_message(&self, into: &mut Vec<u8>) {
         into.push(RELAYS);
         self.write_head(into);
@@ -73,18 +73,18 @@ impl<'a> RelayCopy<'a> {
     }
 }
 
-/// Relays on their way to the node with a replica.
+/// Buffer that packs replicated offers, answers and candidates into messages for the node with the replicas.
 #[derive(Clone, Debug, Default)]
 pub struct RelayCopies {
     full: Vec<Vec<u8>>,
     last: Vec<u8>,
 }
 
-/// Size in bytes after which the next relay starts a new message.
+/// Size in bytes above which a batch is complete, and the next record starts a new message.
 const MAX_MESSAGE: usize = 60 << 10;
 
 impl RelayCopies {
-    /// Append a relay.
+    /// Add a record to the current batch.
     pub fn push(&mut self, relay: &RelayCopy<'_>) {
         if self.last.len() >= MAX_MESSAGE {
             self.full.push(mem::take(&mut self.last));
@@ -96,7 +96,7 @@ impl RelayCopies {
         self.last.extend_from_slice(relay.frame);
     }
 
-    /// Remove and return the messages with all relays since the last call.
+    /// Remove and return the encoded messages with all records added since the last call.
     pub fn take(&mut self) -> Vec<Vec<u8>> {
         let mut messages = mem::take(&mut self.full);
         if !self.last.is_empty() {

@@ -1,4 +1,4 @@
-//! Server frames for a relay (RFC 6455 § 5.2): the reply to the sender, and the event for the receiver as in `palaver/protocol/events.py`.
+//! WebSocket frames for a relayed offer, answer or candidate: the sender's reply, and the receiver's event (`palaver/protocol/events.py`).
 
 use crate::frame_writer::{Writer, header, reply};
 use crate::relay::{Relay, RelayContent, RelayMethod};
@@ -16,7 +16,7 @@ impl Relay<'_> {
     }
 }
 
-/// Event for one receiver as a complete server frame (RFC 6455 § 5.2), in several parts.
+/// WebSocket frame with the event for the receiver of a relayed message, in parts so that the payload is not copied.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Notification<'a> {
     header: [u8; 4],
@@ -27,13 +27,13 @@ pub struct Notification<'a> {
 }
 
 impl Notification<'_> {
-    /// Return the parts in order.
+    /// Return the slices whose concatenation is the frame.
     pub fn parts(&self) -> [&[u8]; 4] {
         [&self.header[..self.header_size], &self.head, self.payload, &self.tail]
     }
 }
 
-/// Position of an event in its room (protocol § 3).
+/// Position of an event in its room's log (protocol § 3).
 #[derive(Clone, Copy, Debug)]
 pub struct Position {
     /// Epoch of the room's log.

@@ -14,7 +14,7 @@ pub enum RequestId<'a> {
     Text(&'a str),
 }
 
-/// Fields other than `method` and `params`.
+/// JSON-RPC fields that all requests have: `jsonrpc` and `id`.
 #[derive(Default)]
 pub(crate) struct Head<'a> {
     version: Option<()>,
@@ -22,7 +22,7 @@ pub(crate) struct Head<'a> {
 }
 
 impl<'a> Head<'a> {
-    /// Parse the value of a field.
+    /// Parse the value of the top-level field `key`. Return None if the message needs the slow path.
     pub(crate) fn field<P: Plain<'a>>(&mut self, cursor: &mut P, key: &[u8]) -> Option<()> {
         match key {
             b"jsonrpc" => set(&mut self.version, (cursor.string()?.0 == b"2.0").then_some(())?),
@@ -32,7 +32,7 @@ impl<'a> Head<'a> {
         }
     }
 
-    /// Return the id of a valid request, which a notification lacks, or None for an invalid one.
+    /// Return the request's id, `Some(None)` for a notification, or None if the `jsonrpc` field is missing.
     pub(crate) fn finish(self) -> Option<Option<RequestId<'a>>> {
         self.version.map(|()| self.id)
     }

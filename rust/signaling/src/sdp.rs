@@ -35,8 +35,8 @@ pub(crate) fn valid_json_prefix(rest: &[u8], max_bytes: usize) -> Option<usize> 
     common_json_prefix(rest, max_bytes).or_else(|| any_json_prefix(rest, max_bytes))
 }
 
-/// Do the same for an SDP in the form of browsers: ASCII, in which only line ends are escaped. Each byte is checked together with the three
-/// after it, so that the loop is vectorized: 2 KB take less than half the time of a search for each line end.
+/// Vectorized variant of [`valid_json_prefix`] for SDP as browsers write it: ASCII in which only line ends are escaped. Each byte is
+/// checked together with the next three, so 2 KB take less than half the time of a search for each line end.
 fn common_json_prefix(rest: &[u8], max_bytes: usize) -> Option<usize> {
     let length = memchr(b'"', rest).filter(|length| *length <= max_bytes)?;
     let text = &rest[..length];

@@ -1,4 +1,4 @@
-//! Media of an SDP, and their restriction according to a participant's rights.
+//! Detection of the media kinds in an SDP, and removal of those that a participant may not send or receive.
 //!
 //! The direction of a section is narrowed (RFC 3264 § 6.1). A data channel is always bidirectional, so it is rejected (§ 6) if one
 //! direction is not allowed. So are sections of unknown kinds, for which no rule exists.
@@ -23,7 +23,7 @@ pub struct MediaFlow {
     pub receives: MediaKind,
 }
 
-/// Whether media is sent, and whether it is received.
+/// Direction attribute of a media section, as (sends, receives).
 type Direction = (bool, bool);
 
 const DIRECTIONS: [(&str, Direction); 4] = [
@@ -35,7 +35,7 @@ const DIRECTIONS: [(&str, Direction); 4] = [
 /// Direction of a section without the attribute (RFC 8866 § 6.7).
 const DEFAULT: Direction = (true, true);
 
-/// Return the media of a valid SDP. Takes O(bytes) time.
+/// Return the media kinds that the creator of a valid SDP sends and receives. Takes O(bytes) time.
 pub fn media_of(sdp: &str) -> MediaFlow {
     let (session, sections) = read(sdp);
     let inherited = session.direction.unwrap_or(DEFAULT);

@@ -1,6 +1,6 @@
 //! Quick analysis of a JSON message before it is decoded (RFC 8259).
 
-/// Result of one pass over a message.
+/// Properties of a JSON message that tell the decoder which checks it can skip.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Shape {
     /// Whether the message contains only printable ASCII and white space, and no escapes. Its texts then need no validation.

@@ -11,9 +11,9 @@ pub struct BackoffLimits {
     pub rate: f64,
     /// Maximum number of messages at once to a peer.
     pub burst: u32,
-    /// Maximum pause after the first failure in seconds. It doubles with each further one.
+    /// Maximum backoff after the first failure, in seconds. It doubles with each further failure.
     pub base: f64,
-    /// Maximum pause after any number of failures, in seconds.
+    /// Maximum backoff after any number of failures, in seconds.
     pub cap: f64,
     /// Maximum number of peers.
     pub max_nodes: usize,
@@ -27,7 +27,7 @@ impl Default for BackoffLimits {
 
 #[derive(Debug, Clone, Copy)]
 struct Peer {
-    /// See [`Gcra::admit`].
+    /// State of the peer's rate limiter: the time at which its next message is due (see [`Gcra::admit`]).
     due: f64,
     resume: f64,
     failures: u32,

@@ -15,7 +15,7 @@ struct HeartbeatIntervals {
     variance: f64,
 }
 
-/// Weight of the newest interval. The moments depend mainly on the last 32.
+/// Weight of the newest heartbeat interval in the moving mean and variance.
 const DECAY: f64 = 1.0 / 32.0;
 
 /// Minimum standard deviation relative to the mean, so that a very regular node is not suspected for a small delay.
@@ -37,7 +37,7 @@ pub struct FailureDetector {
 impl FailureDetector {
     /// Default threshold, as in Cassandra: one false alarm in 10^8 intervals.
     pub const DEFAULT_THRESHOLD: f64 = 8.0;
-    /// Default interval in seconds: SWIM's probe period.
+    /// Default of the expected heartbeat interval, in seconds: SWIM's probe period.
     pub const DEFAULT_INTERVAL: f64 = 1.0;
 
     /// Create a detector that suspects nodes from φ = `threshold` on. Until intervals are measured, `expected_interval` is used, in
@@ -87,7 +87,7 @@ impl FailureDetector {
         self.intervals.get(id).map_or(0.0, |intervals| intervals.phi(now))
     }
 
-    /// Return whether the silence of `id` is suspicious.
+    /// Return whether φ of `id` has reached the threshold, so that the node has probably failed.
     pub fn check_suspicion(&self, id: &NodeId, now: Time) -> bool {
         self.phi(id, now) >= self.threshold
     }
@@ -104,7 +104,7 @@ impl FailureDetector {
         suspects.into_iter().map(|(_, id)| id).collect()
     }
 
-    /// Exclude a stall of this process, in seconds, from the silence of all nodes.
+    /// Move the last heartbeat of all nodes forward by `pause`, so that a stall of this process makes no node suspicious.
     pub fn shift(&mut self, pause: Time) -> Result<(), Error> {
         let shifted: Result<Vec<Time>, Error> =
             self.intervals.values().map(|intervals| Time::new(intervals.last.seconds() + pause.seconds())).collect();

@@ -17,7 +17,7 @@ use palaver_gossip::{Error, NodeId, Status, Time, Vitals, first_incarnation};
 const OUTBOX: usize = 4_096;
 /// Maximum number of queued events. The oldest are dropped.
 const EVENTS: usize = 4_096;
-/// Maximum number of rounds in an exchange of packets between two nodes in one process.
+/// Maximum number of round trips in which [`gossip`] delivers packets between two nodes of one process.
 const ROUNDS: usize = 16;
 
 /// Outgoing packet.
@@ -31,7 +31,7 @@ pub struct Packet {
     pub stream: bool,
 }
 
-/// Changes of a node's own data. None leaves a field unchanged.
+/// New status and load of the local node. None leaves a field unchanged.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
 pub struct Update {
     /// Alive, or left for good. Only other nodes can set the other statuses.
@@ -44,7 +44,7 @@ pub struct Update {
     pub draining: Option<bool>,
 }
 
-/// Engine with queues for its output.
+/// Gossip engine with queues for its outgoing packets and events, for programs that do their own I/O.
 #[derive(Debug)]
 pub struct ProductionNode {
     engine: Engine,
@@ -54,10 +54,10 @@ pub struct ProductionNode {
     outbox: VecDeque<Packet>,
     events: VecDeque<Event>,
     vitals: Vitals,
-    /// Settings and identity for another run after a fork.
+    /// Settings and identity, kept for restarting the engine after a fork.
     config: EngineConfig,
     identity: Identity,
-    /// Id of the process in which this run started.
+    /// Id of the process that started the engine, for detecting a fork.
     process: u32,
     is_stopped: bool,
 }
@@ -94,7 +94,7 @@ impl ProductionNode {
         SocketAddr::from((Ipv4Addr::new(127, a, b, c), 1_024 + u16::from_le_bytes([d, e]) % 60_000))
     }
 
-    /// Return a key exchange secret that is the same for the same seed, time and node. For tests only.
+    /// Return a deterministic X25519 private key for a seed, time and node. For tests only.
     pub fn exchange_of(id: &NodeId, seed: u64, unix: f64) -> [u8; 32] {
         let mut exchange = [0; 32];
         exchange[..8].copy_from_slice(&seed.to_le_bytes());
@@ -108,12 +108,12 @@ impl ProductionNode {
         &self.engine
     }
 
-    /// Return whether `process` was forked since this run started. If so, call [`restart_after_fork`](Self::restart_after_fork) first.
+    /// Return whether `process` is a fork of the one that started the engine. If so, call [`Self::restart_after_fork`] first.
     pub fn is_forked(&self, process: u32) -> bool {
         self.process != process
     }
 
-    /// Start a new run in a forked process. Parent and child would otherwise encrypt with the same keys and nonces.
+    /// Restart the engine with new link keys in a forked process. Parent and child would otherwise use the same keys and nonces.
     pub fn restart_after_fork(&mut self, process: u32, exchange: [u8; 32], seed: u64, now: Time) -> Result<(), Error> {
         if self.is_stopped || self.process == process {
             return Ok(()); // the node has stopped, or another thread has done this already

@@ -14,12 +14,12 @@ impl FanoutStrategy {
         Self { rng: Rng::new(seed) }
     }
 
-    /// Return `k` different numbers below `n`, like [`Rng::select`].
+    /// Return `k` distinct random indices below `n`, like [`Rng::select`].
     pub fn select(&mut self, n: usize, k: usize) -> Vec<usize> {
         self.rng.select(n, k)
     }
 
-    /// Return `k` different numbers below `n`, according to `weights` if given.
+    /// Return `k` distinct random indices below `n`, weighted by `weights` if given.
     pub fn pick(&mut self, n: usize, k: usize, weights: Option<&[f64]>) -> Result<Vec<usize>, Error> {
         match weights {
             None => Ok(self.select(n, k)),
@@ -49,8 +49,8 @@ impl FanoutStrategy {
         Ok(rings.into_iter().map(|(_, index)| index).collect())
     }
 
-    /// Return `k` different indices of `local`: all but one from the node's own zone (true), the others from elsewhere (false). `weights`
-    /// apply on both sides as in [`select_weighted`](Self::select_weighted).
+    /// Return `k` distinct indices of `local`, which marks the nodes of the own zone: one index from another zone, the others from the own
+    /// one. `weights` apply to both groups as in [`select_weighted`](Self::select_weighted).
     ///
     /// So a change spreads within the zone, and also leaves it each time. If one side has too few nodes, the other side provides more.
     /// Takes O(n) time.
@@ -91,7 +91,7 @@ fn check_weights(weights: &[f64], n: usize) -> Result<(), Error> {
     }
 }
 
-/// Inverse share of single selections that leave the node's own zone.
+/// A selection of a single target picks another zone once in this many times.
 const REMOTE_DIVISOR: usize = 4;
 
 /// Selection of gossip targets for a node with a location, based on [`FanoutStrategy`].

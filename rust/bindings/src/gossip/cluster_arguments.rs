@@ -13,7 +13,7 @@ use crate::error::{ArgumentError, CoreException, CoreResult};
 use crate::gossip::admission::sized;
 use crate::listed::Listed;
 
-/// Public keys, or None.
+/// Optional argument with a list of Ed25519 public keys.
 pub(crate) type Keys = Option<Listed<Octets>>;
 
 fn key(bytes: &Octets) -> CoreResult<[u8; 32]> {
@@ -26,7 +26,7 @@ fn keys<C: FromIterator<[u8; 32]>>(given: Listed<Octets>) -> CoreResult<C> {
     given.0.iter().map(key).collect()
 }
 
-/// Return the admission rules: see [`Admission::of`].
+/// Build the admission rules from Python's lists of public keys: see [`Admission::of`].
 pub(crate) fn admission(authorities: Keys, allowed: Keys, administrators: Keys) -> CoreResult<Admission> {
     let administrators = administrators.map(keys).transpose()?.unwrap_or_default();
     Ok(Admission::of(authorities.map(keys).transpose()?, allowed.map(keys).transpose()?, administrators)?)
@@ -53,7 +53,7 @@ pub(crate) fn addresses(given: Listed<Address>) -> Vec<SocketAddr> {
     given.0.into_iter().map(|Address(address)| address).collect()
 }
 
-/// Apply settings by name.
+/// Apply a Python dict of engine settings to `config`, and validate the result.
 pub(crate) fn configure(config: &mut EngineConfig, settings: Option<Pairs<'_>>) -> CoreResult<()> {
     let Some(Pairs(settings)) = settings else { return Ok(()) };
     for (name, value) in settings {
@@ -72,7 +72,7 @@ pub(crate) fn configure(config: &mut EngineConfig, settings: Option<Pairs<'_>>) 
     Ok(config.check()?)
 }
 
-/// Extract the value of a setting. The error contains its name.
+/// Extract the value of the setting `name`. `kind` describes the expected type in the error message.
 fn number<'py, T>(name: &str, kind: &str, value: &Bound<'py, PyAny>) -> PyResult<T>
 where
     T: for<'a> FromPyObject<'a, 'py, Error = PyErr>,

@@ -22,7 +22,7 @@ use crate::names::{IdArgument, id_text};
 #[pyclass(frozen, module = "palaver.core")]
 pub(crate) struct ClusterDriver {
     settings: Settings,
-    /// Driver, set once by `start`. The lock is never held while waiting.
+    /// Handle of the node's thread, set once by `start`. The lock is never held while waiting.
     driver: Mutex<Option<Arc<Driver>>>,
 }
 

@@ -1,4 +1,4 @@
-//! Conversion of notices, members and reachability to the Python classes of palaver/core/events.py.
+//! Conversion of driver events, members and reachability to the Python classes of palaver/core/events.py.
 
 use std::os::fd::{AsRawFd, IntoRawFd};
 
@@ -22,7 +22,7 @@ fn change<'py>(py: Python<'py>, change: &Change) -> PyResult<Bound<'py, PyAny>> 
     make(py, "Change", (id_text(py, node), standing(before), standing(after), incarnation))
 }
 
-/// Convert notices to a list of events.
+/// Convert driver events to their Python objects.
 pub(crate) fn events(py: Python<'_>, notices: impl IntoIterator<Item = Notice>) -> PyResult<Vec<Bound<'_, PyAny>>> {
     notices.into_iter().map(|notice| event(py, notice)).collect()
 }

@@ -16,7 +16,7 @@ use crate::gossip::links::PairwiseLinks;
 use crate::names::IdArgument;
 use crate::signaling::client_link::ClientLink;
 
-/// Maximum number of bytes in one read.
+/// Maximum number of bytes in one read from the socket.
 const READ: usize = 256 << 10;
 const FLAGS: SendFlags = SendFlags::DONTWAIT.union(SendFlags::NOSIGNAL);
 

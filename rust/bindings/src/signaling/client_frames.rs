@@ -24,7 +24,7 @@ pub(crate) fn take_messages<'py>(
     Ok((messages, taken.payload, taken.bytes))
 }
 
-/// Pass the messages at the start of a client's data to `take`, up to the first one that needs the slow path.
+/// Unmask each WebSocket message in `buffer` and pass it to `take` as `bytes`, up to the first one that needs the slow path.
 pub(crate) fn take_plain<'py>(
     py: Python<'py>,
     buffer: &PyBuffer<u8>,
@@ -42,7 +42,7 @@ pub(crate) fn take_plain<'py>(
     })
 }
 
-/// Join parts to one bytes object.
+/// Concatenate slices to one Python `bytes` object.
 pub(crate) fn join<'py>(py: Python<'py>, parts: &[&[u8]]) -> PyResult<Bound<'py, PyBytes>> {
     PyBytes::new_with(py, parts.iter().map(|part| part.len()).sum(), |mut into| {
         Ok(parts.iter().try_for_each(|part| into.write_all(part))?)

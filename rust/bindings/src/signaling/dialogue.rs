@@ -12,10 +12,10 @@ pub(crate) struct Dialogue {
 }
 
 impl Dialogue {
-    /// Maximum number of stored requests, which only a malicious client exceeds.
+    /// Maximum number of unanswered requests stored for one client. Only a malicious client exceeds it.
     const UNANSWERED: usize = 256;
 
-    /// Record an event or reply for the client.
+    /// Record a message sent to the client: an event advances `last_seq`, and a reply removes its request from `unanswered`.
     pub(crate) fn record(&mut self, py: Python<'_>, kind: ServerMessage) -> PyResult<()> {
         match kind {
             ServerMessage::Event(seq) => self.last_seq = Some(seq),

@@ -19,7 +19,7 @@ use crate::signaling::offer_answer::OfferAnswer;
 use crate::signaling::outbox::Sink;
 use crate::signaling::rate_limit::{RateLimit, charge};
 
-/// Rate limit, and its index in the meters.
+/// Rate limit, with the index at which each meter (a Python list of floats per account) stores the state of this limit.
 pub(crate) type Rate = (Py<RateLimit>, usize);
 
 const SLOW_PATH: PyResult<Outcome> = Ok(Outcome::SlowPath);
@@ -34,7 +34,7 @@ thread_local! {
 pub(crate) struct FastPaths {
     clock: Py<PyAny>,
     calls: Py<PyDict>,
-    /// Histogram for each [`RelayMethod`], in the order of `Limits::rates`.
+    /// Request duration histogram for each [`RelayMethod`], indexed by the variant.
     seconds: [Py<Histogram>; 3],
     unless: Vec<Py<PyList>>,
     limits: Option<Limits>,
@@ -119,11 +119,11 @@ fn name_of(py: Python<'_>, method: RelayMethod) -> &Bound<'_, PyString> {
     }
 }
 
-/// Negotiation of the sender with another peer.
+/// Cached route from a client to another peer: their offer/answer state, and the peer's listener.
 struct PeerRoute {
     transport: String,
     to: String,
-    /// Key of the negotiation in replicas.
+    /// Key under which the room's replica stores the offer/answer state of the two peers.
     key: String,
     receiver_id: Py<PyString>,
     by: Side,
@@ -131,14 +131,14 @@ struct PeerRoute {
     receiver: Py<Listener>,
 }
 
-/// Known negotiations of the sender that are not over.
+/// Cache of a client's routes to other peers. On a miss, the Python callable `find` is asked.
 struct PeerRoutes {
     find: Py<PyAny>,
     known: Vec<PeerRoute>,
 }
 
 impl PeerRoutes {
-    /// Return the negotiation with a peer, or None if there is none yet.
+    /// Return the route to the peer `to`, or None if the two peers have no connection yet.
     fn to(&mut self, py: Python<'_>, from: &str, transport: &str, to: &str) -> PyResult<Option<&PeerRoute>> {
         let is_it =
             |route: &PeerRoute| route.to == to && route.transport == transport && !route.link.borrow(py).is_over;

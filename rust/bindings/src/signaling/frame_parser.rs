@@ -17,7 +17,7 @@ fn refused(failure: FrameFailure) -> PyErr {
     }
 }
 
-/// End of the parsed bytes, messages, their total size, and opcode and payload of a control frame.
+/// Result of `FrameParser.parse`: end offset, complete messages, their total size, and opcode and payload of a control frame.
 type Parsed<'py> = (usize, Vec<Bound<'py, PyBytes>>, usize, Option<(u8, Bound<'py, PyBytes>)>);
 
 /// Parser for the WebSocket frames of one client (RFC 6455 § 5), which accepts data in pieces of any size. See palaver/core/_native.pyi.

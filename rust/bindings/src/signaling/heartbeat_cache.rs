@@ -48,7 +48,7 @@ pub(crate) struct HeartbeatCache {
     dialogue: Py<Dialogue>,
     encoding: Encoding,
     cache: signaling::HeartbeatCache,
-    /// Id of the latest heartbeat forwarded to the owner, and the value of `doors` at that time.
+    /// Request id of the latest heartbeat forwarded to the room's owner, and the node URLs announced to clients at that time.
     asked: Option<(Py<PyAny>, Py<PyAny>)>,
 }
 

@@ -10,7 +10,7 @@ use crate::signaling::histogram::Histogram;
 use crate::signaling::outbox::Sink;
 use crate::signaling::rate_limit::charge;
 
-/// Settings for answering the heartbeats of a node's clients.
+/// Fast-path handler for the heartbeats of a node's clients, with its rate limit, wall clock and duration histogram.
 pub(crate) struct Heartbeats {
     pub(crate) rate: Rate,
     pub(crate) wall: Py<PyAny>,
@@ -55,7 +55,7 @@ impl Heartbeats {
     }
 }
 
-/// Return the frame that answers a heartbeat now. `wall` returns Unix time in seconds.
+/// Encode the reply to a heartbeat as a WebSocket frame, or return None for a notification. `wall` returns Unix time in seconds.
 pub(crate) fn reply<'py>(
     py: Python<'py>,
     heartbeat: &Heartbeat<'_>,
@@ -67,7 +67,7 @@ pub(crate) fn reply<'py>(
     Ok(reply.map(|reply| PyBytes::new(py, &reply)))
 }
 
-/// Return whether the room already knows what the client has received (see `SessionManager.acknowledge`).
+/// Return whether the room has already recorded the heartbeat's acknowledgement `seen` (see `SessionManager.acknowledge`).
 fn is_known(path: &FastPath, py: Python<'_>, seen: Option<u64>, last_seq: u64) -> PyResult<bool> {
     let Some(seen) = seen else { return Ok(true) };
     let sender = path.sender.bind(py);

@@ -38,7 +38,7 @@ impl Listener {
 }
 
 impl Listener {
-    /// Return the sink, unless events are held back.
+    /// Return the connection that gets the listener's events, or None if it is disconnected or its events are held back (corked).
     fn open_sink<'py>(&self, py: Python<'py>) -> Option<Bound<'py, PyAny>> {
         Some(self.sink.as_ref().filter(|_| !self.corked)?.bind(py).clone())
     }
@@ -84,10 +84,10 @@ pub(crate) fn tell_all<'py>(
 
 // The selection of frames is not in palaver-signaling, because that took 8 % longer for a room of a thousand.
 
-/// Properties of a listener that determine its frame: encoding, and the latest event sent.
+/// Cache key for the frame of an event: whether the listener uses MessagePack, and the number of the last event sent to it.
 type FrameVariant = (bool, u64);
 
-/// Frames of one event by listener properties. Most listeners need the same frame as the previous one.
+/// Cache of the encoded frames of one event while it is broadcast. Most listeners need the same frame as the previous one.
 #[derive(Default)]
 struct Frames<'py> {
     newest: Option<(FrameVariant, Bound<'py, PyBytes>)>,

@@ -13,14 +13,14 @@ use crate::signaling::relay_copies::RelayCopies;
 pub(crate) struct LogTail {
     pub(crate) tail: signaling::LogTail<Py<PyString>, Py<PyAny>>,
     news: Option<ChangeReport>,
-    /// Name of the room, and the queue of its relays for the replica.
+    /// Name of the room, and the queue that takes relayed events to the room's replica.
     replica: Option<(String, Py<RelayCopies>)>,
 }
 
-/// Key of a negotiation, and its state after a relay.
+/// Offer/answer state of two peers for the room's replica: the key that identifies the pair, and the encoded state.
 pub(crate) type NegotiationState<'a> = (&'a str, [u8; OfferAnswer::BYTES]);
 
-/// List that gets the log's name at the first change after each `settle`.
+/// Dirty flag of a room's log. The first change after each `settle` appends the room's name to a Python list.
 struct ChangeReport {
     names: Py<PyList>,
     name: Py<PyString>,
@@ -28,7 +28,7 @@ struct ChangeReport {
 }
 
 impl LogTail {
-    /// Append a frame. Return whether it was sent to the replica, together with the changed negotiation. Otherwise, the change is reported.
+    /// Append an encoded event, and return whether it was queued for the replica together with `changed`. If not, mark the log dirty.
     pub(crate) fn push_frame(
         &mut self,
         frame: &[u8],

@@ -1,7 +1,7 @@
-//! The message path of clients: sockets and Python objects around `palaver-signaling`.
+//! Python classes of the fast path, which handles frequent client messages (offers, answers, candidates, heartbeats) without Python code.
 //!
-//! A relay takes 3 µs in total, so this code accesses sinks, logs and meters itself: passing them through Python calls would cost more than
-//! the relay. All decisions are made in `palaver-signaling`.
+//! Relaying a message takes 3 µs in total, so this code accesses connections, room logs and rate limiters directly: Python calls would cost
+//! more than the relay. The parsers and rules are in the crate `palaver-signaling`.
 
 pub(crate) mod client_frames;
 pub(crate) mod client_link;

@@ -13,7 +13,7 @@ use pyo3::types::PyBytes;
 use crate::signaling::client_frames::join;
 use crate::signaling::sender::{AT_ONCE, Sender, Write};
 
-/// Number of joined bytes after which they are written before more are joined.
+/// Maximum size of the buffer in which small frames are concatenated for one batch of socket writes, in bytes.
 const JOINED_BYTES: usize = 1 << 20;
 
 /// Queue of outgoing frames for one client, which are joined into few writes. See palaver/core/_native.pyi.
@@ -29,12 +29,12 @@ pub(crate) struct Outbox {
     is_slow: bool,
     #[pyo3(get, set)]
     binary: bool,
-    /// Whether the next flush includes this outbox.
+    /// Whether this outbox is in the list that the next `Outboxes.flush` writes.
     is_due: bool,
 }
 
 impl Outbox {
-    /// Remove and return the oldest frames, up to about the size of one piece.
+    /// Remove and return the oldest frames, about `Outboxes::piece_bytes` in total.
     pub(crate) fn take_oldest(&mut self, py: Python<'_>) -> Vec<Py<PyBytes>> {
         let mut outboxes = self.shared.borrow_mut(py);
         let (taken, size) = self.frames.take_oldest(outboxes.piece_bytes, |frame| frame.as_bytes(py).len());
@@ -42,7 +42,7 @@ impl Outbox {
         taken
     }
 
-    /// Remove all queued frames. Several ones are appended to `joined`.
+    /// Empty the queue for one socket write. If there are several frames, they are concatenated at the end of `joined`.
     fn take_all(&mut self, py: Python<'_>, joined: &mut Vec<u8>) -> WriteData {
         let start = joined.len();
         let single = self.frames.take_all(|frame| joined.extend_from_slice(frame.as_bytes(py)));
@@ -50,7 +50,7 @@ impl Outbox {
     }
 }
 
-/// Data for a socket: a single frame, or a range of joined ones.
+/// Bytes for one socket write: a single frame, or a range in the buffer of concatenated frames.
 enum WriteData {
     Frame(Py<PyBytes>),
     Joined(Range<usize>),
@@ -65,7 +65,7 @@ impl WriteData {
     }
 }
 
-/// Receiver of events: an outbox, or another object with the same interface.
+/// Connection to which a client's frames are sent: a native [`Outbox`], or a Python object with the same interface.
 pub(crate) enum Sink<'a, 'py> {
     Outbox(&'a Bound<'py, Outbox>),
     Other(&'a Bound<'py, PyAny>),
@@ -192,14 +192,14 @@ pub(crate) struct Outboxes {
     #[pyo3(get)]
     bytes_out: u64,
     due: Vec<Py<Outbox>>,
-    /// Buffer for joined frames.
+    /// Reusable buffer in which the frames of each outbox are concatenated.
     joined: Vec<u8>,
     sender: Sender,
 }
 
 impl Outboxes {
-    /// Write the queued frames of the next outboxes. `left` gets the ones whose socket did not accept everything, with the remaining bytes,
-    /// and the ones that need a transport.
+    /// Write one batch of the outboxes in `due` to their sockets. Append to `left` the outboxes that an asyncio transport must take over,
+    /// each with the bytes that its socket did not accept.
     fn write_next<'py>(
         &mut self,
         py: Python<'py>,

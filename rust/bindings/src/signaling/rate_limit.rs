@@ -44,7 +44,7 @@ impl RateLimit {
 }
 
 impl RateLimit {
-    /// Return the new due times if all accounts allow `count` events, or None. The caller must store them with `charge`.
+    /// Check whether all rate limiter buckets allow `count` events. Return their new states for [`charge`], or None if one is exhausted.
     pub(crate) fn due(
         &self,
         py: Python<'_>,
@@ -62,7 +62,7 @@ impl RateLimit {
     }
 }
 
-/// Store the new due times in the meters.
+/// Consume rate limit: write the bucket states from [`RateLimit::check`] to index `place` of each account's Python list.
 pub(crate) fn charge(py: Python<'_>, due: &Due, place: usize, meters: &[Py<PyList>]) -> PyResult<()> {
     due.iter().zip(meters).try_for_each(|(due, meter)| meter.bind(py).set_item(place, due))
 }

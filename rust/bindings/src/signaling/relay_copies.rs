@@ -16,9 +16,9 @@ use crate::signaling::log_tail::LogTail;
 #[pyclass(module = "palaver.core")]
 pub(crate) struct RelayCopies {
     link: Py<ClientLink>,
-    /// Relays for `leave`, if there is no pipe.
+    /// Records buffered until `leave` is called. Only used if the link has no native pipe.
     waiting: signaling::RelayCopies,
-    /// Reusable buffer for the header of a relay.
+    /// Reusable buffer for the header of a record.
     head: Vec<u8>,
     has_news: bool,
 }
@@ -56,7 +56,7 @@ impl RelayCopies {
     }
 }
 
-/// Add relays to the replicas of their rooms. `ClientLink` describes the replicas.
+/// Decode relayed events from a room's `owner`, and append each to the log of the room's replica in `copies`.
 pub(crate) fn copy_relays(mut relays: &[u8], copies: &Bound<'_, PyDict>, owner: &Bound<'_, PyAny>) -> PyResult<()> {
     let py = copies.py();
     let (mut room, mut copy, mut to) = ("", None, PyString::new(py, ""));

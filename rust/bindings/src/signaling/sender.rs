@@ -5,9 +5,9 @@ use std::os::fd::{BorrowedFd, RawFd};
 use io_uring::{IoUring, Probe, opcode, types};
 use rustix::net::{SendFlags, send};
 
-/// Maximum number of sockets for one call.
+/// Maximum number of socket writes submitted to io_uring at once.
 pub(crate) const AT_ONCE: usize = 256;
-/// Number of sockets from which io_uring is faster than separate system calls.
+/// Minimum number of socket writes for which io_uring is faster than separate system calls.
 const MIN_RING_WRITES: usize = 4;
 const FLAGS: SendFlags = SendFlags::DONTWAIT.union(SendFlags::NOSIGNAL);
 
@@ -23,7 +23,7 @@ pub(crate) struct Write<'a> {
 /// Sender that uses io_uring(7), or `send` if the kernel, a container's seccomp profile or a limit forbids that.
 #[derive(Default)]
 pub(crate) enum Sender {
-    /// There were never enough sockets for io_uring.
+    /// No ring has been created yet, because no batch was large enough for io_uring.
     #[default]
     Untried,
     Ring(Box<IoUring>),
@@ -65,7 +65,7 @@ fn create_ring() -> Option<IoUring> {
     probe.is_supported(opcode::Send::CODE).then_some(ring)
 }
 
-/// Send to all sockets. Return false if some were not tried.
+/// Submit all writes to io_uring, and collect their results. Return false if some writes were not attempted.
 fn send_with_ring(ring: &mut IoUring, writes: &mut [Write<'_>]) -> bool {
     for (index, write) in writes.iter().enumerate() {
         let entry = opcode::Send::new(types::Fd(write.descriptor), write.bytes.as_ptr(), write.bytes.len() as u32)

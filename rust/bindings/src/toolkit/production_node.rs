@@ -28,7 +28,7 @@ pub(crate) struct ProductionNode {
 }
 
 impl ProductionNode {
-    /// Run `act` at the time `now`, with the GIL released.
+    /// Run `action` on the node with the GIL released. In a forked process, restart the engine first.
     fn act<R: Send>(
         &self,
         py: Python<'_>,

@@ -101,7 +101,7 @@ impl GossipStrategy {
     }
 }
 
-/// Return the nodes whose indices `choose` selects. It gets the list, and the weights if given.
+/// Return the elements of `nodes` at the indices that `choose` returns. `choose` gets the nodes as a list, and the weights if given.
 fn select<'py>(
     nodes: &Bound<'py, PyAny>,
     weights: Option<&Bound<'py, PyAny>>,
@@ -113,7 +113,7 @@ fn select<'py>(
     Ok(PyList::new(nodes.py(), picks.collect::<PyResult<Vec<_>>>()?)?)
 }
 
-/// Return a list unchanged, and convert any other iterable.
+/// Convert an iterable to a Python list, without copying if it already is one.
 fn listed<'py>(nodes: &Bound<'py, PyAny>) -> PyResult<Bound<'py, PyList>> {
     if let Ok(list) = nodes.cast_exact::<PyList>() {
         return Ok(list.clone());

@@ -13,7 +13,7 @@ use pyo3::types::PyString;
 use crate::convert::wrong_type;
 use crate::error::ArgumentError;
 
-/// Part of a plan that can be read from an attribute.
+/// Type that can be converted from an attribute of a Python load plan.
 trait Read: Sized {
     fn read(given: &Bound<'_, PyAny>, name: &str) -> PyResult<Self>;
 }
@@ -31,7 +31,7 @@ fn field<T: Read>(object: &Bound<'_, PyAny>, name: &str) -> PyResult<T> {
     }
 }
 
-/// Implement `Read` for structs with the same fields as in Python.
+/// Implement [`FromPlanAttribute`] for structs whose fields have the same names in Python.
 macro_rules! read_by_name {
     ($($struct:ident { $($name:ident),+ })+) => {$(
         impl Read for load::$struct {
@@ -53,7 +53,7 @@ read_by_name! {
     Tls { name, roots, verified }
 }
 
-/// Implement `Read` for types that PyO3 can extract or convert from.
+/// Implement [`FromPlanAttribute`] for types that PyO3 can extract or convert from.
 macro_rules! read_as {
     ($($type:ty: $extracted:ty),+) => {$(
         impl Read for $type {

@@ -13,7 +13,7 @@ use crate::{Error, KeyManager, NodeId, record};
 const CONTENT: usize = 24;
 const CONTEXT: &[u8] = b"palaver accusation v1\0";
 
-/// Statement of one member that another one is unreachable. It applies to one incarnation, so the accused member refutes it with the next.
+/// Signed statement that a member does not answer probes. The accused member refutes it by incrementing its incarnation number.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Accusation {
     pub(super) body: SignedBody,
@@ -29,7 +29,7 @@ impl Accusation {
         Self { body: SignedBody::sign(CONTEXT, keys, &content) }
     }
 
-    /// Parse a body. The signature is not checked.
+    /// Parse an encoded accusation without verifying the signature.
     pub fn decode(bytes: &[u8]) -> Result<Self, Error> {
         if bytes.len() != Self::LENGTH {
             return Err(Error::Decode("an accusation has 120 bytes"));
@@ -42,7 +42,7 @@ impl Accusation {
         NodeId::from_bytes(*self.body.content().first_chunk().expect("24 is more than 16"))
     }
 
-    /// Return the accused incarnation.
+    /// Return the incarnation number that the accused member had when it failed to answer.
     pub fn incarnation(&self) -> u64 {
         u64::from_le_bytes(*self.body.content().last_chunk().expect("24 is more than 8"))
     }
@@ -52,7 +52,7 @@ impl Accusation {
         NodeId::of_public_key(self.body.public_key())
     }
 
-    /// Append the record to `out`.
+    /// Append the accusation to `out` as a gossip record.
     pub fn write(&self, out: &mut Vec<u8>) {
         record::write(out, record::KIND_ACCUSATION, self.body.as_bytes());
     }

@@ -10,23 +10,22 @@ const TICKET_CONTEXT: &[u8] = b"palaver admission v1\0";
 const BAN_CONTEXT: &[u8] = b"palaver ban v1\0";
 const BAN_CONTENT: usize = 24;
 
-/// Rules for admitting keys, and the keys whose bans count.
+/// Policy for which node keys may join the cluster, and which keys may sign bans.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum Admission {
     /// Every key may join. Use this only on loopback addresses.
     Open {
-        /// Public keys whose bans count.
+        /// Public keys that may sign bans.
         administrators: Vec<[u8; 32]>,
     },
     /// Only the listed keys may join.
     Keys {
         /// Public keys that may join.
         members: HashSet<[u8; 32]>,
-        /// Public keys whose bans count.
+        /// Public keys that may sign bans.
         administrators: Vec<[u8; 32]>,
     },
-    /// Keys with a ticket signed by one of these authorities may join. The authorities' bans count, too. Several keys allow replacing one
-    /// without interruption.
+    /// Keys with a ticket signed by one of these authorities may join. The authorities may also sign bans. A list allows key rotation.
     Authorities(Vec<[u8; 32]>),
 }
 
@@ -74,7 +73,7 @@ impl Admission {
         }
     }
 
-    /// Return whether a ban signed with this key counts.
+    /// Return whether this key is authorized to sign bans.
     pub(super) fn may_ban(&self, public_key: &[u8; 32]) -> bool {
         match self {
             Self::Open { administrators } | Self::Keys { administrators, .. } => administrators.contains(public_key),
@@ -122,7 +121,7 @@ impl Ban {
         Self { body: SignedBody::sign(BAN_CONTEXT, administrator, &content) }
     }
 
-    /// Parse a body and check that it is for `cluster`. The signature is not checked.
+    /// Parse an encoded ban and check that it is for `cluster`, without verifying the signature.
     pub fn decode(bytes: &[u8], cluster: ClusterTag) -> Result<Self, Error> {
         if bytes.len() != MIN_BYTES + BAN_CONTENT {
             return Err(Error::Decode("a ban has 120 bytes"));
@@ -139,12 +138,12 @@ impl Ban {
         NodeId::from_bytes(*self.body.content().first_chunk().expect("24 is more than 16"))
     }
 
-    /// Return the encoded body.
+    /// Return the encoded ban, without a record header.
     pub fn as_bytes(&self) -> &[u8] {
         self.body.as_bytes()
     }
 
-    /// Append the record to `out`.
+    /// Append the ban to `out` as a gossip record.
     pub fn write(&self, out: &mut Vec<u8>) {
         record::write(out, record::KIND_BAN, self.body.as_bytes());
     }

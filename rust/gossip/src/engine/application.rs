@@ -24,10 +24,10 @@ use crate::{
 const HEAD: usize = 25;
 const CONTEXT: &[u8] = b"palaver broadcast v1\0";
 
-/// Minimum interval between gossiped vitals in seconds. In between, probes carry them.
+/// Minimum interval between gossiped load reports, in seconds. In between, only pings and acks carry the load.
 const VITALS_INTERVAL: f64 = 5.0;
 
-/// Broadcasts seen, and the sequence number for new ones.
+/// Duplicate detection for received broadcasts, and the sequence number of this node's next one.
 #[derive(Debug, Clone)]
 pub(super) struct Broadcasts {
     seen: MessageCache,
@@ -102,7 +102,7 @@ impl Engine {
         Ok(())
     }
 
-    /// Set the node's vitals, which probes carry from now on. A marked change is also gossiped.
+    /// Set this node's load, which is piggybacked on pings and acks. A significant change is also gossiped.
     pub(super) fn set_vitals(&mut self, vitals: Vitals) {
         self.own.vitals = vitals;
         if !self.own.vitals_scheduled && differs(&vitals, &self.own.gossiped) {
@@ -110,7 +110,7 @@ impl Engine {
         }
     }
 
-    /// Gossip the vitals if they have changed markedly.
+    /// Gossip a signed load report if this node's load has changed significantly since the last one.
     pub(super) fn gossip_vitals(&mut self) {
         self.own.vitals_scheduled = false;
         if !differs(&self.own.vitals, &self.own.gossiped) || self.leaving.is_leaving() {
@@ -127,14 +127,14 @@ impl Engine {
     }
 }
 
-/// Return whether a change is worth gossiping: draining, a tenth of the load, or a fifth of the sessions.
+/// Return whether the load has changed enough to gossip it: the draining flag, 10 % of the capacity, or about 20 % of the sessions.
 fn differs(now: &Vitals, gossiped: &Vitals) -> bool {
     now.draining != gossiped.draining
         || now.load.abs_diff(gossiped.load) >= 100
         || now.sessions.abs_diff(gossiped.sessions) > 10 + gossiped.sessions / 5
 }
 
-/// Return the key of a broadcast in the gossip buffer, which otherwise holds one change for each member.
+/// Convert the id of a broadcast to a key for the gossip buffer, whose keys have the type of node ids.
 fn subject(id: MessageId) -> NodeId {
     NodeId::from_bytes(*id.as_bytes())
 }

@@ -42,7 +42,7 @@ impl Engine {
         Ok(())
     }
 
-    /// Send a banned node the ban, as an answer to a packet of `received` bytes.
+    /// Notify a banned node of its ban. Send at most `received` bytes, the size of the node's own packet, to prevent amplification.
     pub(super) fn send_ban(&mut self, contact: &Contact, received: usize) {
         let (Some(address), Some(ban)) = (contact.address, self.bans.get(&contact.id)) else { return };
         let packet = self.introduction_header(BAN, ban.as_bytes());
@@ -51,7 +51,7 @@ impl Engine {
         }
     }
 
-    /// Process a ban that another node has sent to its subject.
+    /// Handle a packet that notifies this node of its own ban.
     pub(super) fn handle_own_ban(&mut self, body: &[u8]) -> Result<(), Error> {
         let ban = Ban::decode(body, self.cluster)?;
         if ban.subject() != self.id {

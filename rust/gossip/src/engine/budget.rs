@@ -11,21 +11,21 @@ use std::net::SocketAddr;
 use super::Engine;
 use crate::{Error, Gcra, NodeId, Time};
 
-/// Invalid signatures allowed for one source: per second, and at once.
+/// Rate limit on invalid signatures from one member or address, as (per second, burst).
 const EACH: (f64, f64) = (10.0, 50.0);
-/// Invalid signatures allowed for all strangers together, which take 2 % of a core.
+/// Rate limit on invalid signatures from all non-members together, as (per second, burst). Verifying them takes 2 % of a core.
 const STRANGERS: (f64, f64) = (500.0, 1_000.0);
-/// Maximum number of strangers with a limit of their own. The others only count towards the common limit.
+/// Maximum number of non-member addresses with a rate limit of their own. Further ones only count towards the shared limit.
 const MAX_STRANGERS: usize = 1_024;
 
-/// Sender on whose behalf a signature is verified.
+/// Sender that is charged for invalid signatures: an authenticated member, or the source address of a non-member.
 #[derive(Debug, Clone, Copy)]
 pub(super) enum Source {
     Member(NodeId),
     Stranger(SocketAddr),
 }
 
-/// State of the rate limiters for all sources.
+/// Rate limiter for invalid signatures: per member, per non-member address, and for all non-members together.
 #[derive(Debug, Clone)]
 pub(super) struct SignatureBudget {
     per_source: Gcra,
@@ -82,7 +82,7 @@ impl SignatureBudget {
         }
     }
 
-    /// Drop the sources that have their full budget again.
+    /// Remove the rate limiter state of senders whose budget has refilled completely.
     pub(super) fn sweep(&mut self, now: Time) {
         self.members.retain(|_, due| *due > now.seconds());
         self.strangers.retain(|_, due| *due > now.seconds());
@@ -90,8 +90,8 @@ impl SignatureBudget {
 }
 
 impl Engine {
-    /// Run `act`, which may verify signatures on behalf of `source`, if the source has not exceeded its limit. A stranger is charged for
-    /// everything that is rejected, even if the signature is valid.
+    /// Run `act`, which may verify signatures from `source`, unless `source` has sent too many invalid ones. A non-member is also charged
+    /// for input that is rejected for any other reason.
     pub(super) fn with_budget<R>(
         &mut self,
         source: Source,

@@ -55,7 +55,7 @@ impl Engine {
     }
 }
 
-/// Return a status record whose incarnation is out of range.
+/// Return a malformed status record, with an incarnation number above the maximum.
 fn status_out_of_range(subject: &NodeId) -> Vec<u8> {
     record::framed(record::KIND_STATUS, &[&subject.as_bytes()[..], &u64::MAX.to_le_bytes()].concat())
 }

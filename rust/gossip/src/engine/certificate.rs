@@ -1,4 +1,4 @@
-//! Certificate: accusations of a quorum against one member, as proof for the statuses "unreachable" and "dead".
+//! Failure certificate: signed accusations of a quorum against one member, which prove the statuses "unreachable" and "dead".
 //!
 //! | bytes | field |
 //! |---|---|
@@ -16,18 +16,18 @@ const HEAD: usize = 24;
 const KEY: usize = 32;
 const PART: usize = 96;
 
-/// Accusations of several members against one incarnation of a member.
+/// Proof that a member is unreachable: signed accusations of several members against the same incarnation.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Certificate {
-    /// At least one accusation. Quorum and signatures are not checked.
+    /// Accusations of the certificate, never empty. Their number and signatures have not been verified.
     pub(super) accusations: Vec<Accusation>,
 }
 
 impl Certificate {
-    /// Maximum number of accusers: all observers in a large cluster.
+    /// Maximum number of accusers in one certificate. Equals the default number of observers per member.
     pub const MAX_ACCUSERS: usize = 8;
 
-    /// Combine accusations against one incarnation: one of each accuser, at most [`Self::MAX_ACCUSERS`].
+    /// Build a certificate from accusations against one incarnation, keeping one per accuser and at most [`Self::MAX_ACCUSERS`].
     pub(super) fn of(mut accusations: Vec<Accusation>) -> Self {
         accusations.sort_by_key(Accusation::accuser);
         accusations.dedup_by_key(|accusation| accusation.accuser());
@@ -35,7 +35,7 @@ impl Certificate {
         Self { accusations }
     }
 
-    /// Parse a body. The signatures are not checked.
+    /// Parse an encoded certificate without verifying the signatures.
     pub fn decode(bytes: &[u8]) -> Result<Self, Error> {
         const FORM: Error = Error::Decode("a certificate has 24 bytes and 96 for each of 1 to 8 accusers");
         let (head, parts) = bytes.split_at_checked(HEAD).ok_or(FORM)?;
@@ -51,12 +51,12 @@ impl Certificate {
         self.accusations[0].subject()
     }
 
-    /// Return the accused incarnation.
+    /// Return the incarnation number that the accused member had when it failed to answer.
     pub fn incarnation(&self) -> u64 {
         self.accusations[0].incarnation()
     }
 
-    /// Append the record to `out`.
+    /// Append the certificate to `out` as a gossip record.
     pub fn write(&self, out: &mut Vec<u8>) {
         let mut body = self.accusations[0].body.content().to_vec();
         for accusation in &self.accusations {

@@ -57,7 +57,7 @@ impl SignatureChecker {
         contact
     }
 
-    /// Return whether the signature of a signed body is valid.
+    /// Return whether the signature of a record is valid, and count invalid ones.
     pub(super) fn body(&self, body: &SignedBody) -> bool {
         let check = || !self.enabled || SignedBody::verify_all(&[body]);
         let good = match self.book() {

@@ -10,8 +10,8 @@ pub struct EngineConfig {
     pub cluster: String,
     /// Rules for admitting members.
     pub admission: Admission,
-    /// Interval between probes (SWIM's T). Half of it halves detection time and doubles idle traffic. Below 0.2, the timeouts no longer fit
-    /// into it.
+    /// Interval between probes (SWIM's T). Halving it halves the detection time and doubles idle traffic. Must be at least 0.2 for the
+    /// probe timeouts to fit.
     pub probe_interval: f64,
     /// Minimum timeout of a probe, whatever the measured round-trip time. Must exceed the scheduling delays of a busy machine.
     pub probe_timeout_min: f64,
@@ -23,41 +23,41 @@ pub struct EngineConfig {
     pub gossip_interval: f64,
     /// Number of members that receive each gossip message.
     pub gossip_fanout: usize,
-    /// Maximum random delay before the first message about a change; 0 waits for the next interval.
+    /// Maximum random delay before a new change is first gossiped. With 0, the change waits for the next `gossip_interval`.
     pub quick_gossip: f64,
-    /// Number of members that observe each member and verify suspicions against it.
+    /// Number of members, chosen by rendezvous hashing, that probe a member when another one suspects it.
     pub observers: usize,
-    /// Number of accusers needed to prove that a member is unreachable. One less can lie without effect.
+    /// Number of members that must accuse a member before it counts as unreachable. Fewer malicious members have no effect.
     pub quorum: usize,
     /// Factor α of Lifeguard: time from unreachable to dead, in units of log10(cluster size) × `probe_interval`.
     pub dead_factor: f64,
-    /// Factor β of Lifeguard: multiplier of that time if no other member confirms the suspicion.
+    /// Factor β of Lifeguard: multiplier of the time from unreachable to dead if no other member confirms the suspicion.
     pub dead_factor_unconfirmed: f64,
     /// Share of unreachable members above which a partition is assumed, so that nobody is declared dead.
     pub mass_share: f64,
-    /// Maximum time for which a suspected partition prevents deaths.
+    /// Maximum time for which a suspected network partition keeps unreachable members from being declared dead.
     pub partition_hold: f64,
     /// Interval at which the node contacts one dead member or seed, so that partitions heal without an operator.
     pub heal_interval: f64,
-    /// Interval for signing this node's record again. A third of `record_age`, so that two failures are harmless. Half of it doubles the
-    /// idle traffic for this purpose: 0.15 bytes a second for each member.
+    /// Interval for re-signing this node's record so that it does not expire. A third of `record_age`, so that two renewals may be lost.
+    /// Renewals cost 0.15 bytes a second for each member.
     pub resign_interval: f64,
     /// Maximum difference between the signing time of a record and now. Older records are rejected, and dead members with such records are
     /// forgotten.
     pub record_age: f64,
     /// Time for which forgotten members leave a tombstone. Must exceed twice `record_age`.
     pub tombstone_age: f64,
-    /// Delay of a deadline above which the process must have stalled.
+    /// Maximum lateness of a timer. A later timer means that this process has stalled, and the delay is not blamed on other members.
     pub pause_limit: f64,
     /// Minimum interval between two anti-entropy exchanges.
     pub sync_interval: f64,
-    /// Time over which changes of the view are collected into one event.
+    /// Time over which membership changes are batched into one event for the application.
     pub view_window: f64,
-    /// Number of acknowledgements after which the node stops when it leaves.
+    /// Number of members that must acknowledge this node's leave message before the node stops.
     pub leave_acknowledgements: usize,
     /// Maximum time for collecting `leave_acknowledgements`.
     pub leave_timeout: f64,
-    /// Time for which a returned member must answer before the application sees it as alive.
+    /// Time for which a member that has recovered from a failure must answer before the application sees it as alive.
     pub return_hold: f64,
     /// Number of failures within about a minute above which a returning member is shown as unreachable until it has been stable.
     pub flaps_allowed: f64,
@@ -67,13 +67,13 @@ pub struct EngineConfig {
     pub max_links: usize,
     /// Maximum size of a datagram in bytes: the minimum MTU of IPv6, 1,280, less headers.
     pub packet_bytes: usize,
-    /// Maximum number of changes waiting to be gossiped.
+    /// Maximum number of updates in the gossip queue.
     pub buffer_capacity: usize,
-    /// Number of broadcasts whose duplicates are certainly recognized.
+    /// Number of recent broadcasts whose ids are remembered for duplicate detection.
     pub cache_capacity: usize,
-    /// Whether the application accepts links from other nodes, which this node's record then announces.
+    /// Whether the application accepts TCP links from other nodes. Announced to them in this node's record.
     pub takes_links: bool,
-    /// Rules for tests and simulations.
+    /// Protocol switches that only tests and simulations change.
     pub rules: Rules,
 }
 
@@ -124,7 +124,7 @@ impl EngineConfig {
         }
     }
 
-    /// Return name, value, minimum and maximum of all settings that are times, factors or shares.
+    /// Return name, value, minimum and maximum of all floating-point settings.
     fn numbers(&mut self) -> [(&'static str, &mut f64, f64, f64); 19] {
         [
             ("probe_interval", &mut self.probe_interval, MIN_SECONDS, MAX_SECONDS),
@@ -149,12 +149,12 @@ impl EngineConfig {
         ]
     }
 
-    /// Return the setting with this name if its value is a time, factor or share.
+    /// Look up a floating-point setting by name, for modification.
     pub fn number(&mut self, name: &str) -> Option<&mut f64> {
         self.numbers().into_iter().find(|(known, ..)| *known == name).map(|(_, place, ..)| place)
     }
 
-    /// Return the setting with this name if its value is a count.
+    /// Look up an integer setting by name, for modification.
     pub fn count(&mut self, name: &str) -> Option<&mut usize> {
         Some(match name {
             "indirect_probes" => &mut self.indirect_probes,
@@ -217,7 +217,7 @@ pub enum Sealing {
 /// Protocol for detecting and announcing failures.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Detection {
-    /// Palaver's own: observers, quorum and certificates.
+    /// Palaver's protocol: several observers probe a suspected member, and a quorum of them signs a failure certificate.
     Observers,
     /// Model of memberlist's LAN settings: one member suspects, all are informed, with Lifeguard.
     Memberlist,
@@ -225,8 +225,8 @@ pub enum Detection {
     Swim,
 }
 
-/// Rules that a test can break one by one to show that the test suite notices, and that simulations replace to model other protocols. Real
-/// nodes always use the default; the bindings offer no other.
+/// Safety rules of the gossip protocol as switches. Mutation tests disable them one by one, and simulations change them to model other
+/// protocols. Real nodes always use the default.
 #[derive(Debug, Clone)]
 #[expect(clippy::struct_excessive_bools, reason = "each is one rule that can be broken on its own")]
 pub struct Rules {
@@ -240,35 +240,35 @@ pub struct Rules {
     pub check_signatures: bool,
     /// Reject repeated packets.
     pub replay_window: bool,
-    /// Reject old records.
+    /// Reject records that were signed more than [`EngineConfig::record_age`] ago.
     pub refuse_old: bool,
-    /// Refute accusations against this node.
+    /// Increment the own incarnation when other members report this node as failed.
     pub refute: bool,
     /// Let only a node itself increase its incarnation.
     pub own_incarnation_only: bool,
     /// Let only a node itself declare that it is alive again.
     pub own_revival_only: bool,
-    /// Accept a death only with a certificate.
+    /// Accept that a member is dead only with a failure certificate signed by a quorum.
     pub certified_deaths: bool,
-    /// Count each known accuser of a certificate once.
+    /// Count only distinct, known members towards the quorum of a failure certificate.
     pub count_accusers: bool,
-    /// Treat late deadlines as a stall of this process.
+    /// Treat late timers as a stall of this process, and not as the failure of other members.
     pub pause_guard: bool,
-    /// Declare nobody dead while many members are unreachable.
+    /// Declare no member dead while so many are unreachable that a network partition is likely.
     pub brake: bool,
-    /// Contact dead members.
+    /// Contact dead members periodically, so that partitions heal.
     pub heal: bool,
     /// Start anti-entropy when views differ.
     pub anti_entropy: bool,
     /// Deliver each broadcast once.
     pub deduplicate: bool,
-    /// Reject records of forgotten members.
+    /// Reject old records of removed members, which would otherwise reappear.
     pub tombstones: bool,
     /// Write a new incarnation to the log before it is used.
     pub reserve_incarnations: bool,
     /// Supported versions of the protocol: [`EngineConfig::VERSIONS`], unless a test mixes two releases.
     pub versions: (u8, u8),
-    /// Whether the node lies about other members, to test them.
+    /// Whether the node sends false failure reports and forged records, to test the other members' defences.
     pub byzantine: bool,
 }
 

@@ -6,7 +6,7 @@ use std::sync::Arc;
 use crate::membership::StoredRecord;
 use crate::{AdmissionTicket, ClusterTag, Hello, NodeId, NodeRecord, Precedence};
 
-/// The data needed to communicate with a node.
+/// Verified and parsed record of a member: its address, keys, protocol versions and admission ticket.
 #[derive(Debug, Clone)]
 pub(super) struct Contact {
     pub(super) id: NodeId,
@@ -17,7 +17,7 @@ pub(super) struct Contact {
     pub(super) epoch: u64,
     pub(super) exchange: Option<[u8; 32]>,
     pub(super) versions: (u8, u8),
-    /// Hash of the zone, from [`NodeMetadata::place`](crate::NodeMetadata).
+    /// Hash of the member's region and zone, or zero if both are unknown.
     pub(super) zone: u64,
     pub(super) ticket: Option<Box<AdmissionTicket>>,
     pub(super) held: Arc<StoredRecord>,

@@ -1,4 +1,4 @@
-//! From unreachable to dead: Lifeguard's timeout, its suspension during partitions, and an operator's decision.
+//! Transition of a member from unreachable to dead: Lifeguard's timeout, its suspension during partitions, and an operator's override.
 //!
 //! A member that a certificate (`suspicion.rs`) has made unreachable is dead after the timeout, unless it has refuted that with its next
 //! incarnation, or so many members are unreachable that the network must be at fault.
@@ -11,11 +11,11 @@ use super::timers::Timer;
 use crate::rng::ln;
 use crate::{NodeId, Precedence, Status};
 
-/// Time in seconds over which suspended deaths are spread. The other nodes need not repeat those that the first one has gossiped.
+/// Random delay of death timeouts after a suspected partition, in seconds, so that the first node's gossip spares the others the work.
 const SUSPENDED_DEATHS_SPREAD: f64 = 4.0;
 
-/// Minimum of the timeout's factor for the cluster size, as in a cluster of a hundred. A process that stalls for five seconds, for a
-/// debugger or a VM snapshot, then returns before it is dead. Lifeguard alone gives it four in a cluster of ten.
+/// Lower bound of log10(cluster size) in the death timeout. With it, a process that stalls for five seconds (a debugger, a VM snapshot)
+/// returns before it is declared dead. Lifeguard alone allows four seconds in a cluster of ten.
 const MIN_SCALE: f64 = 2.0;
 
 impl Engine {

@@ -7,7 +7,7 @@ use super::Engine;
 use super::timers::Timer;
 use crate::{IdHashBuilder, NodeId, Status, Time};
 
-/// Penalties of members. Each failure adds one, and [`FORGIVEN`] seconds of stability remove one.
+/// Flap penalties by member. Each failure adds one point, and [`PENALTY_DECAY`] seconds of stability remove one.
 #[derive(Debug, Clone)]
 pub(super) struct FlapDamping {
     by_member: HashMap<NodeId, Flap, IdHashBuilder>,
@@ -17,11 +17,11 @@ pub(super) struct FlapDamping {
 #[derive(Debug, Clone, Copy)]
 struct Flap {
     penalty: f64,
-    /// Time at which the member failed or returned, for which `penalty` holds.
+    /// Time of the member's latest failure or recovery, at which `penalty` was computed.
     at: Time,
     is_away: bool,
     is_hidden: bool,
-    /// Number of returns.
+    /// Number of times that the member has recovered. Identifies outdated hold timers.
     returns: u64,
 }
 
@@ -41,7 +41,7 @@ impl FlapDamping {
         Self { by_member: HashMap::with_hasher(hasher), reported: HashSet::with_hasher(hasher) }
     }
 
-    /// Return the status to show for a member with this actual status.
+    /// Return the status that the application sees: a flapping member is shown as unreachable although it is alive.
     pub(super) fn visible(&self, id: &NodeId, status: Status) -> Status {
         if self.is_hidden(id) { status.max(Status::Unreachable) } else { status }
     }
@@ -51,7 +51,7 @@ impl FlapDamping {
         self.by_member.get(id).is_some_and(|flap| flap.is_hidden)
     }
 
-    /// Return whether an equivocation of this member may be reported: once for each, up to a limit.
+    /// Return whether to report that this member has signed conflicting records. True once per member, for a limited number of members.
     pub(super) fn may_report(&mut self, id: &NodeId) -> bool {
         self.reported.len() < MAX_REPORTED && self.reported.insert(*id)
     }
@@ -60,14 +60,14 @@ impl FlapDamping {
         self.by_member.remove(id);
     }
 
-    /// Forget members that have been stable.
+    /// Remove the entries of members whose flap penalty has decayed.
     pub(super) fn sweep(&mut self, now: Time) {
         self.by_member.retain(|_, flap| flap.is_hidden || flap.penalty(now) > 0.1);
     }
 }
 
 impl Engine {
-    /// Count the failure of a member, or hide one that has returned.
+    /// Update a member's flap penalty after a status change. A recovered member is shown as unreachable for a hold time.
     pub(super) fn record_flap(&mut self, id: &NodeId, before: Option<Status>, after: Status) {
         let gone = |status: Status| matches!(status, Status::Unreachable | Status::Dead);
         let went = before == Some(Status::Alive) && gone(after);
@@ -89,7 +89,7 @@ impl Engine {
         }
     }
 
-    /// Show a member as alive again after its hold time, unless it has failed and returned since.
+    /// Show a recovered member as alive when its hold time ends. `returns` detects a timer that a later failure has made obsolete.
     pub(super) fn end_flap_hold(&mut self, id: NodeId, returns: u64) {
         let Some(flap) = self.flaps.by_member.get_mut(&id) else { return };
         if flap.returns != returns {

@@ -15,15 +15,15 @@ pub(super) struct GossipSchedule {
     round: Vec<NodeId>,
 }
 
-/// Maximum cluster size in which members receive gossip in turn. Changes are repeated so few times there that random selection would miss a
-/// member in one of a thousand changes.
+/// Maximum cluster size in which gossip targets are chosen round-robin. Random selection would miss a member in one of a thousand changes
+/// there, because changes are repeated so few times.
 const SMALL: usize = 64;
 
-/// Number of times that each member sends the renewal of a record. One member in e^5 ≈ 150 misses it (Demers 1987, §1.4: the share missed
-/// by a push with a counter depends only on the number of copies) and gets it by anti-entropy, hours before it is needed.
+/// Number of times that each member forwards a record that was merely re-signed. One member in e^5 ≈ 150 misses the record (Demers 1987,
+/// §1.4) and gets it by anti-entropy, hours before the old one expires.
 pub(super) const RENEWAL_SENDS: u8 = 5;
 
-/// No additional limit: the cluster size determines how often a change is sent.
+/// Transmission limit that leaves the number of retransmissions to the cluster size.
 pub(super) const NO_LIMIT: u8 = u8::MAX;
 
 impl Engine {
@@ -52,7 +52,7 @@ impl Engine {
         }
     }
 
-    /// Send gossip if it is due.
+    /// Send a round of gossip if the scheduled time has come.
     pub(super) fn gossip(&mut self) {
         if self.gossip_schedule.next.is_none_or(|next| next > self.clock.now) {
             return; // an earlier timer has done it already
@@ -60,7 +60,7 @@ impl Engine {
         self.gossip_now();
     }
 
-    /// Send gossip now.
+    /// Send queued changes to a few members at once, and schedule the next round.
     pub(super) fn gossip_now(&mut self) {
         self.gossip_schedule.next = None;
         self.gossip_schedule.last = self.clock.now;
@@ -131,14 +131,14 @@ impl Engine {
         if self.is_other_protocol() || self.unreachable_count() == 0 { None } else { self.random_member(false) }
     }
 
-    /// Return a random member that is reachable, or one that is not.
+    /// Return a random reachable member, or an unreachable one if `reachable` is false.
     pub(super) fn random_member(&mut self, reachable: bool) -> Option<NodeId> {
         let members = self.order.members();
         let (before, from_there) = members.split_at(self.rng.below(members.len()));
         from_there.iter().chain(before).copied().find(|id| self.is_reachable(id) == reachable)
     }
 
-    /// Return the next members in turn. Unreachable ones are skipped if any member is reachable.
+    /// Return the next `count` gossip targets in round-robin order. Unreachable members are skipped if any member is reachable.
     fn next_members(&mut self, count: usize) -> Vec<NodeId> {
         let mut members: Vec<NodeId> = self.order.members().to_vec();
         if self.unreachable_count() > 0 && members.iter().any(|id| self.is_reachable(id)) {

@@ -9,33 +9,33 @@ use super::timers::Timer;
 use super::{Engine, Event};
 use crate::{Error, NodeId, Status, Time, record};
 
-/// Addresses to contact for joining the cluster.
+/// Seed addresses, and the progress of joining the cluster through them.
 #[derive(Debug, Clone, Default)]
 pub(super) struct Seeds {
     given: Vec<SocketAddr>,
-    /// Addresses of members known from an earlier run.
+    /// Addresses of members that were saved before the last restart.
     remembered: Vec<SocketAddr>,
     /// Member last found at each address. This cache avoids a search through all members, which would dominate the work of an idle node.
     occupants: HashMap<SocketAddr, NodeId>,
-    /// Number of attempts since the latest packet from a member.
+    /// Number of join attempts since the latest packet from a member.
     pub(super) attempts: u32,
     pub(super) joining: bool,
     pub(super) refusal_reported: Option<Time>,
 }
 
-/// Number of unanswered attempts after which the node reports that it is alone.
+/// Number of unanswered join attempts after which [`Event::Alone`] is reported.
 const ALONE_AFTER: u32 = 3;
 
-/// Maximum pause between attempts in seconds. It starts with one second.
+/// Maximum delay between join attempts, in seconds. The delay starts at one second.
 const MAX_PAUSE: f64 = 10.0;
 
 /// Minimum interval between reports of refused nodes, in seconds.
 pub(super) const REFUSAL_REPORT_INTERVAL: f64 = 60.0;
 
-/// Minimum age at which a record is renewed, in seconds. A cluster that starts or recovers has more urgent records to send.
+/// Minimum age at which the own record is re-signed, in seconds. A cluster that starts or recovers has more urgent records to send.
 const QUIET: f64 = 60.0;
 
-/// Return the minimum age for renewal if records are renewed every `resign_interval` seconds.
+/// Return the minimum age at which the own record is re-signed, in seconds, given the configured renewal interval.
 pub(super) fn min_renewal_age(resign_interval: f64) -> f64 {
     QUIET.min(resign_interval / 2.0)
 }
@@ -51,7 +51,7 @@ impl Engine {
         self.contact_seeds();
     }
 
-    /// Contact all seeds, and repeat that until one has sent its records.
+    /// Send a handshake to all seeds, and schedule a retry. Retries end when a seed has sent its membership.
     pub(super) fn contact_seeds(&mut self) {
         if !self.seeds.joining {
             return;
@@ -71,7 +71,7 @@ impl Engine {
         self.timers.set(at, Timer::Join);
     }
 
-    /// Restore records of an earlier run. Valid ones are merged, and the addresses of all serve as further seeds.
+    /// Load the membership records saved before a restart. Valid ones are merged, and all their addresses serve as further seeds.
     pub(super) fn restore(&mut self, records: &[u8]) -> Result<(), Error> {
         if let Some(Err(error)) = record::split(records).find(Result::is_err) {
             return Err(error);
@@ -135,9 +135,8 @@ impl Engine {
             .is_some_and(|id| self.address(id) == Some(*seed) && self.order.members().binary_search(id).is_ok())
     }
 
-    /// Renew this node's record before it becomes too old. One that was signed recently, for a refutation or a change, waits for the next
-    /// interval: after a partition all nodes have just signed, and renewals have so low a priority that they would keep views different for
-    /// long.
+    /// Re-sign this node's record before it expires, unless it was signed recently. After a partition all nodes have just signed, and
+    /// renewals have so low a priority that they would keep the views different for long.
     pub(super) fn renew_record(&mut self) {
         let interval = self.config.resign_interval;
         let jitter = 0.9 + 0.2 * self.rng.unit();

@@ -8,14 +8,14 @@ pub(super) struct LocalHealth {
 }
 
 impl LocalHealth {
-    /// Lifeguard's S: a node is at most nine times slower than a healthy one.
+    /// Maximum score (Lifeguard's S), at which timeouts and the probe interval are nine times their normal length.
     pub(super) const MAX: u32 = 8;
 
     pub(super) fn new(max: u32) -> Self {
         Self { score: 0, max }
     }
 
-    /// Record failures that a healthy node would not have: probes without an answer, missing nacks, accusations against this node, stalls.
+    /// Raise the score for signs that this node itself is unhealthy: unanswered probes, missing nacks, accusations against it, stalls.
     pub(super) fn record_failures(&mut self, by: u32) {
         self.score = (self.score + by).min(self.max);
     }

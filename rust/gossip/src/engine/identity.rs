@@ -1,4 +1,4 @@
-//! Identity of the node for one run of the process.
+//! Keys, address and incarnation of the local node, for one start of the process.
 
 use std::net::SocketAddr;
 use std::sync::Arc;
@@ -15,13 +15,13 @@ pub struct Identity {
     pub name: String,
     /// Gossip address that other members use.
     pub address: SocketAddr,
-    /// Location of the node.
+    /// Region and zone of the node.
     pub place: NodeMetadata,
-    /// First incarnation, from [`crate::first_incarnation`]. It also serves as the epoch of this run.
+    /// First incarnation number, from [`crate::first_incarnation`]. Also the epoch in packet headers until the process ends.
     pub incarnation: u64,
-    /// Highest incarnation reserved on the disk, if any.
+    /// Highest incarnation number that is already reserved on disk, if any.
     pub ceiling: Option<u64>,
-    /// Secret of the key exchange. Must be random for each run and never be stored.
+    /// X25519 private key. Must be random for each start of the process, and never be stored.
     pub exchange: [u8; 32],
     /// Ticket for clusters in which authorities admit members.
     pub ticket: Option<AdmissionTicket>,

@@ -1,4 +1,4 @@
-//! The only way into the view: the rules for accepting records.
+//! Validation and merging of received records. Nothing enters the membership table in any other way.
 //!
 //! | record | accepted if |
 //! |---|---|
@@ -19,8 +19,8 @@ use crate::record::{self, RawRecord};
 use crate::signed_body::SignedBody;
 use crate::{ChangeKey, Entry, Error, NodeId, NodeRecord, Precedence, Priority, SignedVitals, Status, Time};
 
-/// Minimum cluster size for the number of repetitions of a change. The usual 4 in a cluster of nine would miss a member in one of 200
-/// changes, and broadcasts have no second way to arrive.
+/// Minimum cluster size assumed for the number of retransmissions. The usual 4 in a cluster of nine would miss a member in one of 200
+/// changes, and anti-entropy does not repair broadcasts.
 const MIN_ASSUMED_MEMBERS: usize = 1_000;
 
 impl Engine {
@@ -96,8 +96,8 @@ impl Engine {
         Ok(())
     }
 
-    /// Handle a record of this node that differs from the current one: it belongs to an earlier run, or to another process with the same
-    /// key.
+    /// Handle a received record that is signed with this node's key. An unknown one predates a restart, or comes from another process with
+    /// the same key.
     fn handle_own_record(&mut self, body: &[u8]) -> Result<(), Error> {
         let own = (self.incarnation(), self.own.contact.issued_at);
         if body == self.own.contact.bytes() || NodeRecord::order_hint(body).is_none_or(|theirs| theirs < own) {
@@ -110,7 +110,7 @@ impl Engine {
         self.refute(contact.precedence.incarnation())
     }
 
-    /// Merge a status. Only a death is sent this way, because everything else follows from signed records.
+    /// Merge an unsigned status record. Only "dead" is accepted this way, and only after a failure certificate.
     fn handle_status(&mut self, subject: &NodeId, precedence: Precedence) {
         let standing = self.precedence_of(subject);
         let rules = &self.config.rules;
@@ -136,7 +136,7 @@ impl Engine {
         }
     }
 
-    /// Accept a proven status of another member, and gossip it.
+    /// Store a member's new status, which the caller has validated, and gossip it.
     pub(super) fn set_status(&mut self, subject: &NodeId, precedence: Precedence) {
         let standing = self.precedence_of(subject);
         if self.merge_status(subject, precedence) {
@@ -153,7 +153,7 @@ impl Engine {
         self.table.join(&entry, self.clock.now).is_some()
     }
 
-    /// Merge the proof that a member is unreachable.
+    /// Verify a failure certificate, and mark its member as unreachable. A certificate against this node is refuted.
     pub(super) fn handle_certificate(&mut self, certificate: Certificate) {
         let (subject, incarnation) = (certificate.subject(), certificate.incarnation());
         let Some(standing) = self.precedence_of(&subject) else { return };
@@ -184,7 +184,7 @@ impl Engine {
         self.log_and_gossip(subject, Priority::Suspect, &record, NO_LIMIT);
     }
 
-    /// Return whether a certificate has valid signatures of enough different members.
+    /// Return whether a failure certificate has valid signatures of a quorum of distinct members.
     pub(super) fn proves(&self, certificate: &Certificate) -> bool {
         let subject = certificate.subject();
         let accusations = &certificate.accusations;
@@ -203,7 +203,7 @@ impl Engine {
         *id == self.id || (self.contacts.contains_key(id) && !self.bans.contains_key(id))
     }
 
-    /// Return whether new accusations of `id` count, because it is a current member.
+    /// Return whether `id` is a member that is neither dead, left nor banned. Only such members may make new accusations.
     pub(super) fn is_current_member(&self, id: &NodeId) -> bool {
         self.precedence_of(id).is_some_and(|held| held.status() < Status::Dead)
             && (*id == self.id || self.contacts.contains_key(id))
@@ -225,7 +225,7 @@ impl Engine {
         Ok(())
     }
 
-    /// Log and gossip a merged record, unless it comes from the log itself.
+    /// Append a newly merged record to the write-ahead log and gossip it, unless the record is being restored from disk.
     pub(super) fn log_and_gossip(&mut self, subject: NodeId, priority: Priority, record: &[u8], times: u8) {
         if !self.restoring {
             self.journal.extend_from_slice(record);

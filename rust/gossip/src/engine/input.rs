@@ -5,7 +5,7 @@ use std::net::SocketAddr;
 use super::{Admission, Ban};
 use crate::{AdmissionTicket, NodeId, NodeMetadata, Priority, Time, Vitals};
 
-/// The current time by both clocks.
+/// The current time, by the monotonic clock and by the wall clock.
 #[derive(Debug, Clone, Copy, PartialEq)]
 pub struct Moment {
     /// Monotonic clock, for all timers.
@@ -14,7 +14,7 @@ pub struct Moment {
     pub unix_millis: u64,
 }
 
-/// One input for the engine.
+/// Datagram, stream message, timer expiry or command for the engine to process.
 #[derive(Debug, Clone, PartialEq)]
 pub enum Input<'a> {
     /// UDP datagram.
@@ -56,16 +56,16 @@ pub enum Command {
         /// Payload.
         payload: Vec<u8>,
     },
-    /// Set the node's load, which is sent with every probe. A marked change is also gossiped.
+    /// Set this node's load, which is piggybacked on pings and acks. A significant change is also gossiped.
     SetVitals(Vitals),
     /// Change the node's name and location.
     SetMetadata {
         /// Display name.
         name: String,
-        /// Location of the node.
+        /// Region and zone of the node.
         place: NodeMetadata,
     },
-    /// Replace the admission rules. Present members stay until their next record has to be admitted, unless they are banned.
+    /// Replace the admission rules. Members that the new rules exclude stay until they renew their record, unless they are banned.
     SetAdmission(Admission),
     /// Use a new admission ticket for the same key.
     SetTicket(AdmissionTicket),

@@ -9,14 +9,14 @@ use crate::{Error, NodeId, Status, Time, record};
 #[derive(Debug, Clone, Default)]
 pub(super) struct Leaving {
     since: Option<Time>,
-    /// Members that have been notified, but have not acknowledged.
+    /// Members that have been sent the leave message, but have not acknowledged it.
     missing: Vec<NodeId>,
     acknowledged: usize,
     /// Whether the node has stopped, and sends nothing any more.
     pub(super) has_stopped: bool,
 }
 
-/// Interval for repeating the notification, in seconds.
+/// Interval for retransmitting the leave message, in seconds.
 const AGAIN: f64 = 0.25;
 
 /// Number of times that pending broadcasts and bans are sent before the node stops, so that they are not lost with it. Other members spread

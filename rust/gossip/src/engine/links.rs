@@ -10,12 +10,12 @@ use crate::link_runs::LinkRuns;
 use crate::replay::Window;
 use crate::{ClusterTag, Error, IdHashBuilder, NodeId, NodeRun, Opened, PacketHeader, PairwiseLinks};
 
-/// Links of one run of the node.
+/// Encrypted links from this node to its peers, real or simulated.
 #[derive(Debug, Clone)]
 pub(super) enum EngineLinks {
     /// Real encryption.
     Pairwise(Box<PairwiseLinks>),
-    /// Model for simulations.
+    /// Checksums instead of encryption, for simulations.
     Model(Box<ModelLinks>),
 }
 
@@ -23,7 +23,6 @@ pub(super) enum EngineLinks {
 pub(super) const OVERHEAD: usize = PairwiseLinks::OVERHEAD;
 
 impl EngineLinks {
-    /// Create the links of a node's run.
     pub(super) fn new(
         config: &EngineConfig,
         identity: &Identity,
@@ -48,7 +47,7 @@ impl EngineLinks {
         })
     }
 
-    /// Return the data that other nodes need for communicating with this run.
+    /// Return the epoch, X25519 key and protocol versions that this node publishes in its record.
     pub(super) fn node_run(&self, config: &EngineConfig) -> NodeRun {
         let (versions, takes_links) = (config.rules.versions, config.takes_links);
         match self {
@@ -60,7 +59,7 @@ impl EngineLinks {
         }
     }
 
-    /// Create a link to the node of a verified record. Fails if packets of a later run of the node have been received.
+    /// Derive the link keys for a member from its verified record. Fails if the member has restarted since it signed the record.
     pub(super) fn establish(&mut self, contact: &Contact, cluster: ClusterTag) -> Result<(), Error> {
         match self {
             Self::Pairwise(links) => links.establish_from_record(&contact.hello(cluster).ok_or(Error::NoLink)?),
@@ -179,7 +178,7 @@ impl ModelLinks {
     }
 }
 
-/// Return a checksum that binds a packet to one run of its receiver.
+/// Return the checksum that replaces the authentication tag in simulations. It covers the receiver's id and epoch.
 fn checksum(content: &[u8], receiver: &NodeId, epoch: u64) -> [u8; TAG] {
     let mut sums = [epoch, u64::from_le_bytes(*receiver.as_bytes().first_chunk().expect("16 bytes"))];
     for chunk in content.chunks(8) {

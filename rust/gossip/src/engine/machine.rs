@@ -49,7 +49,7 @@ pub struct Engine {
     pub(super) bans: HashMap<NodeId, Ban, IdHashBuilder>,
     pub(super) tombstones: HashMap<NodeId, Tombstone, IdHashBuilder>,
     pub(super) vitals: HashMap<NodeId, Vitals, IdHashBuilder>,
-    /// Time of the latest unsolicited message to each node.
+    /// Time at which each node was last sent a rate-limited reply, such as the answer to a handshake.
     pub(super) answered: HashMap<NodeId, Time, IdHashBuilder>,
     pub(super) own: OwnState,
     pub(super) order: ProbeOrder,
@@ -57,7 +57,7 @@ pub struct Engine {
     pub(super) health: LocalHealth,
     pub(super) round_trips: RoundTrips,
     pub(super) suspicions: Suspicions,
-    /// Time of the latest extra ping to a member that does not answer.
+    /// Time of the latest ping that was sent to a suspected member outside of the probe schedule.
     pub(super) last_extra_ping: Option<Time>,
     pub(super) partition: Partition,
     pub(super) flaps: FlapDamping,
@@ -68,14 +68,14 @@ pub struct Engine {
     pub(super) syncs: Syncs,
     pub(super) seeds: Seeds,
     pub(super) leaving: Leaving,
-    /// Status that the application saw for each changed member before the current batch of changes.
+    /// Status that the application last saw for each member whose change has not been reported yet.
     pub(super) status_before: HashMap<NodeId, Option<Status>, IdHashBuilder>,
     pub(super) counters: Counters,
-    /// Output of the current call. Empty between calls.
+    /// Output collected during the current call of [`Engine::handle`]. Empty between calls.
     pub(super) output: Output,
-    /// Records merged in this call, for the log.
+    /// Records merged during the current call of [`Engine::handle`], to be appended to the write-ahead log.
     pub(super) journal: Vec<u8>,
-    /// Whether the records being merged come from the log.
+    /// Whether saved records are being restored, which must be neither logged nor gossiped again.
     pub(super) restoring: bool,
 }
 
@@ -84,13 +84,13 @@ pub struct Engine {
 pub(super) struct OwnState {
     pub(super) contact: Arc<Contact>,
     pub(super) vitals: Vitals,
-    /// Latest vitals sent to all members.
+    /// Load in the latest gossiped report.
     pub(super) gossiped: Vitals,
     pub(super) vitals_seq: u64,
     pub(super) vitals_scheduled: bool,
-    /// Time since which other nodes can know the key exchange in the node's record.
+    /// Start time of the engine. Shortly after it, other nodes may not have this node's new X25519 key yet.
     pub(super) since: Time,
-    /// Time of the latest response to an unproven accusation.
+    /// Time at which this node last refuted an accusation that it could not verify.
     pub(super) last_unproven_answer: Option<Time>,
     ceiling: Option<u64>,
 }
@@ -99,13 +99,13 @@ pub(super) struct OwnState {
 #[derive(Debug, Clone, Copy)]
 pub(super) struct Tombstone {
     pub(super) precedence: Precedence,
-    /// Wall-clock time of the burial in milliseconds.
+    /// Unix time at which the member was removed, in milliseconds.
     pub(super) buried_at: u64,
     pub(super) since: Time,
 }
 
 impl Tombstone {
-    /// Return whether a record belongs to the incarnation that has ended, or an earlier one, and was signed before the burial.
+    /// Return whether the tombstone invalidates a record: one of the same or an earlier incarnation, signed before the member's removal.
     pub(super) fn covers(&self, contact: &Contact) -> bool {
         self.precedence >= contact.precedence && contact.issued_at <= self.buried_at
     }
@@ -282,7 +282,7 @@ impl Engine {
         Ok(())
     }
 
-    /// Change this node's record and sign it. The previous fields are restored if that fails.
+    /// Apply `change` to this node's identity, then sign and gossip the new record. The change is undone if signing fails.
     fn change_own_record(&mut self, change: impl FnOnce(&mut Identity)) -> Result<(), Error> {
         let before = self.identity.clone();
         change(&mut self.identity);
@@ -319,7 +319,7 @@ impl Engine {
         self.table.store_record(&self.id, Arc::clone(&contact.held));
     }
 
-    /// Reserve the current incarnation in the log before anything with it is sent.
+    /// Emit a log record that reserves the current incarnation number, so that it is not reused after a restart.
     fn reserve_incarnation(&mut self) {
         if !self.config.rules.reserve_incarnations {
             return;

@@ -10,7 +10,7 @@ use crate::{NodeId, NodeMetadata, NodeRecord, Precedence, Status, Time, Vitals};
 pub struct Member {
     /// Id of the member.
     pub id: NodeId,
-    /// Status for the application: see [`Engine::status`].
+    /// Status after flap damping: see [`Engine::status`].
     pub status: Status,
     /// Whether the member has stopped answering this node.
     pub suspected: bool,
@@ -20,7 +20,7 @@ pub struct Member {
     pub name: String,
     /// Gossip address.
     pub address: Option<SocketAddr>,
-    /// Location.
+    /// Region and zone.
     pub place: NodeMetadata,
     /// Load, as reported by the member.
     pub vitals: Vitals,
@@ -28,7 +28,7 @@ pub struct Member {
     pub last_heartbeat: Time,
     /// Smoothed round-trip time to the member's zone in seconds, if known.
     pub round_trip: Option<f64>,
-    /// Whether the member's application accepts links.
+    /// Whether the member's application accepts TCP links from other nodes.
     pub takes_links: bool,
 }
 
@@ -38,7 +38,7 @@ impl Engine {
         self.id
     }
 
-    /// Return a hash of the view. Equal values mean equal views.
+    /// Return the hash of the membership table. Nodes with equal hashes have equal tables.
     pub fn root(&self) -> u128 {
         self.table.root()
     }
@@ -58,8 +58,8 @@ impl Engine {
         self.table.iter().map(|entry| (entry.id, self.flaps.visible(&entry.id, entry.precedence.status())))
     }
 
-    /// Iterate over ids and proven statuses, without this node's own damping, so that nodes with equal views get equal results. Decisions
-    /// that all must agree on, such as room ownership, depend on these.
+    /// Iterate over ids and statuses without flap damping, which is local to each node. Nodes with equal views get equal results, so
+    /// decisions that all must agree on, such as room ownership, use these statuses.
     pub fn proven_statuses(&self) -> impl Iterator<Item = (NodeId, Status)> + '_ {
         self.table.iter().map(|entry| (entry.id, entry.precedence.status()))
     }
@@ -74,7 +74,7 @@ impl Engine {
         self.precedence_of(id).map(Precedence::incarnation)
     }
 
-    /// Return the known incarnation and proven status of a member.
+    /// Return a member's incarnation and status as stored in the membership table, without flap damping.
     pub(super) fn precedence_of(&self, id: &NodeId) -> Option<Precedence> {
         self.table.get(id).map(|entry| entry.precedence)
     }

@@ -5,7 +5,7 @@ use super::{Accusation, Detection, Engine};
 use crate::{Precedence, Priority, Status};
 
 impl Engine {
-    /// Return whether another protocol is simulated.
+    /// Return whether a simulation has selected SWIM or memberlist instead of Palaver's failure detection.
     pub(super) fn is_other_protocol(&self) -> bool {
         self.config.rules.detection != Detection::Observers
     }

@@ -7,7 +7,7 @@ use crate::{NodeId, NodeRecord, Priority, Status};
 /// Actions from one or more calls of `handle`. The caller must clear it after processing.
 #[derive(Debug, Clone, Default, PartialEq)]
 pub struct Output {
-    /// Records to write first.
+    /// Records to write to disk before any message is sent.
     pub log: Vec<LogRecord>,
     /// UDP datagrams to send.
     pub datagrams: Vec<Transmission>,
@@ -39,7 +39,7 @@ pub struct Transmission {
 /// Record to be kept across restarts.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum LogRecord {
-    /// Highest incarnation that may be used. Must be on the disk before anything is sent; [`crate::encode_ceiling`] gives the format.
+    /// Highest incarnation number that the node may use. Must be on disk before anything is sent; see [`crate::encode_ceiling`].
     Ceiling(u64),
     /// Additional records for [`super::Command::Restore`]. May be lost, because other members have them.
     Membership(Vec<u8>),
@@ -48,7 +48,7 @@ pub enum LogRecord {
 /// Event for the application.
 #[derive(Debug, Clone, PartialEq)]
 pub enum Event {
-    /// Changes of the view within one [`super::EngineConfig::view_window`].
+    /// Batch of membership changes, collected for one [`super::EngineConfig::view_window`].
     View(Vec<Change>),
     /// A member has stopped answering this node, or answers again. Routes may avoid it; other members are not informed.
     Suspected {
@@ -73,11 +73,11 @@ pub enum Event {
         /// Number of members.
         members: usize,
     },
-    /// Enough members are reachable again.
+    /// The suspected network partition is over: enough members are reachable again.
     PartitionEnded,
     /// This process has stalled for this time, in seconds.
     Paused(f64),
-    /// Two different records that a member has signed for the same moment.
+    /// A member has signed two different records with the same incarnation and timestamp, so it is faulty or malicious.
     Equivocation(Box<(NodeRecord, NodeRecord)>),
     /// Another process uses this node's key.
     IdentityConflict,
@@ -88,7 +88,7 @@ pub enum Event {
         /// Reason, for the operator.
         why: &'static str,
     },
-    /// The node has joined the cluster: the first exchange with a seed is complete.
+    /// The node has joined the cluster: it has received the membership from a seed.
     Joined,
     /// No seed has answered. The node continues to try.
     Alone,
@@ -101,7 +101,7 @@ pub enum Event {
     },
 }
 
-/// Change of one member.
+/// Change of one member's status or record, for the application.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct Change {
     /// Id of the member.
@@ -138,12 +138,12 @@ pub struct Counters {
     pub probes: u64,
     /// Probes that failed, including all indirect attempts.
     pub probes_failed: u64,
-    /// Accusations signed by this node.
+    /// Failure reports (accusations) that this node has signed against other members.
     pub accusations: u64,
-    /// Refutations signed by this node.
+    /// Times that this node has incremented its incarnation to refute a failure report.
     pub refutations: u64,
     /// Anti-entropy exchanges started.
     pub syncs: u64,
-    /// Records merged.
+    /// New records merged into the membership table.
     pub records: u64,
 }

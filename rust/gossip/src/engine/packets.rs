@@ -35,17 +35,16 @@ const GREETING: u8 = 1;
 pub(super) const BAN: u8 = 2;
 const HEAD: usize = 14;
 
-/// Size to which greetings are padded in bytes, so that no answer is longer. An answer has up to 747 bytes, with the longest names and a
-/// ticket.
+/// Size to which handshake requests are padded in bytes, so that no answer is longer (no amplification). An answer has up to 747 bytes.
 const GREETING_BYTES: usize = 768;
 
-/// Minimum interval between unsolicited answers to one node, in seconds.
+/// Minimum interval between rate-limited replies to one node, such as handshake answers and ban notices, in seconds.
 pub(super) const ANSWER_INTERVAL: f64 = 1.0;
 
-/// Time in seconds after which all members should have a new own record. Until then, packets carry it in front.
+/// Time after the start during which packets are prefixed with this node's record, because members may not have it yet, in seconds.
 const RECORD_PROPAGATION: f64 = 10.0;
 
-/// Reasons for rejecting a record, for the operator.
+/// Reason for rejecting an expired record, shown to the operator.
 const OLD: &str = "its record was issued too long ago, or its clock and the one here differ by hours";
 const BANNED: Error = Error::Decode("the node is banned");
 const VERSIONS_DIFFER: &str = "it speaks no version of the protocol that is spoken here";
@@ -76,7 +75,7 @@ impl Engine {
         }
     }
 
-    /// Process a packet that starts with a record. `from` may be forged, so answers go to the address in the signed record.
+    /// Process a packet that is prefixed with its sender's record. `from` may be forged, so answers go to the address in the record.
     fn handle_introduction(&mut self, from: SocketAddr, bytes: &[u8], stream: bool) -> Result<(), Error> {
         let (flags, body, rest) = self.parse_introduction(bytes)?;
         let stranger = Source::Stranger(from);
@@ -147,7 +146,7 @@ impl Engine {
         Ok((head[3], body, rest))
     }
 
-    /// Parse and check the record of a node that wants to communicate.
+    /// Verify the record at the start of a packet, and check that its sender may join. Known records are not verified again.
     fn check_newcomer(&mut self, stranger: Source, body: &[u8]) -> Result<Arc<Contact>, Error> {
         let id = SignedBody::signer_of(body)?;
         if let Some(known) = self.contacts.get(&id)
@@ -205,8 +204,8 @@ impl Engine {
         }
     }
 
-    /// Send the latest record with the same key to a node that uses an outdated one. The latest belongs to another process, or to a run
-    /// that the node has forgotten.
+    /// Answer a packet whose sender uses an outdated record with the newest record of the same key. The sender can then detect that another
+    /// process uses its key, or that it has lost its saved incarnation.
     fn send_later_record(&mut self, earlier: &Contact, received: usize) {
         let Some(later) = self.contacts.get(&earlier.id).map(Arc::clone) else { return };
         let Some(address) = earlier.address else { return };
@@ -217,7 +216,7 @@ impl Engine {
         }
     }
 
-    /// Return whether `id` may receive an unsolicited message now, and record that it does.
+    /// Return whether the rate limit allows a reply to `id` now, and count the reply if so.
     pub(super) fn may_answer(&mut self, id: &NodeId) -> bool {
         let now = self.clock.now;
         if self.answered.get(id).is_some_and(|last| now.since(*last) < ANSWER_INTERVAL)
@@ -229,7 +228,7 @@ impl Engine {
         true
     }
 
-    /// Send a greeting to an address whose owner is unknown.
+    /// Send this node's record as an unencrypted handshake request to an address whose node is unknown, such as a seed.
     pub(super) fn send_greeting(&mut self, address: SocketAddr) {
         let mut packet = self.introduction_header(GREETING, self.own.contact.bytes());
         packet.resize(packet.len().max(GREETING_BYTES), 0);
@@ -246,7 +245,7 @@ impl Engine {
         self.send_as(to, message, true, false);
     }
 
-    /// Send a message. This node's record goes in front if `introduce` is set or the record is new.
+    /// Encrypt and send a message. The packet is prefixed with this node's record if `introduce` is set or the node has just started.
     pub(super) fn send_as(&mut self, to: &NodeId, message: &Message<'_>, stream: bool, introduce: bool) {
         let Some(contact) = self.contacts.get(to).map(Arc::clone) else { return };
         let Some(address) = contact.address else { return };
@@ -261,7 +260,7 @@ impl Engine {
         self.transmit(address, packet, stream);
     }
 
-    /// Return the number of bytes for records behind `taken` bytes of payload.
+    /// Return how many bytes of records fit into a datagram that already has `taken` bytes of payload.
     pub(super) fn record_space(&self, taken: usize) -> usize {
         let front = HEAD + self.own.contact.bytes().len();
         let is_new = self.clock.now.since(self.own.since) < RECORD_PROPAGATION;

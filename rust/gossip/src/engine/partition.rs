@@ -3,7 +3,7 @@
 use super::{Engine, Event};
 use crate::{NodeId, Status, Time};
 
-/// Number of members that are proven to be unreachable, and the duration of a suspected partition.
+/// Count of unreachable members, and the start and end time of a suspected network partition.
 #[derive(Debug, Clone, Default)]
 pub(super) struct Partition {
     unreachable: usize,
@@ -12,11 +12,11 @@ pub(super) struct Partition {
     ended: Option<Time>,
 }
 
-/// Number of unreachable members that never counts as a partition, for small clusters.
+/// Number of unreachable members up to which no partition is suspected, however small the cluster is.
 const FEW: usize = 3;
 
 impl Partition {
-    /// Update the count after a change of a member's status.
+    /// Update the number of unreachable members after a member's status has changed.
     pub(super) fn count(&mut self, before: Option<Status>, after: Option<Status>) {
         let is_counted = |status| usize::from(status == Some(Status::Unreachable));
         self.unreachable = self.unreachable.saturating_sub(is_counted(before)) + is_counted(after);

@@ -14,7 +14,7 @@ pub(super) struct Probes {
     next_nonce: u32,
     running: HashMap<u32, Probe>,
     relays: HashMap<u32, Relay>,
-    /// Start of period number 0 for this node, as an offset in milliseconds. Follows from the time of the first probe.
+    /// Offset of this node's probe periods from the Unix epoch, in milliseconds. Set by the first probe.
     base: Option<u64>,
 }
 
@@ -25,7 +25,7 @@ struct Probe {
     began: Time,
     /// Whether the indirect probes have started.
     indirect: bool,
-    /// Whether the probe belongs to the regular schedule. Only then does its result say something about the local health.
+    /// Whether the probe was scheduled, and not triggered by an accusation. Only scheduled probes affect the local health score.
     regular: bool,
     asked: Vec<NodeId>,
     nacks: usize,
@@ -46,7 +46,7 @@ const MAX_RELAYS: usize = 1 << 10;
 /// Time in seconds after which an indirect probe is removed. No answer comes that late.
 const RELAY_AGE: f64 = 10.0;
 
-/// Nonce of pings that belong to no probe. Their answer still shows that the target receives packets of this node.
+/// Nonce of pings that are not part of a probe. Their ack still clears a suspicion.
 pub(super) const NO_PROBE: u32 = 0;
 
 /// Maximum number of simultaneous probes caused by accusations.
@@ -58,7 +58,7 @@ impl Probes {
         self.next_nonce
     }
 
-    /// Count a member that has no answer from the target either, which shows that it receives packets of this node.
+    /// Count a nack from a member that was asked for an indirect probe. A nack shows that this node's own network works (Lifeguard).
     pub(super) fn record_nack(&mut self, nonce: u32, sender: &NodeId) {
         if let Some(probe) = self.running.get_mut(&nonce)
             && probe.asked.contains(sender)
@@ -92,7 +92,7 @@ impl Engine {
         }
     }
 
-    /// Probe `target`, unless a probe of it is running. Only a regular probe tries the direct way alone first.
+    /// Start a probe of `target`, unless one is running. A `regular` probe pings directly first; others go indirect at once.
     pub(super) fn probe(&mut self, target: NodeId, regular: bool) {
         let running = &self.probes.running;
         if running.values().any(|probe| probe.target == target) || (!regular && running.len() >= MAX_PROBES) {
@@ -183,7 +183,7 @@ impl Engine {
         self.suspect(&probe.target, probe.incarnation);
     }
 
-    /// Send a ping with the accusations against the target and with gossip.
+    /// Send a ping. Gossip is piggybacked on it, and so are failure reports about the target, so that the target can refute them.
     pub(super) fn ping(&mut self, target: &NodeId, nonce: u32, stream: bool, introduce: bool) {
         let records = self.ping_records(target, introduce);
         let (root, vitals) = (self.table.cached_root(), self.own.vitals);
@@ -201,7 +201,7 @@ impl Engine {
         records
     }
 
-    /// Append the accusations against a member, so that it can refute them (Lifeguard's buddy system, and recovery from partitions).
+    /// Append all failure reports and bans about a member to `out`, so that the member can refute them (Lifeguard's buddy system).
     pub(super) fn evidence(&self, subject: &NodeId, out: &mut Vec<u8>) {
         let Some(standing) = self.precedence_of(subject) else { return };
         if standing.status() == Status::Suspect {
@@ -262,7 +262,7 @@ impl Engine {
         Ok(())
     }
 
-    /// Record that a member is active, and its vitals.
+    /// Update a member's last heartbeat and load from its ping or ack.
     fn record_activity(&mut self, sender: &NodeId, ping: &Ping<'_>) {
         if let Some(entry) = self.table.get(sender) {
             self.table.join(&Entry { last_heartbeat: self.clock.now, ..entry }, self.clock.now);
@@ -285,7 +285,7 @@ impl Engine {
         }
     }
 
-    /// Report to the asker of an indirect probe that there is no answer so far.
+    /// Send a nack to the member that requested an indirect probe, because the target has not answered in time.
     pub(super) fn relay_timed_out(&mut self, nonce: u32) {
         if let Some(&Relay { asker, nonce, .. }) = self.probes.relays.get(&nonce) {
             self.send(&asker, &Message::Nack { nonce });

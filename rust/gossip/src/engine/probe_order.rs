@@ -18,7 +18,7 @@ pub(super) struct ProbeOrder {
 }
 
 impl ProbeOrder {
-    /// Create an empty order. Without `common`, each node shuffles its own list.
+    /// Create an empty probe order. With `common`, all nodes follow the same rotation; otherwise each shuffles its own list, as in SWIM.
     pub(super) fn new(own: NodeId, common: bool) -> Self {
         Self { own, ring: Vec::new(), shuffled: (!common).then(Vec::new) }
     }
@@ -65,8 +65,8 @@ impl ProbeOrder {
     }
 }
 
-/// Return how many places further on the member to probe in period `number` is. Each value occurs once in `others` periods, in an order
-/// that changes with each round.
+/// Return the distance on the ring of members from this node to its probe target in period `number`. Each distance occurs once in `others`
+/// periods, in an order that changes with each round.
 fn offset(number: u64, others: usize) -> usize {
     let others = others as u64;
     let (round, step) = (number / others, number % others);

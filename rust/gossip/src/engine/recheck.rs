@@ -13,12 +13,12 @@ use crate::{NodeId, Precedence, Status};
 /// Minimum interval between two pings to a suspected member, in seconds.
 const EXTRA_PING_INTERVAL: f64 = 1.0;
 
-/// Number of other suspected members that are pinged after one has answered. Each further answer triggers as many.
+/// Number of other suspected members that are pinged at once when one suspected member has answered.
 pub(super) const MAX_EXTRA_PINGS: usize = 8;
 
 impl Engine {
-    /// React to a packet of `sender`. `uninformed` tells that the exchange does not include the accusations against it, as pings and acks
-    /// do.
+    /// Recheck suspicions after a packet from `sender`. If the sender counts as failed and `uninformed` is set, send it the failure reports
+    /// about itself; pings and acks already include those reports.
     pub(super) fn recheck_sender(&mut self, sender: &NodeId, uninformed: bool) {
         if self.is_other_protocol() {
             return;

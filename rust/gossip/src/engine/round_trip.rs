@@ -36,13 +36,13 @@ impl RoundTrips {
         self.places.entry(self.key(place)).and_modify(later).or_insert(first);
     }
 
-    /// Return the timeout for an answer from `place`, in seconds.
+    /// Return the probe timeout for members in `zone`, in seconds.
     pub(super) fn timeout(&self, place: u64) -> f64 {
         let estimate = self.places.get(&self.key(place));
         estimate.map_or(self.max, |e| (e.smoothed + 4.0 * e.variation).clamp(self.min, self.max))
     }
 
-    /// Return the smoothed round-trip time to `place` in seconds, or None without a measurement.
+    /// Return the smoothed round-trip time to `zone` in seconds, or None without a measurement.
     pub(super) fn smoothed(&self, place: u64) -> Option<f64> {
         self.places.get(&self.key(place)).map(|estimate| estimate.smoothed)
     }

@@ -14,17 +14,17 @@ use crate::{Error, NodeId, Precedence, Status, record, rendezvous};
 /// Minimum interval for sending the same accusations to the observers again, in seconds.
 const NOTIFY_INTERVAL: f64 = 2.0;
 
-/// Minimum interval between answers to unproven accusations, in seconds.
+/// Minimum interval between refutations of failure reports that this node cannot verify, in seconds.
 const UNPROVEN_ANSWER_INTERVAL: f64 = 10.0;
 
-/// Time to wait for an accuser from a second zone, in seconds.
+/// Time that a quorum of accusers from a single zone waits for confirmation from another zone, in seconds.
 const ZONE_WAIT: f64 = 1.0;
 
 /// Maximum size of the accusations in one message in bytes, so that it fits into a packet.
 const MAX_ACCUSATION_BYTES: usize = 8 * (3 + Accusation::LENGTH);
 
 impl Engine {
-    /// Return the number of accusers needed for a proof: the configured quorum, but at most half of a small cluster.
+    /// Return the number of accusers needed for a failure certificate: the configured quorum, but at most half of a small cluster.
     pub(super) fn quorum(&self) -> usize {
         let members = self.order.members().len() + 1;
         self.config.quorum.min(members.div_ceil(2)).max(1)
@@ -39,7 +39,7 @@ impl Engine {
         self.precedence_of(id).is_some_and(|held| held.status() == Status::Alive)
     }
 
-    /// Suspect an alive member after its probe has failed in all ways.
+    /// Suspect a member after its direct and indirect probes have failed: sign an accusation, and send it to the member's observers.
     pub(super) fn suspect(&mut self, subject: &NodeId, incarnation: u64) {
         if Precedence::new(incarnation, Status::Suspect).is_err() {
             return; // the subject could not refute the last incarnation
@@ -147,7 +147,7 @@ impl Engine {
         Ok(())
     }
 
-    /// Send a member the records of another one that it seems to have missed.
+    /// Send `to` the current records about `subject`, because `to` has accused an outdated incarnation or a member that has already failed.
     fn send_missed_records(&mut self, to: &NodeId, subject: &NodeId) {
         if !self.may_answer(to) {
             return;
@@ -168,7 +168,7 @@ impl Engine {
         }
     }
 
-    /// Create a certificate if enough members accuse `subject`. With `any_zone`, all accusers may be in one zone.
+    /// Create a failure certificate if a quorum accuses `subject`. Unless `any_zone` is set, first wait for accusers from two zones.
     pub(super) fn certify(&mut self, subject: &NodeId, incarnation: u64, any_zone: bool) {
         let Some(suspicion) = self.suspicions.by_subject.get(subject) else { return };
         if suspicion.incarnation != incarnation {
@@ -195,8 +195,8 @@ impl Engine {
         }
     }
 
-    /// Use the accusations of a certificate that is insufficient here, because it was created when the cluster was smaller. Further
-    /// accusations may complete it.
+    /// Keep the accusations of a failure certificate that lacks a quorum because it dates from a smaller cluster. Further accusations may
+    /// complete the quorum.
     pub(super) fn reuse_accusations(&mut self, certificate: &Certificate, standing: Precedence) {
         if standing.status() != Status::Alive || self.is_other_protocol() {
             return;
@@ -221,7 +221,7 @@ impl Engine {
         zones.any(|zone| zone != first) || (is_first(&self.id) && self.order.members().iter().all(is_first))
     }
 
-    /// Refute a proof that this node is unreachable or dead.
+    /// Refute a report that this node is unreachable or dead, by incrementing the incarnation.
     pub(super) fn refute_proof(&mut self, incarnation: u64) {
         if incarnation == self.incarnation() && self.config.rules.refute && !self.leaving.is_leaving() {
             self.counters.refutations += 1;
@@ -238,7 +238,7 @@ impl Engine {
         }
     }
 
-    /// Publish the incarnation after `incarnation`, which ends all accusations up to there.
+    /// Gossip this node's record with an incarnation above `incarnation`, which overrides all earlier accusations.
     pub(super) fn refute(&mut self, incarnation: u64) -> Result<(), Error> {
         let next = incarnation.max(self.incarnation()).checked_add(1).ok_or(Error::Incarnation)?;
         let status = if self.leaving.is_leaving() { Status::Left } else { Status::Alive };

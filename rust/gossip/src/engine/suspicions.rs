@@ -1,4 +1,4 @@
-//! Accusations against members that have not been proven yet.
+//! Accusations against members, collected until they reach a quorum.
 
 use std::collections::HashMap;
 
@@ -17,14 +17,14 @@ pub(super) struct Suspicions {
 pub(super) struct Suspicion {
     pub(super) incarnation: u64,
     pub(super) accusations: Vec<Accusation>,
-    /// Whether this node itself has had no answer from the member.
+    /// Whether this node's own probe of the member has failed.
     pub(super) own: bool,
-    /// Time of the latest extra ping.
+    /// Time of the latest ping to the member outside of the probe schedule.
     pinged_at: Option<Time>,
     started_at: Time,
-    /// Time at which the observers were last informed.
+    /// Time at which the accusations were last sent to the member's observers.
     pub(super) notified_at: Option<Time>,
-    /// Whether a quorum accuses the member, but all from one zone, so that another accuser may still follow.
+    /// Whether a quorum from a single zone accuses the member, and the node is waiting for confirmation from another zone.
     pub(super) awaits_second_zone: bool,
 }
 
@@ -40,7 +40,7 @@ impl Suspicions {
         Self { by_subject: HashMap::with_hasher(hasher) }
     }
 
-    /// Return whether this node itself has had no answer from `subject`.
+    /// Return whether this node's own probe of `subject` has failed.
     pub(super) fn is_own(&self, subject: &NodeId) -> bool {
         self.by_subject.get(subject).is_some_and(|suspicion| suspicion.own)
     }

@@ -15,7 +15,7 @@ use super::{Certificate, Engine, Event};
 use crate::signed_body::SignedBody;
 use crate::{Entry, Error, NodeId, NodeRecord, Status, Time, record};
 
-/// The exchange started by this node.
+/// State of the anti-entropy exchanges that this node initiates.
 #[derive(Debug, Clone, Default)]
 pub(super) struct Syncs {
     mismatch: Option<Time>,
@@ -27,7 +27,7 @@ pub(super) struct Syncs {
 struct Exchange {
     peer: NodeId,
     theirs: HashMap<NodeId, (u64, u64, Status)>,
-    /// Number of records that were new to this node.
+    /// Number of records from the peer that were new to this node.
     joined: u64,
 }
 
@@ -42,20 +42,20 @@ impl Exchange {
     }
 }
 
-/// Time in seconds after which different hashes are no longer explained by gossip in transit.
+/// Time for which two membership hashes must differ before anti-entropy starts, in seconds. Gossip in transit explains shorter ones.
 const SETTLED: f64 = 0.5;
 
-/// Timeout of an exchange in seconds.
+/// Timeout of an anti-entropy exchange, in seconds.
 const PATIENCE: f64 = 5.0;
 
-/// Number of records, in both directions, above which another exchange follows. Repairing a single missed renewal stays below it.
+/// Number of records transferred in one anti-entropy exchange above which another exchange follows. A missed renewal stays below it.
 const MUCH: u64 = 3;
 
 /// Approximate size of the records in one stream message, in bytes.
 const CHUNK: usize = 256 << 10;
 
 impl Engine {
-    /// Compare the hash of another node's view with this node's, and start an exchange if they differ for long.
+    /// Compare a peer's membership hash with this node's, and start anti-entropy if the hashes have differed for a while.
     pub(super) fn compare_roots(&mut self, peer: &NodeId, root: u128) {
         if !self.config.rules.anti_entropy {
             return;
@@ -70,7 +70,7 @@ impl Engine {
         }
     }
 
-    /// Start an exchange with `peer`, unless one is running or has just been started.
+    /// Start an anti-entropy exchange with `peer`, unless one is running or has just been started.
     pub(super) fn begin_sync(&mut self, peer: &NodeId) {
         let wait = if self.syncs.current.is_some() { PATIENCE } else { self.config.sync_interval };
         if !self.clock.allows(&mut self.syncs.begun, wait) {
@@ -145,7 +145,7 @@ impl Engine {
         Ok(())
     }
 
-    /// Start another exchange with any reachable member, because the last one transferred many records.
+    /// Start anti-entropy with a random reachable member, because the previous exchange transferred many records.
     pub(super) fn sync_again(&mut self) {
         if !self.leaving.is_leaving()
             && let Some(peer) = self.random_member(true)
@@ -154,7 +154,7 @@ impl Engine {
         }
     }
 
-    /// Send the records that the other node lacks in the differing buckets. Return their number.
+    /// Send an anti-entropy peer the records that it lacks in the hash buckets that differ. Return the number of members sent.
     fn push_records(
         &mut self,
         peer: &NodeId,
@@ -178,7 +178,7 @@ impl Engine {
         if *id == self.id { Some(&self.own.contact) } else { self.contacts.get(id) }
     }
 
-    /// Return the members in the marked buckets, in ascending order of id.
+    /// Return the members in the hash buckets whose bits are set in `buckets`, in ascending order of id.
     fn rows(&self, buckets: &[u8; 32]) -> Vec<Entry> {
         let marked = |id: &NodeId| {
             let bucket = usize::from(id.as_bytes()[0]);
@@ -211,7 +211,7 @@ impl Engine {
         chunks
     }
 
-    /// Return everything that is known, as records for [`super::Command::Restore`].
+    /// Encode the whole membership as records for [`super::Command::Restore`].
     pub fn snapshot(&self) -> Vec<u8> {
         self.chunks(&self.rows(&[0xFF; 32])).concat()
     }

@@ -9,35 +9,35 @@ use crate::{NodeId, Time};
 /// Kind of timer, with the data that its handler needs.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 pub(super) enum Timer {
-    /// Probe the next member.
+    /// Start of a protocol period: probe the next member.
     Period,
-    /// Continue a probe, or end it as failed.
+    /// Timeout of the probe with this nonce: try indirect probes, or suspect the target if those have failed, too.
     Probe(u32),
-    /// Report to the asker that an indirect probe has had no answer.
+    /// Timeout of an indirect probe on behalf of another member: send that member a nack.
     Relay(u32),
     /// Send gossip.
     Gossip,
     /// Declare an unreachable member dead.
     Death(NodeId, u64),
-    /// Create a certificate even if all accusers are in one zone.
+    /// End of the wait for accusers from a second availability zone: declare the member unreachable on the accusations of one zone.
     Zones(NodeId, u64),
-    /// Contact a dead member or a seed.
+    /// Contact a dead member or a seed, so that partitions heal.
     Heal,
-    /// Sign this node's record again.
+    /// Re-sign this node's record before it expires.
     Renewal,
-    /// Report the collected changes of the view.
+    /// Report the batched membership changes to the application.
     View,
     /// Remove old tombstones, suspicions and the like.
     Sweep,
-    /// Contact the seeds again.
+    /// Retry joining through the seeds.
     Join,
-    /// Repeat the goodbye, or stop.
+    /// Retransmit the leave message, or stop the node after the leave timeout.
     Leave,
-    /// Show a member as alive, unless it has failed and returned again since.
+    /// End of flap damping for a recovered member: show it as alive, unless it has failed again.
     Flap(NodeId, u64),
-    /// Gossip vitals again.
+    /// Gossip this node's load if it has changed significantly.
     SignedVitals,
-    /// Start another exchange after one that has transferred many records.
+    /// Start another anti-entropy exchange, after one that has transferred many records.
     Sync,
 }
 
@@ -72,13 +72,13 @@ impl Timers {
     }
 }
 
-/// Number of stalls remembered separately. Earlier times are converted as if all forgotten stalls had come before them.
+/// Number of process stalls that the clock remembers, for converting past times to the caller's clock.
 const PAUSES: usize = 16;
 
 /// The engine's clock: monotonic time without the stalls of this process, so that no timer expires during one.
 #[derive(Debug, Clone)]
 pub(super) struct Clock {
-    /// Engine time.
+    /// Current time, without the stalls of this process.
     pub(super) now: Time,
     /// Unix time in milliseconds.
     pub(super) unix_millis: u64,
@@ -124,12 +124,12 @@ impl Clock {
         inner.after(self.paused)
     }
 
-    /// Return the engine time in this number of seconds.
+    /// Return the engine time that is `seconds` from now.
     pub(super) fn after(&self, seconds: f64) -> Time {
         self.now.after(seconds.max(0.0))
     }
 
-    /// Return whether `last` is at least this number of seconds ago. If so, set it to now.
+    /// Throttle an action to one per `seconds`: return whether `last` is that long ago, and set `last` to now if so.
     pub(super) fn allows(&self, last: &mut Option<Time>, seconds: f64) -> bool {
         let allows = last.is_none_or(|last| self.now.since(last) >= seconds);
         if allows {

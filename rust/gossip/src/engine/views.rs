@@ -5,7 +5,7 @@ use super::{Change, Engine, Event};
 use crate::{NodeId, Status};
 
 impl Engine {
-    /// Record that a member or its record has changed. `before` is the previous status.
+    /// Add a member to the next batch of membership changes for the application. `before` is its previous status.
     pub(super) fn record_view_change(&mut self, id: &NodeId, before: Option<Status>) {
         if self.status_before.is_empty() {
             self.timers.set(self.clock.after(self.config.view_window), Timer::View);

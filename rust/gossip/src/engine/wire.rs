@@ -39,7 +39,7 @@ pub(super) enum Message<'a> {
     SyncPush { records: &'a [u8] },
 }
 
-/// Content of pings and acks.
+/// Payload of a ping or ack: probe nonce, hash of the sender's membership table, its load, and piggybacked gossip.
 #[derive(Debug, Clone, PartialEq)]
 pub(super) struct Ping<'a> {
     pub(super) nonce: u32,
