@@ -120,7 +120,7 @@ class NodeMetadata:
 
 @final
 class Node:
-    """Record of one member.
+    """Id, incarnation, status, location and last heartbeat of one cluster member.
 
     Only the last heartbeat can change. Raise ArgumentError for an invalid id, an incarnation outside 0 to 2**61 - 1, an
     unknown status or an invalid time.
@@ -165,15 +165,15 @@ class LoadRun:
         """
 
     def go(self) -> None:
-        """Start the next round of a plan in rounds: warm-up, measuring, draining.
+        """Start the next round (warm-up, measuring, draining) of a plan that has several rounds.
 
         Discard the previous report if it was not taken.
         """
 
     def take_round(self) -> dict[str, Any] | None:
-        """Return the report of the finished round, once.
+        """Return the report of the finished round, or None if it is still running or its report was already taken.
 
-        Its stages are of this round only. Return None if the round has not finished.
+        The stages in the report cover this round only.
         """
 
     def stop(self) -> None:
@@ -190,7 +190,7 @@ class LoadRun:
 
 @final
 class MembershipTable:
-    """View of the cluster of one node, as a join-semilattice: gossip may arrive in any order, repeatedly, or in pieces.
+    """One node's view of the cluster, as a join-semilattice: gossip may arrive in any order, repeatedly, or in pieces.
 
     Of two statements about a node, the one with the greater ``incarnation << 3 | rank`` wins. The ranks are alive 0,
     suspect 1, unreachable 2, dead 3, left 4, banned 5. A dead node is stored even if it was unknown, so that nobody can
@@ -213,12 +213,13 @@ class MembershipTable:
     def snapshot(self) -> Members:
         """Return the same dict as ``members``, for ``merge`` on another node."""
     def get(self, node_id: str | bytes) -> Row | None:
-        """Return one member without building the dict."""
+        """Return ``(incarnation, status, last_heartbeat)`` of one member, or None if it is unknown."""
     def merge(self, incoming: Members, *, now: float | None = None) -> Members:
-        """Merge another node's view. Return the news: current rows whose status or incarnation has increased.
+        """Merge another node's view, and return the members whose status or incarnation has advanced.
 
-        Only the news need be forwarded, because it has the same effect elsewhere as ``incoming``. ``last_heartbeat`` becomes
-        max(own, min(theirs, now)), and its change alone is no news. A row may also be a list of three values, as in JSON.
+        Only the returned members need to be forwarded, because they have the same effect elsewhere as ``incoming``.
+        ``last_heartbeat`` becomes max(own, min(theirs, now)), which alone does not count as a change. A member may also be a list
+        of three values, as in JSON.
 
         Raise ArgumentError or TypeError for a malformed row, and CapacityError for more than
         ``max_members``; then no row is merged.
@@ -232,7 +233,7 @@ class MembershipTable:
         *,
         now: float | None = None,
     ) -> bool:
-        """Merge one statement of this node. Return whether it was news.
+        """Set a member's status from local knowledge, by the rules of ``merge``. Return whether the status was new.
 
         ``incarnation`` defaults to the node's known one, or 0. ``last_heartbeat`` defaults to ``now`` for a node that is alive,
         and otherwise stays unchanged. So ``update(node_id)`` records a heartbeat. Raise the same exceptions as ``merge``.
@@ -259,15 +260,15 @@ class MembershipTable:
         """Return the whole view as records sorted by id, without last heartbeats. Equal views give equal bytes."""
     @property
     def buckets(self) -> bytes:
-        """Digest sums of 16 bytes for each of the 256 first bytes of ids, to find the differences between two views."""
+        """Hashes of 256 groups of members, 16 bytes each, which a peer passes to ``difference`` for anti-entropy."""
     def difference(self, buckets: bytes) -> bytes:
-        """Return the rows in buckets whose sums differ from ``buckets``, as records for the other node.
+        """Return the encoded members of all hash buckets that differ from a peer's ``buckets``, for that peer to merge.
 
         Two tables are equal after each has merged the other's difference. Raise ArgumentError unless there are 4,096
         bytes.
         """
     def beat(self, node_id: str | bytes) -> Beat | None:
-        """Return the node's latest beat, or None. Beats are not part of ``root`` or ``snapshot_bytes``."""
+        """Return the node's latest load report, or None. Load reports are not part of ``root`` or ``snapshot_bytes``."""
     def record(self, node_id: str | bytes) -> NodeRecord | None:
         """Return the node's signed record, or None if none has arrived."""
     @property
@@ -282,10 +283,10 @@ class MembershipTable:
 
 @final
 class Merged:
-    """Result of ``merge_bytes``."""
+    """Result of ``MembershipTable.merge_bytes``: the changed members, and the records to forward."""
 
     news: Final[bytes]
-    """News as records, ready to be forwarded, with the same effect elsewhere as all merged records."""
+    """Encoded records that were new to the table. Forwarding only these has the same effect as forwarding all."""
     @property
     def changed(self) -> Members:
         """Current rows of the changed members."""
@@ -329,7 +330,7 @@ class NodeRecord:
 
 @final
 class Beat:
-    """Signed statement of a node about its load, which changes continuously.
+    """Signed load report of a node.
 
     ``seq`` (0 to 2**64 - 1) increases within an incarnation. ``load`` (0 to 65,535) is in thousandths of the node's
     capacity, ``sessions`` ranges from 0 to 2**32 - 1, and a ``draining`` node accepts nothing new. Raise
@@ -346,12 +347,12 @@ class Beat:
     sessions: Final[int]
     draining: Final[bool]
     def encode(self) -> bytes:
-        """Return the beat for ``MembershipTable.merge_bytes``. A node also merges its own beat."""
+        """Return the load report for ``MembershipTable.merge_bytes``. A node also merges its own report."""
     def __eq__(self, other: object, /) -> bool: ...
 
 @final
 class MessageCache:
-    """Detection of duplicate messages. Remembers at least the last ``capacity`` different ids, and at most twice as many.
+    """Cache of message ids for duplicate detection. Remembers at least the last ``capacity`` ids, and at most twice as many.
 
     An id is any value that identifies a message, as ``bytes`` or ``str`` (in UTF-8) of any length. The cache stores 128 bits of
     its BLAKE3 hash. ``capacity`` ranges from 1 to 2**26. Choose the messages per second times the seconds in which duplicates may
@@ -364,7 +365,7 @@ class MessageCache:
     def __new__(cls, capacity: int = 65536) -> MessageCache: ...
     capacity: Final[int]
     def is_duplicate(self, msg_id: bytes | str) -> bool:
-        """Return whether the id has been tracked. Change nothing."""
+        """Return whether the id has been tracked, without tracking it."""
     def track(self, msg_id: bytes | str) -> bool:
         """Remember an id. Return True if it was new, so one call both checks and remembers."""
     def track_many(self, msg_ids: Sequence[bytes]) -> list[bool]:
@@ -478,7 +479,7 @@ class BroadcastBuffer:
         all queued changes are more urgent.
         """
     def add_news(self, news: bytes, self_node_id: str | bytes) -> None:
-        """Queue each record of ``Merged.news`` with the priority of its status.
+        """Queue each record of ``Merged.news`` for gossip, with a priority that depends on the reported status.
 
         A record that says that ``self_node_id`` is alive comes first.
 
@@ -617,7 +618,7 @@ class GossipEnvelope:
 
 @final
 class GossipMessage:
-    """View of one node of the cluster, signed and in an envelope.
+    """Signed snapshot of one node's membership table, in a GossipEnvelope.
 
     Last heartbeats refer to a local clock, so they are 0.0 in a message. A view of more than 38,836 members does not fit into one
     envelope and raises ArgumentError; send ``difference`` instead.
@@ -662,7 +663,7 @@ class ReplayGuard:
 
 @final
 class PairwiseLinks:
-    """Encrypted packets between nodes that have exchanged greetings. They are cheaper than signatures.
+    """Encrypted links to other nodes, established by exchanging signed greetings (handshake messages).
 
     Each node generates an X25519 key for its ``epoch``, which increases with every start, and sends the key in a signed
     ``hello``. Greetings may be sent in any order and repeatedly, and need no answer. After both nodes have greeted each other,
@@ -677,13 +678,13 @@ class PairwiseLinks:
         cls, keys: KeyManager, *, cluster: str = "", epoch: int = 0, max_peers: int = 65536
     ) -> PairwiseLinks: ...
     hello: Final[bytes]
-    """Own greeting of 152 bytes, to be sent to each peer."""
+    """This node's handshake message of 152 bytes, to be sent to each peer."""
     node_id: Final[str]
     @staticmethod
     def greeter(hello: bytes, *, cluster: str = "") -> bytes:
-        """Return the public key in a greeting, for the caller's admission check before ``establish``."""
+        """Return the public key in a handshake message, so that the caller can check admission before ``establish``."""
     def establish(self, hello: bytes) -> str:
-        """Accept a greeting and return the sender's node id. The caller must have checked the admission.
+        """Derive the link keys from a peer's handshake message, and return its node id. The caller must have checked admission.
 
         A repeated greeting changes nothing, and one of a later epoch replaces the link. Raise DecodeError for malformed bytes,
         SignatureError for an invalid signature, the own greeting or one that is not newer than the stored one, ArgumentError
@@ -719,7 +720,7 @@ class PairwiseLinks:
 
 @final
 class LinkPipe:
-    """Messages to and from one node over two sockets: queueing, packing, encryption, writing, reading.
+    """Encrypted, batched message stream to and from one node, over two sockets.
 
     One socket is for outgoing and one for incoming messages. Both belong to the caller, must be non-blocking, and are closed by
     the caller after ``end``. Packets are encrypted by ``pairwise``, which must have a link with the node, and numbered, so that
@@ -744,9 +745,9 @@ class LinkPipe:
     bytes_out: Final[int]
     messages_in: Final[int]
     messages_out: Final[int]
-    """Number of queued messages."""
+    """Number of messages that have been queued for sending."""
     client_link: ClientLink | None
-    """Native handler that gets received messages first."""
+    """Native fast path that is offered each received message before ``read`` returns it."""
     ferry: ClientLink | None
     """Earlier name of ``client_link``."""
     @property
@@ -762,15 +763,15 @@ class LinkPipe:
         Return whether the queue is empty. Raise OSError for a broken socket, or what ``PairwiseLinks.seal`` raises.
         """
     def read(self) -> list[bytes] | None:
-        """Return complete received messages of at most 256 KiB at once.
+        """Read up to 256 KiB from the socket, and return the complete messages that need the slow path.
 
-        The first is the one that ``client_link`` does not handle. Return None if the other side has closed the
-        connection.
+        ``client_link`` handles the messages up to the first that it cannot; all from there on are returned. Return None if the
+        other side has closed the connection.
 
         Raise OSError for a broken socket, and CoreError for invalid data, after which nothing more can be read.
         """
     def end(self) -> None:
-        """Drop the queue permanently. Nothing more is sent."""
+        """Drop all queued messages, and ignore further ones."""
 
 @final
 class Opened:
@@ -914,7 +915,7 @@ class ClusterDriver:
         it. Raise ArgumentError if the rules would admit everybody and other machines can reach this node.
         """
     def take_links(self, take: bool = True) -> None:
-        """Accept connections to the gossip port that begin with ``b"PLNK"``.
+        """Accept TCP connections from other nodes' applications at the gossip port. They begin with ``b"PLNK"``.
 
         Each is reported as a ``LinkOffered``, with these bytes consumed. Before this call, such connections are
         dropped. At most 64 are queued; those not drained are closed with the driver.
@@ -934,7 +935,7 @@ class ClusterDriver:
         immediately. ``Stopped`` follows in any case, at the latest after the engine's ``leave_timeout``.
         """
     def close(self) -> None:
-        """Stop the node without a goodbye, and wait until its files and sockets are closed. Further calls have no effect."""
+        """Stop the node without leaving the cluster, and wait until its files and sockets are closed. Idempotent."""
     def __enter__(self) -> ClusterDriver: ...
     def __exit__(self, _kind: object, _error: object, _traceback: object, /) -> None: ...
 
@@ -1015,7 +1016,7 @@ class ProductionNode:
         StoppedError if one of them has left or was banned.
         """
     def send_gossip(self, *, now: float | None = None) -> list[tuple[str, bytes, bool]]:
-        """Do what is due, and return all packets to be sent: ``(address, payload, stream)``.
+        """Run all due timers, and return the packets to send as ``(address, payload, stream)``.
 
         A datagram has at most 1,200 bytes. A stream message of up to about 300 KiB must be delivered completely or not at all. At
         most 4,096 packets are queued; beyond that, the oldest are dropped.
@@ -1029,7 +1030,7 @@ class ProductionNode:
         ``send_gossip`` returns the answers. Raise ArgumentError for an invalid address.
         """
     def heartbeat(self, *, now: float | None = None) -> float | None:
-        """Do what is due, such as probes. Return when to call this method again, or None after the end."""
+        """Run all due timers, such as probes. Return when to call this method again, or None if the node has stopped."""
     def broadcast(self, payload: bytes, *, urgent: bool = False, now: float | None = None) -> None:
         """Send at most 850 bytes to every member once. Raise ArgumentError, CapacityError or StoppedError."""
     def drain(self) -> list[Event]:
@@ -1131,7 +1132,7 @@ class StateStore:
         2**61 - 1, is already reserved.
         """
     def cover_incarnation(self, incarnation: int) -> None:
-        """Reserve an incarnation before its use, for example in a refutation.
+        """Reserve an incarnation number on disk before it is used, so that a restart cannot reuse it.
 
         The disk is written once per 1,024 incarnations. Raise ArgumentError above 2**61 - 1.
         """
@@ -1142,7 +1143,7 @@ class StateStore:
 
 @final
 class State:
-    """Saved membership."""
+    """Membership snapshot as loaded by ``StateStore.load_state``."""
 
     snapshot: Final[bytes]
     """Encoded view for ``MembershipTable.merge_bytes``."""
@@ -1152,7 +1153,7 @@ class State:
     """Whether this is the previous version, because the last one is damaged or was being replaced."""
 
 def first_bad_sdp_line(sdp: str, /) -> int | None:
-    """Return the number, from 1, of the first SDP line that is not <type>=<value> (RFC 8866 § 5), or None if all are valid.
+    """Return the number, from 1, of the first SDP line that is not ``<type>=<value>`` (RFC 8866 § 5), or None if all are valid.
 
     Line 1 must be v=0 with a line end. Lines end with CRLF or LF, which the last may lack; a value has no CR, LF or NUL. Takes
     0.3 µs for 2 KB, where regular expressions take 6 to 8. Raise UnicodeEncodeError for lone surrogates.
@@ -1169,7 +1170,7 @@ def narrow_sdp(sdp: str, sends: AbstractSet[MediaKind], receives: AbstractSet[Me
     """
 
 def json_shape(message: bytes, levels: int, /) -> int:
-    """Scan a JSON message before decoding, in 0.1 µs for 2 KB. Return 0 for nearly all messages.
+    """Return flags for the checks that a JSON message needs when it is decoded; 0 for nearly all. Takes 0.1 µs for 2 KB.
 
     Bit 1: a string may violate a rule, because there is an escape, DEL or non-ASCII character. Bit 2: the message may be nested
     deeper than ``levels``, because it has more opening brackets, including those in strings.
@@ -1211,7 +1212,7 @@ class Histogram:
     """
 
     def __new__(cls, bounds: Sequence[float], /) -> Self:
-        """``bounds`` must increase. Values above the last bound have a separate bucket."""
+        """Create a histogram with increasing ``bounds``. Values above the last bound have a separate bucket."""
     @property
     def bounds(self) -> list[float]: ...
     @property
@@ -1223,7 +1224,7 @@ class Histogram:
 
 @disjoint_base
 class OfferAnswer:
-    """Offer/answer exchange between two peers (RFC 3264, RFC 8829 § 4.1). Base class.
+    """Base class with the offer/answer state of two peers (RFC 3264, RFC 8829 § 4.1).
 
     At most one offer is open, and generations never decrease, whichever side sends the offer. If two offers cross (glare), the
     peer with the smaller id yields. Rejected messages change nothing.
@@ -1242,19 +1243,19 @@ class OfferAnswer:
     """Whether candidates arrived before their offer. The slow path must handle the next offer,
     and send the candidates after it."""
     is_guarded: bool
-    """Whether each description must be checked. Then the slow path handles offers and answers."""
+    """Whether each SDP must be checked against the peers' media rights. Then the slow path handles offers and answers."""
     is_over: bool
     """Whether one of the peers has left."""
     news: list[Any] | None
-    """List to which a fast path appends this exchange after changing it."""
+    """List of negotiations to replicate. The fast path appends this object after a change that it could not replicate itself."""
     def take_offer(self, by_larger: bool, generation: int, /) -> Literal["new", "glare", "repeat", "yields", "stale"]:
-        """Process an offer of the peer with the larger id (``by_larger``) or the other one.
+        """Process an offer, and return what to do with it. ``by_larger`` is whether the peer with the larger id sent it.
 
         ``new`` and ``glare`` must be delivered; the latter replaces the other peer's open offer. ``repeat``: delivered before.
         ``yields``: the other peer's open offer has precedence. ``stale``: outdated generation.
         """
     def take_answer(self, by_larger: bool, generation: int, /) -> Literal["new", "repeat", "unasked", "stale", "ahead"]:
-        """Process an answer.
+        """Process an answer, and return what to do with it.
 
         ``new`` must be delivered. ``repeat``: delivered before. ``unasked``: the other peer has no open offer.
         ``stale`` or ``ahead``: the open offer has a later or an earlier generation.
@@ -1262,15 +1263,15 @@ class OfferAnswer:
 
 @disjoint_base
 class Listener:
-    """Receiver of a log's events. Base class."""
+    """Base class for a participant who receives the events of a room's log."""
 
     def __new__(cls, *_: object) -> Self: ...
     sink: Any
     """Destination of events: an Outbox, or an object with ``send_frame``, ``binary`` and ``is_slow``; None while disconnected."""
     last_seq: int
-    """Number of the last sent event."""
+    """Sequence number of the last event sent to this listener."""
     corked: bool
-    """Whether events are held back."""
+    """Whether events are held back instead of being sent to ``sink``."""
 
 def tell_all(
     listeners: list[_L],
@@ -1317,10 +1318,10 @@ class FastPaths:
         large_bytes: int,
         large: tuple[RateLimit, int],
     ) -> None:
-        """Set the limits.
+        """Set the size limits and rate limits for relayed offers, answers and candidates.
 
-        Until then, all messages take the slow path. Each rate comes with its index in a meter. Messages above
-        ``large_bytes`` are charged by their size to the last meter, at the rate ``large``.
+        Until this call, all messages take the slow path. Each rate limit comes with its index in the meters (see
+        ``RateLimit.admit``). Messages above ``large_bytes`` are charged by their size to the last meter, at the rate ``large``.
         """
 
     def answer_heartbeats(
@@ -1367,7 +1368,7 @@ class FastPath:
         ended.
         """
     def pass_on(self, message: bytes, /) -> bool:
-        """Handle a message. Return whether that was possible."""
+        """Handle one client message on the fast path. Return False, with nothing changed, if it needs the slow path."""
     def take(self, buffer: bytearray | memoryview, size: int, max_payload: int, /) -> tuple[int, int, int]:
         """Handle messages at the start of the first ``size`` bytes read from a client's WebSocket.
 
@@ -1405,14 +1406,14 @@ class FrameParser:
 
 @disjoint_base
 class LogTail:
-    """Log that keeps its newest entries, limited by number and size. Base class. Not thread-safe.
+    """Base class for a room's event log, which keeps its newest entries, limited by number and size.
 
     An entry is any object, or a frame with its recipient. All frames are stored in one ring buffer, because a thousand separate
     objects would cost ten times as much in memory allocation and cache misses.
     """
 
     def __new__(cls, epoch: int, max_entries: int, max_bytes: int, seq: int = 0) -> Self:
-        """``seq`` is the number before the first entry's, for a log that continues another one."""
+        """Create an empty log. ``seq`` is the number before the first entry's, for a log that continues another one."""
     epoch: Final[int]
     @property
     def seq(self) -> int:
@@ -1424,13 +1425,13 @@ class LogTail:
         """Append a frame, in 0.15 µs for 2 KB. The buffer grows in steps of a sixteenth."""
 
     def report(self, names: list[str] | None, name: str, /) -> None:
-        """Append ``name`` to ``names`` with the next entry, and once again after each ``settle``. None: stop reporting."""
+        """Enable dirty tracking: append ``name`` to ``names`` at the first change after each ``settle``. None disables it."""
 
     def stir(self) -> None:
-        """Report a change other than an entry."""
+        """Mark the log as dirty, for a change of the room that adds no entry (see ``report``)."""
 
     def settle(self) -> None:
-        """Mark all changes so far as processed."""
+        """Clear the dirty flag, so that the next change is reported again (see ``report``)."""
 
     def follow(self, copies: RelayCopies | None, name: str, /) -> None:
         """Mark the log as completely replicated.
@@ -1458,12 +1459,12 @@ class LogTail:
 
 @final
 class RelayCopies:
-    """Relays of fast paths, collected for the replicas on another node. ``LogTail.follow`` selects the rooms."""
+    """Queue of relayed offers, answers and candidates for the room replicas on another node."""
 
     def __new__(cls, link: ClientLink, /) -> RelayCopies:
-        """Relays are written to the link's pipe as they arrive. Without a pipe, ``leave`` sends them."""
+        """Create the queue for a link. Records go to the link's pipe at once; without a pipe, ``leave`` sends them."""
     def leave(self) -> bool:
-        """Send the relays since the last call, in messages of at most 64 KiB or one relay.
+        """Send the records queued since the last call, in messages of at most 64 KiB or one record.
 
         Return whether there were any; then the pipe must be written. Must be called at the end of a loop iteration,
         before clients see the relays.
@@ -1471,12 +1472,12 @@ class RelayCopies:
 
 @disjoint_base
 class ClientLink:
-    """Link to another node for the most frequent messages: those from and to clients, and replicated relays. Frozen."""
+    """Fast path for the link to another node: messages from and to clients, and relayed events for replicas."""
 
     def __new__(
         cls, member: object, send: Callable[[bytes], object], pipe: LinkPipe | None, copies: dict[str, Any]
     ) -> Self:
-        """Messages are sent over the pipe, or by ``send`` without one.
+        """Create the fast path of a link. Messages are sent over ``pipe``, or by calling ``send`` without one.
 
         ``copies`` contains the replicas by room. A replica has an ``owner``, from which alone relays are accepted, a ``log``
         (LogTail), and ``progress``, a dict for the state of peer connections (``OfferAnswer.progress``). Its keys have three
@@ -1496,7 +1497,7 @@ class ClientLink:
     def flush(self) -> bool:
         """Write queued messages as ``LinkPipe.write`` does. Return False without a pipe."""
     def tell(self, client: int, outbox: Outbox, /) -> None:
-        """Send the content of an outbox to the client's home."""
+        """Send the frames queued in a remote client's outbox to the node that the client is connected to."""
 
 @disjoint_base
 class ClientProxy:
@@ -1509,13 +1510,13 @@ class ClientProxy:
     def __new__(
         cls, link: ClientLink, client: int, sink: object, dialogue: Dialogue, heartbeats: HeartbeatCache
     ) -> Self:
-        """``sink`` receives the frames for the client."""
+        """Create the proxy of client number ``client``. ``sink`` receives the frames for the client."""
     def pass_on(self, message: bytes, /) -> bool: ...
     def take(self, buffer: bytearray | memoryview, size: int, max_payload: int, /) -> tuple[int, int, int]: ...
 
 @disjoint_base
 class HeartbeatCaches:
-    """Data that all HeartbeatCaches of a node share. Frozen."""
+    """Clocks, intervals and counters that all HeartbeatCache objects of a node share."""
 
     def __new__(
         cls,
@@ -1537,7 +1538,7 @@ class HeartbeatCaches:
 
 @disjoint_base
 class HeartbeatCache:
-    """Cache that answers a client's heartbeats on behalf of the room's owner, unless they contain news."""
+    """Cache that answers a client's heartbeats on behalf of the node that owns its room, unless they acknowledge new events."""
 
     def __new__(cls, caches: HeartbeatCaches, dialogue: Dialogue, binary: bool) -> Self: ...
     def answer(self, message: bytes, /) -> bytes | None:
@@ -1548,11 +1549,10 @@ class HeartbeatCache:
 
 @disjoint_base
 class Dialogue:
-    """Progress of the conversation between a client and its room's owner. Base class."""
+    """Base class that tracks the unanswered requests and the last event of a client whose room is on another node."""
 
     MAX_UNANSWERED: Final[int]
-    """Maximum number of stored unanswered messages. Normal clients have fewer; others may write
-    requests so that no answer matches."""
+    """Maximum number of stored unanswered requests. Only a malicious client exceeds it."""
     def __new__(cls, *_: object, **__: object) -> Self: ...
     last_seq: int | None
     """Number of the last event sent to the client; None before the join."""
@@ -1560,12 +1560,12 @@ class Dialogue:
     """Unanswered messages by request id."""
     def keep(self, id: int | str | None, message: bytes, /) -> None: ...
     def keep_plain(self, message: bytes, /) -> bool:
-        """Store a JSON request in the usual form.
+        """Store a client's request as unanswered, if it is JSON that starts with ``jsonrpc`` and a numeric ``id``.
 
         Return whether the message has this form, or is a notification, which is not stored.
         """
     def hear_plain(self, frame: bytes, /) -> bool:
-        """Record a frame to the client that starts in the usual form. Return whether it does."""
+        """Record an event or reply that is sent to the client. Return False if the frame needs the slow path to be decoded."""
 
 def rendezvous(key: bytes | str, weights: dict[str, int], count: int = 1) -> list[str]:
     """Return the owner of ``key`` among the nodes of ``weights``, and its successors: at most ``count`` node ids.
@@ -1578,7 +1578,7 @@ def rendezvous(key: bytes | str, weights: dict[str, int], count: int = 1) -> lis
 
 @disjoint_base
 class Outbox:
-    """Queue of frames for one client, joined into few writes and counted in bytes. Base class. Not thread-safe.
+    """Base class for the queue of outgoing WebSocket frames of one client, which are joined into few writes.
 
     The subclass must keep ``descriptor`` and ``is_clear`` consistent with the socket, override ``admit_frame``, and write what
     ``Outboxes.flush`` returns through a transport. Queueing takes 0.1 µs per frame, and writing little more than its send(2).
@@ -1591,8 +1591,9 @@ class Outbox:
     """Whether frames may be queued and written directly (the default). Must be False while the socket closes
     or a transport has buffered data."""
     is_slow: bool
-    """Whether the queue has been long; set by the subclass, as is ``binary``: whether the client gets binary frames or text."""
+    """Whether the client reads too slowly, so that the fast path relays nothing to it. Set by the subclass."""
     binary: bool
+    """Whether the client gets binary frames instead of text."""
     @property
     def waiting_bytes(self) -> int:
         """Number of queued bytes, including frame headers."""
@@ -1605,7 +1606,7 @@ class Outbox:
         """
 
     def admit_frame(self, size: int, droppable: bool, /) -> bool:
-        """Return whether to accept a frame of ``size`` bytes nevertheless. The base class returns False."""
+        """Return whether to queue a frame although the queue is long or the socket is not clear. The base class returns False."""
 
     def push_frame(self, frame: bytes, /) -> None:
         """Queue a control frame without checks or counting."""
@@ -1627,7 +1628,7 @@ class Outboxes(Generic[_T]):
     """
 
     def __new__(cls, wake: Callable[[], object], long_bytes: int, piece_bytes: int) -> Outboxes[_T]:
-        """``wake`` is called when the first outbox becomes due, and must schedule ``flush``."""
+        """Create the shared state. ``wake`` is called when the first outbox has frames to write, and must schedule ``flush``."""
 
     long_bytes: int
     """Queue size in bytes above which ``admit_frame`` is asked."""
@@ -1650,7 +1651,7 @@ class Outboxes(Generic[_T]):
 
 @final
 class RateLimit:
-    """Rate limit for several accounts at once.
+    """Rate limit with several leaky buckets (accounts), such as client, address and identity. An event must pass all.
 
     The generic cell rate algorithm (ITU-T I.371 Annex A), whose state is the due time of the next event.
 
@@ -1658,7 +1659,7 @@ class RateLimit:
     """
 
     def __new__(cls, *accounts: tuple[float, float]) -> RateLimit:
-        """Each of up to four accounts has a rate in events per second, and a burst, the number of events at once.
+        """Create a limit from up to four accounts, each ``(events per second, burst size)``.
 
         Raise ArgumentError for a rate that is not positive or a burst below 1, and ValueError for another number of
         accounts.
@@ -1673,9 +1674,10 @@ class RateLimit:
         """Maximum time by which an account's due time may be ahead of an event, in seconds."""
 
     def admit(self, now: float, count: int, place: int, /, *meters: list[float]) -> bool:
-        """Charge ``count`` events to the accounts, in order.
+        """Charge ``count`` events to all accounts, and return whether they were within the limit.
 
-        Their due times are ``meter[place]``. Return False, with nothing charged, if one account has reached its limit.
+        Each meter is the list of one account, whose bucket state is ``meter[place]``. Nothing is charged if one account has
+        reached its limit.
 
         The last accounts may be omitted. Raise IndexError for a list that is too short, and ValueError for more lists than
         accounts; then nothing is charged.

@@ -43,6 +43,18 @@ pub enum Error {
     Text { what: &'static str, max: usize },
 }
 
+impl Error {
+    /// Check that the argument called `what` is finite and above zero.
+    pub fn check_positive(what: &'static str, got: f64) -> Result<(), Self> {
+        if got.is_finite() && got > 0.0 { Ok(()) } else { Err(Self::NotPositive { what, got }) }
+    }
+
+    /// Return the argument called `what` as an array, if it has exactly `N` bytes.
+    pub fn check_length<'a, const N: usize>(what: &'static str, bytes: &'a [u8]) -> Result<&'a [u8; N], Self> {
+        bytes.try_into().map_err(|_| Self::Length { what, expected: N, got: bytes.len() })
+    }
+}
+
 impl fmt::Display for Error {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {

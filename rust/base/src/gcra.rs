@@ -18,11 +18,8 @@ impl Gcra {
     /// # Errors
     /// `rate` is not positive, or `burst` is below one.
     pub fn new(rate: f64, burst: f64) -> Result<Self, Error> {
-        for (what, got) in [("rate", rate), ("burst", burst)] {
-            if !(got.is_finite() && got > 0.0) {
-                return Err(Error::NotPositive { what, got });
-            }
-        }
+        Error::check_positive("rate", rate)?;
+        Error::check_positive("burst", burst)?;
         if burst < 1.0 {
             return Err(Error::Negative { what: "burst - 1", got: burst - 1.0 });
         }

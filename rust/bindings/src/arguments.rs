@@ -78,12 +78,10 @@ impl<'py> FromPyObject<'_, 'py> for PathArgument {
     }
 }
 
-/// Extract a bool, for `from_py_with`.
 pub(crate) fn boolean(given: &Bound<'_, PyAny>) -> PyResult<bool> {
     given.extract().map_err(|_| wrong_type("this must be a bool", given))
 }
 
-/// Extract a bool or None, for `from_py_with`.
 pub(crate) fn optional_boolean(given: &Bound<'_, PyAny>) -> PyResult<Option<bool>> {
     if given.is_none() { Ok(None) } else { boolean(given).map(Some) }
 }

@@ -5,7 +5,7 @@ use std::collections::hash_map::RandomState;
 use std::hash::BuildHasher;
 use std::time::{SystemTime, UNIX_EPOCH};
 
-use palaver_gossip::{Entry, Error, IdHashBuilder, NodeId, Precedence, Status, Time};
+use palaver_gossip::{Error, IdHashBuilder, MemberEntry, NodeId, Precedence, Status, Time};
 use pyo3::exceptions::{PyOSError, PyOverflowError, PyTypeError};
 use pyo3::prelude::*;
 use pyo3::sync::PyOnceLock;
@@ -26,7 +26,6 @@ impl<'py> FromPyObject<'_, 'py> for IncarnationArgument {
     }
 }
 
-/// Status argument, by its name.
 pub(crate) struct StatusArgument(pub(crate) Status);
 
 impl<'py> FromPyObject<'_, 'py> for StatusArgument {
@@ -83,8 +82,8 @@ pub(crate) fn count(number: &Bound<'_, PyAny>, what: &'static str) -> CoreResult
 }
 
 /// Extract a non-negative int, or return `default` if the argument is absent.
-pub(crate) fn count_or(usual: usize, number: Option<&Bound<'_, PyAny>>, what: &'static str) -> CoreResult<usize> {
-    number.map_or(Ok(usual), |number| count(number, what))
+pub(crate) fn count_or(default: usize, number: Option<&Bound<'_, PyAny>>, what: &'static str) -> CoreResult<usize> {
+    number.map_or(Ok(default), |number| count(number, what))
 }
 
 /// Number argument. An int beyond the range of floats becomes infinite, and is rejected as such.
@@ -105,7 +104,6 @@ impl<'py> FromPyObject<'_, 'py> for Number {
     }
 }
 
-/// Convert a time argument in seconds.
 pub(crate) fn seconds(Number(seconds): Number) -> CoreResult<Time> {
     Ok(Time::new(seconds)?)
 }
@@ -128,7 +126,7 @@ pub(crate) fn wall_clock(given: Option<Number>) -> CoreResult<f64> {
 }
 
 /// Convert a Python tuple or list `(incarnation, status, last_heartbeat)` to the entry of the member `id`.
-fn entry(id: NodeId, row: &Bound<'_, PyAny>) -> CoreResult<Entry> {
+fn entry(id: NodeId, row: &Bound<'_, PyAny>) -> CoreResult<MemberEntry> {
     const FORM: &str = "a member is (incarnation, status, last_heartbeat)";
     let (incarnation, status, last_heartbeat) =
         if let Some(row) = row.cast::<PyTuple>().ok().filter(|row| row.len() == 3) {
@@ -143,11 +141,11 @@ fn entry(id: NodeId, row: &Bound<'_, PyAny>) -> CoreResult<Entry> {
     let last_heartbeat =
         last_heartbeat.extract().map_err(|_| wrong_type("a last_heartbeat is a float", &last_heartbeat))?;
     let precedence = Precedence::new(incarnation, status)?;
-    Ok(Entry { id, precedence, last_heartbeat: seconds(last_heartbeat)? })
+    Ok(MemberEntry { id, precedence, last_heartbeat: seconds(last_heartbeat)? })
 }
 
 /// Convert a Python dict of members to table entries. Also return the hashed ids, whose original text must be stored for display.
-pub(crate) fn entries<'a>(members: &'a Pairs<'_>) -> CoreResult<(Vec<Entry>, Vec<NamedId<'a>>)> {
+pub(crate) fn entries<'a>(members: &'a DictItems<'_>) -> CoreResult<(Vec<MemberEntry>, Vec<NamedId<'a>>)> {
     let (mut entries, mut names) = (Vec::with_capacity(members.0.len()), Vec::new());
     for (id, row) in &members.0 {
         let named: NamedId<'a> = id.extract()?;
@@ -160,9 +158,9 @@ pub(crate) fn entries<'a>(members: &'a Pairs<'_>) -> CoreResult<(Vec<Entry>, Vec
 }
 
 /// Items of a dict, copied before they are converted, because extracting a number can run Python code that changes the dict.
-pub(crate) struct Pairs<'py>(pub(crate) Vec<(Bound<'py, PyAny>, Bound<'py, PyAny>)>);
+pub(crate) struct DictItems<'py>(pub(crate) Vec<(Bound<'py, PyAny>, Bound<'py, PyAny>)>);
 
-impl<'py> FromPyObject<'_, 'py> for Pairs<'py> {
+impl<'py> FromPyObject<'_, 'py> for DictItems<'py> {
     type Error = PyErr;
 
     fn extract(object: Borrowed<'_, 'py, PyAny>) -> PyResult<Self> {
@@ -172,7 +170,10 @@ impl<'py> FromPyObject<'_, 'py> for Pairs<'py> {
 }
 
 /// Convert table entries to the Python dict `{id: (incarnation, status, last_heartbeat)}`.
-pub(crate) fn members<'py>(py: Python<'py>, rows: impl IntoIterator<Item = Entry>) -> PyResult<Bound<'py, PyDict>> {
+pub(crate) fn members<'py>(
+    py: Python<'py>,
+    rows: impl IntoIterator<Item = MemberEntry>,
+) -> PyResult<Bound<'py, PyDict>> {
     let members = PyDict::new(py);
     for entry in rows {
         members.set_item(id_text(py, &entry.id), row(py, &entry))?;
@@ -181,12 +182,11 @@ pub(crate) fn members<'py>(py: Python<'py>, rows: impl IntoIterator<Item = Entry
 }
 
 /// Convert a table entry to the Python tuple `(incarnation, status, last_heartbeat)`.
-pub(crate) fn row<'py>(py: Python<'py>, entry: &Entry) -> (u64, Bound<'py, PyString>, f64) {
-    let Entry { precedence, last_heartbeat, .. } = entry;
+pub(crate) fn row<'py>(py: Python<'py>, entry: &MemberEntry) -> (u64, Bound<'py, PyString>, f64) {
+    let MemberEntry { precedence, last_heartbeat, .. } = entry;
     (precedence.incarnation(), status_text(py, precedence.status()), last_heartbeat.seconds())
 }
 
-/// Return the name of a status as an interned str.
 pub(crate) fn status_text(py: Python<'_>, status: Status) -> Bound<'_, PyString> {
     static WORDS: PyOnceLock<[Py<PyString>; 6]> = PyOnceLock::new();
     let words = WORDS.get_or_init(py, || Status::ALL.map(|status| PyString::intern(py, status.as_str()).unbind()));
@@ -208,8 +208,8 @@ pub(crate) fn random<const N: usize>() -> PyResult<[u8; N]> {
 
 /// Put fields of a struct into a dict by name.
 macro_rules! set_fields {
-    ($facts:ident, $struct:ident: $($name:ident),+) => {
-        $($facts.set_item(stringify!($name), $struct.$name)?;)+
+    ($dict:ident, $struct:ident: $($name:ident),+) => {
+        $($dict.set_item(stringify!($name), $struct.$name)?;)+
     };
 }
 pub(crate) use set_fields;

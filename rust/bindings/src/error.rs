@@ -1,7 +1,7 @@
 //! Conversion of core errors to Python exceptions, which palaver/core/errors.py defines.
 
 use palaver_driver::{NodeStopped, StartError};
-use palaver_durable::{Failure, FileError};
+use palaver_durable::{FileError, StorageError};
 use palaver_gossip::Error;
 use pyo3::exceptions::PyOSError;
 use pyo3::prelude::*;
@@ -46,8 +46,8 @@ impl From<Error> for CoreException {
 }
 
 /// Errors of files become OSErrors with errno and filename.
-impl From<Failure> for CoreException {
-    fn from(failure: Failure) -> Self {
+impl From<StorageError> for CoreException {
+    fn from(failure: StorageError) -> Self {
         match failure.into_file_error() {
             Ok(FileError { errno, reason, path }) => Self(PyOSError::new_err((
                 errno,

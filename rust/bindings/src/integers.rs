@@ -19,34 +19,34 @@ fn integer<T: TryFrom<u64>>(given: &Bound<'_, PyAny>, what: &'static str, max: u
     }
 }
 
-/// Define an extractor for each argument, for `from_py_with`, and another one that also accepts None.
+/// Define a `from_py_with` extractor for each integer argument. A second name defines a variant that also accepts None.
 macro_rules! integer_arguments {
-    ($($name:ident, $optional:ident: $number:ty, $what:literal;)+) => {$(
-        #[allow(dead_code, reason = "not every argument may be None")]
+    ($($name:ident $(, $optional:ident)?: $number:ty, $what:literal;)+) => {$(
         pub(crate) fn $name(given: &Bound<'_, PyAny>) -> PyResult<$number> {
             integer(given, $what, <$number>::MAX as u64)
         }
 
-        #[allow(dead_code, reason = "not every argument may be None")]
-        pub(crate) fn $optional(given: &Bound<'_, PyAny>) -> PyResult<Option<$number>> {
+        $(pub(crate) fn $optional(given: &Bound<'_, PyAny>) -> PyResult<Option<$number>> {
             if given.is_none() { Ok(None) } else { $name(given).map(Some) }
-        }
+        })?
     )+};
 }
 
 integer_arguments! {
-    burst, maybe_burst: u32, "burst";
-    epoch, maybe_epoch: u64, "epoch";
-    first_seq, maybe_first_seq: u64, "first_seq";
-    issued_at, maybe_issued_at: u64, "issued_at";
-    kind, maybe_kind: u8, "kind";
+    burst: u32, "burst";
+    epoch: u64, "epoch";
+    first_seq: u64, "first_seq";
+    issued_at: u64, "issued_at";
+    kind: u8, "kind";
     load, maybe_load: u16, "load";
-    members, maybe_members: usize, "members";
-    nodes, maybe_nodes: usize, "nodes";
-    not_after, maybe_not_after: u64, "not_after";
-    queue, maybe_queue: usize, "queue";
+    members: usize, "members";
+    not_after: u64, "not_after";
+    queue: usize, "queue";
     seed, maybe_seed: u64, "seed";
-    seq, maybe_seq: u64, "seq";
+    seq: u64, "seq";
     sessions, maybe_sessions: u32, "sessions";
-    type_, maybe_type: u8, "type";
+    type_: u8, "type";
 }
+
+#[cfg(feature = "tools")]
+integer_arguments! { nodes, maybe_nodes: usize, "nodes"; }

@@ -44,7 +44,6 @@ mod _native {
     use crate::signaling::{
         client_frames::take_messages,
         client_link::{ClientLink, ClientProxy},
-        dialogue::Dialogue,
         fast_path::{FastPath, FastPaths},
         frame_parser::FrameParser,
         heartbeat_cache::{HeartbeatCache, HeartbeatCaches},
@@ -56,6 +55,7 @@ mod _native {
         outbox::{Outbox, Outboxes},
         rate_limit::RateLimit,
         relay_copies::RelayCopies,
+        request_tracker::RequestTracker,
         text::{first_bad_sdp_line, json_shape, media_of_sdp, mend_text, narrow_sdp},
         upgrade::upgrade_request,
     };

@@ -10,13 +10,13 @@ use crate::convert::{Number, wrong_type};
 use crate::error::{CoreException, CoreResult};
 
 /// Elements of a sequence. Its length is not trusted, because `range(10**13)` and a false `__len__` are sequences, too.
-pub(crate) struct Listed<T>(pub(crate) Vec<T>);
+pub(crate) struct ListArgument<T>(pub(crate) Vec<T>);
 
-impl<'py, T: FromPyObjectOwned<'py>> FromPyObject<'_, 'py> for Listed<T> {
+impl<'py, T: FromPyObjectOwned<'py>> FromPyObject<'_, 'py> for ListArgument<T> {
     type Error = CoreException;
 
     fn extract(object: Borrowed<'_, 'py, PyAny>) -> CoreResult<Self> {
-        refuse_what_is_no_sequence(&object)?;
+        check_sequence(&object)?;
         let mut list = Vec::new();
         for item in object.try_iter()? {
             list.try_reserve(1).map_err(|_| Error::Memory { what: "list" })?;
@@ -28,7 +28,7 @@ impl<'py, T: FromPyObjectOwned<'py>> FromPyObject<'_, 'py> for Listed<T> {
 
 /// Extract `count` numbers. A sequence of another length is rejected before its elements are read.
 pub(crate) fn numbers(sequence: &Bound<'_, PyAny>, count: usize, what: &'static str) -> CoreResult<Vec<f64>> {
-    refuse_what_is_no_sequence(sequence)?;
+    check_sequence(sequence)?;
     let pairs = |got| Error::Pairs { what, expected: count, got };
     let length = sequence.len().unwrap_or(usize::MAX); // an error means that it is longer than any list
     if length != count {
@@ -42,7 +42,7 @@ pub(crate) fn numbers(sequence: &Bound<'_, PyAny>, count: usize, what: &'static 
 }
 
 /// Raise TypeError for a str or dict, which are iterable but rarely intended, and for objects without a length, which may be endless.
-fn refuse_what_is_no_sequence(object: &Bound<'_, PyAny>) -> PyResult<()> {
+fn check_sequence(object: &Bound<'_, PyAny>) -> PyResult<()> {
     let endless = object.len().is_err_and(|error| error.is_instance_of::<PyTypeError>(object.py()));
     if endless || object.is_instance_of::<PyString>() || object.is_instance_of::<PyDict>() {
         return Err(wrong_type("this must be a sequence", object));

@@ -14,10 +14,10 @@ use crate::error::{CoreException, CoreResult};
 /// Maximum number of stored long node names: the default maximum of members in a table. A UUID takes about 150 bytes.
 const MAX_TEXTS: usize = DEFAULT_MAX_MEMBERS;
 
-type Texts = HashMap<NodeId, Py<PyString>, IdHashBuilder>;
+type LongNames = HashMap<NodeId, Py<PyString>, IdHashBuilder>;
 
 /// Original names of hashed node ids. The lock is never held while Python code runs.
-static TEXTS: LazyLock<RwLock<Texts>> = LazyLock::new(|| RwLock::new(HashMap::with_hasher(hasher())));
+static TEXTS: LazyLock<RwLock<LongNames>> = LazyLock::new(|| RwLock::new(HashMap::with_hasher(hasher())));
 
 /// Whether any long node name is stored. Most processes have none, and skip the lookup.
 static HAS_TEXTS: AtomicBool = AtomicBool::new(false);
@@ -25,24 +25,11 @@ static HAS_TEXTS: AtomicBool = AtomicBool::new(false);
 /// Node id argument, as a str or 16 bytes. For lookups only: the text of a long name is not stored.
 pub(crate) struct IdArgument(pub(crate) NodeId);
 
-/// Node id argument for an object that returns the id later, so the text of a long name is stored.
-pub(crate) struct KeptIdArgument(pub(crate) NodeId);
-
 impl<'py> FromPyObject<'_, 'py> for IdArgument {
     type Error = CoreException;
 
     fn extract(object: Borrowed<'_, 'py, PyAny>) -> CoreResult<Self> {
         object.extract().map(|NamedId { id, .. }| Self(id))
-    }
-}
-
-impl<'py> FromPyObject<'_, 'py> for KeptIdArgument {
-    type Error = CoreException;
-
-    fn extract(object: Borrowed<'_, 'py, PyAny>) -> CoreResult<Self> {
-        let named: NamedId<'_> = object.extract()?;
-        named.keep(object.py())?;
-        Ok(Self(named.id))
     }
 }
 
@@ -63,18 +50,18 @@ impl<'a, 'py> FromPyObject<'a, 'py> for NamedId<'a> {
     type Error = CoreException;
 
     fn extract(object: Borrowed<'a, 'py, PyAny>) -> CoreResult<Self> {
-        short(object).map_or_else(|| long(object), |id| Ok(Self { id, name: None }))
+        parse_short(object).map_or_else(|| parse_long(object), |id| Ok(Self { id, name: None }))
     }
 }
 
 /// Parse a node id that is given as a short name or as 32 hex digits, the usual case.
-fn short(object: Borrowed<'_, '_, PyAny>) -> Option<NodeId> {
+fn parse_short(object: Borrowed<'_, '_, PyAny>) -> Option<NodeId> {
     object.cast::<PyString>().ok()?.to_str().ok()?.parse().ok()
 }
 
 /// Convert 16 bytes to a node id, or hash a long name to one.
 #[cold]
-fn long<'a>(object: Borrowed<'a, '_, PyAny>) -> CoreResult<NamedId<'a>> {
+fn parse_long<'a>(object: Borrowed<'a, '_, PyAny>) -> CoreResult<NamedId<'a>> {
     if object.is_instance_of::<PyString>() {
         let text = text(object)?;
         Ok(NamedId { id: NodeId::of_long_name(text)?, name: Some(text) })

@@ -4,7 +4,7 @@ use palaver_gossip::engine::Counters;
 
 /// Counters of a driver. They only increase, except for `connections`.
 #[derive(Debug, Clone, Copy, Default, PartialEq)]
-pub struct Counts {
+pub struct DriverCounters {
     /// Counters of the gossip engine.
     pub engine: Counters,
     /// Bytes of datagrams received.

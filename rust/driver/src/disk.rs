@@ -8,10 +8,10 @@ use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::thread::JoinHandle;
 use std::time::Duration;
 
-use palaver_durable::{Failure, Log, Policy, Store};
+use palaver_durable::{Log, StateDirectory, StorageError, SyncPolicy};
 use palaver_gossip::{SavedState, replay};
 
-use crate::event_queue::{EventQueue, Notice};
+use crate::event_queue::{DriverEvent, EventQueue};
 use crate::settings::StartError;
 
 /// Maximum number of queued bytes for the log. Further records are dropped, and a snapshot is written when the disk has caught up.
@@ -19,7 +19,7 @@ const MAX_QUEUED: usize = 8 << 20;
 /// Minimum length of a log, in bytes, that is replaced with a snapshot. It must also be eight times as long as the previous snapshot.
 const MIN_REPLACED_LOG: u64 = 4 << 20;
 /// Maximum time until appended records are synced to the disk.
-const INTERVAL: Duration = Duration::from_millis(200);
+const SYNC_INTERVAL: Duration = Duration::from_millis(200);
 /// Kind of log entries with membership records.
 const RECORDS: u8 = 1;
 
@@ -33,10 +33,10 @@ pub(crate) struct RestoredState {
 /// State directory and write-ahead log of a node, with the thread that writes them.
 #[derive(Debug)]
 pub(crate) struct Disk {
-    store: Arc<Mutex<Store>>,
+    store: Arc<Mutex<StateDirectory>>,
     queue: Arc<QueueState>,
     /// Sending end of the writer thread's queue. Set to None to end the thread.
-    tasks: Option<Sender<Task>>,
+    tasks: Option<Sender<DiskTask>>,
     writer: Option<JoinHandle<()>>,
 }
 
@@ -50,7 +50,7 @@ struct QueueState {
 }
 
 #[derive(Debug)]
-enum Task {
+enum DiskTask {
     Append(Vec<u8>),
     View(Vec<u8>),
     /// Sync the log, because no other task has arrived for [`SYNC_INTERVAL`].
@@ -62,21 +62,20 @@ fn locked<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
 }
 
 impl Disk {
-    /// Open the directory and read the saved state.
     pub(crate) fn open(
         directory: &Path,
         salt: u64,
         events: Arc<EventQueue>,
     ) -> Result<(Self, RestoredState), StartError> {
-        let store = Store::open(directory.to_owned())?;
+        let store = StateDirectory::open(directory.to_owned())?;
         let saved = match store.load() {
             Ok(saved) => saved.map(|(state, _)| state),
-            Err(Failure::Refused(_)) => None, // both copies are damaged, but other members know the view
+            Err(StorageError::Refused(_)) => None, // both copies are damaged, but other members know the view
             Err(failure) => return Err(failure.into()),
         };
         let seq = saved.as_ref().map_or(0, |state| state.seq);
         let path = directory.join("membership.log");
-        let (log, _) = Log::open(&path, Policy::Interval, INTERVAL, salt, seq + 1)?;
+        let (log, _) = Log::open(&path, SyncPolicy::Interval, SYNC_INTERVAL, salt, seq + 1)?;
         let view = saved.map(|state| state.snapshot).unwrap_or_default();
         let snapshot_bytes = view.len() as u64;
         let mut records = view;
@@ -84,10 +83,10 @@ impl Disk {
         for frame in replay(&bytes)?.frames.iter().filter(|frame| frame.kind == RECORDS && frame.seq > seq) {
             records.extend_from_slice(frame.change);
         }
-        let memory = RestoredState { ceiling: store.ceiling(), records };
+        let restored = RestoredState { ceiling: store.ceiling(), records };
         let store = Arc::new(Mutex::new(store));
         let queue = Arc::new(QueueState::default());
-        let writer = Writer {
+        let writer = DiskWriter {
             log,
             salt,
             store: Arc::clone(&store),
@@ -99,25 +98,24 @@ impl Disk {
         let (tasks, inbox) = channel();
         let thread = std::thread::Builder::new().name("palaver-log".to_owned());
         let writer = thread.spawn(move || writer.run(&inbox)).map_err(StartError::System)?;
-        Ok((Self { store, queue, tasks: Some(tasks), writer: Some(writer) }, memory))
+        Ok((Self { store, queue, tasks: Some(tasks), writer: Some(writer) }, restored))
     }
 
     /// Reserve incarnations up to `ceiling`, and sync them to the disk.
-    pub(crate) fn reserve(&self, ceiling: u64) -> Result<(), Failure> {
+    pub(crate) fn reserve(&self, ceiling: u64) -> Result<(), StorageError> {
         locked(&self.store).reserve(ceiling)
     }
 
-    /// Queue records for the log.
     pub(crate) fn append(&self, records: Vec<u8>) {
         if self.queue.queued_bytes.load(Relaxed) + records.len() > MAX_QUEUED {
             self.queue.lost_bytes.fetch_add(records.len() as u64, Relaxed);
             self.queue.needs_snapshot.store(true, Relaxed);
         } else {
-            self.queue_task(Task::Append(records));
+            self.queue_task(DiskTask::Append(records));
         }
     }
 
-    fn queue_task(&self, task: Task) {
+    fn queue_task(&self, task: DiskTask) {
         self.queue.queued_bytes.fetch_add(task.size(), Relaxed);
         if let Some(tasks) = &self.tasks {
             let _ = tasks.send(task); // fails only after a panic of the writer, which has been printed
@@ -131,7 +129,7 @@ impl Disk {
 
     /// Queue a snapshot, which replaces the log.
     pub(crate) fn save(&self, view: Vec<u8>) {
-        self.queue_task(Task::View(view));
+        self.queue_task(DiskTask::View(view));
     }
 
     /// Return the number of bytes of records that were not written.
@@ -151,7 +149,7 @@ impl Drop for Disk {
     }
 }
 
-impl Task {
+impl DiskTask {
     fn size(&self) -> usize {
         match self {
             Self::Append(records) => records.len(),
@@ -161,10 +159,10 @@ impl Task {
     }
 }
 
-struct Writer {
+struct DiskWriter {
     log: Log,
     salt: u64,
-    store: Arc<Mutex<Store>>,
+    store: Arc<Mutex<StateDirectory>>,
     queue: Arc<QueueState>,
     events: Arc<EventQueue>,
     /// Size of the latest snapshot in bytes.
@@ -172,26 +170,26 @@ struct Writer {
     failed: bool,
 }
 
-impl Writer {
-    fn run(mut self, tasks: &Receiver<Task>) {
+impl DiskWriter {
+    fn run(mut self, tasks: &Receiver<DiskTask>) {
         loop {
-            let task = match tasks.recv_timeout(INTERVAL) {
+            let task = match tasks.recv_timeout(SYNC_INTERVAL) {
                 Ok(task) => task,
-                Err(RecvTimeoutError::Timeout) => Task::Sync,
+                Err(RecvTimeoutError::Timeout) => DiskTask::Sync,
                 Err(RecvTimeoutError::Disconnected) => break,
             };
             let done = match &task {
-                Task::Append(records) => self.append(records),
-                Task::View(view) => self.save(view),
-                Task::Sync => self.log.sync(),
+                DiskTask::Append(records) => self.append(records),
+                DiskTask::View(view) => self.save(view),
+                DiskTask::Sync => self.log.sync(),
             };
-            self.note(done, &task);
+            self.record_result(done, &task);
             self.queue.queued_bytes.fetch_sub(task.size(), Relaxed);
         }
         let _ = self.log.close(); // no one is left to report an error to
     }
 
-    fn append(&mut self, records: &[u8]) -> Result<(), Failure> {
+    fn append(&mut self, records: &[u8]) -> Result<(), StorageError> {
         for part in records.chunks(palaver_gossip::LogWriter::MAX_CHANGE) {
             self.log.append(&[part], RECORDS)?;
         }
@@ -201,11 +199,11 @@ impl Writer {
         Ok(())
     }
 
-    fn save(&mut self, view: &[u8]) -> Result<(), Failure> {
+    fn save(&mut self, view: &[u8]) -> Result<(), StorageError> {
         if self.failed {
             // After a failed sync, a log can never be trusted again. Opening it writes the readable part once more.
             let _ = self.log.close(); // it has failed already
-            self.log = Log::open(self.log.path(), Policy::Interval, INTERVAL, self.salt, 1)?.0;
+            self.log = Log::open(self.log.path(), SyncPolicy::Interval, SYNC_INTERVAL, self.salt, 1)?.0;
         }
         let state = SavedState { snapshot: view.to_vec(), seq: self.log.next_seq().saturating_sub(1) };
         locked(&self.store).save(&state)?;
@@ -215,18 +213,18 @@ impl Writer {
 
     /// Record the result of a task, and report the first of consecutive failures. Until the disk works again, every tick of the node queues
     /// a snapshot, which also closes the gap in the log.
-    fn note(&mut self, done: Result<(), Failure>, task: &Task) {
+    fn record_result(&mut self, done: Result<(), StorageError>, task: &DiskTask) {
         match done {
             Err(failure) => {
-                if let Task::Append(records) = task {
+                if let DiskTask::Append(records) = task {
                     self.queue.lost_bytes.fetch_add(records.len() as u64, Relaxed);
                 }
                 self.queue.needs_snapshot.store(true, Relaxed);
                 if !std::mem::replace(&mut self.failed, true) {
-                    self.events.push(Notice::LogFailed(failure.to_string()));
+                    self.events.push(DriverEvent::LogFailed(failure.to_string()));
                 }
             }
-            Ok(()) if matches!(task, Task::View(_)) => self.failed = false,
+            Ok(()) if matches!(task, DiskTask::View(_)) => self.failed = false,
             Ok(()) => {} // an earlier failure has left a gap, which only a snapshot closes
         }
     }
@@ -248,8 +246,8 @@ mod tests {
         }
 
         fn open(&self) -> (Disk, Vec<u8>) {
-            let (disk, memory) = Disk::open(&self.0, 7, Arc::new(EventQueue::new(4).unwrap())).unwrap();
-            (disk, memory.records)
+            let (disk, restored) = Disk::open(&self.0, 7, Arc::new(EventQueue::new(4).unwrap())).unwrap();
+            (disk, restored.records)
         }
 
         fn log_length(&self) -> u64 {

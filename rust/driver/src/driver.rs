@@ -14,25 +14,25 @@ use palaver_gossip::engine::{Admission, Command, Engine, Identity, Member};
 use palaver_gossip::{AdmissionTicket, Error, NodeId, Status, Vitals, first_incarnation};
 
 use crate::clock;
-use crate::counts::Counts;
+use crate::counts::DriverCounters;
 use crate::disk::{Disk, RestoredState};
-use crate::event_queue::{EventQueue, Notice};
+use crate::event_queue::{DriverEvent, EventQueue};
 use crate::reactor::{Reactor, WAKER};
 use crate::settings::{Settings, StartError};
 use crate::sockets;
 use crate::watchdog::LoopWatchdog;
 
 /// Maximum number of pending requests for the thread. Further callers block.
-const JOBS: usize = 256;
+const MAX_JOBS: usize = 256;
 
 pub(crate) type Job = Box<dyn FnOnce(&mut Reactor) + Send>;
 
 /// Event queue, heartbeat count and counters, shared between the node's thread and its [`Driver`].
 #[derive(Debug)]
-pub(crate) struct Shared {
+pub(crate) struct SharedState {
     pub(crate) events: Arc<EventQueue>,
     pub(crate) heartbeats: AtomicU64,
-    pub(crate) counts: Mutex<Counts>,
+    pub(crate) counts: Mutex<DriverCounters>,
 }
 
 /// Error of a request to a node that has stopped. Nothing was changed.
@@ -49,7 +49,7 @@ impl std::error::Error for NodeStopped {}
 
 /// Progress of joining the cluster through seeds.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub enum Seeds {
+pub enum JoinProgress {
     /// There are no seeds.
     None,
     /// No seed has answered yet.
@@ -74,13 +74,13 @@ pub struct Reachability {
     /// Whether a partition is suspected, so that no member is declared dead.
     pub partition_suspected: bool,
     /// Progress of joining through seeds.
-    pub seeds: Seeds,
+    pub seeds: JoinProgress,
 }
 
 /// Cluster node that runs on its own thread. Dropping it ends the node without leaving the cluster.
 #[derive(Debug)]
 pub struct Driver {
-    shared: Arc<Shared>,
+    shared: Arc<SharedState>,
     jobs: SyncSender<Job>,
     waker: Waker,
     thread: Mutex<Option<JoinHandle<()>>>,
@@ -94,12 +94,12 @@ impl Driver {
     pub fn start(settings: Settings) -> Result<Self, StartError> {
         settings.check()?;
         let events = Arc::new(EventQueue::new(settings.queue).map_err(StartError::System)?);
-        let (disk, memory) = match &settings.state_dir {
+        let (disk, restored) = match &settings.state_dir {
             None => (None, RestoredState::default()),
             Some(directory) => {
                 let salt = u64::from_le_bytes(random()?);
-                let (disk, memory) = Disk::open(directory, salt, Arc::clone(&events))?;
-                (Some(disk), memory)
+                let (disk, restored) = Disk::open(directory, salt, Arc::clone(&events))?;
+                (Some(disk), restored)
             }
         };
         let sockets = sockets::bind(settings.bind)?;
@@ -110,8 +110,8 @@ impl Driver {
             name: settings.name,
             address: advertised,
             place: settings.place,
-            incarnation: first_incarnation(memory.ceiling, clock::unix_seconds())?,
-            ceiling: memory.ceiling,
+            incarnation: first_incarnation(restored.ceiling, clock::moment().unix_millis / 1_000)?,
+            ceiling: restored.ceiling,
             exchange: random()?,
             ticket: settings.ticket,
         };
@@ -119,17 +119,21 @@ impl Driver {
         let engine = Engine::new(settings.config, identity, seed, clock::moment())?;
         let poll = Poll::new().map_err(StartError::System)?;
         let waker = Waker::new(poll.registry(), WAKER).map_err(StartError::System)?;
-        let (jobs, waiting_jobs) = sync_channel(JOBS);
-        let shared = Arc::new(Shared { events, heartbeats: AtomicU64::new(0), counts: Mutex::new(Counts::default()) });
+        let (jobs, waiting_jobs) = sync_channel(MAX_JOBS);
+        let shared = Arc::new(SharedState {
+            events,
+            heartbeats: AtomicU64::new(0),
+            counts: Mutex::new(DriverCounters::default()),
+        });
         let watchdog = LoopWatchdog::new(settings.blocked_after, settings.leave_after);
         let reactor = Reactor::new(engine, sockets, poll, disk, Arc::clone(&shared), waiting_jobs, watchdog)
             .map_err(StartError::System)?;
         let (events, seeds) = (Arc::clone(&shared.events), settings.seeds);
         let run = move || {
-            let lived = std::panic::catch_unwind(AssertUnwindSafe(|| reactor.run(memory.records, seeds)));
-            if lived.is_err() {
+            let result = std::panic::catch_unwind(AssertUnwindSafe(|| reactor.run(restored.records, seeds)));
+            if result.is_err() {
                 let why = "a bug ended the thread: see the standard error".to_owned();
-                events.push(Notice::Stopped { acknowledged: 0, why });
+                events.push(DriverEvent::Stopped { acknowledged: 0, why });
             }
         };
         let thread = std::thread::Builder::new().name("palaver-gossip".to_owned());
@@ -139,7 +143,7 @@ impl Driver {
     }
 
     /// Run a closure on the node's thread, and wait for its result.
-    fn ask<R: Send + 'static>(&self, job: impl FnOnce(&mut Reactor) -> R + Send + 'static) -> Result<R, NodeStopped> {
+    fn call<R: Send + 'static>(&self, job: impl FnOnce(&mut Reactor) -> R + Send + 'static) -> Result<R, NodeStopped> {
         if self.process != std::process::id() {
             return Err(NodeStopped); // a forked process: the thread belongs to the parent
         }
@@ -168,7 +172,7 @@ impl Driver {
     }
 
     /// Remove and return all queued events, without waiting for new ones.
-    pub fn drain(&self) -> Vec<Notice> {
+    pub fn drain(&self) -> Vec<DriverEvent> {
         self.shared.events.drain()
     }
 
@@ -178,24 +182,24 @@ impl Driver {
     }
 
     /// Return the current counters, or the final ones of a stopped node.
-    pub fn counts(&self) -> Counts {
-        self.ask(Reactor::publish)
+    pub fn counts(&self) -> DriverCounters {
+        self.call(Reactor::publish_counters)
             .unwrap_or_else(|_| *self.shared.counts.lock().unwrap_or_else(PoisonError::into_inner))
     }
 
     /// Send a command to the engine.
     pub fn command(&self, command: Command) -> Result<Result<(), Error>, NodeStopped> {
-        self.ask(|reactor| reactor.command(command))
+        self.call(|reactor| reactor.command(command))
     }
 
     /// Join the cluster through other seeds.
     pub fn join(&self, seeds: Vec<SocketAddr>) -> Result<Result<(), Error>, NodeStopped> {
-        self.ask(|reactor| reactor.join(seeds))
+        self.call(|reactor| reactor.join(seeds))
     }
 
     /// Set the load that this node reports to the other members.
     pub fn set_vitals(&self, vitals: Vitals) -> Result<Result<(), Error>, NodeStopped> {
-        self.ask(move |reactor| reactor.set_vitals(vitals))
+        self.call(move |reactor| reactor.set_vitals(vitals))
     }
 
     /// Replace the admission rules. Fails if they would let anybody join at an address that other machines can reach.
@@ -204,7 +208,7 @@ impl Driver {
         admission: Admission,
         ticket: Option<AdmissionTicket>,
     ) -> Result<Result<(), StartError>, NodeStopped> {
-        self.ask(move |reactor| {
+        self.call(move |reactor| {
             Settings::check_exposure(&admission, reactor.bound)?;
             if let Some(ticket) = ticket {
                 reactor.command(Command::SetTicket(ticket))?; // first, because it can fail before anything has changed
@@ -215,19 +219,19 @@ impl Driver {
 
     /// Set whether the application accepts TCP links from other nodes, which arrive as [`DriverEvent::LinkOffered`].
     pub fn take_links(&self, take: bool) -> Result<(), NodeStopped> {
-        self.ask(move |reactor| reactor.streams.takes_links = take)
+        self.call(move |reactor| reactor.streams.takes_links = take)
     }
 
-    /// Start to leave the cluster. [`Notice::Stopped`] follows.
+    /// Start to leave the cluster. [`DriverEvent::Stopped`] follows.
     pub fn leave(&self) -> Result<(), NodeStopped> {
-        self.ask(|reactor| reactor.leave("left")).map(|_| ())
+        self.call(|reactor| reactor.leave("left")).map(|_| ())
     }
 
     /// Wait up to `seconds` for the end of the thread. Return whether it has ended.
     pub fn wait(&self, seconds: f64) -> bool {
         let until = clock::monotonic() + seconds;
         loop {
-            let over = self.is_over();
+            let over = self.has_exited();
             if over || clock::monotonic() >= until {
                 return over;
             }
@@ -236,7 +240,7 @@ impl Driver {
     }
 
     /// Return whether the thread has ended. False while another caller waits for its end in `close`.
-    fn is_over(&self) -> bool {
+    fn has_exited(&self) -> bool {
         self.process != std::process::id()
             || self.thread.try_lock().is_ok_and(|thread| thread.as_ref().is_none_or(JoinHandle::is_finished))
     }
@@ -246,7 +250,7 @@ impl Driver {
         if self.process != std::process::id() {
             return; // a forked process: the thread belongs to the parent
         }
-        let _ = self.ask(Reactor::end); // fails if the node has already ended
+        let _ = self.call(Reactor::end); // fails if the node has already ended
         let mut thread = self.thread.lock().unwrap_or_else(PoisonError::into_inner); // a second caller waits here for the end, too
         if let Some(thread) = thread.take() {
             let _ = thread.join(); // a panic has been reported in the last notice
@@ -255,32 +259,32 @@ impl Driver {
 
     /// Return all members in ascending order of id.
     pub fn members(&self) -> Result<Vec<Member>, NodeStopped> {
-        self.ask(|reactor| reactor.engine.members())
+        self.call(|reactor| reactor.engine.members())
     }
 
     /// Return one member, if it is known.
     pub fn member(&self, id: NodeId) -> Result<Option<Member>, NodeStopped> {
-        self.ask(move |reactor| reactor.engine.member(&id))
+        self.call(move |reactor| reactor.engine.member(&id))
     }
 
     /// Return the status of a member, if it is known.
     pub fn status(&self, id: NodeId) -> Result<Option<Status>, NodeStopped> {
-        self.ask(move |reactor| reactor.engine.status(&id))
+        self.call(move |reactor| reactor.engine.status(&id))
     }
 
     /// Return this node's incarnation.
     pub fn incarnation(&self) -> Result<u64, NodeStopped> {
-        self.ask(|reactor| reactor.engine.incarnation())
+        self.call(|reactor| reactor.engine.incarnation())
     }
 
     /// Return the hash of the membership table. Nodes with equal hashes have equal tables.
     pub fn root(&self) -> Result<u128, NodeStopped> {
-        self.ask(|reactor| reactor.engine.root())
+        self.call(|reactor| reactor.engine.root())
     }
 
     /// Return a summary of which members can be reached.
     pub fn reachability(&self) -> Result<Reachability, NodeStopped> {
-        self.ask(|reactor| {
+        self.call(|reactor| {
             let members = reactor.engine.members();
             let ids = |is: &dyn Fn(&Member) -> bool| {
                 members.iter().filter(|member| is(member)).map(|member| member.id).collect()
@@ -290,7 +294,7 @@ impl Driver {
                 suspected: ids(&|member| member.suspected && member.status == Status::Alive),
                 unreachable: ids(&|member| member.status == Status::Unreachable),
                 dead: ids(&|member| member.status == Status::Dead),
-                partition_suspected: reactor.engine.suspects_partition(),
+                partition_suspected: reactor.engine.is_partition_suspected(),
                 seeds: reactor.seeds,
             }
         })

@@ -15,7 +15,7 @@ mod sockets;
 mod streams;
 mod watchdog;
 
-pub use counts::Counts;
-pub use driver::{Driver, NodeStopped, Reachability, Seeds};
-pub use event_queue::{LinkSocket, Notice};
+pub use counts::DriverCounters;
+pub use driver::{Driver, JoinProgress, NodeStopped, Reachability};
+pub use event_queue::{DriverEvent, LinkSocket};
 pub use settings::{Settings, StartError};

@@ -13,20 +13,20 @@ use palaver_gossip::engine::{Command, Engine, Event, Input, LogRecord, Output};
 use palaver_gossip::{Error, Vitals};
 
 use crate::clock::{moment, monotonic, thread_cpu};
-use crate::counts::Counts;
+use crate::counts::DriverCounters;
 use crate::disk::Disk;
-use crate::driver::{Job, Seeds, Shared};
-use crate::event_queue::{LinkSocket, Notice};
-use crate::sockets::Bound;
-use crate::streams::{Arrival, Streams};
-use crate::watchdog::{CHECK_INTERVAL, LoopChange, LoopWatchdog};
+use crate::driver::{Job, JoinProgress, SharedState};
+use crate::event_queue::{DriverEvent, LinkSocket};
+use crate::sockets::BoundSockets;
+use crate::streams::{ReceivedStream, Streams};
+use crate::watchdog::{CHECK_INTERVAL, LoopWatchdog, WatchdogEvent};
 
 const UDP: Token = Token(0);
 const LISTENER: Token = Token(1);
 pub(crate) const WAKER: Token = Token(2);
 const FIRST_STREAM: usize = 16;
 /// Maximum number of datagrams read before timers and requests get their turn.
-const BURST: usize = 256;
+const MAX_DATAGRAMS: usize = 256;
 /// Maximum size of a UDP payload in bytes, so that none is truncated.
 const DATAGRAM: usize = 64 << 10;
 /// Maximum time between iterations of the loop in seconds, for connection timeouts, the watchdog and metrics.
@@ -36,19 +36,18 @@ const TICK: f64 = 1.0;
 pub(crate) struct Reactor {
     pub(crate) engine: Engine,
     pub(crate) bound: SocketAddr,
-    pub(crate) seeds: Seeds,
+    pub(crate) seeds: JoinProgress,
     pub(crate) streams: Streams,
     poll: Poll,
     udp: UdpSocket,
     listener: TcpListener,
     disk: Option<Disk>,
-    shared: Arc<Shared>,
+    shared: Arc<SharedState>,
     jobs: Receiver<Job>,
     output: Output,
-    counts: Counts,
+    counts: DriverCounters,
     watchdog: LoopWatchdog,
     vitals: Vitals,
-    /// Reason why the node is leaving the cluster.
     leave_reason: Option<&'static str>,
     /// Number of members that acknowledged the departure, and the reason for stopping. None while the node runs.
     ended: Option<(usize, String)>,
@@ -58,10 +57,10 @@ pub(crate) struct Reactor {
 impl Reactor {
     pub(crate) fn new(
         engine: Engine,
-        (mut udp, mut listener, bound): Bound,
+        (mut udp, mut listener, bound): BoundSockets,
         poll: Poll,
         disk: Option<Disk>,
-        shared: Arc<Shared>,
+        shared: Arc<SharedState>,
         jobs: Receiver<Job>,
         watchdog: LoopWatchdog,
     ) -> io::Result<Self> {
@@ -70,7 +69,7 @@ impl Reactor {
         Ok(Self {
             engine,
             bound,
-            seeds: Seeds::None,
+            seeds: JoinProgress::None,
             poll,
             udp,
             listener,
@@ -79,7 +78,7 @@ impl Reactor {
             shared,
             jobs,
             output: Output::default(),
-            counts: Counts::default(),
+            counts: DriverCounters::default(),
             watchdog,
             vitals: Vitals::default(),
             leave_reason: None,
@@ -93,7 +92,7 @@ impl Reactor {
         let begun = if records.is_empty() { Ok(()) } else { self.command(Command::Restore(records)) };
         // The saved records may be of another version or another cluster. Other members have the current ones.
         if let Err(error) = begun {
-            self.shared.events.push(Notice::LogFailed(error.to_string()));
+            self.shared.events.push(DriverEvent::LogFailed(error.to_string()));
         }
         let _ = self.join(seeds); // Join cannot fail
         let (acknowledged, why) = match self.run_until_ended() {
@@ -103,8 +102,8 @@ impl Reactor {
         if let Some(disk) = self.disk.take() {
             disk.save(self.engine.snapshot()); // written when the disk is dropped
         }
-        self.publish();
-        self.shared.events.push(Notice::Stopped { acknowledged, why });
+        self.publish_counters();
+        self.shared.events.push(DriverEvent::Stopped { acknowledged, why });
     }
 
     fn run_until_ended(&mut self) -> io::Result<(usize, String)> {
@@ -157,7 +156,7 @@ impl Reactor {
 
     /// Read datagrams. Return whether more may be waiting.
     fn receive(&mut self, scratch: &mut [u8]) -> bool {
-        for _ in 0..BURST {
+        for _ in 0..MAX_DATAGRAMS {
             match self.udp.recv_from(scratch) {
                 Ok((length, from)) => {
                     self.counts.received_bytes += length as u64;
@@ -177,14 +176,14 @@ impl Reactor {
     }
 
     fn stream_ready(&mut self, token: Token) {
-        let come = self.streams.ready(token, self.poll.registry(), &mut self.counts);
-        match come {
+        let received = self.streams.ready(token, self.poll.registry(), &mut self.counts);
+        match received {
             None => {}
-            Some((from, Arrival::Message(bytes))) => {
+            Some((from, ReceivedStream::Message(bytes))) => {
                 let _ = self.handle(Input::Stream { from, bytes: &bytes });
             }
-            Some((from, Arrival::Link(socket))) => {
-                self.shared.events.push(Notice::LinkOffered { socket: LinkSocket(socket), from });
+            Some((from, ReceivedStream::Link(socket))) => {
+                self.shared.events.push(DriverEvent::LinkOffered { socket: LinkSocket(socket), from });
             }
         }
     }
@@ -239,17 +238,16 @@ impl Reactor {
                     self.ended = Some((acknowledged, why.to_owned()));
                     continue;
                 }
-                Event::Joined => self.seeds = Seeds::Joined,
-                Event::Alone if self.seeds == Seeds::Asking => self.seeds = Seeds::Silent,
+                Event::Joined => self.seeds = JoinProgress::Joined,
+                Event::Alone if self.seeds == JoinProgress::Asking => self.seeds = JoinProgress::Silent,
                 _ => {}
             }
-            self.shared.events.push(Notice::Engine(event));
+            self.shared.events.push(DriverEvent::Engine(event));
         }
     }
 
-    /// Join the cluster through these seeds.
     pub(crate) fn join(&mut self, seeds: Vec<SocketAddr>) -> Result<(), Error> {
-        self.seeds = if seeds.is_empty() { Seeds::None } else { Seeds::Asking };
+        self.seeds = if seeds.is_empty() { JoinProgress::None } else { JoinProgress::Asking };
         self.command(Command::Join(seeds))
     }
 
@@ -260,7 +258,6 @@ impl Reactor {
         self.command(Command::SetVitals(Vitals { draining, ..vitals }))
     }
 
-    /// Start to leave the cluster.
     pub(crate) fn leave(&mut self, why: &'static str) -> Result<(), Error> {
         self.leave_reason.get_or_insert(why);
         self.command(Command::Leave)
@@ -274,14 +271,14 @@ impl Reactor {
     fn check_watchdog(&mut self, now: f64) {
         let notice = match self.watchdog.check(self.shared.heartbeats.load(Relaxed), now) {
             None => return,
-            Some(LoopChange::Given(_)) => {
+            Some(WatchdogEvent::Expired(_)) => {
                 if self.leave_reason.is_none() {
                     let _ = self.leave("blocked"); // Leave cannot fail
                 }
                 return;
             }
-            Some(LoopChange::Blocked(seconds)) => Notice::Blocked(seconds),
-            Some(LoopChange::Unblocked(seconds)) => Notice::Unblocked(seconds),
+            Some(WatchdogEvent::Blocked(seconds)) => DriverEvent::Blocked(seconds),
+            Some(WatchdogEvent::Unblocked(seconds)) => DriverEvent::Unblocked(seconds),
         };
         self.shared.events.push(notice);
         let _ = self.set_vitals(self.vitals); // SetVitals cannot fail
@@ -295,11 +292,11 @@ impl Reactor {
         {
             disk.save(self.engine.snapshot());
         }
-        self.publish();
+        self.publish_counters();
     }
 
     /// Refresh the counters, copy them to the state shared with the [`crate::Driver`], and return them.
-    pub(crate) fn publish(&mut self) -> Counts {
+    pub(crate) fn publish_counters(&mut self) -> DriverCounters {
         self.counts.engine = self.engine.counters();
         self.counts.connections = self.streams.open_count() as u64;
         self.counts.broadcasts_lost = self.shared.events.total_lost();

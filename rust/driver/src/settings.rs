@@ -5,7 +5,7 @@ use std::io;
 use std::net::SocketAddr;
 use std::path::PathBuf;
 
-use palaver_durable::Failure;
+use palaver_durable::StorageError;
 use palaver_gossip::engine::{Admission, EngineConfig};
 use palaver_gossip::{AdmissionTicket, Error, KeyManager, NodeMetadata};
 
@@ -48,7 +48,7 @@ pub enum StartError {
     /// The socket cannot be bound.
     Bind(SocketAddr, io::Error),
     /// The saved state cannot be read or written.
-    Disk(Failure),
+    Disk(StorageError),
     /// A setting is invalid.
     Refused(Error),
     /// The system provides no thread, poll, pipe or random numbers.
@@ -77,8 +77,8 @@ impl fmt::Display for StartError {
 
 impl std::error::Error for StartError {}
 
-impl From<Failure> for StartError {
-    fn from(failure: Failure) -> Self {
+impl From<StorageError> for StartError {
+    fn from(failure: StorageError) -> Self {
         Self::Disk(failure)
     }
 }

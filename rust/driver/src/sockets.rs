@@ -9,17 +9,16 @@ use socket2::SockRef;
 use crate::settings::StartError;
 
 /// Number of ports tried if the system chooses one, because it does not ensure that the port is free for both protocols.
-const TRIES: usize = 32;
+const MAX_BIND_ATTEMPTS: usize = 32;
 
 /// Size of the receive buffer in bytes, for bursts in a large cluster. The system may allow less (net.core.rmem_max).
 const RECEIVE_BUFFER: usize = 4 << 20;
 
 /// UDP socket and TCP listener on the same port, with their address.
-pub(crate) type Bound = (UdpSocket, TcpListener, SocketAddr);
+pub(crate) type BoundSockets = (UdpSocket, TcpListener, SocketAddr);
 
-/// Listen at `address` with both protocols.
-pub(crate) fn bind(address: SocketAddr) -> Result<Bound, StartError> {
-    let mut tries = if address.port() == 0 { TRIES } else { 1 };
+pub(crate) fn bind(address: SocketAddr) -> Result<BoundSockets, StartError> {
+    let mut tries = if address.port() == 0 { MAX_BIND_ATTEMPTS } else { 1 };
     loop {
         tries -= 1;
         match bind_once(address) {
@@ -29,7 +28,7 @@ pub(crate) fn bind(address: SocketAddr) -> Result<Bound, StartError> {
     }
 }
 
-fn bind_once(address: SocketAddr) -> io::Result<Bound> {
+fn bind_once(address: SocketAddr) -> io::Result<BoundSockets> {
     let listener = TcpListener::bind(address)?;
     let bound = listener.local_addr()?;
     let udp = UdpSocket::bind(bound)?;

@@ -1,6 +1,6 @@
 //! Messages over TCP. Each connection carries one message, preceded by its length (4 bytes, little-endian).
 //!
-//! A connection that starts with [`LINK`] instead is passed on to the application, if that accepts links.
+//! A connection that starts with [`LINK_PREFIX`] instead is passed on to the application, if that accepts links.
 //!
 //! The number and duration of connections are limited in each direction. If all places are taken, the oldest connection from the address
 //! with the most connections is closed. Memory is allocated as data arrives, and not according to the claimed length.
@@ -13,7 +13,7 @@ use std::os::fd::OwnedFd;
 use mio::net::{TcpListener, TcpStream};
 use mio::{Interest, Registry, Token};
 
-use crate::counts::Counts;
+use crate::counts::DriverCounters;
 
 /// Maximum size of a message in bytes: an anti-entropy reply with 256 KiB of records, and its headers.
 pub(crate) const MAX_MESSAGE: usize = 300 << 10;
@@ -23,11 +23,10 @@ const MAX_OUTBOUND: usize = 64;
 const INBOUND_DEADLINE: f64 = 10.0;
 /// Time limit for sending a message, in seconds. After that, the engine has contacted another member.
 const OUTBOUND_DEADLINE: f64 = 5.0;
-/// Maximum number of connections accepted at once.
-const ACCEPTS: usize = 64;
+const MAX_ACCEPTS: usize = 64;
 const LENGTH: usize = 4;
 /// First four bytes of a connection that is an application link. Invalid as a length, so older nodes close the connection.
-const LINK: [u8; LENGTH] = *b"PLNK";
+const LINK_PREFIX: [u8; LENGTH] = *b"PLNK";
 const SCRATCH: usize = 64 << 10;
 
 /// Open TCP connections of the gossip port, each of which carries one message.
@@ -35,14 +34,14 @@ const SCRATCH: usize = 64 << 10;
 pub(crate) struct Streams {
     /// Whether connections that start with [`LINK_PREFIX`] are passed to the application. Otherwise they are closed.
     pub(crate) takes_links: bool,
-    inbound: HashMap<Token, Inbound>,
-    outbound: HashMap<Token, Outbound>,
+    inbound: HashMap<Token, InboundStream>,
+    outbound: HashMap<Token, OutboundStream>,
     next_token: usize,
     scratch: Vec<u8>,
 }
 
 #[derive(Debug)]
-struct Inbound {
+struct InboundStream {
     socket: TcpStream,
     from: SocketAddr,
     bytes: Vec<u8>,
@@ -50,15 +49,14 @@ struct Inbound {
 }
 
 #[derive(Debug)]
-struct Outbound {
+struct OutboundStream {
     socket: TcpStream,
     bytes: Vec<u8>,
     written: usize,
     since: f64,
 }
 
-/// Result of reading an incoming TCP connection.
-pub(crate) enum Arrival {
+pub(crate) enum ReceivedStream {
     /// Complete message.
     Message(Vec<u8>),
     /// Connection that has started with [`LINK_PREFIX`], to be handed over to the application.
@@ -86,9 +84,9 @@ impl Streams {
         listener: &TcpListener,
         registry: &Registry,
         now: f64,
-        counts: &mut Counts,
+        counts: &mut DriverCounters,
     ) -> bool {
-        for _ in 0..ACCEPTS {
+        for _ in 0..MAX_ACCEPTS {
             match listener.accept() {
                 Ok((mut socket, from)) => {
                     if self.inbound.len() >= MAX_INBOUND {
@@ -97,7 +95,7 @@ impl Streams {
                     }
                     let token = self.token();
                     if registry.register(&mut socket, token, Interest::READABLE).is_ok() {
-                        self.inbound.insert(token, Inbound { socket, from, bytes: Vec::new(), since: now });
+                        self.inbound.insert(token, InboundStream { socket, from, bytes: Vec::new(), since: now });
                     }
                 }
                 Err(error) if error.kind() == io::ErrorKind::WouldBlock => return false,
@@ -117,7 +115,7 @@ impl Streams {
             .inbound
             .iter()
             .max_by(|(_, a), (_, b)| {
-                let count = |inbound: &Inbound| of.get(&inbound.from.ip()).copied().unwrap_or_default();
+                let count = |inbound: &InboundStream| of.get(&inbound.from.ip()).copied().unwrap_or_default();
                 count(a).cmp(&count(b)).then(b.since.total_cmp(&a.since))
             })
             .map(|(token, _)| *token);
@@ -127,7 +125,14 @@ impl Streams {
     }
 
     /// Open a connection and start to send a message.
-    pub(crate) fn send(&mut self, to: SocketAddr, message: &[u8], registry: &Registry, now: f64, counts: &mut Counts) {
+    pub(crate) fn send(
+        &mut self,
+        to: SocketAddr,
+        message: &[u8],
+        registry: &Registry,
+        now: f64,
+        counts: &mut DriverCounters,
+    ) {
         if self.outbound.len() >= MAX_OUTBOUND || message.len() > MAX_MESSAGE {
             counts.streams_failed += 1;
             return;
@@ -142,7 +147,7 @@ impl Streams {
         });
         match begun {
             Ok(socket) => {
-                self.outbound.insert(token, Outbound { socket, bytes, written: 0, since: now });
+                self.outbound.insert(token, OutboundStream { socket, bytes, written: 0, since: now });
             }
             Err(_) => counts.streams_failed += 1,
         }
@@ -153,8 +158,8 @@ impl Streams {
         &mut self,
         token: Token,
         registry: &Registry,
-        counts: &mut Counts,
-    ) -> Option<(SocketAddr, Arrival)> {
+        counts: &mut DriverCounters,
+    ) -> Option<(SocketAddr, ReceivedStream)> {
         if let Some(outbound) = self.outbound.get_mut(&token) {
             let written = outbound.write();
             counts.streams_failed += u64::from(written.is_err());
@@ -168,24 +173,24 @@ impl Streams {
             return None;
         }
         let mut inbound = self.inbound.remove(&token)?;
-        let is_link = inbound.bytes.starts_with(&LINK);
+        let is_link = inbound.bytes.starts_with(&LINK_PREFIX);
         if read.is_err() || is_link && !self.takes_links {
             counts.connections_dropped += 1;
             return None;
         }
         let arrival = if is_link {
             let _ = registry.deregister(&mut inbound.socket); // closing does that for the others
-            Arrival::Link(std::net::TcpStream::from(inbound.socket).into())
+            ReceivedStream::Link(std::net::TcpStream::from(inbound.socket).into())
         } else {
             counts.streams_received += 1;
             inbound.bytes.drain(..LENGTH);
-            Arrival::Message(inbound.bytes)
+            ReceivedStream::Message(inbound.bytes)
         };
         Some((inbound.from, arrival))
     }
 
     /// Close all connections that have exceeded their time limit.
-    pub(crate) fn sweep(&mut self, now: f64, counts: &mut Counts) {
+    pub(crate) fn sweep(&mut self, now: f64, counts: &mut DriverCounters) {
         let late = self.inbound.extract_if(|_, inbound| now - inbound.since >= INBOUND_DEADLINE);
         counts.connections_dropped += late.count() as u64;
         let late = self.outbound.extract_if(|_, outbound| now - outbound.since >= OUTBOUND_DEADLINE);
@@ -193,13 +198,13 @@ impl Streams {
     }
 }
 
-impl Inbound {
+impl InboundStream {
     /// Read up to the end of the message. Return whether it is complete, or the connection is a link.
     fn read(&mut self, scratch: &mut [u8]) -> io::Result<bool> {
         loop {
             let wanted = match self.bytes.first_chunk::<LENGTH>() {
                 None => LENGTH,
-                Some(&LINK) => return Ok(true),
+                Some(&LINK_PREFIX) => return Ok(true),
                 Some(length) => {
                     let length = u32::from_le_bytes(*length) as usize;
                     if length > MAX_MESSAGE {
@@ -223,7 +228,7 @@ impl Inbound {
     }
 }
 
-impl Outbound {
+impl OutboundStream {
     /// Write as much as possible. Return whether the message is complete.
     fn write(&mut self) -> io::Result<bool> {
         if let Some(error) = self.socket.take_error()? {

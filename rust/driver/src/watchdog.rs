@@ -13,11 +13,11 @@ pub(crate) struct LoopWatchdog {
 
 /// State change of the application's event loop, with the seconds since its latest heartbeat.
 #[derive(Debug, Clone, Copy, PartialEq)]
-pub(crate) enum LoopChange {
+pub(crate) enum WatchdogEvent {
     Blocked(f64),
     Unblocked(f64),
     /// The event loop has been blocked for so long that the node must leave the cluster.
-    Given(f64),
+    Expired(f64),
 }
 
 /// Maximum interval between checks in seconds. A longer one means that the whole process has stalled, and the excess does not count.
@@ -34,7 +34,7 @@ impl LoopWatchdog {
     }
 
     /// Return the state change of the application's event loop since the last call, if any. `heartbeats` is the total count so far.
-    pub(crate) fn check(&mut self, heartbeats: u64, now: f64) -> Option<LoopChange> {
+    pub(crate) fn check(&mut self, heartbeats: u64, now: f64) -> Option<WatchdogEvent> {
         let gap = (now - self.last_check).clamp(0.0, 2.0 * CHECK_INTERVAL);
         self.last_check = now;
         if heartbeats == self.heartbeats {
@@ -43,17 +43,17 @@ impl LoopWatchdog {
             }
             self.silence += gap;
             if self.silence > self.leave_after {
-                return Some(LoopChange::Given(self.silence));
+                return Some(WatchdogEvent::Expired(self.silence));
             }
             if self.silence > self.blocked_after && !self.is_blocked {
                 self.is_blocked = true;
-                return Some(LoopChange::Blocked(self.silence));
+                return Some(WatchdogEvent::Blocked(self.silence));
             }
             return None;
         }
         self.heartbeats = heartbeats;
         let silent = std::mem::take(&mut self.silence);
-        std::mem::take(&mut self.is_blocked).then_some(LoopChange::Unblocked(silent + gap))
+        std::mem::take(&mut self.is_blocked).then_some(WatchdogEvent::Unblocked(silent + gap))
     }
 }
 
@@ -72,9 +72,9 @@ mod tests {
             now += CHECK_INTERVAL;
             changes.extend(watchdog.check(1, now));
         }
-        assert_eq!(changes, [LoopChange::Blocked(3.5)]);
+        assert_eq!(changes, [WatchdogEvent::Blocked(3.5)]);
         assert!(watchdog.is_blocked);
-        assert_eq!(watchdog.check(2, now + CHECK_INTERVAL), Some(LoopChange::Unblocked(4.0)));
+        assert_eq!(watchdog.check(2, now + CHECK_INTERVAL), Some(WatchdogEvent::Unblocked(4.0)));
         assert!(!watchdog.is_blocked);
         now += CHECK_INTERVAL;
         let mut last = None;
@@ -82,7 +82,7 @@ mod tests {
             now += CHECK_INTERVAL;
             last = watchdog.check(2, now).or(last);
         }
-        assert_eq!(last, Some(LoopChange::Given(10.5)));
+        assert_eq!(last, Some(WatchdogEvent::Expired(10.5)));
     }
 
     #[test]

@@ -2,7 +2,7 @@
 
 use std::fmt;
 use std::fs::{File, OpenOptions, Permissions};
-use std::io::{self, Read, Write};
+use std::io::{self, Write};
 use std::os::unix::fs::{FileExt, OpenOptionsExt, PermissionsExt};
 use std::path::{Path, PathBuf};
 
@@ -29,7 +29,7 @@ impl fmt::Display for FileError {
 
 /// Error of the write-ahead log or the state directory.
 #[derive(Debug, Clone)]
-pub enum Failure {
+pub enum StorageError {
     /// I/O error from the operating system.
     File(FileError),
     /// Invalid argument, or invalid content of a file.
@@ -38,19 +38,19 @@ pub enum Failure {
     Broken(PathBuf),
 }
 
-impl From<FileError> for Failure {
+impl From<FileError> for StorageError {
     fn from(error: FileError) -> Self {
         Self::File(error)
     }
 }
 
-impl From<Error> for Failure {
+impl From<Error> for StorageError {
     fn from(error: Error) -> Self {
         Self::Refused(error)
     }
 }
 
-impl Failure {
+impl StorageError {
     /// Return the error as a file error, or as an error of the core if it is not about a file.
     pub fn into_file_error(self) -> Result<FileError, Error> {
         match self {
@@ -65,7 +65,7 @@ impl Failure {
     }
 }
 
-impl fmt::Display for Failure {
+impl fmt::Display for StorageError {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self.clone().into_file_error() {
             Ok(error) => error.fmt(f),
@@ -74,9 +74,8 @@ impl fmt::Display for Failure {
     }
 }
 
-impl std::error::Error for Failure {}
+impl std::error::Error for StorageError {}
 
-/// Add the path to an error.
 pub(crate) fn with_path<T>(path: &Path, result: io::Result<T>) -> Result<T, FileError> {
     result.map_err(|error| FileError {
         errno: error.raw_os_error().unwrap_or_default(),
@@ -100,11 +99,6 @@ pub(crate) fn open(path: &Path) -> Result<File, FileError> {
     Ok(file)
 }
 
-/// Return the absolute path, which stays valid when the process changes its directory.
-pub(crate) fn absolute(path: &Path) -> Result<PathBuf, FileError> {
-    with_path(path, std::path::absolute(path))
-}
-
 /// Lock a file until the returned handle is closed, at the latest by the end of the process.
 pub(crate) fn lock(path: &Path) -> Result<File, FileError> {
     let file = open(path)?;
@@ -121,30 +115,29 @@ pub(crate) fn lock(path: &Path) -> Result<File, FileError> {
 
 /// Return the content of a file, or None if it does not exist.
 pub(crate) fn read(path: &Path) -> Result<Option<Vec<u8>>, FileError> {
-    let mut bytes = Vec::new();
-    match File::open(path).and_then(|mut file| file.read_to_end(&mut bytes)) {
-        Ok(_) => Ok(Some(bytes)),
+    match std::fs::read(path) {
+        Ok(bytes) => Ok(Some(bytes)),
         Err(error) if error.kind() == io::ErrorKind::NotFound => Ok(None),
         Err(error) => with_path(path, Err(error)),
     }
 }
 
 /// File that has been written and synced under a temporary name, and still has to be renamed.
-pub(crate) struct Prepared {
+pub(crate) struct TemporaryFile {
     path: PathBuf,
     new: PathBuf,
     file: File,
 }
 
 /// Write and sync a new file next to `path`, which is unchanged until `commit`.
-pub(crate) fn prepare(path: &Path, bytes: &[u8]) -> Result<Prepared, FileError> {
+pub(crate) fn prepare(path: &Path, bytes: &[u8]) -> Result<TemporaryFile, FileError> {
     let new = with_suffix(path, "new");
     let file = open(&new)?;
     with_path(&new, file.set_len(0).and_then(|()| (&file).write_all(bytes)).and_then(|()| file.sync_all()))?;
-    Ok(Prepared { path: path.to_owned(), new, file })
+    Ok(TemporaryFile { path: path.to_owned(), new, file })
 }
 
-impl Prepared {
+impl TemporaryFile {
     /// Rename the file to its final path. If this fails, either file may be there after a crash.
     pub(crate) fn commit(self) -> Result<File, FileError> {
         rename(&self.new, &self.path)?;

@@ -6,7 +6,7 @@ mod log;
 mod shared_log;
 mod store;
 
-pub use files::{Failure, FileError};
-pub use log::{Log, LogDamage, Policy};
+pub use files::{FileError, StorageError};
+pub use log::{Log, LogDamage, SyncPolicy};
 pub use shared_log::SharedLog;
-pub use store::Store;
+pub use store::StateDirectory;

@@ -9,11 +9,11 @@ use std::time::{Duration, Instant};
 
 use palaver_gossip::{Error, LogEnd, LogWriter, replay};
 
-use crate::files::{self, Failure, FileError, with_path};
+use crate::files::{self, FileError, StorageError, with_path};
 
 /// Policy for syncing changes to the disk.
 #[derive(Debug, Clone, Copy)]
-pub enum Policy {
+pub enum SyncPolicy {
     /// Sync before `append` returns.
     Always,
     /// Sync in `append` if a change has been unsynced for the interval. [`crate::SharedLog`] also syncs in the background.
@@ -23,21 +23,21 @@ pub enum Policy {
 }
 
 /// Size of a frame's length and checksum in bytes. These bytes are read back to detect another writer.
-const MARK: usize = 8;
+const FRAME_PREFIX: usize = 8;
 
 /// Maximum size of the buffer that is kept between appends, in bytes.
-const SCRATCH: usize = 1 << 20;
+const MAX_SCRATCH_BYTES: usize = 1 << 20;
 
 /// Write-ahead log file that is open for appending, and locked against other processes.
 #[derive(Debug)]
 pub struct Log {
     path: PathBuf,
-    policy: Policy,
+    policy: SyncPolicy,
     interval: Duration,
     writer: LogWriter,
     length: u64,
     /// Offset and first bytes of the latest append, for detecting another writer: two processes can have the log open after a fork.
-    latest: Option<(u64, [u8; MARK])>,
+    latest: Option<(u64, [u8; FRAME_PREFIX])>,
     /// Number of bytes synced to the disk.
     synced: u64,
     /// Time since which a change has been waiting for a sync.
@@ -58,15 +58,15 @@ impl Log {
     /// Open or create a log. Also return the damage found.
     pub fn open(
         path: &Path,
-        policy: Policy,
+        policy: SyncPolicy,
         interval: Duration,
         salt: u64,
         first_seq: u64,
-    ) -> Result<(Self, LogDamage), Failure> {
+    ) -> Result<(Self, LogDamage), StorageError> {
         if path.file_name().is_none() {
             return Err(Error::Path.into()); // "", "..", "/"
         }
-        let path = &files::absolute(path)?;
+        let path = &with_path(path, std::path::absolute(path))?; // stays valid if the process changes its directory
         let lock = files::lock(&files::with_suffix(path, "lock"))?;
         let mut found = LogDamage::default();
         let (writer, bytes) = match files::read(path)? {
@@ -132,13 +132,15 @@ impl Log {
     }
 
     /// Return the bytes of the log, for `replay`. Fails after an error, because readable bytes may not be on the disk.
-    pub fn read(&self) -> Result<Vec<u8>, Failure> {
-        if self.file.is_none() {
-            return Err(Failure::Broken(self.path.clone()));
-        }
+    pub fn read(&self) -> Result<Vec<u8>, StorageError> {
+        self.open_file()?;
         let mut bytes = files::read(&self.path)?.unwrap_or_default();
         bytes.truncate(usize::try_from(self.length).unwrap_or(usize::MAX));
         Ok(bytes)
+    }
+
+    fn open_file(&self) -> Result<&Arc<File>, StorageError> {
+        self.file.as_ref().ok_or_else(|| StorageError::Broken(self.path.clone()))
     }
 
     fn fresh(salt: u64, first_seq: u64) -> (LogWriter, Vec<u8>) {
@@ -147,27 +149,25 @@ impl Log {
     }
 
     /// Append all changes with one write. Return the number of the last one, or of the previous change if there are none.
-    pub fn append<C: AsRef<[u8]>>(&mut self, changes: &[C], kind: u8) -> Result<u64, Failure> {
-        if self.file.is_none() {
-            return Err(Failure::Broken(self.path.clone()));
-        }
+    pub fn append<C: AsRef<[u8]>>(&mut self, changes: &[C], kind: u8) -> Result<u64, StorageError> {
+        self.open_file()?;
         let mut writer = self.writer;
         let framed = self.frame(&mut writer, changes, kind);
         let done = framed.and_then(|()| self.write(writer));
         self.scratch.clear();
-        self.scratch.shrink_to(SCRATCH);
+        self.scratch.shrink_to(MAX_SCRATCH_BYTES);
         done?;
         let now = Instant::now();
         let since = *self.unsynced_since.get_or_insert(now);
         match self.policy {
-            Policy::Always => self.sync()?,
-            Policy::Interval if !self.is_syncing && now.duration_since(since) >= self.interval => self.sync()?,
-            Policy::Interval | Policy::Never => {}
+            SyncPolicy::Always => self.sync()?,
+            SyncPolicy::Interval if !self.is_syncing && now.duration_since(since) >= self.interval => self.sync()?,
+            SyncPolicy::Interval | SyncPolicy::Never => {}
         }
         Ok(self.writer.next_seq().wrapping_sub(1))
     }
 
-    fn frame<C: AsRef<[u8]>>(&mut self, writer: &mut LogWriter, changes: &[C], kind: u8) -> Result<(), Failure> {
+    fn frame<C: AsRef<[u8]>>(&mut self, writer: &mut LogWriter, changes: &[C], kind: u8) -> Result<(), StorageError> {
         for change in changes {
             writer.frame(&mut self.scratch, kind, change.as_ref())?;
             if self.scratch.len() > Self::MAX_BATCH {
@@ -178,8 +178,8 @@ impl Log {
     }
 
     /// Write the frames encoded in the scratch buffer. If that succeeds, `writer` becomes the encoder for the next frames.
-    fn write(&mut self, writer: LogWriter) -> Result<(), Failure> {
-        let Some(mut file) = self.file.as_deref() else { return Err(Failure::Broken(self.path.clone())) };
+    fn write(&mut self, writer: LogWriter) -> Result<(), StorageError> {
+        let mut file: &File = self.open_file()?;
         let written = file.write_all(&self.scratch);
         // A part may have been written. Remove it, so that the next change does not follow an incomplete frame.
         if written.is_err() && file.set_len(self.length).is_err() {
@@ -194,7 +194,7 @@ impl Log {
 
     /// Return the time for syncing pending changes in the background, early enough that no append has to do it. None if nothing is pending.
     pub(crate) fn sync_due(&self) -> Option<Instant> {
-        let waits = self.file.is_some() && matches!(self.policy, Policy::Interval);
+        let waits = self.file.is_some() && matches!(self.policy, SyncPolicy::Interval);
         self.unsynced_since.filter(|_| waits)?.checked_add(self.interval / 2)
     }
 
@@ -205,15 +205,15 @@ impl Log {
 
     /// Sync all changes to the disk. After a failure, the log stays unusable: the system may have dropped the pages, and a second fsync
     /// would report success.
-    pub fn sync(&mut self) -> Result<(), Failure> {
+    pub fn sync(&mut self) -> Result<(), StorageError> {
         let Some(written) = self.pending_sync()? else { return Ok(()) };
-        let forced = written.file.sync_data();
-        self.finish_sync(&written, forced)
+        let sync_result = written.file.sync_data();
+        self.finish_sync(&written, sync_result)
     }
 
     /// Return the range that must be synced, if any. The caller syncs it and then calls `finish_sync`.
-    pub(crate) fn pending_sync(&mut self) -> Result<Option<PendingSync>, Failure> {
-        let Some(file) = &self.file else { return Err(Failure::Broken(self.path.clone())) };
+    pub(crate) fn pending_sync(&mut self) -> Result<Option<PendingSync>, StorageError> {
+        let file = self.open_file()?;
         let written = || PendingSync { file: Arc::clone(file), length: self.length, at: Instant::now() };
         let written = self.unsynced_since.map(|_| written());
         self.is_syncing = written.is_some();
@@ -221,12 +221,16 @@ impl Log {
     }
 
     /// Record the result of a sync. Changes appended in the meantime are still pending.
-    pub(crate) fn finish_sync(&mut self, written: &PendingSync, forced: io::Result<()>) -> Result<(), Failure> {
+    pub(crate) fn finish_sync(
+        &mut self,
+        written: &PendingSync,
+        sync_result: io::Result<()>,
+    ) -> Result<(), StorageError> {
         self.is_syncing = false;
         if !self.file.as_ref().is_some_and(|file| Arc::ptr_eq(file, &written.file)) {
             return Ok(()); // closed, or replaced because a saved state includes its changes
         }
-        if let Err(failed) = with_path(&self.path, forced.and_then(|()| self.check(&written.file))) {
+        if let Err(failed) = with_path(&self.path, sync_result.and_then(|()| self.check(&written.file))) {
             self.file = None;
             return Err(failed.into());
         }
@@ -245,16 +249,14 @@ impl Log {
             return Err(io::Error::other("somebody has cut it off"));
         }
         let Some((at, written)) = self.latest else { return Ok(()) };
-        let mut found = [0; MARK];
+        let mut found = [0; FRAME_PREFIX];
         file.read_exact_at(&mut found, at)?;
         if found == written { Ok(()) } else { Err(io::Error::other("somebody else has written to it")) }
     }
 
     /// Replace the log with an empty one, because a saved state includes all changes. Synced when it returns.
-    pub fn reset(&mut self, salt: u64) -> Result<(), Failure> {
-        if self.file.is_none() {
-            return Err(Failure::Broken(self.path.clone()));
-        }
+    pub fn reset(&mut self, salt: u64) -> Result<(), StorageError> {
+        self.open_file()?;
         let (writer, bytes) = Self::fresh(salt, self.writer.next_seq());
         let fresh = files::prepare(&self.path, &bytes)?; // until here, the log is unchanged
         // From here on, the old file may have no name, so nothing may be appended to it after a failure.
@@ -267,7 +269,7 @@ impl Log {
     }
 
     /// Sync, close and unlock the log.
-    pub fn close(&mut self) -> Result<(), Failure> {
+    pub fn close(&mut self) -> Result<(), StorageError> {
         let synced = if self.file.is_some() { self.sync() } else { Ok(()) };
         (self.file, self.lock) = (None, None);
         synced

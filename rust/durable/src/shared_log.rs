@@ -5,18 +5,18 @@ use std::sync::{Arc, Condvar, Mutex, MutexGuard, PoisonError};
 use std::thread;
 use std::time::Instant;
 
-use crate::files::Failure;
+use crate::files::StorageError;
 use crate::log::Log;
 
 /// Log with a thread that syncs it. The thread starts with the first unsynced change.
 #[derive(Debug)]
 pub struct SharedLog {
-    shared: Arc<Shared>,
+    shared: Arc<SharedState>,
 }
 
 #[derive(Debug)]
-struct Shared {
-    state: Mutex<State>,
+struct SharedState {
+    state: Mutex<LogState>,
     /// Held during a sync, and acquired before `state`. With two simultaneous syncs, one could miss the other's error.
     sync_lock: Mutex<()>,
     /// Process that created the lock. In a forked process, the thread that holds the lock may not exist.
@@ -26,7 +26,7 @@ struct Shared {
 }
 
 #[derive(Debug)]
-struct State {
+struct LogState {
     log: Log,
     has_thread: bool,
     /// Whether the sync thread is asleep until the next change.
@@ -34,8 +34,8 @@ struct State {
     is_closing: bool,
 }
 
-impl Shared {
-    fn lock(&self) -> MutexGuard<'_, State> {
+impl SharedState {
+    fn lock(&self) -> MutexGuard<'_, LogState> {
         // A panic has already been reported to its caller, and the log counts only what has been written.
         self.state.lock().unwrap_or_else(PoisonError::into_inner)
     }
@@ -61,11 +61,11 @@ impl Shared {
     }
 
     /// Sync the log to disk. The log's lock is released during the fsync, so that others can append.
-    fn sync(&self) -> Result<(), Failure> {
+    fn sync(&self) -> Result<(), StorageError> {
         let _turn = self.lock_sync();
         let Some(written) = self.lock().log.pending_sync()? else { return Ok(()) };
-        let forced = written.file.sync_data();
-        self.lock().log.finish_sync(&written, forced)
+        let sync_result = written.file.sync_data();
+        self.lock().log.finish_sync(&written, sync_result)
     }
 
     fn lock_sync(&self) -> Option<MutexGuard<'_, ()>> {
@@ -77,9 +77,9 @@ impl Shared {
 impl SharedLog {
     /// Share a log between threads.
     pub fn new(log: Log) -> Self {
-        let state = Mutex::new(State { log, has_thread: false, is_idle: false, is_closing: false });
+        let state = Mutex::new(LogState { log, has_thread: false, is_idle: false, is_closing: false });
         let (sync_lock, process, wake_up) = (Mutex::new(()), std::process::id(), Condvar::new());
-        Self { shared: Arc::new(Shared { state, sync_lock, process, wake_up }) }
+        Self { shared: Arc::new(SharedState { state, sync_lock, process, wake_up }) }
     }
 
     /// Run `action` with exclusive access to the log.
@@ -97,12 +97,12 @@ impl SharedLog {
     }
 
     /// Sync the log like [`Log::sync`], while others can append.
-    pub fn sync(&self) -> Result<(), Failure> {
+    pub fn sync(&self) -> Result<(), StorageError> {
         self.shared.sync()
     }
 
     /// Close the log like [`Log::close`], after a running sync.
-    pub fn close(&self) -> Result<(), Failure> {
+    pub fn close(&self) -> Result<(), StorageError> {
         let _turn = self.shared.lock_sync();
         self.shared.lock().log.close()
     }
@@ -130,7 +130,7 @@ mod tests {
     use std::time::Duration;
 
     use super::*;
-    use crate::Policy;
+    use crate::SyncPolicy;
 
     struct Scratch(PathBuf);
 
@@ -142,7 +142,7 @@ mod tests {
         }
 
         fn log(&self, interval: Duration) -> SharedLog {
-            SharedLog::new(Log::open(&self.0.join("log"), Policy::Interval, interval, 1, 1).unwrap().0)
+            SharedLog::new(Log::open(&self.0.join("log"), SyncPolicy::Interval, interval, 1, 1).unwrap().0)
         }
     }
 

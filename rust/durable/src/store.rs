@@ -6,23 +6,23 @@ use std::path::PathBuf;
 
 use palaver_gossip::{Error, SavedState, ceiling_for, decode_ceiling, encode_ceiling};
 
-use crate::files::{self, Failure, with_path};
+use crate::files::{self, StorageError, with_path};
 
 /// Directory with the saved state, locked for this process.
 #[derive(Debug)]
-pub struct Store {
+pub struct StateDirectory {
     directory: PathBuf,
     ceiling: Option<u64>,
     lock: Option<File>,
 }
 
-impl Store {
+impl StateDirectory {
     /// Open and lock the directory. Create it if necessary.
-    pub fn open(directory: PathBuf) -> Result<Self, Failure> {
+    pub fn open(directory: PathBuf) -> Result<Self, StorageError> {
         if directory.as_os_str().is_empty() {
             return Err(Error::Path.into()); // any other path names a directory, including "." and "/"
         }
-        let directory = files::absolute(&directory)?;
+        let directory = with_path(&directory, std::path::absolute(&directory))?; // stays valid after a chdir
         with_path(&directory, std::fs::DirBuilder::new().recursive(true).mode(0o700).create(&directory))?;
         let lock = files::lock(&directory.join("lock"))?;
         let mut store = Self { directory, ceiling: None, lock: Some(lock) };
@@ -30,15 +30,17 @@ impl Store {
         Ok(store)
     }
 
+    fn check_open(&self) -> Result<(), StorageError> {
+        if self.lock.is_some() { Ok(()) } else { Err(StorageError::Broken(self.directory.clone())) }
+    }
+
     fn path(&self, name: &str) -> PathBuf {
         self.directory.join(name)
     }
 
     /// Save the view durably, and keep the previous one.
-    pub fn save(&self, state: &SavedState) -> Result<(), Failure> {
-        if self.lock.is_none() {
-            return Err(Failure::Broken(self.directory.clone()));
-        }
+    pub fn save(&self, state: &SavedState) -> Result<(), StorageError> {
+        self.check_open()?;
         let (current, previous) = (self.path("state"), self.path("state.previous"));
         let prepared = files::prepare(&current, &state.encode())?; // a full disk ends it here, before anything has changed
         let intact = files::read(&current)?.is_some_and(|file| SavedState::decode(&file).is_ok());
@@ -50,7 +52,7 @@ impl Store {
     }
 
     /// Return the saved view, and whether it is the previous one because the latest is damaged or missing.
-    pub fn load(&self) -> Result<Option<(SavedState, bool)>, Failure> {
+    pub fn load(&self) -> Result<Option<(SavedState, bool)>, StorageError> {
         let mut damaged = None;
         for (name, is_previous) in [("state", false), ("state.previous", true)] {
             match files::read(&self.path(name))?.map(|file| SavedState::decode(&file)) {
@@ -73,20 +75,16 @@ impl Store {
     }
 
     /// Reserve incarnations up to `ceiling` durably.
-    pub fn reserve(&mut self, ceiling: u64) -> Result<(), Failure> {
-        if self.lock.is_none() {
-            return Err(Failure::Broken(self.directory.clone()));
-        }
+    pub fn reserve(&mut self, ceiling: u64) -> Result<(), StorageError> {
+        self.check_open()?;
         files::replace(&self.path("incarnation"), &encode_ceiling(ceiling))?;
         self.ceiling = Some(ceiling);
         Ok(())
     }
 
     /// Make sure that `incarnation` is reserved on disk before it is used. Writes once per 1,024 incarnations.
-    pub fn cover(&mut self, incarnation: u64) -> Result<(), Failure> {
-        if self.lock.is_none() {
-            return Err(Failure::Broken(self.directory.clone()));
-        }
+    pub fn ensure_reserved(&mut self, incarnation: u64) -> Result<(), StorageError> {
+        self.check_open()?;
         ceiling_for(incarnation, self.ceiling)?.map_or(Ok(()), |ceiling| self.reserve(ceiling))
     }
 }

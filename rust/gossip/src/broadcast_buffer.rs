@@ -78,7 +78,7 @@ impl ChangeKey {
 }
 
 #[derive(Debug, Clone)]
-struct Change {
+struct QueuedChange {
     key: ChangeKey,
     bytes: Box<[u8]>,
     priority: Priority,
@@ -91,16 +91,16 @@ struct Change {
 
 /// First and last slab index of a linked list of changes with equal priority and transmission count.
 #[derive(Debug, Clone, Copy)]
-struct Ring {
+struct ChangeList {
     first: u32,
     last: u32,
 }
 
 const NONE: u32 = u32::MAX;
-const EMPTY: Ring = Ring { first: NONE, last: NONE };
+const EMPTY: ChangeList = ChangeList { first: NONE, last: NONE };
 
 /// Number of linked lists for each priority, one for each transmission count. Enough for clusters of up to 10^15 members.
-const RINGS: usize = 64;
+const MAX_SENDS: usize = 64;
 
 /// Maximum number of changes that `next_batch` skips for being too large before it stops filling the packet.
 const MAX_SKIPPED: usize = 16;
@@ -114,9 +114,9 @@ pub struct BroadcastBuffer {
     capacity: usize,
     members: usize,
     index: HashMap<ChangeKey, u32, IdHashBuilder>,
-    slab: Vec<Change>,
+    slab: Vec<QueuedChange>,
     free: Vec<u32>,
-    rings: [[Ring; RINGS]; 5],
+    lists: [[ChangeList; MAX_SENDS]; 5],
     occupied: [u64; 5],
     packet_slots: Vec<u32>,
 }
@@ -138,7 +138,7 @@ impl BroadcastBuffer {
             index: HashMap::with_hasher(hasher),
             slab: Vec::new(),
             free: Vec::new(),
-            rings: [[EMPTY; RINGS]; 5],
+            lists: [[EMPTY; MAX_SENDS]; 5],
             occupied: [0; 5],
             packet_slots: Vec::with_capacity(PACKET_CHANGES),
         })
@@ -158,7 +158,7 @@ impl BroadcastBuffer {
     /// memberlist's factor).
     pub fn transmit_limit(&self) -> u8 {
         let digits = self.members.max(1).ilog10() + 1;
-        (4 * digits).min(RINGS as u32 - 1) as u8
+        (4 * digits).min(MAX_SENDS as u32 - 1) as u8
     }
 
     /// Add a change, which replaces an older one with the same key.
@@ -199,7 +199,7 @@ impl BroadcastBuffer {
             self.unlink(worst);
             self.release(worst);
         }
-        let change = Change { key, bytes: bytes.into(), priority, sent: 0, times, previous: NONE, next: NONE };
+        let change = QueuedChange { key, bytes: bytes.into(), priority, sent: 0, times, previous: NONE, next: NONE };
         let slot = if let Some(slot) = self.free.pop() {
             self.slab[slot as usize] = change;
             slot
@@ -218,13 +218,13 @@ impl BroadcastBuffer {
     ///
     /// Within a priority, the least sent changes come first, then the oldest.
     pub fn next_batch(&mut self, max_bytes: usize, mut take: impl FnMut(&[u8])) -> usize {
-        let (limit, mut room, mut passed) = (self.transmit_limit(), max_bytes, 0);
-        'packet: for priority in 0..self.rings.len() {
+        let (limit, mut room, mut skipped) = (self.transmit_limit(), max_bytes, 0);
+        'packet: for priority in 0..self.lists.len() {
             let mut waiting = self.occupied[priority];
             while waiting != 0 {
-                let ring = waiting.trailing_zeros() as usize;
+                let list = waiting.trailing_zeros() as usize;
                 waiting &= waiting - 1;
-                let mut slot = self.rings[priority][ring].first;
+                let mut slot = self.lists[priority][list].first;
                 while slot != NONE {
                     let change = &self.slab[slot as usize];
                     let next = change.next;
@@ -234,8 +234,8 @@ impl BroadcastBuffer {
                         self.unlink(slot);
                         self.packet_slots.push(slot);
                     } else {
-                        passed += 1;
-                        if passed == MAX_SKIPPED {
+                        skipped += 1;
+                        if skipped == MAX_SKIPPED {
                             break 'packet;
                         }
                     }
@@ -285,45 +285,43 @@ impl BroadcastBuffer {
 
     /// Return the slot of the change to evict from a full buffer: lowest priority first, then most sent, then oldest.
     fn least_urgent(&self) -> Option<u32> {
-        let priority = (0..self.rings.len()).rev().find(|&priority| self.occupied[priority] != 0)?;
-        let ring = 63 - self.occupied[priority].leading_zeros() as usize;
-        Some(self.rings[priority][ring].first)
+        let priority = (0..self.lists.len()).rev().find(|&priority| self.occupied[priority] != 0)?;
+        let list = 63 - self.occupied[priority].leading_zeros() as usize;
+        Some(self.lists[priority][list].first)
     }
 
     /// Append a change to the linked list for its priority and transmission count.
     fn link(&mut self, slot: u32) {
         let change = &self.slab[slot as usize];
         let (priority, sent) = (change.priority as usize, usize::from(change.sent));
-        let last = std::mem::replace(&mut self.rings[priority][sent].last, slot);
+        let last = std::mem::replace(&mut self.lists[priority][sent].last, slot);
         let change = &mut self.slab[slot as usize];
         (change.previous, change.next) = (last, NONE);
         match last {
-            NONE => self.rings[priority][sent].first = slot,
+            NONE => self.lists[priority][sent].first = slot,
             last => self.slab[last as usize].next = slot,
         }
         self.occupied[priority] |= 1 << sent;
     }
 
-    /// Remove a change from its linked list.
     fn unlink(&mut self, slot: u32) {
         let change = &self.slab[slot as usize];
         let (priority, sent) = (change.priority as usize, usize::from(change.sent));
         let (previous, next) = (change.previous, change.next);
-        let ring = &mut self.rings[priority][sent];
+        let list = &mut self.lists[priority][sent];
         match previous {
-            NONE => ring.first = next,
+            NONE => list.first = next,
             previous => self.slab[previous as usize].next = next,
         }
         match next {
-            NONE => ring.last = previous,
+            NONE => list.last = previous,
             next => self.slab[next as usize].previous = previous,
         }
-        if self.rings[priority][sent].first == NONE {
+        if self.lists[priority][sent].first == NONE {
             self.occupied[priority] &= !(1 << sent);
         }
     }
 
-    /// Free the slab slot of an unlinked change.
     fn release(&mut self, slot: u32) {
         let change = &mut self.slab[slot as usize];
         change.bytes = Box::default();

@@ -13,7 +13,7 @@ use blake3::platform::Platform;
 use crate::{NodeId, Precedence};
 
 /// Hash input for one member: id, incarnation, status and digest of its signed record, padded to one BLAKE3 block.
-type Block = [u8; 64];
+type HashInput = [u8; 64];
 
 /// Maximum number of table rows waiting to be hashed: as many as AVX-512 hashes in parallel.
 const LANES: usize = 16;
@@ -22,16 +22,16 @@ const KEY: &[u8; 32] = b"palaver membership digest v1 key";
 
 /// Hash of each row of the membership table, with the sums of these hashes per bucket and in total.
 #[derive(Debug, Clone)]
-pub(crate) struct Digest {
+pub(crate) struct TableDigest {
     fingerprints: Vec<u128>,
     buckets: Box<[u128; 256]>,
     root: u128,
     rows: [u32; LANES],
-    blocks: Box<[Block; LANES]>,
+    blocks: Box<[HashInput; LANES]>,
     queued: usize,
 }
 
-impl Digest {
+impl TableDigest {
     pub(crate) fn new() -> Self {
         Self {
             fingerprints: Vec::new(),
@@ -122,7 +122,7 @@ fn bucket_of(id: &[u8]) -> usize {
 ///
 /// The crate has no documented way to hash several short inputs in parallel. This one is public but may change with a minor version, so
 /// Cargo.toml pins the version. The test below compares it with the documented function, which can replace it.
-fn fingerprints(blocks: &[Block]) -> [u128; LANES] {
+fn fingerprints(blocks: &[HashInput]) -> [u128; LANES] {
     const CHUNK_START: u8 = 1; // the flags of §2.2 of the BLAKE3 paper: one block is a whole chunk and the root
     const CHUNK_END_AND_ROOT: u8 = 2 | 8;
     const KEYED_HASH: u8 = 16;
@@ -155,7 +155,7 @@ mod tests {
     use super::*;
     use crate::Status;
 
-    fn naive(block: &Block) -> u128 {
+    fn naive(block: &HashInput) -> u128 {
         u128::from_le_bytes(*blake3::keyed_hash(KEY, block).as_bytes().first_chunk().unwrap())
     }
 
@@ -165,7 +165,7 @@ mod tests {
         fn the_digest_kept_up_is_the_digest_computed_anew(
             script in prop::collection::vec((0_u8..8, any::<u8>(), 0_u64..9), 0..200),
         ) {
-            let (mut digest, mut rows) = (Digest::new(), Vec::<(NodeId, Block)>::new());
+            let (mut digest, mut rows) = (TableDigest::new(), Vec::<(NodeId, HashInput)>::new());
             for (verb, which, incarnation) in script {
                 let precedence = Precedence::new(incarnation, Status::Alive).unwrap();
                 let record = [incarnation as u8; 16];
@@ -209,7 +209,7 @@ mod tests {
 
     #[test]
     fn hashing_side_by_side_gives_the_keyed_hash_of_each() {
-        let blocks: [Block; LANES] = std::array::from_fn(|lane| [lane as u8 * 7; 64]);
+        let blocks: [HashInput; LANES] = std::array::from_fn(|lane| [lane as u8 * 7; 64]);
         for count in 0..=LANES {
             let expected = blocks[..count].iter().map(naive);
             assert!(fingerprints(&blocks[..count])[..count].iter().copied().eq(expected));

@@ -2,14 +2,14 @@
 
 use std::collections::{HashMap, VecDeque};
 
-use crate::replay::Window;
+use crate::replay::ReplayWindow;
 use crate::{IdHashBuilder, NodeId};
 
 /// Epoch, replay window and forgery count of an encrypted link at the time when it was dropped.
 #[derive(Debug, Clone)]
 pub(crate) struct DroppedLink {
     pub(crate) epoch: u64,
-    pub(crate) received: Option<Window>,
+    pub(crate) received: Option<ReplayWindow>,
     pub(crate) forged: u64,
 }
 

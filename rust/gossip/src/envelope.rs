@@ -19,7 +19,8 @@
 //! Numbers are little-endian. The first 48 bytes are the same for both algorithms.
 
 use crate::record::word;
-use crate::{Error, KeyManager, NodeId, PublicKey, Signed, verify};
+use crate::signature::verify_with_key;
+use crate::{Error, KeyManager, NodeId};
 
 const MAGIC: [u8; 2] = *b"PV";
 const VERSION: u8 = 1;
@@ -62,7 +63,6 @@ pub struct PacketHeader {
 }
 
 impl PacketHeader {
-    /// Encode the header of a packet.
     pub(crate) fn head(&self, algorithm: u8, sender: &NodeId) -> [u8; HEAD] {
         let mut head = [0; HEAD];
         head[..2].copy_from_slice(&MAGIC);
@@ -135,10 +135,9 @@ impl GossipEnvelope {
     /// Return whether the signature is valid, and the public key belongs to the sender's id.
     #[must_use]
     pub fn verify(&self) -> bool {
-        let Ok(public_key) = PublicKey::from_bytes(self.public_key()) else { return false };
         let data = [CONTEXT, &self.bytes[..self.bytes.len() - SIGNATURE]].concat();
         NodeId::of_public_key(self.public_key()) == self.sender
-            && verify(&Signed { data: &data, signature: self.signature(), public_key: &public_key })
+            && verify_with_key(self.public_key(), &data, self.signature())
     }
 
     /// Return the encoded packet.

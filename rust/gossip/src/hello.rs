@@ -15,7 +15,8 @@
 //! harm.
 
 use crate::record::word;
-use crate::{ClusterTag, Error, KeyManager, NodeId, PublicKey, Signed, verify};
+use crate::signature::verify_with_key;
+use crate::{ClusterTag, Error, KeyManager, NodeId};
 
 const MAGIC: [u8; 2] = *b"PH";
 const VERSION: u8 = 1;
@@ -33,7 +34,6 @@ impl Hello {
     /// Length of the message in bytes.
     pub const LENGTH: usize = SIGNED + 64;
 
-    /// Sign a handshake message.
     pub(crate) fn sign(keys: &KeyManager, cluster: ClusterTag, epoch: u64, exchange: &[u8; 32]) -> Self {
         let mut hello = Self::from_record(cluster, epoch, exchange, keys.public_key().as_bytes());
         let signature = keys.sign(&[CONTEXT, hello.content()].concat());
@@ -74,10 +74,8 @@ impl Hello {
     /// Return whether the signature is valid.
     #[must_use]
     pub fn verify(&self) -> bool {
-        let Ok(public_key) = PublicKey::from_bytes(self.public_key()) else { return false };
-        let data = [CONTEXT, self.content()].concat();
         let signature = self.bytes.last_chunk().expect("the length is fixed");
-        verify(&Signed { data: &data, signature, public_key: &public_key })
+        verify_with_key(self.public_key(), &[CONTEXT, self.content()].concat(), signature)
     }
 
     /// Return the encoded message.

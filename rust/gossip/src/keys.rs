@@ -5,12 +5,12 @@ use std::sync::Arc;
 
 use ed25519_dalek::{Signer, SigningKey};
 
-use crate::trusted_key::{Tables, TrustedKey};
-use crate::{Error, NodeId, PublicKey, Signed, verify, verify_batch};
+use crate::trusted_key::{KeyTableQuota, TrustedKey};
+use crate::{Error, NodeId, PublicKey, SignedMessage, verify, verify_batch};
 
 /// Signature to verify, with its data and public key, as received from an untrusted source. Not even the lengths have been checked.
 #[derive(Debug, Clone, Copy)]
-pub struct Claim<'a> {
+pub struct UnverifiedSignature<'a> {
     /// Signed data.
     pub data: &'a [u8],
     /// Signature.
@@ -26,7 +26,7 @@ pub struct KeyManager {
     public: PublicKey,
     retired: Vec<PublicKey>,
     trusted: HashMap<[u8; 32], Arc<TrustedKey>>,
-    tables: Tables,
+    tables: KeyTableQuota,
     revoked: HashSet<[u8; 32]>,
 }
 
@@ -52,7 +52,7 @@ impl KeyManager {
             public,
             retired: Vec::new(),
             trusted: HashMap::new(),
-            tables: Tables::default(),
+            tables: KeyTableQuota::default(),
             revoked: HashSet::new(),
         }
     }
@@ -93,26 +93,26 @@ impl KeyManager {
         std::iter::once(&self.public)
             .chain(&self.retired)
             .filter(|key| !self.revoked.contains(key.as_bytes()))
-            .any(|public_key| verify(&Signed { data, signature, public_key }))
+            .any(|public_key| verify(&SignedMessage { data, signature, public_key }))
     }
 
     /// Return whether a signature is valid. Faster than [`Self::verify_many`] for a trusted key that signs often.
     #[must_use]
-    pub fn verify_claim(&self, claim: &Claim<'_>) -> bool {
+    pub fn verify_one(&self, claim: &UnverifiedSignature<'_>) -> bool {
         let (Ok(bytes), Ok(signature)) = (claim.public_key.try_into(), claim.signature.try_into()) else {
             return false;
         };
         match self.trusted.get::<[u8; 32]>(bytes) {
             Some(trusted) => trusted.verify(claim.data, signature), // a revoked key is never trusted
-            None => self
-                .usable(bytes)
-                .is_some_and(|public_key| verify(&Signed { data: claim.data, signature, public_key: &public_key })),
+            None => self.usable(bytes).is_some_and(|public_key| {
+                verify(&SignedMessage { data: claim.data, signature, public_key: &public_key })
+            }),
         }
     }
 
     /// Return for each signature whether it is valid. Malformed ones and those of revoked keys are not.
     #[must_use]
-    pub fn verify_claims(&self, claims: &[Claim<'_>]) -> Vec<bool> {
+    pub fn verify_many(&self, claims: &[UnverifiedSignature<'_>]) -> Vec<bool> {
         let keys: Vec<_> = claims.iter().map(|claim| self.usable(claim.public_key)).collect();
         let mut valid = vec![false; claims.len()];
         let (indices, items): (Vec<_>, Vec<_>) = claims
@@ -121,7 +121,7 @@ impl KeyManager {
             .enumerate()
             .filter_map(|(index, (claim, key))| {
                 let (signature, public_key) = (claim.signature.try_into().ok()?, key.as_ref()?);
-                Some((index, Signed { data: claim.data, signature, public_key }))
+                Some((index, SignedMessage { data: claim.data, signature, public_key }))
             })
             .unzip();
         for (index, holds) in indices.into_iter().zip(verify_batch(&items)) {
@@ -136,13 +136,13 @@ impl KeyManager {
         if self.revoked.contains(bytes) {
             return None;
         }
-        let trusted = self.trusted.get(bytes).map(|trusted| trusted.key().clone());
+        let trusted = self.trusted.get(bytes).map(|trusted| trusted.key.clone());
         trusted.or_else(|| PublicKey::from_bytes(bytes).ok())
     }
 
     /// Trust a key. Return false if it has been revoked, which is permanent.
     pub fn trust(&mut self, bytes: &[u8]) -> Result<bool, Error> {
-        let key = sized("public key", bytes)?;
+        let key = *Error::check_length("public key", bytes)?;
         if self.revoked.contains(&key) {
             return Ok(false);
         }
@@ -158,7 +158,7 @@ impl KeyManager {
 
     /// Revoke a key permanently. All of its signatures become invalid.
     pub fn revoke(&mut self, bytes: &[u8]) -> Result<(), Error> {
-        let key = sized("public key", bytes)?;
+        let key = *Error::check_length("public key", bytes)?;
         if self.revoked.len() >= Self::MAX_KEYS && !self.revoked.contains(&key) {
             return Err(Error::Full { what: "list of revoked keys", limit: Self::MAX_KEYS });
         }
@@ -169,21 +169,9 @@ impl KeyManager {
 
     /// Return whether a key is the node's own or trusted, and not revoked.
     pub fn is_trusted(&self, bytes: &[u8]) -> Result<bool, Error> {
-        let key = sized("public key", bytes)?;
+        let key = *Error::check_length("public key", bytes)?;
         let known = self.public.as_bytes() == &key || self.trusted.contains_key(&key);
         Ok(known && !self.revoked.contains(&key))
-    }
-}
-
-fn sized(what: &'static str, bytes: &[u8]) -> Result<[u8; 32], Error> {
-    bytes.try_into().map_err(|_| Error::Length { what, expected: 32, got: bytes.len() })
-}
-
-impl TryFrom<&[u8]> for KeyManager {
-    type Error = Error;
-
-    fn try_from(seed: &[u8]) -> Result<Self, Error> {
-        sized("key seed", seed).map(|seed| Self::from_seed(&seed))
     }
 }
 
@@ -197,8 +185,9 @@ mod tests {
 
     fn holds(verifier: &KeyManager, signer: &KeyManager) -> bool {
         let signature = signer.sign(b"x");
-        let claim = Claim { data: b"x", signature: &signature, public_key: signer.public_key().as_bytes() };
-        verifier.verify_claims(&[claim]) == [true]
+        let claim =
+            UnverifiedSignature { data: b"x", signature: &signature, public_key: signer.public_key().as_bytes() };
+        verifier.verify_many(&[claim]) == [true]
     }
 
     #[test]

@@ -19,16 +19,16 @@ const LENGTH: usize = 4;
 const NUMBER: usize = 8;
 const NUMBER_AT: usize = LENGTH + PairwiseLinks::HEAD;
 /// Offset in a packet at which the message data starts, after length field, header and packet number.
-const BEFORE: usize = NUMBER_AT + NUMBER;
+const DATA_OFFSET: usize = NUMBER_AT + NUMBER;
 /// Maximum size of a packet before encryption, in bytes. It is still in the processor's cache when the system copies it.
 const PACKET: usize = 64 << 10;
 /// Maximum size of a packet with its length field, in bytes.
-const LONGEST: usize = PACKET + PairwiseLinks::OVERHEAD;
+const MAX_PACKET_BYTES: usize = PACKET + PairwiseLinks::OVERHEAD;
 /// Message type in the header of link packets.
 const KIND: u8 = 1;
 
 /// Idle time after which the next message is written at once, and not batched until the end of the event loop iteration.
-const CALM: Duration = Duration::from_micros(150);
+const IDLE_THRESHOLD: Duration = Duration::from_micros(150);
 
 /// Sending direction of a connection to another node.
 ///
@@ -52,7 +52,7 @@ pub struct LinkWriter {
     is_due: bool,
     /// Whether the latest write was incomplete because the socket was full.
     is_full: bool,
-    is_over: bool,
+    is_closed: bool,
     written: Instant,
 }
 
@@ -69,7 +69,7 @@ impl LinkWriter {
             spare: Vec::new(),
             is_due: false,
             is_full: false,
-            is_over: false,
+            is_closed: false,
             written: now,
         }
     }
@@ -80,13 +80,13 @@ impl LinkWriter {
     }
 
     /// Return whether [`close`](Self::close) has been called.
-    pub fn is_over(&self) -> bool {
-        self.is_over
+    pub fn is_closed(&self) -> bool {
+        self.is_closed
     }
 
     /// Queue a message that consists of these parts. Return whether to write now, because a packet is full. Panics above 4 GiB.
     pub fn put(&mut self, parts: &[&[u8]]) -> bool {
-        if self.is_over {
+        if self.is_closed {
             return false;
         }
         let length = parts.iter().map(|part| part.len()).sum::<usize>();
@@ -120,7 +120,7 @@ impl LinkWriter {
     fn begin(&mut self) {
         let mut packet = mem::take(&mut self.spare);
         packet.clear();
-        packet.resize(BEFORE, 0);
+        packet.resize(DATA_OFFSET, 0);
         self.packets.push_back(packet);
     }
 
@@ -130,13 +130,13 @@ impl LinkWriter {
     }
 
     /// Return whether to write a message at once, because nothing was written for a while and the socket is not full.
-    pub fn is_alone(&self, now: Instant) -> bool {
-        !self.is_full && now.saturating_duration_since(self.written) > CALM
+    pub fn is_idle(&self, now: Instant) -> bool {
+        !self.is_full && now.saturating_duration_since(self.written) > IDLE_THRESHOLD
     }
 
     /// Mark a write as scheduled for the end of this event loop iteration. Return true if the caller must schedule it.
     pub fn write_soon(&mut self) -> bool {
-        !self.is_over && !mem::replace(&mut self.is_due, true)
+        !self.is_closed && !mem::replace(&mut self.is_due, true)
     }
 
     /// Clear the mark that a write is scheduled. Call this when the scheduled write runs.
@@ -164,8 +164,8 @@ impl LinkWriter {
     /// As [`PairwiseLinks::seal`].
     pub fn seal(&mut self, links: &mut PairwiseLinks) -> Result<(), Error> {
         let Some(mut packet) = self.packets.pop_front() else { return Ok(()) };
-        self.size -= packet.len() - BEFORE;
-        packet[NUMBER_AT..BEFORE].copy_from_slice(&self.number.to_le_bytes());
+        self.size -= packet.len() - DATA_OFFSET;
+        packet[NUMBER_AT..DATA_OFFSET].copy_from_slice(&self.number.to_le_bytes());
         links.seal_in_place(&self.to, KIND, &mut packet, LENGTH)?;
         let length = u32::try_from(packet.len() - LENGTH).expect("a packet has 64 KiB");
         packet[..LENGTH].copy_from_slice(&length.to_le_bytes());
@@ -184,14 +184,14 @@ impl LinkWriter {
     }
 
     /// Drop all queued data, and ignore further messages.
-    pub fn end(&mut self) {
-        *self = Self { is_over: true, ..Self::new(self.to, 0, self.written) };
+    pub fn close(&mut self) {
+        *self = Self { is_closed: true, ..Self::new(self.to, 0, self.written) };
     }
 }
 
 /// Message that [`LinkReader::read_messages`] has decrypted.
 #[derive(Debug)]
-pub enum Unpacked {
+pub enum ReceivedMessage {
     /// Range of the message in the caller's read buffer.
     InPlace(Range<usize>),
     /// Message assembled from several packets.
@@ -229,10 +229,14 @@ impl LinkReader {
     ///
     /// # Errors
     /// The data cannot be from the node.
-    pub fn take(&mut self, links: &mut PairwiseLinks, bytes: &mut [u8]) -> Result<Vec<Unpacked>, Error> {
+    pub fn read_messages(
+        &mut self,
+        links: &mut PairwiseLinks,
+        bytes: &mut [u8],
+    ) -> Result<Vec<ReceivedMessage>, Error> {
         let (mut found, mut taken) = (Vec::new(), 0);
         while let Some((length, rest)) = bytes[taken..].split_first_chunk_mut() {
-            let length = length_of(length, "packet of a link", LONGEST - LENGTH)?;
+            let length = length_of(length, "packet of a link", MAX_PACKET_BYTES - LENGTH)?;
             let Some(packet) = rest.get_mut(..length) else { break };
             let stream = match links.open_in_place(packet)? {
                 Some((sender, payload)) if sender == self.from => payload,
@@ -244,17 +248,17 @@ impl LinkReader {
                 return Err(Error::Decode("a packet of another connection, or one is missing"));
             }
             self.number = self.number.wrapping_add(1);
-            self.split(stream, taken + BEFORE, &mut found)?;
+            self.split(stream, taken + DATA_OFFSET, &mut found)?;
             taken += LENGTH + length;
         }
         self.partial_packet.clear();
-        self.partial_packet.shrink_to(LONGEST);
+        self.partial_packet.shrink_to(MAX_PACKET_BYTES);
         self.partial_packet.extend_from_slice(&bytes[taken..]);
         Ok(found)
     }
 
     /// Split decrypted data into messages, and append them to `found`. `at` is the offset of the data in the caller's read buffer.
-    fn split(&mut self, mut stream: &[u8], mut at: usize, found: &mut Vec<Unpacked>) -> Result<(), Error> {
+    fn split(&mut self, mut stream: &[u8], mut at: usize, found: &mut Vec<ReceivedMessage>) -> Result<(), Error> {
         while !self.partial_message.is_empty() {
             let length = self.partial_message.first_chunk().map(|length| self.message(length)).transpose()?;
             let whole = LENGTH + length.unwrap_or(0);
@@ -267,14 +271,14 @@ impl LinkReader {
             if length.is_some() {
                 let mut message = mem::take(&mut self.partial_message);
                 message.drain(..LENGTH);
-                found.push(Unpacked::Assembled(message));
+                found.push(ReceivedMessage::Assembled(message));
             }
         }
         while let Some((length, rest)) = stream.split_first_chunk() {
             let Some((message, rest)) = rest.split_at_checked(self.message(length)?) else { break };
             let begin = at + LENGTH;
             at = begin + message.len();
-            found.push(Unpacked::InPlace(begin..at));
+            found.push(ReceivedMessage::InPlace(begin..at));
             stream = rest;
         }
         self.partial_message.extend_from_slice(stream);
@@ -340,10 +344,10 @@ mod tests {
                 let begin = reader.make_room(&mut scratch, piece.len());
                 let end = begin + piece.len();
                 scratch[begin..end].copy_from_slice(piece);
-                for message in reader.take(&mut to, &mut scratch[..end]).unwrap() {
+                for message in reader.read_messages(&mut to, &mut scratch[..end]).unwrap() {
                     found.push(match message {
-                        Unpacked::InPlace(range) => scratch[range].to_vec(),
-                        Unpacked::Assembled(message) => message,
+                        ReceivedMessage::InPlace(range) => scratch[range].to_vec(),
+                        ReceivedMessage::Assembled(message) => message,
                     });
                 }
                 wire = later;
@@ -357,13 +361,13 @@ mod tests {
         let ((mut from, _), now) = (pair(), Instant::now());
         let mut writer = LinkWriter::new(id(2), 0, now);
         assert!(!writer.put(&[b"small"]));
-        assert!(!writer.is_alone(now + CALM) && writer.is_alone(now + CALM * 2));
+        assert!(!writer.is_idle(now + IDLE_THRESHOLD) && writer.is_idle(now + IDLE_THRESHOLD * 2));
         assert!(writer.write_soon() && !writer.write_soon(), "one turn is enough");
         assert!(writer.put(&[&[0; 70_000]]));
-        write(&mut writer, &mut from, now + CALM, &mut Vec::new(), 100);
-        assert!(!writer.put(&[&[0; 70_000]]) && !writer.is_alone(now + CALM * 3), "the socket takes no more");
+        write(&mut writer, &mut from, now + IDLE_THRESHOLD, &mut Vec::new(), 100);
+        assert!(!writer.put(&[&[0; 70_000]]) && !writer.is_idle(now + IDLE_THRESHOLD * 3), "the socket takes no more");
         writer.begin_iteration();
-        writer.end();
+        writer.close();
         assert!(!writer.put(&[b"late"]) && !writer.write_soon() && writer.waiting() == 0);
     }
 
@@ -378,7 +382,7 @@ mod tests {
         };
         let (five, six, other) = (packet(5), packet(6), packet(9));
         let mut take = |packet: &[u8]| {
-            let taken = LinkReader::new(id(1), 5, MAX).take(&mut to, &mut packet.to_vec());
+            let taken = LinkReader::new(id(1), 5, MAX).read_messages(&mut to, &mut packet.to_vec());
             taken.map_or_else(|error| error.to_string(), |found| format!("{} messages", found.len()))
         };
         assert_eq!(take(&five), "0 messages");
@@ -394,7 +398,7 @@ mod tests {
         let mut writer = LinkWriter::new(id(2), 0, Instant::now());
         writer.put(&[&vec![0; MAX + 1]]);
         writer.seal(&mut from).unwrap();
-        let taken = LinkReader::new(id(1), 0, MAX).take(&mut to, &mut writer.sealed().to_vec());
+        let taken = LinkReader::new(id(1), 0, MAX).read_messages(&mut to, &mut writer.sealed().to_vec());
         assert_eq!(taken.unwrap_err(), Error::TooLong { what: "message of a link", max: MAX, got: MAX + 1 });
     }
 }

@@ -2,14 +2,14 @@
 
 /// Link to a peer's latest epoch. The link to the previous epoch is kept until a packet of the latest one has been decrypted.
 #[derive(Debug, Clone)]
-pub(crate) struct LinkRuns<L> {
+pub(crate) struct EpochLinks<L> {
     pub(crate) latest: L,
     earlier: Option<Box<L>>,
     /// Whether outgoing packets use the link of the previous epoch.
     sends_to_earlier: bool,
 }
 
-impl<L> LinkRuns<L> {
+impl<L> EpochLinks<L> {
     pub(crate) fn of(link: L) -> Self {
         Self { latest: link, earlier: None, sends_to_earlier: false }
     }
@@ -54,7 +54,7 @@ mod tests {
 
     #[test]
     fn an_earlier_life_counts_until_a_packet_of_the_later_is_opened() {
-        let mut runs = LinkRuns::of(1).add_later(2);
+        let mut runs = EpochLinks::of(1).add_later(2);
         assert_eq!((*runs.selected(), runs.latest), (2, 2));
         assert!(runs.select(|run| *run == 1) && *runs.selected() == 1);
         runs.confirm(|run| *run == 1);
@@ -66,7 +66,7 @@ mod tests {
 
     #[test]
     fn of_lives_that_only_greeted_the_last_is_kept_beside_the_proven_one() {
-        let mut runs = LinkRuns::of(1).add_later(2).add_later(3);
+        let mut runs = EpochLinks::of(1).add_later(2).add_later(3);
         assert!([1, 3].iter().all(|run| runs.select(|other| other == run)));
         assert!(!runs.select(|run| *run == 2));
     }

@@ -15,16 +15,16 @@ use zeroize::Zeroizing;
 
 use crate::dropped_links::{DroppedLink, DroppedLinks};
 use crate::envelope::{HEAD, PAIRWISE};
-use crate::link_runs::LinkRuns;
+use crate::link_runs::EpochLinks;
 use crate::packet_key::{PacketKey, TAG};
-use crate::replay::Window;
+use crate::replay::ReplayWindow;
 use crate::{ClusterTag, Error, GossipEnvelope, Hello, IdHashBuilder, KeyManager, NodeId, PacketHeader};
 
 const CONTEXT: &str = "palaver 2026 pairwise key v1";
 
 /// Decrypted packet, authenticated and not a duplicate.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub struct Opened {
+pub struct DecryptedPacket {
     /// Id of the sender.
     pub sender: NodeId,
     /// Header fields.
@@ -33,13 +33,12 @@ pub struct Opened {
     pub payload: Vec<u8>,
 }
 
-/// Keys and state of the link to one node.
 #[derive(Clone)]
 struct Link {
     hello: Hello,
     send_key: PacketKey,
     receive_key: PacketKey,
-    received: Option<Window>,
+    received: Option<ReplayWindow>,
     /// Number of packets from this peer that have failed authentication.
     forged: u64,
 }
@@ -52,7 +51,7 @@ pub struct PairwiseLinks {
     cluster: ClusterTag,
     next_seq: u64,
     max_peers: usize,
-    links: HashMap<NodeId, LinkRuns<Link>, IdHashBuilder>,
+    links: HashMap<NodeId, EpochLinks<Link>, IdHashBuilder>,
     dropped: DroppedLinks,
 }
 
@@ -150,7 +149,7 @@ impl PairwiseLinks {
         let link = Link { hello: theirs.clone(), send_key, receive_key, received, forged };
         let runs = match self.links.remove(&node_id).filter(|_| beside) {
             Some(runs) => runs.add_later(link),
-            None => LinkRuns::of(link),
+            None => EpochLinks::of(link),
         };
         self.links.insert(node_id, runs);
         Ok(())
@@ -187,10 +186,10 @@ impl PairwiseLinks {
     /// Decrypt a packet from a peer. Return `None` for a duplicate, or if it is 1,024 or more packets older than the newest.
     ///
     /// The cheapest checks come first: length, header, cluster, link, epoch, replay window, cipher. Only authentic packets are recorded.
-    pub fn open(&mut self, packet: &[u8]) -> Result<Option<Opened>, Error> {
+    pub fn open(&mut self, packet: &[u8]) -> Result<Option<DecryptedPacket>, Error> {
         let (head, sealed, tag) = parts(packet)?;
         let opened = self.open_parts(head, tag, || sealed.to_vec())?;
-        Ok(opened.map(|(sender, header, payload)| Opened { sender, header, payload }))
+        Ok(opened.map(|(sender, header, payload)| DecryptedPacket { sender, header, payload }))
     }
 
     /// Decrypt a packet in place. Return the sender and the payload.
@@ -225,7 +224,7 @@ impl PairwiseLinks {
             link.forged += 1;
             return Err(Error::Signature);
         }
-        link.received.get_or_insert_with(|| Window::starting_at(epoch, seq)).accept(epoch, seq);
+        link.received.get_or_insert_with(|| ReplayWindow::starting_at(epoch, seq)).accept(epoch, seq);
         runs.confirm(|link| link.hello.epoch() == epoch);
         Ok(Some((sender, header, payload)))
     }
@@ -261,10 +260,9 @@ impl PairwiseLinks {
     }
 }
 
-/// Header, encrypted payload, and tag.
-type Parts<'a> = (&'a [u8; HEAD], &'a [u8], &'a [u8; TAG]);
+type PacketParts<'a> = (&'a [u8; HEAD], &'a [u8], &'a [u8; TAG]);
 
-fn parts(packet: &[u8]) -> Result<Parts<'_>, Error> {
+fn parts(packet: &[u8]) -> Result<PacketParts<'_>, Error> {
     packet
         .split_first_chunk()
         .and_then(|(head, rest)| rest.split_last_chunk().map(|(sealed, tag)| (head, sealed, tag)))

@@ -7,7 +7,7 @@ use std::sync::Arc;
 
 use hashbrown::HashTable;
 
-use crate::digest::Digest;
+use crate::digest::TableDigest;
 use crate::{Error, IdHashBuilder, NodeId, NodeRecord, Precedence, RecordOrder, SignedVitals, Status, Time};
 
 /// Default maximum number of members: 2^20.
@@ -15,7 +15,7 @@ pub const DEFAULT_MAX_MEMBERS: usize = 1 << 20;
 
 /// Incarnation, status and last heartbeat of one member.
 #[derive(Debug, Clone, Copy, PartialEq)]
-pub struct Entry {
+pub struct MemberEntry {
     /// Id of the node.
     pub id: NodeId,
     /// Incarnation and status, which are gossiped.
@@ -32,11 +32,11 @@ pub struct MembershipTable {
     leaving: bool,
     slots: HashTable<u32>,
     /// Id, status and last heartbeat of each member. Stored apart from the rest, because every merge reads them.
-    rows: Vec<Entry>,
+    rows: Vec<MemberEntry>,
     changed: Vec<Time>,
     records: Vec<Option<Arc<StoredRecord>>>,
     vitals: Vec<Option<Box<SignedVitals>>>,
-    digest: Digest,
+    digest: TableDigest,
 }
 
 /// Current signed record of a node. Shared, because many views in one process may contain it.
@@ -50,7 +50,6 @@ pub(crate) struct StoredRecord {
 const NO_RECORD: [u8; 16] = [0; 16];
 
 impl StoredRecord {
-    /// Store a record whose signature has been verified.
     pub(crate) fn of(record: &NodeRecord) -> Self {
         Self { order: record.order(), bytes: record.as_bytes().into() }
     }
@@ -77,10 +76,10 @@ impl MembershipTable {
             changed: Vec::new(),
             records: Vec::new(),
             vitals: Vec::new(),
-            digest: Digest::new(),
+            digest: TableDigest::new(),
         };
         let alive = Precedence::new(0, Status::Alive)?;
-        table.insert(Entry { id: self_id, precedence: alive, last_heartbeat: Time::ZERO }, Time::ZERO);
+        table.insert(MemberEntry { id: self_id, precedence: alive, last_heartbeat: Time::ZERO }, Time::ZERO);
         Ok(table)
     }
 
@@ -100,12 +99,12 @@ impl MembershipTable {
     }
 
     /// Return the entry of the member `id`.
-    pub fn get(&self, id: &NodeId) -> Option<Entry> {
+    pub fn get(&self, id: &NodeId) -> Option<MemberEntry> {
         self.find(id).map(|row| self.entry(row))
     }
 
     /// Iterate over all rows: this node first, the others in no particular order.
-    pub fn iter(&self) -> impl ExactSizeIterator<Item = Entry> + '_ {
+    pub fn iter(&self) -> impl ExactSizeIterator<Item = MemberEntry> + '_ {
         self.rows.iter().copied()
     }
 
@@ -114,7 +113,7 @@ impl MembershipTable {
     /// The operation is commutative, associative and idempotent for a fixed `now`. A heartbeat counts as max(own, min(theirs, now)). A node
     /// accused in its own table refutes that with the next incarnation; one that has left stays left. If the table would become too large,
     /// nothing is merged.
-    pub fn merge(&mut self, incoming: &[Entry], now: Time) -> Result<Vec<Entry>, Error> {
+    pub fn merge(&mut self, incoming: &[MemberEntry], now: Time) -> Result<Vec<MemberEntry>, Error> {
         self.reserve(incoming)?;
         // Usually nothing is new, and no list is needed. Creating one in advance would cause a store-forwarding stall when it is returned.
         for (at, entry) in incoming.iter().enumerate() {
@@ -127,7 +126,7 @@ impl MembershipTable {
 
     /// Merge the remaining entries after [`Self::merge`] has found the first change, in row `first`. Return all changed entries.
     #[inline(never)]
-    fn merge_rest(&mut self, first: usize, rest: &[Entry], now: Time) -> Vec<Entry> {
+    fn merge_rest(&mut self, first: usize, rest: &[MemberEntry], now: Time) -> Vec<MemberEntry> {
         let mut news = vec![self.entry(first)];
         for entry in rest {
             if let Some(row) = self.join(entry, now) {
@@ -151,8 +150,8 @@ impl MembershipTable {
     ) -> Result<bool, Error> {
         let known = || self.get(&id).map_or(0, |entry| entry.precedence.incarnation());
         let precedence = Precedence::new(incarnation.unwrap_or_else(known), status)?;
-        let unsaid = if status == Status::Alive { now } else { Time::ZERO };
-        let statement = Entry { id, precedence, last_heartbeat: last_heartbeat.unwrap_or(unsaid) };
+        let default_heartbeat = if status == Status::Alive { now } else { Time::ZERO };
+        let statement = MemberEntry { id, precedence, last_heartbeat: last_heartbeat.unwrap_or(default_heartbeat) };
         self.reserve_one(&id)?;
         // A statement that is already outdated has no effect.
         self.leaving |= id == self.self_id() && status == Status::Left && precedence > self.rows[OWN].precedence;
@@ -201,8 +200,8 @@ impl MembershipTable {
 
     /// Return the signed record of a node, if it is known.
     pub fn record(&self, id: &NodeId) -> Option<NodeRecord> {
-        let held = self.stored_record(id)?;
-        Some(NodeRecord::decode(&held.bytes).expect("only records that decode are held"))
+        let stored = self.stored_record(id)?;
+        Some(NodeRecord::decode(&stored.bytes).expect("only records that decode are held"))
     }
 
     pub(crate) fn stored_record(&self, id: &NodeId) -> Option<&StoredRecord> {
@@ -217,7 +216,7 @@ impl MembershipTable {
     /// Merge a verified load report of a member. Return whether it is the latest, which also counts as a sign of life now.
     pub(crate) fn merge_vitals(&mut self, id: &NodeId, report: Box<SignedVitals>, now: Time) -> bool {
         let Some(row) = self.find(id) else { return false };
-        if self.vitals[row].as_deref().is_some_and(|held| !report.is_later_than(held)) {
+        if self.vitals[row].as_deref().is_some_and(|stored| !report.is_later_than(stored)) {
             return false;
         }
         self.vitals[row] = Some(report);
@@ -228,7 +227,7 @@ impl MembershipTable {
     /// Merge a verified record of a member. Return whether it is now the current one.
     pub(crate) fn store_record(&mut self, id: &NodeId, record: Arc<StoredRecord>) -> bool {
         let Some(row) = self.find(id) else { return false };
-        if self.records[row].as_deref().is_some_and(|held| held.order >= record.order) {
+        if self.records[row].as_deref().is_some_and(|stored| stored.order >= record.order) {
             return false;
         }
         self.records[row] = Some(record);
@@ -236,7 +235,7 @@ impl MembershipTable {
         true
     }
 
-    pub(crate) fn entry(&self, row: usize) -> Entry {
+    pub(crate) fn entry(&self, row: usize) -> MemberEntry {
         self.rows[row]
     }
 
@@ -248,7 +247,7 @@ impl MembershipTable {
 
     /// Check that there is room for all of `incoming`. The exact number of new members is computed only if necessary.
     #[inline]
-    pub fn reserve(&self, incoming: &[Entry]) -> Result<(), Error> {
+    pub fn reserve(&self, incoming: &[MemberEntry]) -> Result<(), Error> {
         if self.len() + incoming.len() <= self.max_members {
             return Ok(());
         }
@@ -265,7 +264,7 @@ impl MembershipTable {
     }
 
     #[cold]
-    fn reserve_exactly(&self, incoming: &[Entry]) -> Result<(), Error> {
+    fn reserve_exactly(&self, incoming: &[MemberEntry]) -> Result<(), Error> {
         let mut unknown: Vec<NodeId> = incoming.iter().map(|e| e.id).filter(|id| self.find(id).is_none()).collect();
         unknown.sort_unstable();
         unknown.dedup();
@@ -273,18 +272,18 @@ impl MembershipTable {
     }
 
     /// Merge one entry. Return the member's row if its incarnation or status has advanced.
-    pub(crate) fn join(&mut self, statement: &Entry, now: Time) -> Option<usize> {
+    pub(crate) fn join(&mut self, statement: &MemberEntry, now: Time) -> Option<usize> {
         let heartbeat = statement.last_heartbeat.min(now);
         let Some(row) = self.find(&statement.id) else {
-            return Some(self.insert(Entry { last_heartbeat: heartbeat, ..*statement }, now));
+            return Some(self.insert(MemberEntry { last_heartbeat: heartbeat, ..*statement }, now));
         };
         let precedence = self.effective_precedence(row, statement.precedence);
-        let held = &mut self.rows[row];
-        held.last_heartbeat = held.last_heartbeat.max(heartbeat);
-        if precedence <= held.precedence {
+        let stored = &mut self.rows[row];
+        stored.last_heartbeat = stored.last_heartbeat.max(heartbeat);
+        if precedence <= stored.precedence {
             return None;
         }
-        held.precedence = precedence;
+        stored.precedence = precedence;
         self.changed[row] = self.changed[row].max(now);
         self.update_digest(row);
         Some(row)
@@ -309,7 +308,7 @@ impl MembershipTable {
         self.find(id).is_none_or(|row| self.effective_precedence(row, precedence) > self.rows[row].precedence)
     }
 
-    fn insert(&mut self, entry: Entry, now: Time) -> usize {
+    fn insert(&mut self, entry: MemberEntry, now: Time) -> usize {
         let row = self.rows.len();
         let index = u32::try_from(row).expect("max_members is at most u32::MAX");
         let Self { hasher, slots, rows, .. } = self;
@@ -341,9 +340,8 @@ impl MembershipTable {
         self.vitals.swap_remove(row);
     }
 
-    /// Update the digest after a change of a row.
     fn update_digest(&mut self, row: usize) {
-        let record = self.records[row].as_deref().map_or(&NO_RECORD, |held| held.order.digest());
+        let record = self.records[row].as_deref().map_or(&NO_RECORD, |stored| stored.order.digest());
         self.digest.change(row, &self.rows[row].id, self.rows[row].precedence, record);
     }
 }

@@ -10,20 +10,21 @@ use std::sync::Arc;
 use crate::membership::StoredRecord;
 use crate::record;
 use crate::signed_body::SignedBody;
-use crate::{Entry, Error, MembershipTable, NodeId, NodeRecord, Precedence, RecordOrder, SignedVitals, Status, Time};
+use crate::{
+    Error, MemberEntry, MembershipTable, NodeId, NodeRecord, Precedence, RecordOrder, SignedVitals, Status, Time,
+};
 
 /// Result of merging encoded records.
 #[derive(Debug, Clone, PartialEq, Default)]
-pub struct Merged {
+pub struct MergeResult {
     /// New records, ready to be forwarded.
     pub news: Vec<u8>,
     /// Changed rows with their new values.
-    pub changed: Vec<Entry>,
+    pub changed: Vec<MemberEntry>,
     /// Pairs of different records that a node has signed with the same incarnation and timestamp, which proves misbehaviour.
     pub equivocations: Vec<(NodeRecord, NodeRecord)>,
 }
 
-/// Node record that is new to the table.
 #[derive(Debug)]
 struct NewRecord {
     id: NodeId,
@@ -33,34 +34,34 @@ struct NewRecord {
 
 /// Records that are new to a table, with unverified signatures.
 #[derive(Debug)]
-pub struct Unchecked {
-    entries: Vec<Entry>,
+pub struct UnverifiedRecords {
+    entries: Vec<MemberEntry>,
     fresh: Vec<NewRecord>,
     vitals: Vec<(NodeId, Box<SignedVitals>)>,
 }
 
 /// Records that are new to a table, with verified signatures.
 #[derive(Debug)]
-pub struct Checked(Unchecked);
+pub struct VerifiedRecords(UnverifiedRecords);
 
-impl Unchecked {
+impl UnverifiedRecords {
     /// Verify all signatures in one batch. This needs no access to the table, which others can use in the meantime.
-    pub fn check(self) -> Result<Checked, Error> {
+    pub fn check(self) -> Result<VerifiedRecords, Error> {
         let records = self.fresh.iter().map(|fresh| &fresh.record.body);
         let signed: Vec<_> = records.chain(self.vitals.iter().map(|(_, report)| &report.body)).collect();
-        if SignedBody::verify_all(&signed) { Ok(Checked(self)) } else { Err(Error::Signature) }
+        if SignedBody::verify_all(&signed) { Ok(VerifiedRecords(self)) } else { Err(Error::Signature) }
     }
 }
 
 impl MembershipTable {
     /// Merge the records in `bytes` by the same rules as `merge`. Of two records or load reports of a node, the later one wins.
-    pub fn merge_bytes(&mut self, bytes: &[u8], now: Time) -> Result<Merged, Error> {
+    pub fn merge_bytes(&mut self, bytes: &[u8], now: Time) -> Result<MergeResult, Error> {
         self.join_checked(self.read_news(bytes)?.check()?, now)
     }
 
     /// Parse `bytes`, and return the records that are new to the table. This is the first step of [`merge_bytes`](Self::merge_bytes), for
     /// callers that must not lock the table while signatures are verified. Changes in between only make more records outdated.
-    pub fn read_news(&self, bytes: &[u8]) -> Result<Unchecked, Error> {
+    pub fn read_news(&self, bytes: &[u8]) -> Result<UnverifiedRecords, Error> {
         let (mut entries, mut fresh, mut reports) = (Vec::new(), Vec::new(), Vec::new());
         for part in record::split(bytes) {
             let part = part?;
@@ -75,54 +76,54 @@ impl MembershipTable {
                         if entries.is_empty() {
                             entries.reserve(bytes.len() / record::STATUS_RECORD_LENGTH); // at most one allocation
                         }
-                        entries.push(Entry { id, precedence, last_heartbeat: Time::ZERO });
+                        entries.push(MemberEntry { id, precedence, last_heartbeat: Time::ZERO });
                     }
                 }
                 record::KIND_NODE => {
                     let id = SignedBody::signer_of(part.body())?;
-                    let held = self.stored_record(&id);
-                    if held.is_some_and(|held| *held.bytes == *part.body()) {
+                    let stored = self.stored_record(&id);
+                    if stored.is_some_and(|stored| *stored.bytes == *part.body()) {
                         continue;
                     }
                     let record = Box::new(NodeRecord::decode(part.body())?);
                     let (order, precedence) = (record.order(), record.precedence());
                     // An older record can still have a newer status, and is verified like any other.
-                    if held.is_none_or(|held| order > held.order || order.equivocates(&held.order))
+                    if stored.is_none_or(|stored| order > stored.order || order.equivocates(&stored.order))
                         || self.is_news(&id, precedence)
                     {
-                        entries.push(Entry { id, precedence, last_heartbeat: Time::ZERO });
+                        entries.push(MemberEntry { id, precedence, last_heartbeat: Time::ZERO });
                         fresh.push(NewRecord { id, order, record });
                     }
                 }
                 record::KIND_VITALS => {
                     let report = Box::new(SignedVitals::decode(part.body())?);
                     let id = report.node_id();
-                    if self.vitals(&id).is_none_or(|held| report.is_later_than(held)) {
+                    if self.vitals(&id).is_none_or(|stored| report.is_later_than(stored)) {
                         let precedence = Precedence::new(report.incarnation(), Status::Alive)?;
-                        entries.push(Entry { id, precedence, last_heartbeat: Time::ZERO });
+                        entries.push(MemberEntry { id, precedence, last_heartbeat: Time::ZERO });
                         reports.push((id, report));
                     }
                 }
                 _ => drop(part.parse()?), // skipped, unless it is marked as critical
             }
         }
-        Ok(Unchecked { entries, fresh, vitals: reports })
+        Ok(UnverifiedRecords { entries, fresh, vitals: reports })
     }
 
     /// Merge verified records. If there is not enough room, nothing is merged.
-    pub fn join_checked(&mut self, checked: Checked, now: Time) -> Result<Merged, Error> {
-        let Checked(Unchecked { entries, fresh, vitals }) = checked;
+    pub fn join_checked(&mut self, checked: VerifiedRecords, now: Time) -> Result<MergeResult, Error> {
+        let VerifiedRecords(UnverifiedRecords { entries, fresh, vitals }) = checked;
         self.reserve(&entries)?;
-        let mut merged = Merged::default();
+        let mut merged = MergeResult::default();
         let mut risen: Vec<usize> = entries.iter().filter_map(|entry| self.join(entry, now)).collect();
         risen.sort_unstable();
         risen.dedup();
         merged.news.reserve(risen.len() * record::STATUS_RECORD_LENGTH);
         let mut recorded = BTreeSet::new();
         for NewRecord { id, order, record } in &fresh {
-            if self.stored_record(id).is_some_and(|held| held.order.equivocates(order)) {
-                let held = self.record(id).expect("its order was just compared");
-                merged.equivocations.push((held, (**record).clone()));
+            if self.stored_record(id).is_some_and(|stored| stored.order.equivocates(order)) {
+                let stored = self.record(id).expect("its order was just compared");
+                merged.equivocations.push((stored, (**record).clone()));
             }
             if self.store_record(id, Arc::new(StoredRecord::of(record))) {
                 recorded.extend(self.find(id).map(|row| (row, record.precedence())));
@@ -166,13 +167,13 @@ impl MembershipTable {
     }
 
     fn write_rows(&self, wanted: impl Fn(&NodeId) -> bool) -> Vec<u8> {
-        let mut entries: Vec<Entry> = self.iter().filter(|entry| wanted(&entry.id)).collect();
+        let mut entries: Vec<MemberEntry> = self.iter().filter(|entry| wanted(&entry.id)).collect();
         entries.sort_unstable_by_key(|entry| entry.id);
         let mut bytes = Vec::with_capacity(entries.len() * record::STATUS_RECORD_LENGTH);
         for entry in entries {
             record::write_status(&mut bytes, &entry.id, entry.precedence);
-            if let Some(held) = self.stored_record(&entry.id) {
-                record::write(&mut bytes, record::KIND_NODE, &held.bytes);
+            if let Some(stored) = self.stored_record(&entry.id) {
+                record::write(&mut bytes, record::KIND_NODE, &stored.bytes);
             }
         }
         bytes
@@ -186,9 +187,7 @@ pub fn write_buckets(buckets: &[u128; 256]) -> Vec<u8> {
 
 /// Parse bucket sums in the format of [`write_buckets`].
 pub fn read_buckets(bytes: &[u8]) -> Result<[u128; 256], Error> {
-    if bytes.len() != 256 * 16 {
-        return Err(Error::Length { what: "list of bucket sums", expected: 256 * 16, got: bytes.len() });
-    }
+    let bytes: &[u8; 256 * 16] = Error::check_length("list of bucket sums", bytes)?;
     let mut buckets = [0; 256];
     for (bucket, sum) in buckets.iter_mut().zip(bytes.chunks_exact(16)) {
         *bucket = u128::from_le_bytes(sum.try_into().expect("chunks of 16"));

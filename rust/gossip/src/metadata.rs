@@ -36,7 +36,7 @@ impl NodeMetadata {
     }
 
     /// Return a hash of region and zone, or zero if both are unknown.
-    pub(crate) fn place(&self) -> u64 {
+    pub(crate) fn zone_hash(&self) -> u64 {
         if self.zone.is_empty() && self.region.is_empty() {
             return 0;
         }
@@ -59,10 +59,10 @@ mod tests {
 
     #[test]
     fn places_are_told_apart_by_region_and_zone() {
-        let place = |region: &str, zone: &str| NodeMetadata::new(region, zone).expect("short names").place();
-        assert_eq!(place("", ""), 0);
-        assert_ne!(place("eu", "a"), place("eu", "b"));
-        assert_ne!(place("eu", "a"), place("us", "a"));
-        assert_ne!(place("eu", ""), place("", "eu"));
+        let zone_hash = |region: &str, zone: &str| NodeMetadata::new(region, zone).expect("short names").zone_hash();
+        assert_eq!(zone_hash("", ""), 0);
+        assert_ne!(zone_hash("eu", "a"), zone_hash("eu", "b"));
+        assert_ne!(zone_hash("eu", "a"), zone_hash("us", "a"));
+        assert_ne!(zone_hash("eu", ""), zone_hash("", "eu"));
     }
 }

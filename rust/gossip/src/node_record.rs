@@ -6,7 +6,7 @@
 //! | 32–39 | incarnation |
 //! | 40–47 | signing time, milliseconds of Unix time by the node's own clock |
 //! | 48 | 0 alive, 4 left |
-//! | 49–… | fields: tag, length, value (text as UTF-8, see [`NodeRun`], see [`AdmissionTicket`]); ascending tags; unknown ones are kept |
+//! | 49–… | fields: tag, length, value (UTF-8 text, [`HandshakeInfo`] or [`AdmissionTicket`]); ascending tags; unknown ones are kept |
 //! | last 64 | Ed25519 signature over a context string and all before |
 
 use crate::id::half_hash;
@@ -28,7 +28,7 @@ const TAG_LINKS: u8 = 7;
 
 /// Fields of a node record from which peers derive link keys without a handshake round trip. They change with every restart.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub struct NodeRun {
+pub struct HandshakeInfo {
     /// Epoch, which increases with every start of the node.
     pub epoch: u64,
     /// X25519 public key, random for this epoch.
@@ -62,9 +62,7 @@ impl AdmissionTicket {
 
     /// Parse a ticket in the format of [`to_bytes`](Self::to_bytes). The signature is not checked, because it depends on the cluster.
     pub fn from_bytes(bytes: &[u8]) -> Result<Self, Error> {
-        let got = bytes.len();
-        let bytes: &[u8; Self::BYTES] =
-            bytes.try_into().map_err(|_| Error::Length { what: "ticket", expected: Self::BYTES, got })?;
+        let bytes: &[u8; Self::BYTES] = Error::check_length("ticket", bytes)?;
         let signature = *bytes.last_chunk().expect("72 is more than 64");
         Ok(Self { not_after: word(bytes, 0), signature })
     }
@@ -81,7 +79,7 @@ pub struct NodeRecord {
     name: String,
     address: String,
     metadata: NodeMetadata,
-    node_run: Option<NodeRun>,
+    handshake_info: Option<HandshakeInfo>,
     admission: Option<AdmissionTicket>,
 }
 
@@ -120,7 +118,7 @@ impl NodeRecord {
         name: &str,
         address: &str,
         metadata: &NodeMetadata,
-        node_run: Option<&NodeRun>,
+        handshake_info: Option<&HandshakeInfo>,
         admission: Option<&AdmissionTicket>,
     ) -> Result<Self, Error> {
         if !matches!(precedence.status(), Status::Alive | Status::Left) {
@@ -146,16 +144,16 @@ impl NodeRecord {
                 bytes.extend_from_slice(text.as_bytes());
             }
         }
-        if let Some(node_run) = node_run {
-            bytes.extend_from_slice(&[TAG_RUN, RUN_BYTES as u8, node_run.versions.0, node_run.versions.1]);
-            bytes.extend_from_slice(&node_run.epoch.to_le_bytes());
-            bytes.extend_from_slice(&node_run.exchange);
+        if let Some(handshake_info) = handshake_info {
+            bytes.extend_from_slice(&[TAG_RUN, RUN_BYTES as u8, handshake_info.versions.0, handshake_info.versions.1]);
+            bytes.extend_from_slice(&handshake_info.epoch.to_le_bytes());
+            bytes.extend_from_slice(&handshake_info.exchange);
         }
         if let Some(ticket) = admission {
             bytes.extend_from_slice(&[TAG_ADMISSION, AdmissionTicket::BYTES as u8]);
             bytes.extend_from_slice(&ticket.to_bytes());
         }
-        if node_run.is_some_and(|node_run| node_run.takes_links) {
+        if handshake_info.is_some_and(|handshake_info| handshake_info.takes_links) {
             bytes.extend_from_slice(&[TAG_LINKS, 0]);
         }
         Self::decode(SignedBody::sign(CONTEXT, keys, &bytes).as_bytes())
@@ -178,7 +176,7 @@ impl NodeRecord {
             name: String::new(),
             address: String::new(),
             metadata: NodeMetadata::default(),
-            node_run: None,
+            handshake_info: None,
             admission: None,
         };
         record.read_fields(&bytes[FIXED..bytes.len() - SIGNATURE])?;
@@ -200,14 +198,16 @@ impl NodeRecord {
                 TAG_REGION => region = text()?,
                 TAG_ZONE => zone = text()?,
                 TAG_ADDRESS => text()?.clone_into(&mut self.address),
-                TAG_RUN => self.node_run = Some(parse_run(value)?),
+                TAG_RUN => self.handshake_info = Some(parse_run(value)?),
                 TAG_ADMISSION => {
                     self.admission = Some(
                         AdmissionTicket::from_bytes(value)
                             .map_err(|_| Error::Decode("the admission of a node record has 72 bytes"))?,
                     )
                 }
-                TAG_LINKS => self.node_run.iter_mut().for_each(|node_run| node_run.takes_links = true),
+                TAG_LINKS => {
+                    self.handshake_info.iter_mut().for_each(|handshake_info| handshake_info.takes_links = true)
+                }
                 _ => {} // a field of a later version, which is kept in the encoded record
             }
             (last, rest) = (*tag, tail);
@@ -282,8 +282,8 @@ impl NodeRecord {
     }
 
     /// Return the node's epoch, X25519 key and protocol versions, if the record has them.
-    pub fn node_run(&self) -> Option<&NodeRun> {
-        self.node_run.as_ref()
+    pub fn handshake_info(&self) -> Option<&HandshakeInfo> {
+        self.handshake_info.as_ref()
     }
 
     /// Return the admission ticket, if there is one.
@@ -315,7 +315,7 @@ impl RecordOrder {
     }
 }
 
-fn parse_run(value: &[u8]) -> Result<NodeRun, Error> {
+fn parse_run(value: &[u8]) -> Result<HandshakeInfo, Error> {
     let value: &[u8; RUN_BYTES] =
         value.try_into().map_err(|_| Error::Decode("the life of a node record has 42 bytes"))?;
     let (low, high) = (value[0], value[1]);
@@ -323,7 +323,7 @@ fn parse_run(value: &[u8]) -> Result<NodeRun, Error> {
         return Err(Error::Decode("a node's lowest version is not above its highest"));
     }
     let exchange = *value.last_chunk().expect("42 is more than 32");
-    Ok(NodeRun { epoch: word(value, 2), exchange, versions: (low, high), takes_links: false })
+    Ok(HandshakeInfo { epoch: word(value, 2), exchange, versions: (low, high), takes_links: false })
 }
 
 #[cfg(test)]
@@ -353,10 +353,10 @@ mod tests {
         let keys = KeyManager::from_seed(&[1; 32]);
         let alive = Precedence::new(5, Status::Alive).unwrap();
         let takes_links = |takes_links| {
-            let node_run = NodeRun { epoch: 1, exchange: [2; 32], versions: (1, 1), takes_links };
+            let handshake_info = HandshakeInfo { epoch: 1, exchange: [2; 32], versions: (1, 1), takes_links };
             let place = NodeMetadata::default();
-            let record = NodeRecord::sign_run(&keys, alive, 0, "", "", &place, Some(&node_run), None).unwrap();
-            (record.as_bytes().len(), record.node_run().unwrap().takes_links)
+            let record = NodeRecord::sign_run(&keys, alive, 0, "", "", &place, Some(&handshake_info), None).unwrap();
+            (record.as_bytes().len(), record.handshake_info().unwrap().takes_links)
         };
         assert_eq!((takes_links(false), takes_links(true)), ((157, false), (159, true)));
     }

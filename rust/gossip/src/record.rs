@@ -97,7 +97,6 @@ impl RawRecord<'_> {
         &self.whole[HEAD..]
     }
 
-    /// Parse a status record.
     pub(crate) fn status(&self) -> Result<(NodeId, Precedence), Error> {
         let (id, bits) = self.status_bits()?;
         Ok((id, Precedence::from_bits(bits)?))

@@ -15,7 +15,7 @@ const WORDS: usize = (REPLAY_WINDOW / 64) as usize;
 
 /// Replay window of one sender: its highest sequence number, and a bitmap of the received ones among the 1,023 before it.
 #[derive(Debug, Clone)]
-pub(crate) struct Window {
+pub(crate) struct ReplayWindow {
     epoch: u64,
     newest: u64,
     received: [u64; WORDS],
@@ -25,7 +25,7 @@ pub(crate) struct Window {
 #[derive(Debug, Clone)]
 pub struct ReplayGuard {
     max_senders: usize,
-    windows: HashMap<NodeId, Window, IdHashBuilder>,
+    windows: HashMap<NodeId, ReplayWindow, IdHashBuilder>,
 }
 
 impl ReplayGuard {
@@ -42,7 +42,7 @@ impl ReplayGuard {
         if self.windows.len() >= self.max_senders && !self.windows.contains_key(&sender) {
             return Err(Error::Full { what: "replay guard", limit: self.max_senders });
         }
-        let window = self.windows.entry(sender).or_insert_with(|| Window::starting_at(epoch, seq));
+        let window = self.windows.entry(sender).or_insert_with(|| ReplayWindow::starting_at(epoch, seq));
         Ok(window.accept(epoch, seq))
     }
 
@@ -62,7 +62,7 @@ impl ReplayGuard {
     }
 }
 
-impl Window {
+impl ReplayWindow {
     /// Create the window of a sender whose first packet is this one. The packet itself is not recorded.
     pub(crate) fn starting_at(epoch: u64, seq: u64) -> Self {
         Self { epoch, newest: seq, received: [0; WORDS] }

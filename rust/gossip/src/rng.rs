@@ -7,7 +7,7 @@ use rand_core::{Rng as _, SeedableRng};
 use rand_xoshiro::Xoshiro256PlusPlus;
 
 /// Sample size up to which [`Rng::select`] finds duplicates faster by linear search than with a hash set.
-const SCAN: usize = 24;
+const MAX_LINEAR_SCAN: usize = 24;
 
 /// Seeded random number generator. The same calls return the same numbers on every platform.
 #[derive(Debug, Clone)]
@@ -53,9 +53,9 @@ impl Rng {
         let mut taken: HashSet<usize, BuildHasherDefault<DefaultHasher>> = HashSet::default();
         for last in n - k..n {
             let candidate = self.below(last + 1);
-            let seen = if k <= SCAN { picks.contains(&candidate) } else { !taken.insert(candidate) };
+            let seen = if k <= MAX_LINEAR_SCAN { picks.contains(&candidate) } else { !taken.insert(candidate) };
             let pick = if seen { last } else { candidate };
-            if seen && k > SCAN {
+            if seen && k > MAX_LINEAR_SCAN {
                 taken.insert(last);
             }
             picks.push(pick);

@@ -33,7 +33,7 @@ impl PublicKey {
 
 /// Signature to be verified, with its data and key.
 #[derive(Debug, Clone, Copy)]
-pub struct Signed<'a> {
+pub struct SignedMessage<'a> {
     /// Signed data.
     pub data: &'a [u8],
     /// Ed25519 signature in the encoding of RFC 8032.
@@ -43,15 +43,15 @@ pub struct Signed<'a> {
 }
 
 /// Decoded terms of the Ed25519 verification equation `8·(s·B − R − k·A) = 0` for one signature.
-struct Equation {
+struct VerificationEquation {
     s: Scalar,
     k: Scalar,
     negated_r: EdwardsPoint,
     negated_a: EdwardsPoint,
 }
 
-impl Equation {
-    fn of(signed: &Signed<'_>) -> Option<Self> {
+impl VerificationEquation {
+    fn of(signed: &SignedMessage<'_>) -> Option<Self> {
         let (r, s) = signed.signature.split_at(32);
         let r: &[u8; 32] = r.try_into().expect("half of 64 bytes");
         let s: [u8; 32] = s.try_into().expect("half of 64 bytes");
@@ -73,32 +73,32 @@ impl Equation {
 }
 
 /// Public key with a precomputed table of its multiples, which speeds up Ed25519 verification. Takes 30 KiB.
-pub(crate) struct Multiples(Box<EdwardsBasepointTable>);
+pub(crate) struct PrecomputedKey(Box<EdwardsBasepointTable>);
 
-impl Multiples {
+impl PrecomputedKey {
     /// Compute the table, which takes about a millisecond.
     pub(crate) fn of(key: &PublicKey) -> Self {
         Self(Box::new(EdwardsBasepointTable::create(&key.negated)))
     }
 
     /// Verify a signature of this key. The result is the same as that of [`verify`].
-    pub(crate) fn verify(&self, signed: &Signed<'_>) -> bool {
-        Equation::of(signed).is_some_and(|Equation { s, k, negated_r, .. }| {
+    pub(crate) fn verify(&self, signed: &SignedMessage<'_>) -> bool {
+        VerificationEquation::of(signed).is_some_and(|VerificationEquation { s, k, negated_r, .. }| {
             vanishes(EdwardsPoint::mul_base(&s) + &*self.0 * &k + negated_r)
         })
     }
 }
 
-impl std::fmt::Debug for Multiples {
-    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
-        f.write_str("Multiples")
-    }
-}
-
 /// Return whether the signature is valid.
 #[must_use]
-pub fn verify(signed: &Signed<'_>) -> bool {
-    Equation::of(signed).is_some_and(|equation| equation.holds())
+pub fn verify(signed: &SignedMessage<'_>) -> bool {
+    VerificationEquation::of(signed).is_some_and(|equation| equation.holds())
+}
+
+/// Like [`verify`], for an encoded public key. An invalid key makes the signature invalid.
+pub(crate) fn verify_with_key(key: &[u8; 32], data: &[u8], signature: &[u8; 64]) -> bool {
+    PublicKey::from_bytes(key)
+        .is_ok_and(|public_key| verify(&SignedMessage { data, signature, public_key: &public_key }))
 }
 
 /// Return for each signature whether it is valid. The results are the same as those of [`verify`], in about half of the time if all are
@@ -107,7 +107,7 @@ pub fn verify(signed: &Signed<'_>) -> bool {
 /// The equations are added with random 128-bit coefficients. If the sum is wrong, it is bisected until the invalid ones are found. The
 /// coefficients are a hash of all inputs, so the result is deterministic.
 #[must_use]
-pub fn verify_batch(items: &[Signed<'_>]) -> Vec<bool> {
+pub fn verify_batch(items: &[SignedMessage<'_>]) -> Vec<bool> {
     if items.is_empty() {
         return Vec::new(); // the usual case, without the cost of hashing
     }
@@ -115,7 +115,7 @@ pub fn verify_batch(items: &[Signed<'_>]) -> Vec<bool> {
     let mut equations = Vec::with_capacity(items.len());
     let mut transcript = blake3::Hasher::new_derive_key("palaver 2026 batch verification coefficients");
     for (index, item) in items.iter().enumerate() {
-        if let Some(equation) = Equation::of(item) {
+        if let Some(equation) = VerificationEquation::of(item) {
             transcript.update(item.signature);
             transcript.update(equation.k.as_bytes()); // binds the key and the data
             equations.push((index, equation));
@@ -137,10 +137,10 @@ pub fn verify_batch(items: &[Signed<'_>]) -> Vec<bool> {
 }
 
 /// Number of signatures in one multiscalar multiplication. More would need tables so large that malloc maps new memory each time.
-const AT_ONCE: usize = 32;
+const MAX_MULTISCALAR: usize = 32;
 
 /// Return the indices of the valid signatures. A batch that fails is split in halves recursively.
-fn bisect(equations: &[(usize, Equation)], coefficients: &[Scalar]) -> Vec<usize> {
+fn bisect(equations: &[(usize, VerificationEquation)], coefficients: &[Scalar]) -> Vec<usize> {
     match equations {
         [] => Vec::new(),
         [(index, equation)] => equation.holds().then_some(*index).into_iter().collect(),
@@ -154,13 +154,14 @@ fn bisect(equations: &[(usize, Equation)], coefficients: &[Scalar]) -> Vec<usize
     }
 }
 
-fn sum_holds(equations: &[(usize, Equation)], coefficients: &[Scalar]) -> bool {
+fn sum_holds(equations: &[(usize, VerificationEquation)], coefficients: &[Scalar]) -> bool {
     let base: Scalar = equations.iter().zip(coefficients).map(|((_, e), z)| z * e.s).sum();
-    let points = equations.chunks(AT_ONCE).zip(coefficients.chunks(AT_ONCE)).map(|(equations, coefficients)| {
-        let keys = equations.iter().zip(coefficients).map(|((_, e), z)| z * e.k);
-        let points = equations.iter().map(|(_, e)| e.negated_r).chain(equations.iter().map(|(_, e)| e.negated_a));
-        EdwardsPoint::vartime_multiscalar_mul(coefficients.iter().copied().chain(keys), points)
-    });
+    let points =
+        equations.chunks(MAX_MULTISCALAR).zip(coefficients.chunks(MAX_MULTISCALAR)).map(|(equations, coefficients)| {
+            let keys = equations.iter().zip(coefficients).map(|((_, e), z)| z * e.k);
+            let points = equations.iter().map(|(_, e)| e.negated_r).chain(equations.iter().map(|(_, e)| e.negated_a));
+            EdwardsPoint::vartime_multiscalar_mul(coefficients.iter().copied().chain(keys), points)
+        });
     vanishes(EdwardsPoint::mul_base(&base) + points.sum::<EdwardsPoint>())
 }
 
@@ -271,13 +272,13 @@ mod tests {
             let signature: [u8; 64] = [r, s.to_bytes()].concat().try_into().unwrap();
             let honest = KeyManager::from_seed(&[1; 32]);
             if let Ok(public_key) = PublicKey::from_bytes(&key) {
-                let item = Signed { data: b"x", signature: &signature, public_key: &public_key };
+                let item = SignedMessage { data: b"x", signature: &signature, public_key: &public_key };
                 let fine = honest.sign(b"y");
-                let good = Signed { data: b"y", signature: &fine, public_key: honest.public_key() };
+                let good = SignedMessage { data: b"y", signature: &fine, public_key: honest.public_key() };
                 let alone = verify(&item);
                 prop_assert!(alone || craft < 2); // apart from torsion, the last two are valid
                 prop_assert_eq!(verify_batch(&[good, item, good]), [true, alone, true]);
-                prop_assert_eq!(Multiples::of(&public_key).verify(&item), alone);
+                prop_assert_eq!(PrecomputedKey::of(&public_key).verify(&item), alone);
                 let strict = ed25519_dalek::VerifyingKey::from_bytes(&key)
                     .is_ok_and(|key| key.verify_strict(b"x", &signature.into()).is_ok());
                 prop_assert!(alone || !strict); // everything that verify_strict accepts is valid; the cofactor adds crafted ones

@@ -1,6 +1,6 @@
 //! Common form of all signed records: the signer's public key, the content, and the signature.
 
-use crate::{Error, KeyManager, NodeId, PublicKey, Signed};
+use crate::{Error, KeyManager, NodeId, PublicKey, SignedMessage};
 
 const KEY: usize = 32;
 const SIGNATURE: usize = 64;
@@ -46,11 +46,11 @@ impl SignedBody {
 
     /// Return the public key of the claimed signer.
     pub(crate) fn public_key(&self) -> &[u8; KEY] {
-        self.bytes.first_chunk().expect("at least LEAST bytes")
+        self.bytes.first_chunk().expect("at least MIN_BYTES")
     }
 
     pub(crate) fn signature(&self) -> &[u8; SIGNATURE] {
-        self.bytes.last_chunk().expect("at least LEAST bytes")
+        self.bytes.last_chunk().expect("at least MIN_BYTES")
     }
 
     /// Return the node id of the claimed signer of an encoded record, without verifying the signature.
@@ -66,7 +66,7 @@ impl SignedBody {
         let data: Vec<_> = bodies.iter().map(signed).collect();
         let items: Vec<_> = std::iter::zip(&keys, &data)
             .zip(bodies)
-            .map(|((public_key, data), body)| Signed { data, signature: body.signature(), public_key })
+            .map(|((public_key, data), body)| SignedMessage { data, signature: body.signature(), public_key })
             .collect();
         crate::verify_batch(&items).into_iter().all(|valid| valid)
     }

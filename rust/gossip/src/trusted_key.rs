@@ -6,55 +6,50 @@
 use std::sync::atomic::{AtomicU32, AtomicUsize, Ordering};
 use std::sync::{Arc, OnceLock};
 
-use crate::signature::Multiples;
-use crate::{PublicKey, Signed, verify};
+use crate::signature::PrecomputedKey;
+use crate::{PublicKey, SignedMessage, verify};
 
 /// Maximum number of precomputed key tables in one `KeyManager`, 8 MiB in total. Revoking a key releases its table.
 const MAX_TABLES: usize = 256;
 
 /// Number of verifications with one key after which its table is precomputed. By then they have cost as much as the table does.
-const BUSY: u32 = 100;
+const PRECOMPUTE_AFTER: u32 = 100;
 
 /// Shared count of precomputed key tables, which enforces [`MAX_TABLES`].
 #[derive(Debug, Clone, Default)]
-pub(crate) struct Tables(Arc<AtomicUsize>);
+pub(crate) struct KeyTableQuota(Arc<AtomicUsize>);
 
 /// Trusted public key, which gets a precomputed table for faster verification once it is used often.
-#[derive(Debug)]
 pub(crate) struct TrustedKey {
-    key: PublicKey,
+    pub(crate) key: PublicKey,
     checks: AtomicU32,
-    multiples: OnceLock<Multiples>,
-    tables: Tables,
+    multiples: OnceLock<PrecomputedKey>,
+    tables: KeyTableQuota,
 }
 
 impl TrustedKey {
-    pub(crate) fn new(key: PublicKey, tables: Tables) -> Self {
+    pub(crate) fn new(key: PublicKey, tables: KeyTableQuota) -> Self {
         Self { key, checks: AtomicU32::new(0), multiples: OnceLock::new(), tables }
-    }
-
-    pub(crate) fn key(&self) -> &PublicKey {
-        &self.key
     }
 
     /// Verify a signature. The result is the same as that of [`verify`].
     pub(crate) fn verify(&self, data: &[u8], signature: &[u8; 64]) -> bool {
-        let signed = Signed { data, signature, public_key: &self.key };
+        let signed = SignedMessage { data, signature, public_key: &self.key };
         if let Some(multiples) = self.multiples.get() {
             return multiples.verify(&signed);
         }
         // Only one thread gets this number, so only one computes the table. After an overflow there is another attempt.
-        if self.checks.fetch_add(1, Ordering::Relaxed) == BUSY && self.tables.take() {
-            let made = self.multiples.set(Multiples::of(&self.key));
+        if self.checks.fetch_add(1, Ordering::Relaxed) == PRECOMPUTE_AFTER && self.tables.try_reserve() {
+            let made = self.multiples.set(PrecomputedKey::of(&self.key));
             debug_assert!(made.is_ok(), "whoever is not the BUSY-th goes on without");
         }
         verify(&signed)
     }
 }
 
-impl Tables {
+impl KeyTableQuota {
     /// Count one more precomputed table. Return false if the limit is reached.
-    fn take(&self) -> bool {
+    fn try_reserve(&self) -> bool {
         let more = |count| (count < MAX_TABLES).then_some(count + 1);
         self.0.fetch_update(Ordering::Relaxed, Ordering::Relaxed, more).is_ok()
     }
@@ -75,10 +70,10 @@ mod tests {
 
     #[test]
     fn a_busy_key_gets_a_table_and_gives_it_back() {
-        let (signer, tables) = (KeyManager::from_seed(&[1; 32]), Tables::default());
+        let (signer, tables) = (KeyManager::from_seed(&[1; 32]), KeyTableQuota::default());
         let key = TrustedKey::new(signer.public_key().clone(), tables.clone());
         let signature = signer.sign(b"x");
-        for _ in 0..=BUSY {
+        for _ in 0..=PRECOMPUTE_AFTER {
             assert_eq!(tables.0.load(Ordering::Relaxed), 0);
             assert!(key.verify(b"x", &signature));
         }
@@ -90,7 +85,7 @@ mod tests {
 
     #[test]
     fn tables_are_bounded() {
-        let tables = Tables::default();
-        assert_eq!((0..2 * MAX_TABLES).filter(|_| tables.take()).count(), MAX_TABLES);
+        let tables = KeyTableQuota::default();
+        assert_eq!((0..2 * MAX_TABLES).filter(|_| tables.try_reserve()).count(), MAX_TABLES);
     }
 }

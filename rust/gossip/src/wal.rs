@@ -15,7 +15,7 @@ const FRAME_HEAD: usize = 17;
 
 /// Entry of the log.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub struct Frame<'a> {
+pub struct LogFrame<'a> {
     /// Number of the entry. Consecutive entries have consecutive numbers.
     pub seq: u64,
     /// Type of the entry, which the caller defines.
@@ -37,9 +37,9 @@ pub enum LogEnd {
 
 /// Result of reading a log.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub struct Replay<'a> {
+pub struct LogContents<'a> {
     /// Valid frames from the start of the log.
-    pub frames: Vec<Frame<'a>>,
+    pub frames: Vec<LogFrame<'a>>,
     /// Size of the header and the valid frames in bytes.
     pub valid_bytes: usize,
     /// State of the log after the valid frames.
@@ -104,7 +104,7 @@ impl LogWriter {
 }
 
 /// Read a log. Fails if the header is invalid, because then nothing in the log can be trusted.
-pub fn replay(log: &[u8]) -> Result<Replay<'_>, Error> {
+pub fn replay(log: &[u8]) -> Result<LogContents<'_>, Error> {
     let head =
         log.first_chunk::<LOG_HEAD>().ok_or(Error::Decode("a write-ahead log begins with a head of 28 bytes"))?;
     let salt = word(head, 8);
@@ -125,11 +125,11 @@ pub fn replay(log: &[u8]) -> Result<Replay<'_>, Error> {
     } else {
         LogEnd::Torn
     };
-    Ok(Replay { frames, valid_bytes, end, writer })
+    Ok(LogContents { frames, valid_bytes, end, writer })
 }
 
 /// Return the frame at the start of `bytes`, if it is valid.
-fn frame_at(salt: u64, bytes: &[u8]) -> Option<Frame<'_>> {
+fn frame_at(salt: u64, bytes: &[u8]) -> Option<LogFrame<'_>> {
     let head = bytes.first_chunk::<FRAME_HEAD>()?;
     let length = u32::from_le_bytes(head[..4].try_into().expect("4 bytes")) as usize;
     if length > LogWriter::MAX_CHANGE {
@@ -137,7 +137,7 @@ fn frame_at(salt: u64, bytes: &[u8]) -> Option<Frame<'_>> {
     }
     let frame = bytes.get(..FRAME_HEAD + length)?;
     let is_good = checksum(salt, without_checksum(frame)).to_le_bytes() == head[4..8];
-    is_good.then(|| Frame { seq: word(head, 8), kind: head[16], change: &frame[FRAME_HEAD..] })
+    is_good.then(|| LogFrame { seq: word(head, 8), kind: head[16], change: &frame[FRAME_HEAD..] })
 }
 
 /// Return whether a valid frame with a number from `next_seq` on starts anywhere in `bytes`.

@@ -91,9 +91,9 @@ fn filling_a_packet_takes_nothing_from_the_heap() {
 #[test]
 fn a_member_without_a_record_takes_at_most_200_bytes() {
     const MEMBERS: usize = 100_000;
-    let each = bytes_for_each(&(0..MEMBERS).map(status).collect::<Vec<_>>());
-    println!("{each} bytes for each unsigned member");
-    assert!(each <= 200, "{each}");
+    let per_member = bytes_for_each(&(0..MEMBERS).map(status).collect::<Vec<_>>());
+    println!("{per_member} bytes for each unsigned member");
+    assert!(per_member <= 200, "{per_member}");
 }
 
 #[test]
@@ -108,7 +108,7 @@ fn a_member_with_a_record_takes_at_most_450_bytes() {
         NodeRecord::sign(&keys, alive, 1, &name, "10.0.0.1:7946", &place).unwrap().framed()
     };
     let records: Vec<_> = (0..MEMBERS).map(record).collect();
-    let each = bytes_for_each(&records);
-    println!("{each} bytes for each signed member");
-    assert!(each <= 450, "{each}");
+    let per_member = bytes_for_each(&records);
+    println!("{per_member} bytes for each signed member");
+    assert!(per_member <= 450, "{per_member}");
 }

@@ -106,8 +106,8 @@ fn each_change_is_told_four_times_per_digit_of_the_cluster() {
         buffer.set_members(members);
         assert_eq!(buffer.transmit_limit(), limit, "{members}");
         buffer.add_change(key(1), Priority::Alive, b"x").unwrap();
-        let told = (0..100).filter(|_| !batch(&mut buffer, 100).is_empty()).count();
-        assert_eq!(told, usize::from(limit));
+        let sends = (0..100).filter(|_| !batch(&mut buffer, 100).is_empty()).count();
+        assert_eq!(sends, usize::from(limit));
     }
 }
 

@@ -9,7 +9,8 @@ use std::panic::{AssertUnwindSafe, catch_unwind};
 use std::path::Path;
 
 use palaver_gossip::engine::{
-    Accusation, Admission, Ban, Certificate, Command, Engine, EngineConfig, Identity, Input, Moment, Output,
+    Accusation, Admission, Ban, ClockReading, Command, Engine, EngineConfig, FailureCertificate, Identity, Input,
+    Output,
 };
 use palaver_gossip::{
     ClusterTag, GossipEnvelope, Hello, IdHashBuilder, KeyManager, MembershipTable, NodeMetadata, PairwiseLinks,
@@ -133,7 +134,7 @@ fn take_evidence(body: &[u8]) {
         accusation.write(&mut written);
         assert!(written.ends_with(body));
     }
-    if let Ok(certificate) = Certificate::decode(body) {
+    if let Ok(certificate) = FailureCertificate::decode(body) {
         written.clear();
         certificate.write(&mut written);
         assert!(written.ends_with(body));
@@ -143,8 +144,8 @@ fn take_evidence(body: &[u8]) {
     }
 }
 
-fn moment() -> Moment {
-    Moment { now: Time::ZERO, unix_millis: 1_700_000_000_000 }
+fn moment() -> ClockReading {
+    ClockReading { now: Time::ZERO, unix_millis: 1_700_000_000_000 }
 }
 
 fn engine(node: u8) -> Engine {
@@ -250,8 +251,8 @@ fn a_members_word_against_itself_is_none() {
     let mut records = Vec::new();
     Accusation::sign(&keys, &keys.node_id(), 1).write(&mut records);
     let (key, rest) = records[3..].split_at(32);
-    let (said, signature) = rest.split_at(24);
-    let certificate = [said, key, signature].concat();
+    let (content, signature) = rest.split_at(24);
+    let certificate = [content, key, signature].concat();
     record::write(&mut records, record::KIND_CERTIFICATE, &certificate);
     for kind in [20, 21] {
         let sealed = member.seal(&engine.id(), kind, &records).unwrap();

@@ -2,12 +2,12 @@
 #![allow(clippy::unwrap_used)]
 
 use palaver_gossip::engine::{
-    Admission, Command, Engine, EngineConfig, Identity, Input, LogRecord, Moment, Output, sign_ticket,
+    Admission, ClockReading, Command, Engine, EngineConfig, Identity, Input, Output, sign_ticket,
 };
 use palaver_gossip::{ClusterTag, Error, KeyManager, NodeMetadata, Time};
 
-fn at(seconds: f64) -> Moment {
-    Moment { now: Time::new(seconds).expect("finite, not negative"), unix_millis: 1_000 }
+fn at(seconds: f64) -> ClockReading {
+    ClockReading { now: Time::new(seconds).expect("finite, not negative"), unix_millis: 1_000 }
 }
 
 fn identity(seed: u8) -> Identity {
@@ -23,7 +23,7 @@ fn identity(seed: u8) -> Identity {
     }
 }
 
-fn engine(seed: u8, now: Moment) -> Engine {
+fn engine(seed: u8, now: ClockReading) -> Engine {
     Engine::new(EngineConfig::new("c", Admission::open()), identity(seed), 7, now).unwrap()
 }
 
@@ -38,16 +38,13 @@ fn a_pause_of_the_process_is_not_taken_out_of_what_is_told() {
 
 #[test]
 fn newcomers_believe_a_node_that_has_slept() {
-    let morning = |seconds| Moment { unix_millis: 10 * 3_600_000, ..at(seconds) };
+    let morning = |seconds| ClockReading { unix_millis: 10 * 3_600_000, ..at(seconds) };
     let (mut sleeper, mut newcomer) = (engine(1, at(1.0)), engine(2, morning(1.0)));
     let mut output = Output::default();
     for quarter in 0..60_u8 {
         sleeper.handle(Input::Deadline, morning(2.0 + f64::from(quarter) / 4.0), &mut output).unwrap();
     }
-    output.clear();
-    sleeper.handle(Input::Command(Command::Checkpoint), morning(17.0), &mut output).unwrap();
-    let Some(LogRecord::Membership(records)) = output.log.pop() else { panic!("it was asked for") };
-    newcomer.handle(Input::Command(Command::Restore(records)), morning(17.0), &mut output).unwrap();
+    newcomer.handle(Input::Command(Command::Restore(sleeper.snapshot())), morning(17.0), &mut output).unwrap();
     assert!(newcomer.member(&sleeper.id()).is_some());
 }
 

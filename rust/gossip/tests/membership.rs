@@ -1,7 +1,9 @@
 //! Algebraic laws of the merge, on random tables.
 #![allow(clippy::unwrap_used)]
 
-use palaver_gossip::{Entry, Error, IdHashBuilder, MAX_INCARNATION, MembershipTable, NodeId, Precedence, Status, Time};
+use palaver_gossip::{
+    Error, IdHashBuilder, MAX_INCARNATION, MemberEntry, MembershipTable, NodeId, Precedence, Status, Time,
+};
 use proptest::prelude::*;
 
 const NOW: f64 = 50.0;
@@ -10,11 +12,11 @@ fn id(index: u8) -> NodeId {
     NodeId::from_bytes([index; 16])
 }
 
-fn entry(index: u8, incarnation: u64, status: Status, heard: f64) -> Entry {
-    Entry {
+fn entry(index: u8, incarnation: u64, status: Status, heartbeat: f64) -> MemberEntry {
+    MemberEntry {
         id: id(index),
         precedence: Precedence::new(incarnation, status).unwrap(),
-        last_heartbeat: Time::new(heard).unwrap(),
+        last_heartbeat: Time::new(heartbeat).unwrap(),
     }
 }
 
@@ -26,22 +28,22 @@ fn now() -> Time {
     Time::new(NOW).unwrap()
 }
 
-fn entries() -> impl Strategy<Value = Vec<Entry>> {
+fn entries() -> impl Strategy<Value = Vec<MemberEntry>> {
     let incarnation = prop_oneof![4 => 0_u64..4, 1 => MAX_INCARNATION - 2..=MAX_INCARNATION];
-    let one = (0_u8..6, incarnation, 0_usize..6, 0.0..100.0).prop_map(|(who, incarnation, status, heard)| {
+    let one = (0_u8..6, incarnation, 0_usize..6, 0.0..100.0).prop_map(|(who, incarnation, status, heartbeat)| {
         let status = if incarnation == MAX_INCARNATION { Status::Alive } else { Status::ALL[status] };
-        entry(who, incarnation, status, heard)
+        entry(who, incarnation, status, heartbeat)
     });
     prop::collection::vec(one, 0..24)
 }
 
-fn view(table: &MembershipTable) -> Vec<Entry> {
+fn view(table: &MembershipTable) -> Vec<MemberEntry> {
     let mut rows: Vec<_> = table.iter().collect();
     rows.sort_by_key(|row| row.id);
     rows
 }
 
-fn merged(batches: &[&[Entry]]) -> MembershipTable {
+fn merged(batches: &[&[MemberEntry]]) -> MembershipTable {
     let mut table = table();
     for batch in batches {
         table.merge(batch, now()).unwrap();
@@ -133,7 +135,7 @@ proptest! {
         let before = view(&table);
         let mut gone = table.expire(age, now);
         gone.sort_unstable();
-        let old = |row: &&Entry| {
+        let old = |row: &&MemberEntry| {
             row.id != id(0)
                 && row.precedence.status() >= Status::Dead
                 && now.since(risen[&row.id]) >= age.seconds()
@@ -158,7 +160,7 @@ proptest! {
 #[test]
 fn a_node_answers_what_it_hears_of_itself() {
     use Status::{Alive, Dead, Left, Suspect};
-    for (case, said, heard, answer) in [
+    for (case, local, received, answer) in [
         ("a suspicion raises the incarnation", &[][..], &[(3, Suspect)][..], (4, Alive)),
         ("a stale suspicion changes nothing", &[(5, Alive)], &[(3, Dead)], (5, Alive)),
         ("one that is said to have left is here", &[], &[(1, Left)], (2, Alive)),
@@ -167,13 +169,13 @@ fn a_node_answers_what_it_hears_of_itself() {
     ] {
         let mut table = table();
         let own = |table: &MembershipTable| table.get(&id(0)).unwrap().precedence;
-        for &(incarnation, status) in said {
+        for &(incarnation, status) in local {
             let holds = Precedence::new(incarnation, status).unwrap() > own(&table);
             assert_eq!(table.update(id(0), Some(incarnation), status, None, now()), Ok(holds), "{case}");
         }
         let before = own(&table);
-        let heard: Vec<_> = heard.iter().map(|&(number, status)| entry(0, number, status, 0.0)).collect();
-        let news = table.merge(&heard, now()).unwrap();
+        let received: Vec<_> = received.iter().map(|&(number, status)| entry(0, number, status, 0.0)).collect();
+        let news = table.merge(&received, now()).unwrap();
         assert_eq!(own(&table), Precedence::new(answer.0, answer.1).unwrap(), "{case}");
         assert_eq!(news.last().map_or(before, |row| row.precedence), own(&table), "{case}");
     }

@@ -233,9 +233,9 @@ fn a_beat_tells_how_a_node_is_doing_and_that_it_lives() {
     let mut table = table();
     table.merge_bytes(&beat(1, 2, 1, 9).framed(), now()).unwrap();
     let id = keys(1).node_id();
-    let heard = table.get(&id).unwrap();
-    assert_eq!(heard.precedence, Precedence::new(2, Status::Alive).unwrap());
-    assert_eq!(heard.last_heartbeat, now());
+    let entry = table.get(&id).unwrap();
+    assert_eq!(entry.precedence, Precedence::new(2, Status::Alive).unwrap());
+    assert_eq!(entry.last_heartbeat, now());
     assert_eq!(table.vitals(&id).unwrap().vitals(), Vitals { load: 9, sessions: 70_000, draining: true });
 }
 

@@ -2,7 +2,7 @@
 #![allow(clippy::unwrap_used)]
 
 use curve25519_dalek::constants::EIGHT_TORSION;
-use palaver_gossip::{KeyManager, PublicKey, Signed, verify, verify_batch};
+use palaver_gossip::{KeyManager, PublicKey, SignedMessage, verify, verify_batch};
 use proptest::prelude::*;
 
 fn manager(n: u8) -> KeyManager {
@@ -48,7 +48,7 @@ proptest! {
             signature
         }).collect();
         let items: Vec<_> = (0..damage.len())
-            .map(|i| Signed { data: &data[i], signature: &signatures[i], public_key: keys[i % 3].public_key() })
+            .map(|i| SignedMessage { data: &data[i], signature: &signatures[i], public_key: keys[i % 3].public_key() })
             .collect();
         let expected: Vec<bool> = damage.iter().map(|&kind| kind == 0).collect();
         prop_assert_eq!(items.iter().map(verify).collect::<Vec<_>>(), expected.clone());

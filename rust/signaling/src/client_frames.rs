@@ -1,7 +1,7 @@
 //! Fast path for complete, unfragmented data frames of WebSocket clients, which are most of what they send. The rest goes to `FrameParser`.
 
-use crate::Outcome;
-use crate::frame_parser::{BINARY, Head, unmask};
+use crate::FastPathOutcome;
+use crate::frame_parser::{BINARY, FrameHeader, unmask};
 
 /// Masked, unfragmented data frame.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -14,7 +14,7 @@ impl<'a> ClientFrame<'a> {
     /// Parse the frame at the start of `bytes`. Return it with its total length, or None if it is incomplete, has another opcode, is larger
     /// than `max_payload` or 64 KiB, or is invalid.
     pub fn read(bytes: &'a [u8], opcode: u8, max_payload: usize) -> Option<(Self, usize)> {
-        let head = Head::read(bytes).ok()??;
+        let head = FrameHeader::read(bytes).ok()??;
         if !head.is_final || head.opcode != opcode || head.size > max_payload.min(usize::from(u16::MAX)) {
             return None;
         }
@@ -58,17 +58,17 @@ pub fn process_frames<E>(
     bytes: &[u8],
     opcode: u8,
     max_payload: usize,
-    mut take: impl FnMut(ClientFrame<'_>) -> Result<Outcome, E>,
+    mut take: impl FnMut(ClientFrame<'_>) -> Result<FastPathOutcome, E>,
 ) -> Result<ProcessedFrames, E> {
     let mut taken = ProcessedFrames::default();
     while let Some((frame, length)) = ClientFrame::read(&bytes[taken.bytes..], opcode, max_payload) {
         let step = take(frame)?;
-        if step != Outcome::SlowPath {
+        if step != FastPathOutcome::SlowPath {
             taken.bytes += length;
             taken.messages += 1;
             taken.payload += frame.size();
         }
-        if step != Outcome::Handled {
+        if step != FastPathOutcome::Handled {
             break;
         }
     }
@@ -81,7 +81,7 @@ mod tests {
 
     use proptest::prelude::*;
 
-    use super::{ClientFrame, Outcome, ProcessedFrames, process_frames};
+    use super::{ClientFrame, FastPathOutcome, ProcessedFrames, process_frames};
     use crate::frame_parser::tests::masked as frame;
 
     proptest! {
@@ -110,14 +110,17 @@ mod tests {
     #[test]
     fn frames_are_taken_up_to_the_first_that_is_left_or_the_last_of_a_connection() {
         let bytes = [frame(0x81, [1; 4], b"a"), frame(0x81, [2; 4], b"bcd"), frame(0x81, [3; 4], b"e")].concat();
-        let take = |steps: [Outcome; 3]| {
+        let take = |steps: [FastPathOutcome; 3]| {
             let mut steps = steps.into_iter();
             process_frames(&bytes, 1, 9, |_| Ok::<_, Infallible>(steps.next().unwrap())).unwrap()
         };
         let both = ProcessedFrames { bytes: 16, messages: 2, payload: 4 };
-        assert_eq!(take([Outcome::Handled, Outcome::Handled, Outcome::SlowPath]), both);
-        assert_eq!(take([Outcome::Handled, Outcome::Close, Outcome::Handled]), both);
-        assert_eq!(take([Outcome::Handled; 3]), ProcessedFrames { bytes: bytes.len(), messages: 3, payload: 5 });
+        assert_eq!(take([FastPathOutcome::Handled, FastPathOutcome::Handled, FastPathOutcome::SlowPath]), both);
+        assert_eq!(take([FastPathOutcome::Handled, FastPathOutcome::Close, FastPathOutcome::Handled]), both);
+        assert_eq!(
+            take([FastPathOutcome::Handled; 3]),
+            ProcessedFrames { bytes: bytes.len(), messages: 3, payload: 5 }
+        );
     }
 
     #[test]

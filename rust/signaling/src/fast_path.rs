@@ -7,7 +7,7 @@ use crate::{AnswerVerdict, OfferAnswer, OfferVerdict, RelayMethod, Side};
 
 /// Result of the fast path for a message.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Outcome {
+pub enum FastPathOutcome {
     /// The message needs the slow path. Nothing has changed.
     SlowPath,
     /// The message has been processed.
@@ -18,7 +18,7 @@ pub enum Outcome {
 
 /// Offer/answer state of two peers, with the flags that force their messages onto the slow path.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-pub struct PeerExchange {
+pub struct Negotiation {
     /// Pending offer and generation numbers.
     pub progress: OfferAnswer,
     /// Whether ICE candidates have arrived before their offer, and are buffered until it arrives.
@@ -27,7 +27,7 @@ pub struct PeerExchange {
     pub is_guarded: bool,
 }
 
-impl PeerExchange {
+impl Negotiation {
     /// Return the offer/answer state after a message from the side `by`. Return None for a repetition, glare or an error (slow path).
     pub fn after(&self, method: RelayMethod, by: Side, generation: u32) -> Option<OfferAnswer> {
         let mut progress = self.progress;
@@ -50,14 +50,14 @@ pub fn negotiation_key(transport: &str, from: &str, to: &str) -> (Side, String) 
 
 /// Position up to which a client has acknowledged the log of its room.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub struct Acknowledged {
+pub struct AcknowledgedPosition {
     /// Latest event number that the client has acknowledged.
     pub seen: u64,
     /// Latest log entry up to which the client has received everything.
     pub done: u64,
 }
 
-impl Acknowledged {
+impl AcknowledgedPosition {
     /// Return whether the room already has this acknowledgement of event `seen`. If `seen` is the last event sent to the client
     /// (`last_seq`), it also acknowledges the log up to its end (`log_seq`), because the later entries were for others.
     pub fn covers(&self, seen: u64, last_seq: u64, log_seq: u64) -> bool {
@@ -68,12 +68,12 @@ impl Acknowledged {
 
 #[cfg(test)]
 mod tests {
-    use super::{Acknowledged, PeerExchange, negotiation_key};
+    use super::{AcknowledgedPosition, Negotiation, negotiation_key};
     use crate::{RelayMethod, Side};
 
     #[test]
     fn the_next_message_of_an_exchange_is_taken_and_no_other() {
-        let mut exchange = PeerExchange::default();
+        let mut exchange = Negotiation::default();
         for (method, by, generation, is_taken) in [
             (RelayMethod::Candidates, Side::Smaller, 1, false), // before any offer
             (RelayMethod::Offer, Side::Smaller, 1, true),
@@ -94,12 +94,12 @@ mod tests {
 
     #[test]
     fn descriptions_that_somebody_looks_at_are_left_and_candidates_are_not() {
-        let mut exchange = PeerExchange::default();
+        let mut exchange = Negotiation::default();
         exchange.progress = exchange.after(RelayMethod::Offer, Side::Smaller, 1).unwrap();
-        let guarded = PeerExchange { is_guarded: true, ..exchange };
+        let guarded = Negotiation { is_guarded: true, ..exchange };
         assert_eq!(guarded.after(RelayMethod::Answer, Side::Larger, 1), None);
         assert!(guarded.after(RelayMethod::Candidates, Side::Larger, 1).is_some());
-        let early = PeerExchange { has_early: true, ..PeerExchange::default() };
+        let early = Negotiation { has_early: true, ..Negotiation::default() };
         assert_eq!(early.after(RelayMethod::Offer, Side::Smaller, 1), None);
     }
 
@@ -111,7 +111,7 @@ mod tests {
 
     #[test]
     fn a_client_that_has_seen_all_that_was_for_it_is_done_with_the_log() {
-        let known = Acknowledged { seen: 5, done: 8 };
+        let known = AcknowledgedPosition { seen: 5, done: 8 };
         assert!(known.covers(5, 5, 8));
         assert!(!known.covers(5, 5, 9), "the log has gone on");
         assert!(known.covers(5, 7, 9), "later events are under way");

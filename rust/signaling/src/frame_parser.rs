@@ -17,8 +17,8 @@ const RESERVED: u8 = 0x70;
 const MASKED: u8 = 0x80;
 
 /// Value of the 7-bit payload length which announces that a 16-bit length follows (§ 5.2).
-const WIDE: u8 = 126;
-const WIDEST: u8 = 127;
+const LENGTH_16: u8 = 126;
+const LENGTH_64: u8 = 127;
 
 const MAX_CONTROL_BYTES: usize = 125;
 /// Maximum size of a frame header in bytes: two bytes, a size of eight, and a mask.
@@ -82,7 +82,7 @@ pub struct ControlFrame {
 }
 
 /// Frame header (§ 5.2).
-pub(crate) struct Head {
+pub(crate) struct FrameHeader {
     pub(crate) is_final: bool,
     pub(crate) opcode: u8,
     /// Size of the payload in bytes.
@@ -92,7 +92,7 @@ pub(crate) struct Head {
     pub(crate) length: usize,
 }
 
-impl Head {
+impl FrameHeader {
     /// Parse a header. Return None while it is incomplete.
     pub(crate) fn read(bytes: &[u8]) -> Result<Option<Self>, FrameFailure> {
         let [first, second, rest @ ..] = bytes else { return Ok(None) };
@@ -112,11 +112,11 @@ impl Head {
             return Err(FrameFailure::Protocol(rule));
         }
         let (size, least, rest) = match short_size {
-            WIDE => {
+            LENGTH_16 => {
                 let Some((size, rest)) = rest.split_first_chunk() else { return Ok(None) };
-                (u64::from(u16::from_be_bytes(*size)), u64::from(WIDE), rest)
+                (u64::from(u16::from_be_bytes(*size)), u64::from(LENGTH_16), rest)
             }
-            WIDEST => {
+            LENGTH_64 => {
                 let Some((size, rest)) = rest.split_first_chunk() else { return Ok(None) };
                 (u64::from_be_bytes(*size), 1 << 16, rest)
             }
@@ -149,8 +149,7 @@ pub(crate) fn unmask(piece: &mut [u8], mut mask: [u8; 4], offset: usize) {
     }
 }
 
-/// Result of parsing a frame, or the available part of it.
-enum Step {
+enum ParseStep {
     /// The frame is incomplete.
     Wait,
     /// A fragment is complete, but not its message.
@@ -214,14 +213,14 @@ impl FrameParser {
                 Ok((size, step)) => {
                     taken += size;
                     match step {
-                        Step::Wait => break None,
-                        Step::Fragment => {}
-                        Step::Message => {
+                        ParseStep::Wait => break None,
+                        ParseStep::Fragment => {}
+                        ParseStep::Message => {
                             take(&self.message);
                             self.message.clear();
                             has_message = true;
                         }
-                        Step::Control(frame) => break Some(frame),
+                        ParseStep::Control(frame) => break Some(frame),
                     }
                 }
                 Err(_) if has_message => break None,
@@ -235,13 +234,13 @@ impl FrameParser {
     }
 
     /// Parse up to the end of a frame or of `bytes`. Return the number of processed bytes. None are processed if this fails.
-    fn step(&mut self, bytes: &[u8], limits: MessageLimits) -> Result<(usize, Step), FrameFailure> {
+    fn step(&mut self, bytes: &[u8], limits: MessageLimits) -> Result<(usize, ParseStep), FrameFailure> {
         let kept = usize::from(self.head_bytes);
         let more = bytes.len().min(MAX_HEAD_BYTES - kept);
         self.head[kept..kept + more].copy_from_slice(&bytes[..more]);
-        let Some(head) = Head::read(&self.head[..kept + more])? else {
+        let Some(head) = FrameHeader::read(&self.head[..kept + more])? else {
             self.head_bytes += more as u8; // at most 13
-            return Ok((more, Step::Wait));
+            return Ok((more, ParseStep::Wait));
         };
         self.admit(&head, limits)?;
 
@@ -256,10 +255,10 @@ impl FrameParser {
         let taken = before + piece.len();
         if piece.len() < missing {
             (self.head_bytes, self.payload_bytes) = (head.length as u8, self.payload_bytes + piece.len());
-            return Ok((taken, Step::Wait));
+            return Ok((taken, ParseStep::Wait));
         }
         let step = if head.is_control() {
-            Step::Control(ControlFrame { opcode: head.opcode, payload: std::mem::take(&mut self.control) })
+            ParseStep::Control(ControlFrame { opcode: head.opcode, payload: std::mem::take(&mut self.control) })
         } else {
             self.end_fragment(head.is_final).inspect_err(|_| self.message.truncate(start))?
         };
@@ -268,7 +267,7 @@ impl FrameParser {
     }
 
     /// Check that a frame's opcode is allowed at this point of the message (§ 5.4), and that the message stays within its limits.
-    fn admit(&mut self, head: &Head, limits: MessageLimits) -> Result<(), FrameFailure> {
+    fn admit(&mut self, head: &FrameHeader, limits: MessageLimits) -> Result<(), FrameFailure> {
         match (head.opcode, self.fragments) {
             (CLOSE | PING | PONG, _) => return Ok(()),
             (CONTINUATION, 0) => return Err(FrameFailure::Protocol("continuation of nothing")),
@@ -290,7 +289,7 @@ impl FrameParser {
     }
 
     /// End a fragment, and validate text (§ 8.1). A character may continue in the next fragment.
-    fn end_fragment(&mut self, is_final: bool) -> Result<Step, FrameFailure> {
+    fn end_fragment(&mut self, is_final: bool) -> Result<ParseStep, FrameFailure> {
         if self.data_opcode == Some(TEXT) {
             match str::from_utf8(&self.message[self.text_bytes..]) {
                 Ok(text) => self.text_bytes += text.len(),
@@ -300,10 +299,10 @@ impl FrameParser {
         }
         if is_final {
             (self.fragments, self.text_bytes) = (0, 0);
-            Ok(Step::Message)
+            Ok(ParseStep::Message)
         } else {
             self.fragments += 1;
-            Ok(Step::Fragment)
+            Ok(ParseStep::Fragment)
         }
     }
 }
@@ -328,11 +327,11 @@ pub(crate) mod tests {
         match payload.len() {
             size @ 0..126 => bytes.push(MASKED | size as u8),
             size @ 126..65536 => {
-                bytes.push(MASKED | WIDE);
+                bytes.push(MASKED | LENGTH_16);
                 bytes.extend_from_slice(&(size as u16).to_be_bytes());
             }
             size => {
-                bytes.push(MASKED | WIDEST);
+                bytes.push(MASKED | LENGTH_64);
                 bytes.extend_from_slice(&(size as u64).to_be_bytes());
             }
         }
@@ -342,46 +341,46 @@ pub(crate) mod tests {
     }
 
     #[derive(Clone, Debug, PartialEq)]
-    enum Heard {
+    enum Parsed {
         Message(Vec<u8>),
         Control(u8, Vec<u8>),
         Failure(FrameFailure),
     }
 
-    fn message(payload: &[u8]) -> Heard {
-        Heard::Message(payload.to_vec())
+    fn message(payload: &[u8]) -> Parsed {
+        Parsed::Message(payload.to_vec())
     }
 
     /// Parse all pieces up to the first error.
-    fn hear_by(parser: &mut FrameParser, pieces: &[&[u8]], limits: MessageLimits) -> Vec<Heard> {
-        let mut heard = Vec::new();
+    fn parse_with(parser: &mut FrameParser, pieces: &[&[u8]], limits: MessageLimits) -> Vec<Parsed> {
+        let mut parsed = Vec::new();
         for piece in pieces {
             let mut rest = *piece;
             while !rest.is_empty() {
-                match parser.parse(rest, limits, |payload| heard.push(message(payload))) {
+                match parser.parse(rest, limits, |payload| parsed.push(message(payload))) {
                     Ok((taken, control)) => {
-                        heard.extend(control.map(|frame| Heard::Control(frame.opcode, frame.payload)));
+                        parsed.extend(control.map(|frame| Parsed::Control(frame.opcode, frame.payload)));
                         rest = &rest[taken..];
                     }
                     Err(failure) => {
-                        heard.push(Heard::Failure(failure));
-                        return heard;
+                        parsed.push(Parsed::Failure(failure));
+                        return parsed;
                     }
                 }
             }
         }
-        heard
+        parsed
     }
 
-    fn hear(frames: &[Vec<u8>]) -> Vec<Heard> {
-        hear_by(&mut FrameParser::default(), &[&frames.concat()], LIMITS)
+    fn parse(frames: &[Vec<u8>]) -> Vec<Parsed> {
+        parse_with(&mut FrameParser::default(), &[&frames.concat()], LIMITS)
     }
 
     /// Check that these frames give the messages in `after` and then an error. Return its close code.
     fn refused(frames: &[Vec<u8>], after: &[&[u8]]) -> u16 {
-        let mut heard = hear(frames);
-        let Some(Heard::Failure(failure)) = heard.pop() else { panic!("{frames:x?} is read: {heard:?}") };
-        assert_eq!(heard, after.iter().map(|payload| message(payload)).collect::<Vec<_>>());
+        let mut parsed = parse(frames);
+        let Some(Parsed::Failure(failure)) = parsed.pop() else { panic!("{frames:x?} is read: {parsed:?}") };
+        assert_eq!(parsed, after.iter().map(|payload| message(payload)).collect::<Vec<_>>());
         failure.close_code()
     }
 
@@ -402,21 +401,21 @@ pub(crate) mod tests {
     }
 
     /// Generate valid frames, and the expected result.
-    fn conversation() -> impl Strategy<Value = (Vec<u8>, Vec<Heard>)> {
-        let said = (".{0,40}", prop::collection::vec(any::<Index>(), 0..4), any::<[u8; 4]>(), any::<Option<u8>>());
-        (any::<bool>(), prop::collection::vec(said, 0..6)).prop_map(|(binary, said)| {
-            let (mut stream, mut heard) = (Vec::new(), Vec::new());
-            for (text, places, mask, ping) in said {
+    fn conversation() -> impl Strategy<Value = (Vec<u8>, Vec<Parsed>)> {
+        let messages = (".{0,40}", prop::collection::vec(any::<Index>(), 0..4), any::<[u8; 4]>(), any::<Option<u8>>());
+        (any::<bool>(), prop::collection::vec(messages, 0..6)).prop_map(|(binary, messages)| {
+            let (mut stream, mut parsed) = (Vec::new(), Vec::new());
+            for (text, places, mask, ping) in messages {
                 let opcode = if binary { BINARY } else { TEXT };
                 let mut frames = fragmented(opcode, mask, &cut(text.as_bytes(), &places));
                 if let (2.., Some(byte)) = (frames.len(), ping) {
                     frames.insert(1, masked(FINAL | PING, mask, &[byte; 3]));
-                    heard.push(Heard::Control(PING, vec![byte; 3]));
+                    parsed.push(Parsed::Control(PING, vec![byte; 3]));
                 }
                 stream.extend(frames.concat());
-                heard.push(message(text.as_bytes()));
+                parsed.push(message(text.as_bytes()));
             }
-            (stream, heard)
+            (stream, parsed)
         })
     }
 
@@ -438,11 +437,11 @@ pub(crate) mod tests {
     proptest! {
         #[test]
         fn a_good_stream_is_read_however_it_is_cut(
-            (stream, heard) in conversation(),
+            (stream, parsed) in conversation(),
             places in prop::collection::vec(any::<Index>(), 0..12),
         ) {
             let mut parser = FrameParser::default();
-            prop_assert_eq!(hear_by(&mut parser, &cut(&stream, &places), LIMITS), heard);
+            prop_assert_eq!(parse_with(&mut parser, &cut(&stream, &places), LIMITS), parsed);
             prop_assert!(parser.is_between_messages());
             prop_assert_eq!((parser.message.capacity(), parser.control.capacity()), (0, 0));
         }
@@ -453,9 +452,9 @@ pub(crate) mod tests {
             places in prop::collection::vec(any::<Index>(), 0..12),
         ) {
             let mut parser = FrameParser::default();
-            let heard = hear_by(&mut parser, &cut(&stream, &places), LIMITS);
+            let parsed = parse_with(&mut parser, &cut(&stream, &places), LIMITS);
             prop_assert!(parser.message.len() <= LIMITS.bytes);
-            prop_assert_eq!(heard, hear_by(&mut FrameParser::default(), &[&stream], LIMITS));
+            prop_assert_eq!(parsed, parse_with(&mut FrameParser::default(), &[&stream], LIMITS));
         }
 
         #[test]
@@ -466,8 +465,8 @@ pub(crate) mod tests {
             let frames = fragmented(if binary { BINARY } else { TEXT }, [1, 2, 3, 4], &pieces);
             let whole = pieces.concat();
             let is_good = binary || str::from_utf8(&whole).is_ok();
-            let expected = if is_good { message(&whole) } else { Heard::Failure(FrameFailure::BadText) };
-            prop_assert_eq!(hear(&frames), [expected]);
+            let expected = if is_good { message(&whole) } else { Parsed::Failure(FrameFailure::BadText) };
+            prop_assert_eq!(parse(&frames), [expected]);
         }
 
         #[test]
@@ -475,8 +474,8 @@ pub(crate) mod tests {
             if let Some((frame, taken)) = ClientFrame::read(&stream, BINARY, LIMITS.bytes) {
                 let mut into = vec![0; frame.size()];
                 frame.unmask(&mut into);
-                let heard = hear_by(&mut FrameParser::default(), &[&stream[..taken]], LIMITS);
-                prop_assert_eq!(heard, [message(&into)]);
+                let parsed = parse_with(&mut FrameParser::default(), &[&stream[..taken]], LIMITS);
+                prop_assert_eq!(parsed, [message(&into)]);
             }
         }
     }
@@ -491,8 +490,8 @@ pub(crate) mod tests {
     fn a_large_message_leaves_no_memory_behind() {
         let (mut parser, limits) = (FrameParser::default(), MessageLimits { bytes: 200_000, ..LIMITS });
         let stream = frame(0x82, &[b'x'; 200_000]);
-        let heard = hear_by(&mut parser, &stream.chunks(16_384).collect::<Vec<_>>(), limits);
-        assert_eq!(heard, [message(&[b'x'; 200_000])]);
+        let parsed = parse_with(&mut parser, &stream.chunks(16_384).collect::<Vec<_>>(), limits);
+        assert_eq!(parsed, [message(&[b'x'; 200_000])]);
         assert_eq!((parser.message.capacity(), parser.control.capacity()), (0, 0));
     }
 
@@ -531,8 +530,8 @@ pub(crate) mod tests {
         assert_eq!(refused(&[frame(0x82, b"a"), frame(0x01, b"b")], &[b"a"]), 1003);
         let mut resumed = FrameParser::resumed(true);
         assert_eq!(resumed.is_binary(), Some(true));
-        let heard = hear_by(&mut resumed, &[&frame(0x81, b"text")], LIMITS);
-        assert_eq!(heard, [Heard::Failure(FrameFailure::OtherType)]);
+        let parsed = parse_with(&mut resumed, &[&frame(0x81, b"text")], LIMITS);
+        assert_eq!(parsed, [Parsed::Failure(FrameFailure::OtherType)]);
     }
 
     #[test]
@@ -548,7 +547,7 @@ pub(crate) mod tests {
         assert_eq!(refused(&[frame(0x01, &[b'x'; 600]), frame(0x00, &[b'x'; 401])], &[]), 1009);
         let mut empty = vec![frame(0x01, b"")];
         empty.resize(9, frame(0x00, b""));
-        assert_eq!(hear(&empty[..8]), []);
+        assert_eq!(parse(&empty[..8]), []);
         assert_eq!(refused(&empty, &[]), 1009);
         // The huge size is only claimed; the header alone is rejected.
         assert_eq!(refused(&[vec![0x82, 0xFF, 0x7F, 0xFF, 0xFF, 0xFF, 0xFF, 0xFF, 0xFF, 0xFF, 1, 2, 3, 4]], &[]), 1009);
@@ -557,10 +556,10 @@ pub(crate) mod tests {
     #[test]
     fn a_message_may_raise_the_limit_for_the_next_one() {
         let stream = [frame(0x81, b"token"), frame(0x81, &[b'x'; 1001])].concat();
-        let (mut parser, mut heard) = (FrameParser::default(), Vec::new());
-        let (taken, _) = parser.parse(&stream, LIMITS, |payload| heard.push(payload.to_vec())).unwrap();
-        assert_eq!((taken, &heard[..]), (11, &[b"token".to_vec()][..]));
+        let (mut parser, mut parsed) = (FrameParser::default(), Vec::new());
+        let (taken, _) = parser.parse(&stream, LIMITS, |payload| parsed.push(payload.to_vec())).unwrap();
+        assert_eq!((taken, &parsed[..]), (11, &[b"token".to_vec()][..]));
         let raised = MessageLimits { bytes: 1001, ..LIMITS };
-        assert_eq!(hear_by(&mut parser, &[&stream[taken..]], raised), [message(&[b'x'; 1001])]);
+        assert_eq!(parse_with(&mut parser, &[&stream[taken..]], raised), [message(&[b'x'; 1001])]);
     }
 }

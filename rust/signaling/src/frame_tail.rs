@@ -4,12 +4,12 @@ use std::collections::VecDeque;
 
 /// Ring buffer of frames in order of arrival. One shared buffer causes fewer allocations and cache misses than one for each frame.
 #[derive(Clone, Debug, Default)]
-pub(crate) struct FrameTail {
+pub(crate) struct FrameRingBuffer {
     bytes: VecDeque<u8>,
     sizes: VecDeque<usize>,
 }
 
-impl FrameTail {
+impl FrameRingBuffer {
     /// Append a frame. Takes amortised O(bytes) time: the buffer grows by a sixteenth.
     pub(crate) fn push(&mut self, frame: &[u8]) {
         let free = self.bytes.capacity() - self.bytes.len();
@@ -51,12 +51,12 @@ mod tests {
 
     use proptest::prelude::*;
 
-    use super::FrameTail;
+    use super::FrameRingBuffer;
 
     proptest! {
         #[test]
         fn it_holds_what_a_queue_of_frames_holds(steps in proptest::collection::vec(proptest::option::of(0..40usize), 0..200)) {
-            let mut tail = FrameTail::default();
+            let mut tail = FrameRingBuffer::default();
             let mut model: VecDeque<Vec<u8>> = VecDeque::new();
             for (number, step) in steps.into_iter().enumerate() {
                 match step {

@@ -23,9 +23,9 @@ pub(crate) fn reply(
     encoding: Encoding,
     id: RequestId<'_>,
     fields: u8,
-    result: impl FnOnce(&mut Writer),
+    result: impl FnOnce(&mut MessageEncoder),
 ) -> Option<Vec<u8>> {
-    let mut body = Writer::new(encoding, 192);
+    let mut body = MessageEncoder::new(encoding, 192);
     body.open(3);
     body.key("jsonrpc");
     body.text(b"2.0");
@@ -43,12 +43,12 @@ pub(crate) fn reply(
     Some([&header[..size], &body.bytes].concat())
 }
 
-pub(crate) struct Writer {
+pub(crate) struct MessageEncoder {
     encoding: Encoding,
     pub(crate) bytes: Vec<u8>,
 }
 
-impl Writer {
+impl MessageEncoder {
     pub(crate) fn new(encoding: Encoding, capacity: usize) -> Self {
         Self { encoding, bytes: Vec::with_capacity(capacity) }
     }
@@ -93,7 +93,7 @@ impl Writer {
         self.bytes.extend_from_slice(text);
     }
 
-    pub(crate) fn yes(&mut self) {
+    pub(crate) fn write_true(&mut self) {
         match self.encoding {
             Encoding::Json => self.bytes.extend_from_slice(b"true"),
             Encoding::MessagePack => self.bytes.push(0xc3),

@@ -4,10 +4,10 @@
 //! the two.
 
 use crate::frame_writer::reply;
-use crate::json::Cursor;
-use crate::msgpack::Msgpack;
-use crate::plain::{Encoding, Plain};
-use crate::request::{Head, RequestId, at_most, set};
+use crate::json::JsonCursor;
+use crate::msgpack::MsgpackCursor;
+use crate::plain::{Encoding, FastPathParser};
+use crate::request::{CommonFields, RequestId, at_most, set};
 
 const MAX_CLOCK: u64 = 1 << 53;
 const MAX_COUNT: u64 = (1 << 53) - 1;
@@ -26,13 +26,14 @@ pub struct Heartbeat<'a> {
 
 impl<'a> Heartbeat<'a> {
     /// Maximum size in bytes of messages that are parsed as a heartbeat. Longer ones are rare.
-    pub const LONGEST: usize = 256;
+    const MAX_BYTES: usize = 256;
 
     /// Parse a message. Return None if it needs the slow path: another method, an error, a repeated field, or a number that is no integer.
     pub fn read(message: &'a [u8], encoding: Encoding) -> Option<Self> {
         match encoding {
-            Encoding::Json => read(Cursor::new(message)),
-            Encoding::MessagePack => read(Msgpack::new(message)),
+            _ if message.len() > Self::MAX_BYTES => None,
+            Encoding::Json => read(JsonCursor::new(message)),
+            Encoding::MessagePack => read(MsgpackCursor::new(message)),
         }
     }
 
@@ -47,8 +48,8 @@ impl<'a> Heartbeat<'a> {
     }
 }
 
-fn read<'a, P: Plain<'a>>(mut cursor: P) -> Option<Heartbeat<'a>> {
-    let mut head = Head::default();
+fn read<'a, P: FastPathParser<'a>>(mut cursor: P) -> Option<Heartbeat<'a>> {
+    let mut head = CommonFields::default();
     let [mut method, mut rtt] = [None; 2];
     let [mut t, mut seq_seen] = [None; 2];
     cursor.object(|cursor, key| match key {

@@ -5,16 +5,16 @@ use std::ops::Range;
 
 use memchr::memchr2;
 
-use crate::plain::{Encoding, Plain, is_printable};
+use crate::plain::{Encoding, FastPathParser, is_printable};
 use crate::sdp::valid_json_prefix;
 
 /// Read position in a JSON message. All reading methods skip white space first.
-pub(crate) struct Cursor<'a> {
+pub(crate) struct JsonCursor<'a> {
     bytes: &'a [u8],
     at: usize,
 }
 
-impl<'a> Cursor<'a> {
+impl<'a> JsonCursor<'a> {
     pub(crate) fn new(bytes: &'a [u8]) -> Self {
         Self { bytes, at: 0 }
     }
@@ -50,7 +50,7 @@ impl<'a> Cursor<'a> {
     }
 }
 
-impl<'a> Plain<'a> for Cursor<'a> {
+impl<'a> FastPathParser<'a> for JsonCursor<'a> {
     const ENCODING: Encoding = Encoding::Json;
 
     fn is_string(&mut self) -> Option<bool> {

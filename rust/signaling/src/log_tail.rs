@@ -2,7 +2,7 @@
 
 use std::collections::VecDeque;
 
-use crate::frame_tail::FrameTail;
+use crate::frame_tail::FrameRingBuffer;
 
 /// Log of a room. An entry is an object of the caller (`E`), or a frame with its receiver (`R`).
 #[derive(Debug)]
@@ -10,7 +10,7 @@ pub struct LogTail<R, E> {
     epoch: u64,
     seq: u64,
     entries: VecDeque<Entry<R, E>>,
-    frames: FrameTail,
+    frames: FrameRingBuffer,
     bytes: usize,
     max_entries: usize,
     max_bytes: usize,
@@ -37,7 +37,7 @@ pub enum LogEntry<'a, R, E> {
 impl<R, E> LogTail<R, E> {
     /// Create an empty log. `seq` is the number before that of the first entry.
     pub fn new(epoch: u64, seq: u64, max_entries: usize, max_bytes: usize) -> Self {
-        let (entries, frames) = (VecDeque::new(), FrameTail::default());
+        let (entries, frames) = (VecDeque::new(), FrameRingBuffer::default());
         Self { epoch, seq, entries, frames, bytes: 0, max_entries, max_bytes, replicated_seq: None }
     }
 
@@ -62,8 +62,8 @@ impl<R, E> LogTail<R, E> {
     }
 
     /// Record that a replica has all entries so far, or that there is no replica any more.
-    pub fn set_replicated(&mut self, is_copied: bool) {
-        self.replicated_seq = is_copied.then_some(self.seq);
+    pub fn set_replicated(&mut self, is_replicated: bool) {
+        self.replicated_seq = is_replicated.then_some(self.seq);
     }
 
     /// Append an entry with a size in bytes. Return false and change nothing if the total size would overflow.
@@ -84,11 +84,11 @@ impl<R, E> LogTail<R, E> {
         self.entries.push_back(Entry::Frame(receiver));
         self.bytes += frame.len();
         self.shorten(self.max_entries);
-        let is_copied = self.replicated_seq == Some(before);
-        if is_copied {
+        let is_replicated = self.replicated_seq == Some(before);
+        if is_replicated {
             self.replicated_seq = Some(self.seq);
         }
-        is_copied
+        is_replicated
     }
 
     /// Remove all entries. The next one follows the number `seq`.

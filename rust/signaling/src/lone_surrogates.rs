@@ -9,13 +9,13 @@ use crate::sdp::utf16_unit;
 /// Return the message with U+FFFD for each lone surrogate, or None if it has none. Its length and any other errors stay the same. Takes
 /// O(bytes) time.
 pub fn mend_text(message: &[u8], encoding: Encoding) -> Option<Vec<u8>> {
-    let (halves, whole): (Vec<usize>, &[u8]) = match encoding {
+    let (offsets, replacement): (Vec<usize>, &[u8]) = match encoding {
         Encoding::Json => (lone_json_surrogates(message), br"\ufffd"),
         Encoding::MessagePack => (lone_msgpack_surrogates(message).unwrap_or_default(), "\u{fffd}".as_bytes()),
     };
-    let mut mended = (!halves.is_empty()).then(|| message.to_vec())?;
-    for at in halves {
-        mended[at..at + whole.len()].copy_from_slice(whole);
+    let mut mended = (!offsets.is_empty()).then(|| message.to_vec())?;
+    for at in offsets {
+        mended[at..at + replacement.len()].copy_from_slice(replacement);
     }
     Some(mended)
 }
@@ -23,25 +23,25 @@ pub fn mend_text(message: &[u8], encoding: Encoding) -> Option<Vec<u8>> {
 /// Return the offsets of escapes for lone surrogates (RFC 8259 § 7).
 fn lone_json_surrogates(message: &[u8]) -> Vec<usize> {
     let escaped = |at: usize| utf16_unit(message.get(at..)?.strip_prefix(br"\u")?);
-    let (mut halves, mut at) = (Vec::new(), 0);
+    let (mut offsets, mut at) = (Vec::new(), 0);
     while let Some(distance) = message.get(at..).and_then(|rest| memchr(b'\\', rest)) {
         at += distance;
         at += match (escaped(at), escaped(at + 6)) {
             (Some(0xd800..0xdc00), Some(0xdc00..0xe000)) => 12,
             (Some(0xd800..0xe000), _) => {
-                halves.push(at);
+                offsets.push(at);
                 6
             }
             _ => 2, // the second backslash of `\\` starts no escape
         }
     }
-    halves
+    offsets
 }
 
 /// Return the offsets of encoded surrogates, which some encoders produce. Return None if the message is truncated. Elements of arrays and
 /// maps simply follow their header.
 fn lone_msgpack_surrogates(message: &[u8]) -> Option<Vec<usize>> {
-    let (mut halves, mut at) = (Vec::new(), 0);
+    let (mut offsets, mut at) = (Vec::new(), 0);
     while let Some(&first) = message.get(at) {
         at += 1;
         let mut size = |bytes: usize| {
@@ -65,11 +65,11 @@ fn lone_msgpack_surrogates(message: &[u8]) -> Option<Vec<usize>> {
         if matches!(first, 0xa0..=0xbf | 0xd9..=0xdb) {
             let halved =
                 value.windows(3).enumerate().filter(|(_, three)| matches!(three, [0xed, 0xa0..=0xbf, 0x80..=0xbf]));
-            halves.extend(halved.map(|(place, _)| at + place));
+            offsets.extend(halved.map(|(place, _)| at + place));
         }
         at += length;
     }
-    Some(halves)
+    Some(offsets)
 }
 
 #[cfg(test)]

@@ -4,7 +4,7 @@
 use memchr::memmem;
 
 /// Maximum number of decimal digits in an id or sequence number, so that it fits into 64 bits.
-const DIGITS: usize = 18;
+const MAX_DIGITS: usize = 18;
 const BEGIN: &[u8] = br#"{"jsonrpc":"2.0","#;
 
 /// Kind of a client's message.
@@ -67,8 +67,8 @@ pub fn classify_frames(mut frames: &[u8]) -> Option<Vec<(&[u8], ServerMessage)>>
 
 /// Parse the integer at the start. Return it with the remaining bytes.
 fn number(bytes: &[u8]) -> Option<(u64, &[u8])> {
-    let digits = bytes.iter().take(DIGITS + 1).take_while(|byte| byte.is_ascii_digit()).count();
-    if digits == 0 || digits > DIGITS {
+    let digits = bytes.iter().take(MAX_DIGITS + 1).take_while(|byte| byte.is_ascii_digit()).count();
+    if digits == 0 || digits > MAX_DIGITS {
         return None;
     }
     let (digits, rest) = bytes.split_at(digits);

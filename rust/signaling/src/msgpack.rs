@@ -2,20 +2,19 @@
 
 use std::ops::Range;
 
-use crate::plain::{Encoding, Plain, is_printable};
+use crate::plain::{Encoding, FastPathParser, is_printable};
 use crate::sdp::first_bad_line;
 
 const NIL: u8 = 0xc0;
 const FALSE: u8 = 0xc2;
 const TRUE: u8 = 0xc3;
 
-/// Read position in a MessagePack message.
-pub(crate) struct Msgpack<'a> {
+pub(crate) struct MsgpackCursor<'a> {
     bytes: &'a [u8],
     at: usize,
 }
 
-impl<'a> Msgpack<'a> {
+impl<'a> MsgpackCursor<'a> {
     pub(crate) fn new(bytes: &'a [u8]) -> Self {
         Self { bytes, at: 0 }
     }
@@ -51,7 +50,6 @@ impl<'a> Msgpack<'a> {
         self.take(size)
     }
 
-    /// Parse binary data.
     pub(crate) fn binary(&mut self) -> Option<&'a [u8]> {
         let size = match self.take(1)?[0] {
             mark @ 0xc4..=0xc6 => self.wide(1 << (mark - 0xc4))?,
@@ -61,7 +59,7 @@ impl<'a> Msgpack<'a> {
     }
 }
 
-impl<'a> Plain<'a> for Msgpack<'a> {
+impl<'a> FastPathParser<'a> for MsgpackCursor<'a> {
     const ENCODING: Encoding = Encoding::MessagePack;
 
     fn is_string(&mut self) -> Option<bool> {
@@ -77,8 +75,8 @@ impl<'a> Plain<'a> for Msgpack<'a> {
         let start = self.at;
         let text = self.text().filter(|text| text.len() <= max_bytes)?;
         // Without an early exit, the loop is vectorized.
-        let odd = |byte: &u8| (*byte < 0x20) & !matches!(byte, b'\r' | b'\n' | b'\t');
-        let controls = text.iter().fold(false, |found, byte| found | odd(byte));
+        let unusual = |byte: &u8| (*byte < 0x20) & !matches!(byte, b'\r' | b'\n' | b'\t');
+        let controls = text.iter().fold(false, |found, byte| found | unusual(byte));
         let is_sound = !controls && str::from_utf8(text).is_ok() && first_bad_line(text).is_none();
         is_sound.then_some(start..self.at)
     }

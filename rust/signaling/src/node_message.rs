@@ -4,9 +4,9 @@
 //! Relays for replicas start with a byte that starts no MessagePack array. The others are `ClientMessages` and `ClientFrames` of
 //! `palaver/sharing/wire.py` as MessagePack arrays; `tests/unit/sharing/test_client_links.py` compares the two.
 
-use crate::frame_writer::Writer;
-use crate::msgpack::Msgpack;
-use crate::plain::{Encoding, Plain};
+use crate::frame_writer::MessageEncoder;
+use crate::msgpack::MsgpackCursor;
+use crate::plain::{Encoding, FastPathParser};
 
 /// First byte of a message that carries relayed events to a room's replica.
 pub(crate) const RELAYS: u8 = 1;
@@ -31,7 +31,7 @@ impl<'a> NodeMessage<'a> {
         if let Some((&RELAYS, relays)) = message.split_first() {
             return Some(Self::Relays(relays));
         }
-        let mut rest = Msgpack::new(message.strip_prefix(&[ARRAY_OF_THREE])?);
+        let mut rest = MsgpackCursor::new(message.strip_prefix(&[ARRAY_OF_THREE])?);
         let (name, client) = (rest.text()?, rest.number()?);
         let parsed = match name {
             b"Said" if rest.take(1)? == [ARRAY_OF_ONE] => Self::ClientMessage(client, rest.binary()?),
@@ -53,7 +53,7 @@ impl<'a> NodeMessage<'a> {
 }
 
 fn write_header(name: &[u8], client: u64, list: &[u8], size: usize) -> Vec<u8> {
-    let mut head = Writer::new(Encoding::MessagePack, 24);
+    let mut head = MessageEncoder::new(Encoding::MessagePack, 24);
     head.bytes.push(ARRAY_OF_THREE);
     head.text(name);
     head.number(client);

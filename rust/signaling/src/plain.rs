@@ -12,10 +12,9 @@ pub enum Encoding {
 }
 
 /// Parser for the simple values of one encoding. All reading methods return None for values that need the slow path.
-pub(crate) trait Plain<'a>: Sized {
+pub(crate) trait FastPathParser<'a>: Sized {
     const ENCODING: Encoding;
 
-    /// Return whether the next value is a text.
     fn is_string(&mut self) -> Option<bool>;
 
     /// Parse a text of printable ASCII. Return it with its range in the message.
@@ -54,5 +53,5 @@ pub(crate) trait Plain<'a>: Sized {
 
 /// Return whether a text is printable ASCII. Without an early exit, the loop is vectorized.
 pub(crate) fn is_printable(text: &[u8]) -> bool {
-    !text.iter().fold(false, |odd, byte| odd | !matches!(byte, b' '..=b'~'))
+    !text.iter().fold(false, |unusual, byte| unusual | !matches!(byte, b' '..=b'~'))
 }

@@ -6,10 +6,10 @@
 
 use std::ops::Range;
 
-use crate::json::Cursor;
-use crate::msgpack::Msgpack;
-use crate::plain::{Encoding, Plain};
-use crate::request::{Head, RequestId, at_most, set};
+use crate::json::JsonCursor;
+use crate::msgpack::MsgpackCursor;
+use crate::plain::{Encoding, FastPathParser};
+use crate::request::{CommonFields, RequestId, at_most, set};
 
 const MAX_NAME: usize = 128;
 const MAX_GENERATION: u64 = i32::MAX as u64;
@@ -34,7 +34,7 @@ pub enum RelayMethod {
 
 /// Client request to relay an offer, an answer or ICE candidates to another peer.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub struct Relay<'a> {
+pub struct RelayRequest<'a> {
     /// Id of the request, or None for a notification, which gets no reply.
     pub id: Option<RequestId<'a>>,
     /// Peer id of the receiver.
@@ -63,15 +63,15 @@ pub struct RelayContent {
 /// Parse a message in O(bytes) time. Return None if it needs the slow path: another method, an error, a repeated field, an unknown field
 /// with a complex value, an escape outside of an SDP, an SDP above `max_sdp` bytes, a payload above 48 KiB, or a name that is not printable
 /// ASCII.
-pub fn read_relay(message: &[u8], encoding: Encoding, max_sdp: usize) -> Option<Relay<'_>> {
+pub fn read_relay(message: &[u8], encoding: Encoding, max_sdp: usize) -> Option<RelayRequest<'_>> {
     match encoding {
-        Encoding::Json => read(Cursor::new(message), max_sdp),
-        Encoding::MessagePack => read(Msgpack::new(message), max_sdp),
+        Encoding::Json => read(JsonCursor::new(message), max_sdp),
+        Encoding::MessagePack => read(MsgpackCursor::new(message), max_sdp),
     }
 }
 
-fn read<'a, P: Plain<'a>>(mut cursor: P, max_sdp: usize) -> Option<Relay<'a>> {
-    let mut fields = Fields::default();
+fn read<'a, P: FastPathParser<'a>>(mut cursor: P, max_sdp: usize) -> Option<RelayRequest<'a>> {
+    let mut fields = RelayFields::default();
     cursor.object(|cursor, key| match key {
         b"method" => {
             let method = match cursor.string()?.0 {
@@ -90,8 +90,8 @@ fn read<'a, P: Plain<'a>>(mut cursor: P, max_sdp: usize) -> Option<Relay<'a>> {
 }
 
 #[derive(Default)]
-struct Fields<'a> {
-    head: Head<'a>,
+struct RelayFields<'a> {
+    head: CommonFields<'a>,
     method: Option<RelayMethod>,
     transport: Option<Range<usize>>,
     to: Option<&'a str>,
@@ -102,9 +102,9 @@ struct Fields<'a> {
     end: Option<bool>,
 }
 
-impl<'a> Fields<'a> {
+impl<'a> RelayFields<'a> {
     /// Parse the value of the request parameter `key`, and store it. Return None if the message needs the slow path.
-    fn param<P: Plain<'a>>(&mut self, cursor: &mut P, key: &[u8], max_sdp: usize) -> Option<()> {
+    fn param<P: FastPathParser<'a>>(&mut self, cursor: &mut P, key: &[u8], max_sdp: usize) -> Option<()> {
         match key {
             b"transport" => set(&mut self.transport, name(cursor)?.1),
             b"to" => set(&mut self.to, str::from_utf8(name(cursor)?.0).ok()?),
@@ -126,7 +126,7 @@ impl<'a> Fields<'a> {
     }
 
     /// Build the request from the parsed fields. Return None if a field is missing, or does not belong to the method.
-    fn relay(self, encoding: Encoding) -> Option<Relay<'a>> {
+    fn relay(self, encoding: Encoding) -> Option<RelayRequest<'a>> {
         let id = self.head.finish()?;
         let method = self.method?;
         let payload = match (method, self.direction, self.sdp, self.candidates, self.end) {
@@ -139,7 +139,7 @@ impl<'a> Fields<'a> {
             return None;
         }
         let (transport, generation, end) = (self.transport?, self.generation?, self.end.unwrap_or(false));
-        Some(Relay {
+        Some(RelayRequest {
             id,
             to: self.to?,
             content: RelayContent { encoding, method, transport, generation, end, payload },
@@ -147,13 +147,13 @@ impl<'a> Fields<'a> {
     }
 }
 
-fn name<'a>(cursor: &mut impl Plain<'a>) -> Option<(&'a [u8], Range<usize>)> {
+fn name<'a>(cursor: &mut impl FastPathParser<'a>) -> Option<(&'a [u8], Range<usize>)> {
     cursor.string().filter(|(name, _)| (1..=MAX_NAME).contains(&name.len()))
 }
 
 /// Validate a candidate: a text, or an RTCIceCandidateInit (webrtc-pc § 4.8.1.1). `protocol/methods/transport.py` handles the other forms
 /// that clients use.
-fn candidate<'a, P: Plain<'a>>(cursor: &mut P) -> Option<()> {
+fn candidate<'a, P: FastPathParser<'a>>(cursor: &mut P) -> Option<()> {
     let text = |cursor: &mut P, limit| (cursor.string()?.0.len() <= limit).then_some(());
     if cursor.is_string()? {
         return text(cursor, MAX_CANDIDATE);
@@ -173,18 +173,18 @@ fn candidate<'a, P: Plain<'a>>(cursor: &mut P) -> Option<()> {
 mod tests {
     use proptest::prelude::*;
 
-    use super::{Encoding, Relay, RelayMethod, RequestId, read_relay};
-    use crate::relay_frames::Position;
+    use super::{Encoding, RelayMethod, RelayRequest, RequestId, read_relay};
+    use crate::relay_frames::EventPosition;
 
     const OFFER: &str = r#"{"jsonrpc":"2.0","id":7,"method":"sdpOffer","params":{"transport":"p","direction":"p2p","sdp":"v=0\r\n","generation":3,"to":"b"}}"#;
     const ICE: &str = r#"{"jsonrpc":"2.0","method":"iceCandidate","params":{"transport":"p","to":"b","generation":3,"candidates":["c"],"end":true}}"#;
-    const PLACE: Position = Position { epoch: 4, seq: 18_446_744_073_709_551_615, prev: 0 };
+    const PLACE: EventPosition = EventPosition { epoch: 4, seq: 18_446_744_073_709_551_615, prev: 0 };
 
-    fn json(message: &str, max_sdp: usize) -> Option<Relay<'_>> {
+    fn json(message: &str, max_sdp: usize) -> Option<RelayRequest<'_>> {
         read_relay(message.as_bytes(), Encoding::Json, max_sdp)
     }
 
-    fn told(message: &str) -> String {
+    fn event_text(message: &str) -> String {
         let relay = json(message, 100).unwrap();
         let notification = relay.content.notification(message.as_bytes(), "a", PLACE).unwrap();
         let [header, body @ ..] = notification.parts();
@@ -199,11 +199,11 @@ mod tests {
         assert_eq!((relay.id, relay.to), (Some(RequestId::Number(7)), "b"));
         assert_eq!((relay.content.method, relay.content.generation), (RelayMethod::Offer, 3));
         assert_eq!(
-            told(OFFER),
+            event_text(OFFER),
             r#"{"jsonrpc":"2.0","method":"transportOffer","params":{"epoch":4,"seq":18446744073709551615,"prev":0,"from":"a","transport":"p","sdp":"v=0\r\n","generation":3}}"#
         );
         assert_eq!(
-            told(ICE),
+            event_text(ICE),
             r#"{"jsonrpc":"2.0","method":"transportIce","params":{"epoch":4,"seq":18446744073709551615,"prev":0,"from":"a","transport":"p","generation":3,"candidates":["c"],"end":true}}"#
         );
     }
@@ -241,8 +241,8 @@ mod tests {
         let result = map(&[("delivered", &[0xc3])]);
         assert_eq!(reply[2..], map(&[("jsonrpc", &text("2.0")), ("id", &[7]), ("result", &result)]));
         assert_eq!((reply[0], usize::from(reply[1])), (0x82, reply.len() - 2));
-        let notification = relay.content.notification(&offer, "a", Position { epoch: 300, seq: 1 << 32, prev: 0 });
-        let told = map(&[
+        let notification = relay.content.notification(&offer, "a", EventPosition { epoch: 300, seq: 1 << 32, prev: 0 });
+        let event_text = map(&[
             ("epoch", &[0xcd, 1, 44]),
             ("seq", &[0xcf, 0, 0, 0, 1, 0, 0, 0, 0]),
             ("prev", &[0]),
@@ -251,7 +251,7 @@ mod tests {
             ("sdp", &sdp),
             ("generation", &[3]),
         ]);
-        let event = [("jsonrpc", &text("2.0")[..]), ("method", &text("transportOffer")), ("params", &told)];
+        let event = [("jsonrpc", &text("2.0")[..]), ("method", &text("transportOffer")), ("params", &event_text)];
         assert_eq!(notification.unwrap().parts()[1..].concat(), map(&event));
         for cut in 0..offer.len() {
             assert_eq!(read_relay(&offer[..cut], Encoding::MessagePack, 100), None);
@@ -290,14 +290,18 @@ mod tests {
     #[test]
     fn white_space_does_not_matter() {
         let spaced = OFFER.replace([','], " ,\n ").replace(':', "\t: ").replace("}}", "}\r} ");
-        assert_eq!(told(&spaced), told(OFFER));
+        assert_eq!(event_text(&spaced), event_text(OFFER));
     }
 
     #[test]
     fn unknown_fields_do_not_matter() {
         for more in [r#""type":"offer""#, r#""more":7"#, r#""more":null"#, r#""more":true,"more":"twice""#] {
             for before in [r#""id":7"#, r#""to":"b""#] {
-                assert_eq!(told(&OFFER.replace(before, &format!("{before},{more}"))), told(OFFER), "{more}");
+                assert_eq!(
+                    event_text(&OFFER.replace(before, &format!("{before},{more}"))),
+                    event_text(OFFER),
+                    "{more}"
+                );
             }
         }
     }

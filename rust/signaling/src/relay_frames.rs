@@ -1,16 +1,16 @@
 //! WebSocket frames for a relayed offer, answer or candidate: the sender's reply, and the receiver's event (`palaver/protocol/events.py`).
 
-use crate::frame_writer::{Writer, header, reply};
-use crate::relay::{Relay, RelayContent, RelayMethod};
+use crate::frame_writer::{MessageEncoder, header, reply};
+use crate::relay::{RelayContent, RelayMethod, RelayRequest};
 
-impl Relay<'_> {
+impl RelayRequest<'_> {
     /// Return the positive reply as a complete server frame, or None for a notification.
     pub fn reply(&self) -> Option<Vec<u8>> {
         let delivers = self.content.method == RelayMethod::Offer;
         reply(self.content.encoding, self.id?, delivers.into(), |result| {
             if delivers {
                 result.key("delivered");
-                result.yes();
+                result.write_true();
             }
         })
     }
@@ -18,7 +18,7 @@ impl Relay<'_> {
 
 /// WebSocket frame with the event for the receiver of a relayed message, in parts so that the payload is not copied.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub struct Notification<'a> {
+pub struct RelayEventFrame<'a> {
     header: [u8; 4],
     header_size: usize,
     head: Vec<u8>,
@@ -26,7 +26,7 @@ pub struct Notification<'a> {
     tail: Vec<u8>,
 }
 
-impl Notification<'_> {
+impl RelayEventFrame<'_> {
     /// Return the slices whose concatenation is the frame.
     pub fn parts(&self) -> [&[u8]; 4] {
         [&self.header[..self.header_size], &self.head, self.payload, &self.tail]
@@ -35,7 +35,7 @@ impl Notification<'_> {
 
 /// Position of an event in its room's log (protocol § 3).
 #[derive(Clone, Copy, Debug)]
-pub struct Position {
+pub struct EventPosition {
     /// Epoch of the room's log.
     pub epoch: u64,
     /// Event number in the log.
@@ -47,14 +47,14 @@ pub struct Position {
 impl RelayContent {
     /// Return the event for the receiver, which must use the same encoding. `message` is the message that this was parsed from. `from` is
     /// the sender's peer id, at most 128 characters of which JSON escapes none. Return None above 64 KiB.
-    pub fn notification<'a>(&self, message: &'a [u8], from: &str, at: Position) -> Option<Notification<'a>> {
+    pub fn notification<'a>(&self, message: &'a [u8], from: &str, at: EventPosition) -> Option<RelayEventFrame<'a>> {
         let (transport, payload) = (&message[self.transport.clone()], &message[self.payload.clone()]);
         let event: &[u8] = match self.method {
             RelayMethod::Offer => b"transportOffer",
             RelayMethod::Answer => b"transportAnswer",
             RelayMethod::Candidates => b"transportIce",
         };
-        let mut head = Writer::new(self.encoding, 224 + from.len() + transport.len());
+        let mut head = MessageEncoder::new(self.encoding, 224 + from.len() + transport.len());
         head.open(3);
         head.key("jsonrpc");
         head.text(b"2.0");
@@ -70,8 +70,8 @@ impl RelayContent {
         head.text(from.as_bytes());
         head.key("transport");
         head.text(transport);
-        let mut tail = Writer::new(self.encoding, 48);
-        let generation = |writer: &mut Writer| {
+        let mut tail = MessageEncoder::new(self.encoding, 48);
+        let generation = |writer: &mut MessageEncoder| {
             writer.key("generation");
             writer.number(self.generation.into());
         };
@@ -80,7 +80,7 @@ impl RelayContent {
             head.key("candidates");
             if self.end {
                 tail.key("end");
-                tail.yes();
+                tail.write_true();
             }
         } else {
             head.key("sdp");
@@ -91,6 +91,6 @@ impl RelayContent {
         let (head, tail) = (head.bytes, tail.bytes);
         let size = u16::try_from(head.len() + payload.len() + tail.len()).ok()?;
         let (header, header_size) = header(self.encoding, size);
-        Some(Notification { header, header_size, head, payload, tail })
+        Some(RelayEventFrame { header, header_size, head, payload, tail })
     }
 }

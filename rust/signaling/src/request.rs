@@ -1,6 +1,6 @@
 //! Fast path for the common fields of all client requests (JSON-RPC 2.0 § 4).
 
-use crate::plain::Plain;
+use crate::plain::FastPathParser;
 
 const MAX_ID_DIGITS: u64 = i64::MAX as u64;
 const MAX_ID_CHARACTERS: usize = 64;
@@ -16,14 +16,14 @@ pub enum RequestId<'a> {
 
 /// JSON-RPC fields that all requests have: `jsonrpc` and `id`.
 #[derive(Default)]
-pub(crate) struct Head<'a> {
+pub(crate) struct CommonFields<'a> {
     version: Option<()>,
     id: Option<RequestId<'a>>,
 }
 
-impl<'a> Head<'a> {
+impl<'a> CommonFields<'a> {
     /// Parse the value of the top-level field `key`. Return None if the message needs the slow path.
-    pub(crate) fn field<P: Plain<'a>>(&mut self, cursor: &mut P, key: &[u8]) -> Option<()> {
+    pub(crate) fn field<P: FastPathParser<'a>>(&mut self, cursor: &mut P, key: &[u8]) -> Option<()> {
         match key {
             b"jsonrpc" => set(&mut self.version, (cursor.string()?.0 == b"2.0").then_some(())?),
             b"id" => set(&mut self.id, request_id(cursor)?),
@@ -43,7 +43,7 @@ pub(crate) fn set<T>(field: &mut Option<T>, value: T) -> Option<()> {
     field.replace(value).is_none().then_some(())
 }
 
-fn request_id<'a>(cursor: &mut impl Plain<'a>) -> Option<RequestId<'a>> {
+fn request_id<'a>(cursor: &mut impl FastPathParser<'a>) -> Option<RequestId<'a>> {
     if cursor.is_string()? {
         let (text, _) = cursor.string()?;
         return (text.len() <= MAX_ID_CHARACTERS).then_some(RequestId::Text(str::from_utf8(text).ok()?));
@@ -51,6 +51,6 @@ fn request_id<'a>(cursor: &mut impl Plain<'a>) -> Option<RequestId<'a>> {
     Some(RequestId::Number(at_most(cursor, MAX_ID_DIGITS)?))
 }
 
-pub(crate) fn at_most<'a>(cursor: &mut impl Plain<'a>, limit: u64) -> Option<u64> {
+pub(crate) fn at_most<'a>(cursor: &mut impl FastPathParser<'a>, limit: u64) -> Option<u64> {
     cursor.number().filter(|number| *number <= limit)
 }

@@ -42,14 +42,14 @@ fn common_json_prefix(rest: &[u8], max_bytes: usize) -> Option<usize> {
     let text = &rest[..length];
     let behind = |distance: usize| rest.get(distance..length + distance);
     let (second, third, fourth) = (behind(1)?, behind(2)?, behind(3)?); // an SDP is never at the very end of a message
-    let mut odd = !(text.starts_with(br"v=0\r\n") || text.starts_with(br"v=0\n"));
+    let mut unusual = !(text.starts_with(br"v=0\r\n") || text.starts_with(br"v=0\n"));
     for (((first, second), third), fourth) in text.iter().zip(second).zip(third).zip(fourth) {
         let (escapes, ends_line) = (*first == b'\\', *second == b'n');
         let begins_line = third.is_ascii_lowercase() & (*fourth == b'=') | (*third == b'"');
         let ends_with_crlf = (*second == b'r') & (*third == b'\\') & (*fourth == b'n');
-        odd |= !matches!(first, b' '..=0x7f) | escapes & !(ends_line & begins_line | ends_with_crlf);
+        unusual |= !matches!(first, b' '..=0x7f) | escapes & !(ends_line & begins_line | ends_with_crlf);
     }
-    (!odd).then_some(length)
+    (!unusual).then_some(length)
 }
 
 fn any_json_prefix(rest: &[u8], max_bytes: usize) -> Option<usize> {

@@ -53,13 +53,13 @@ pub fn narrow(sdp: &str, rights: MediaFlow) -> Option<String> {
     let (session, sections) = read(sdp);
     let inherited = session.direction.unwrap_or(DEFAULT);
     let changes: Vec<_> = sections.iter().map(|section| section.change(inherited, rights)).collect();
-    if changes.iter().all(|change| *change == Change::Nothing) {
+    if changes.iter().all(|change| *change == SectionChange::Nothing) {
         return None;
     }
     let rejected: HashSet<_> = sections
         .iter()
         .zip(&changes)
-        .filter_map(|(section, change)| section.mid.filter(|_| *change == Change::Reject))
+        .filter_map(|(section, change)| section.mid.filter(|_| *change == SectionChange::Reject))
         .collect();
     let mut out = String::with_capacity(sdp.len() + 12 * sections.len());
     for line in session.lines() {
@@ -70,16 +70,16 @@ pub fn narrow(sdp: &str, rights: MediaFlow) -> Option<String> {
     }
     for (section, change) in sections.iter().zip(changes) {
         match change {
-            Change::Nothing => out.push_str(section.text),
-            Change::Direct(direction) => section.push_directed(&mut out, direction),
-            Change::Reject => section.push_rejected(&mut out),
+            SectionChange::Nothing => out.push_str(section.text),
+            SectionChange::Direct(direction) => section.push_directed(&mut out, direction),
+            SectionChange::Reject => section.push_rejected(&mut out),
         }
     }
     Some(out)
 }
 
 #[derive(Clone, Copy, PartialEq, Eq)]
-enum Change {
+enum SectionChange {
     Nothing,
     Direct(Direction),
     Reject,
@@ -94,7 +94,6 @@ struct Section<'a> {
     port: &'a str,
     /// Last direction attribute.
     direction: Option<Direction>,
-    /// Number of direction attributes.
     directions: usize,
     mid: Option<&'a str>,
     is_bundle_only: bool,
@@ -150,17 +149,21 @@ impl<'a> Section<'a> {
         self.port.is_empty() || self.port == "0" && !self.is_bundle_only
     }
 
-    fn change(&self, inherited: Direction, rights: MediaFlow) -> Change {
+    fn change(&self, inherited: Direction, rights: MediaFlow) -> SectionChange {
         let may = (rights.sends & self.kind != 0, rights.receives & self.kind != 0);
         if may == (true, true) || self.is_stopped() {
-            return Change::Nothing;
+            return SectionChange::Nothing;
         }
         if !matches!(self.kind, AUDIO | VIDEO) {
-            return Change::Reject;
+            return SectionChange::Reject;
         }
         let direction = self.direction.unwrap_or(inherited);
         let left = (direction.0 && may.0, direction.1 && may.1);
-        if self.direction == Some(left) && self.directions == 1 { Change::Nothing } else { Change::Direct(left) }
+        if self.direction == Some(left) && self.directions == 1 {
+            SectionChange::Nothing
+        } else {
+            SectionChange::Direct(left)
+        }
     }
 
     /// Write the section with this direction attribute at its end, in place of all others.
@@ -170,7 +173,7 @@ impl<'a> Section<'a> {
         if !out.ends_with('\n') {
             out.push_str(end);
         }
-        let name = DIRECTIONS.iter().find(|(_, each)| *each == direction).map_or("inactive", |(name, _)| *name);
+        let name = DIRECTIONS.iter().find(|(_, known)| *known == direction).map_or("inactive", |(name, _)| *name);
         out.extend(["a=", name, end]);
     }
 
@@ -246,9 +249,9 @@ mod tests {
             let out = narrow(&sdp, rights);
             let left = media_of(out.as_deref().unwrap_or(&sdp));
             let both = sends & receives & DATA;
-            let asked = media_of(&sdp);
+            let offered = media_of(&sdp);
             let may = |right: MediaKind| right & !DATA | both;
-            prop_assert_eq!(left, flow(asked.sends & may(sends), asked.receives & may(receives)));
+            prop_assert_eq!(left, flow(offered.sends & may(sends), offered.receives & may(receives)));
             if let Some(out) = out {
                 prop_assert_eq!(narrow(&out, rights), None);
             }

@@ -2,7 +2,7 @@
 
 /// Properties of a JSON message that tell the decoder which checks it can skip.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub struct Shape {
+pub struct JsonShape {
     /// Whether the message contains only printable ASCII and white space, and no escapes. Its texts then need no validation.
     pub is_plain: bool,
     /// Number of opening brackets, including those in strings. This is an upper bound for the nesting depth.
@@ -10,24 +10,24 @@ pub struct Shape {
 }
 
 /// Analyse a JSON message in O(bytes) time, about 16 bytes at once.
-pub fn json_shape(message: &[u8]) -> Shape {
-    let mut odd = 0u8;
+pub fn json_shape(message: &[u8]) -> JsonShape {
+    let mut unusual = 0u8;
     let mut openers = 0;
     for block in message.chunks(128) {
         // The counter of a block is a byte, so that the loop is vectorized.
         let mut opening = 0u8;
         for byte in block {
-            odd |= byte & 0x80 | u8::from(*byte == b'\\') | u8::from(*byte == 0x7f);
+            unusual |= byte & 0x80 | u8::from(*byte == b'\\') | u8::from(*byte == 0x7f);
             opening += u8::from(*byte | 0x20 == b'{');
         }
         openers += usize::from(opening);
     }
-    Shape { is_plain: odd == 0, openers }
+    JsonShape { is_plain: unusual == 0, openers }
 }
 
 #[cfg(test)]
 mod tests {
-    use super::{Shape, json_shape};
+    use super::{JsonShape, json_shape};
 
     #[test]
     fn a_message_is_plain_and_shallow_or_not() {
@@ -40,7 +40,7 @@ mod tests {
             (&[b'['; 300], true, 300),
         ];
         for (message, is_plain, openers) in cases {
-            assert_eq!(json_shape(message), Shape { is_plain, openers });
+            assert_eq!(json_shape(message), JsonShape { is_plain, openers });
         }
     }
 }

@@ -54,8 +54,8 @@ impl<'a> UpgradeRequest<'a> {
                 ("content-length", &mut length),
                 ("transfer-encoding", &mut coding),
             ];
-            if let Some((_, place)) = known.into_iter().find(|(known, _)| known.eq_ignore_ascii_case(name))
-                && place.replace(value.trim_matches([' ', '\t'])).is_some()
+            if let Some((_, field)) = known.into_iter().find(|(known, _)| known.eq_ignore_ascii_case(name))
+                && field.replace(value.trim_matches([' ', '\t'])).is_some()
             {
                 return None;
             }
@@ -79,5 +79,5 @@ const fn is_token(byte: u8) -> bool {
 
 /// Return whether a comma-separated list contains `name`, ignoring case.
 fn has(list: &str, name: &str) -> bool {
-    list.split(',').any(|each| each.trim_matches([' ', '\t']).eq_ignore_ascii_case(name))
+    list.split(',').any(|item| item.trim_matches([' ', '\t']).eq_ignore_ascii_case(name))
 }

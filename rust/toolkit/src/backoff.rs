@@ -26,10 +26,10 @@ impl Default for BackoffLimits {
 }
 
 #[derive(Debug, Clone, Copy)]
-struct Peer {
+struct PeerBackoffState {
     /// State of the peer's rate limiter: the time at which its next message is due (see [`Gcra::admit`]).
     due: f64,
-    resume: f64,
+    paused_until: f64,
     failures: u32,
 }
 
@@ -39,17 +39,14 @@ pub struct GossipBackoff {
     limits: BackoffLimits,
     gcra: Gcra,
     rng: Rng,
-    peers: HashMap<NodeId, Peer, IdHashBuilder>,
+    peers: HashMap<NodeId, PeerBackoffState, IdHashBuilder>,
 }
 
 impl GossipBackoff {
     /// Create a limiter without any peers.
     pub fn new(limits: BackoffLimits, seed: u64, hasher: IdHashBuilder) -> Result<Self, Error> {
-        for (what, number) in [("base", limits.base), ("cap", limits.cap)] {
-            if !(number.is_finite() && number > 0.0) {
-                return Err(Error::NotPositive { what, got: number });
-            }
-        }
+        Error::check_positive("base", limits.base)?;
+        Error::check_positive("cap", limits.cap)?;
         if limits.max_nodes == 0 {
             return Err(Error::Capacity { what: "gossip backoff", max: usize::MAX });
         }
@@ -62,7 +59,7 @@ impl GossipBackoff {
         let now = now.seconds();
         let gcra = self.gcra;
         let peer = self.peer(id)?;
-        if now < peer.resume {
+        if now < peer.paused_until {
             return Ok(false);
         }
         let Some(due) = gcra.admit(peer.due, now, 1) else { return Ok(false) };
@@ -81,7 +78,7 @@ impl GossipBackoff {
         let longest = (base * 2_f64.powi(peer.failures.min(64) as i32)).min(cap);
         peer.failures = peer.failures.saturating_add(1);
         let pause = share * longest;
-        peer.resume = now.seconds() + pause;
+        peer.paused_until = now.seconds() + pause;
         Ok(pause)
     }
 
@@ -89,7 +86,7 @@ impl GossipBackoff {
     pub fn record_success(&mut self, id: &NodeId) {
         if let Some(peer) = self.peers.get_mut(id) {
             peer.failures = 0;
-            peer.resume = 0.0;
+            peer.paused_until = 0.0;
         }
     }
 
@@ -98,11 +95,11 @@ impl GossipBackoff {
         self.peers.remove(id).is_some()
     }
 
-    fn peer(&mut self, id: NodeId) -> Result<&mut Peer, Error> {
+    fn peer(&mut self, id: NodeId) -> Result<&mut PeerBackoffState, Error> {
         if self.peers.len() >= self.limits.max_nodes && !self.peers.contains_key(&id) {
             return Err(Error::Full { what: "gossip backoff", limit: self.limits.max_nodes });
         }
-        Ok(self.peers.entry(id).or_insert(Peer { due: 0.0, resume: 0.0, failures: 0 }))
+        Ok(self.peers.entry(id).or_insert(PeerBackoffState { due: 0.0, paused_until: 0.0, failures: 0 }))
     }
 }
 

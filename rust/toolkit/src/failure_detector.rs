@@ -9,7 +9,7 @@ use palaver_gossip::{Error, IdHashBuilder, NodeId, Time};
 
 /// Statistics of a node's heartbeat intervals, in 24 bytes.
 #[derive(Debug, Clone, Copy)]
-struct HeartbeatIntervals {
+struct IntervalStatistics {
     last: Time,
     mean: f64,
     variance: f64,
@@ -31,7 +31,7 @@ pub struct FailureDetector {
     threshold: f64,
     expected_interval: f64,
     max_nodes: usize,
-    intervals: HashMap<NodeId, HeartbeatIntervals, IdHashBuilder>,
+    intervals: HashMap<NodeId, IntervalStatistics, IdHashBuilder>,
 }
 
 impl FailureDetector {
@@ -43,11 +43,8 @@ impl FailureDetector {
     /// Create a detector that suspects nodes from φ = `threshold` on. Until intervals are measured, `expected_interval` is used, in
     /// seconds.
     pub fn new(threshold: f64, expected_interval: f64, max_nodes: usize, hasher: IdHashBuilder) -> Result<Self, Error> {
-        for (what, number) in [("threshold", threshold), ("expected_interval", expected_interval)] {
-            if !(number.is_finite() && number > 0.0) {
-                return Err(Error::NotPositive { what, got: number });
-            }
-        }
+        Error::check_positive("threshold", threshold)?;
+        Error::check_positive("expected_interval", expected_interval)?;
         if max_nodes == 0 {
             return Err(Error::Capacity { what: "failure detector", max: usize::MAX });
         }
@@ -77,7 +74,7 @@ impl FailureDetector {
         }
         self.reserve(&id)?;
         let deviation = self.expected_interval * MIN_RELATIVE_DEVIATION;
-        let intervals = HeartbeatIntervals { last: now, mean: self.expected_interval, variance: deviation * deviation };
+        let intervals = IntervalStatistics { last: now, mean: self.expected_interval, variance: deviation * deviation };
         self.intervals.insert(id, intervals);
         Ok(())
     }
@@ -130,7 +127,7 @@ impl FailureDetector {
     }
 }
 
-impl HeartbeatIntervals {
+impl IntervalStatistics {
     /// Return −log10 of the upper tail of the normal distribution. Uses the logistic approximation of Akka and Cassandra (relative error
     /// below 0.02), in a form that neither overflows nor loses the tail.
     fn phi(&self, now: Time) -> f64 {

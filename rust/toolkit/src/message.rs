@@ -1,7 +1,7 @@
 //! A node's view of the cluster as a signed message.
 
 use palaver_gossip::record::{self, Record};
-use palaver_gossip::{ClusterTag, Entry, Error, GossipEnvelope, KeyManager, PacketHeader, Time};
+use palaver_gossip::{ClusterTag, Error, GossipEnvelope, KeyManager, MemberEntry, PacketHeader, Time};
 
 /// Type of envelopes that contain a [`GossipMessage`].
 pub const MESSAGE_KIND: u8 = 1;
@@ -10,20 +10,20 @@ pub const MESSAGE_KIND: u8 = 1;
 #[derive(Debug, Clone, PartialEq)]
 pub struct GossipMessage {
     envelope: GossipEnvelope,
-    snapshot: Vec<Entry>,
+    snapshot: Vec<MemberEntry>,
 }
 
 impl GossipMessage {
     /// Encode and sign a snapshot.
     pub fn sign(
         keys: &KeyManager,
-        snapshot: &[Entry],
+        snapshot: &[MemberEntry],
         cluster: ClusterTag,
         epoch: u64,
         seq: u64,
     ) -> Result<Self, Error> {
-        let mut snapshot: Vec<Entry> =
-            snapshot.iter().map(|entry| Entry { last_heartbeat: Time::ZERO, ..*entry }).collect();
+        let mut snapshot: Vec<MemberEntry> =
+            snapshot.iter().map(|entry| MemberEntry { last_heartbeat: Time::ZERO, ..*entry }).collect();
         snapshot.sort_unstable_by_key(|entry| (entry.id, entry.precedence));
         let mut payload = Vec::with_capacity(snapshot.len() * record::STATUS_RECORD_LENGTH);
         for entry in &snapshot {
@@ -42,7 +42,7 @@ impl GossipMessage {
         let snapshot = record::read(envelope.payload())?
             .into_iter()
             .filter_map(|record| match record {
-                Record::Status(id, precedence) => Some(Entry { id, precedence, last_heartbeat: Time::ZERO }),
+                Record::Status(id, precedence) => Some(MemberEntry { id, precedence, last_heartbeat: Time::ZERO }),
                 Record::Node(_) | Record::SignedVitals(_) | Record::Unknown => None,
             })
             .collect();
@@ -55,7 +55,7 @@ impl GossipMessage {
     }
 
     /// Return the snapshot in ascending order of id.
-    pub fn snapshot(&self) -> &[Entry] {
+    pub fn snapshot(&self) -> &[MemberEntry] {
         &self.snapshot
     }
 }
@@ -69,12 +69,12 @@ mod tests {
     fn a_snapshot_is_read_back_without_its_heartbeats() {
         let keys = KeyManager::from_seed(&[1; 32]);
         let precedence = Precedence::new(4, Status::Suspect).unwrap();
-        let entry = Entry { id: keys.node_id(), precedence, last_heartbeat: Time::new(9.0).unwrap() };
+        let entry = MemberEntry { id: keys.node_id(), precedence, last_heartbeat: Time::new(9.0).unwrap() };
         let tag = ClusterTag::of("");
         let sent = GossipMessage::sign(&keys, &[entry], tag, 1, 2).unwrap();
         let read = GossipMessage::decode(sent.envelope().as_bytes(), tag).unwrap();
         assert_eq!(read, sent);
-        assert_eq!(read.snapshot(), [Entry { last_heartbeat: Time::ZERO, ..entry }]);
+        assert_eq!(read.snapshot(), [MemberEntry { last_heartbeat: Time::ZERO, ..entry }]);
         assert!(read.envelope().verify());
     }
 }

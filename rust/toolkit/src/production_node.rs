@@ -9,16 +9,16 @@ use std::net::{Ipv4Addr, SocketAddr};
 use std::sync::{Mutex, MutexGuard, PoisonError};
 
 use palaver_gossip::engine::{
-    Command, Engine, EngineConfig, Event, Identity, Input, Member, Moment, Output, Transmission,
+    ClockReading, Command, Engine, EngineConfig, Event, Identity, Input, Member, OutgoingMessage, Output,
 };
 use palaver_gossip::{Error, NodeId, Status, Time, Vitals, first_incarnation};
 
 /// Maximum number of queued packets. The oldest are dropped, as on any network.
-const OUTBOX: usize = 4_096;
+const MAX_PACKETS: usize = 4_096;
 /// Maximum number of queued events. The oldest are dropped.
-const EVENTS: usize = 4_096;
+const MAX_EVENTS: usize = 4_096;
 /// Maximum number of round trips in which [`gossip`] delivers packets between two nodes of one process.
-const ROUNDS: usize = 16;
+const MAX_ROUNDS: usize = 16;
 
 /// Outgoing packet.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -33,7 +33,7 @@ pub struct Packet {
 
 /// New status and load of the local node. None leaves a field unchanged.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
-pub struct Update {
+pub struct StatusUpdate {
     /// Alive, or left for good. Only other nodes can set the other statuses.
     pub status: Option<Status>,
     /// See [`Vitals::load`].
@@ -59,7 +59,6 @@ pub struct ProductionNode {
     identity: Identity,
     /// Id of the process that started the engine, for detecting a fork.
     process: u32,
-    is_stopped: bool,
 }
 
 impl ProductionNode {
@@ -73,7 +72,7 @@ impl ProductionNode {
         process: u32,
     ) -> Result<Self, Error> {
         let identity = Identity { incarnation: first_incarnation(None, unix as u64)?, ..identity }; // the conversion saturates
-        let moment = Moment { now, unix_millis: (unix * 1_000.0) as u64 };
+        let moment = ClockReading { now, unix_millis: (unix * 1_000.0) as u64 };
         Ok(Self {
             engine: Engine::new(config.clone(), identity.clone(), seed, moment)?,
             unix_at_zero: (unix - now.seconds()) * 1_000.0,
@@ -84,7 +83,6 @@ impl ProductionNode {
             config,
             identity,
             process,
-            is_stopped: false,
         })
     }
 
@@ -115,7 +113,7 @@ impl ProductionNode {
 
     /// Restart the engine with new link keys in a forked process. Parent and child would otherwise use the same keys and nonces.
     pub fn restart_after_fork(&mut self, process: u32, exchange: [u8; 32], seed: u64, now: Time) -> Result<(), Error> {
-        if self.is_stopped || self.process == process {
+        if self.engine.has_stopped() || self.process == process {
             return Ok(()); // the node has stopped, or another thread has done this already
         }
         let moment = self.moment(self.latest.max(now));
@@ -136,14 +134,14 @@ impl ProductionNode {
 
     /// Send a command to the engine.
     pub fn command(&mut self, command: Command, now: Time) -> Result<(), Error> {
-        if self.is_stopped {
+        if self.engine.has_stopped() {
             return Err(Error::Stopped);
         }
         self.handle(Input::Command(command), now)
     }
 
     /// Set the node's load, or leave the cluster.
-    pub fn update(&mut self, update: Update, now: Time) -> Result<(), Error> {
+    pub fn update(&mut self, update: StatusUpdate, now: Time) -> Result<(), Error> {
         let leaves = match update.status {
             None | Some(Status::Alive) => false,
             Some(Status::Left) => true,
@@ -151,16 +149,16 @@ impl ProductionNode {
                 return Err(Error::OwnStatus);
             }
         };
-        if self.is_stopped {
+        if self.engine.has_stopped() {
             return Err(Error::Stopped);
         }
-        let held = self.vitals;
+        let before = self.vitals;
         self.vitals = Vitals {
-            load: update.load.unwrap_or(held.load),
-            sessions: update.sessions.unwrap_or(held.sessions),
-            draining: update.draining.unwrap_or(held.draining),
+            load: update.load.unwrap_or(before.load),
+            sessions: update.sessions.unwrap_or(before.sessions),
+            draining: update.draining.unwrap_or(before.draining),
         };
-        if self.vitals != held {
+        if self.vitals != before {
             self.command(Command::SetVitals(self.vitals), now)?;
         }
         if leaves { self.command(Command::Leave, now) } else { Ok(()) }
@@ -174,7 +172,7 @@ impl ProductionNode {
 
     /// Process a packet from the network. Return whether it was accepted.
     pub fn receive(&mut self, from: SocketAddr, bytes: &[u8], stream: bool, now: Time) -> bool {
-        let (takes, before) = (!self.is_stopped, self.engine.counters().refused);
+        let (takes, before) = (!self.engine.has_stopped(), self.engine.counters().refused);
         let input = if stream { Input::Stream { from, bytes } } else { Input::Datagram { from, bytes } };
         let _ = self.handle(input, now); // only commands can fail
         takes && self.engine.counters().refused == before
@@ -202,24 +200,23 @@ impl ProductionNode {
         std::iter::once(head).chain(self.engine.members().iter().map(line)).collect::<Vec<_>>().join("\n")
     }
 
-    fn moment(&self, now: Time) -> Moment {
+    fn moment(&self, now: Time) -> ClockReading {
         // The conversion saturates.
-        Moment { now, unix_millis: (self.unix_at_zero + now.seconds() * 1_000.0) as u64 }
+        ClockReading { now, unix_millis: (self.unix_at_zero + now.seconds() * 1_000.0) as u64 }
     }
 
     fn handle(&mut self, input: Input<'_>, now: Time) -> Result<(), Error> {
         self.latest = self.latest.max(now);
         let moment = self.moment(self.latest);
         let mut output = Output::default(); // the log is not needed, because each run derives its incarnation from the clock
-        let obeyed = self.engine.handle(input, moment, &mut output);
-        let packet = |stream| move |sent: Transmission| Packet { to: sent.to, bytes: sent.bytes, stream };
+        let result = self.engine.handle(input, moment, &mut output);
+        let packet = |stream| move |sent: OutgoingMessage| Packet { to: sent.to, bytes: sent.bytes, stream };
         self.outbox.extend(output.datagrams.into_iter().map(packet(false)));
         self.outbox.extend(output.streams.into_iter().map(packet(true)));
-        self.outbox.drain(..self.outbox.len().saturating_sub(OUTBOX));
-        self.is_stopped |= output.events.iter().any(|event| matches!(event, Event::Stopped { .. }));
+        self.outbox.drain(..self.outbox.len().saturating_sub(MAX_PACKETS));
         self.events.extend(output.events);
-        self.events.drain(..self.events.len().saturating_sub(EVENTS));
-        obeyed
+        self.events.drain(..self.events.len().saturating_sub(MAX_EVENTS));
+        result
     }
 
     fn packets_for(&mut self, to: SocketAddr) -> VecDeque<Packet> {
@@ -242,7 +239,7 @@ pub fn gossip(one: &Mutex<ProductionNode>, other: &Mutex<ProductionNode>, now: T
         let records = lock(from).engine.snapshot();
         lock(to).command(Command::Restore(records), now)?;
     }
-    for _ in 0..ROUNDS {
+    for _ in 0..MAX_ROUNDS {
         let mut is_quiet = true;
         for [from, to] in [[one, other], [other, one]] {
             let (sender, receiver) = (lock(from).identity.address, lock(to).identity.address);
@@ -307,7 +304,7 @@ mod tests {
     #[test]
     fn only_others_say_that_a_node_is_dead() {
         let node = node(1, "a");
-        let update = |status| Update { status: Some(status), load: Some(3), ..Update::default() };
+        let update = |status| StatusUpdate { status: Some(status), load: Some(3), ..StatusUpdate::default() };
         assert_eq!(lock(&node).update(update(Status::Dead), at(1.0)), Err(Error::OwnStatus));
         assert_eq!(lock(&node).vitals, Vitals::default(), "nothing was changed");
         assert_eq!(lock(&node).update(update(Status::Alive), at(1.0)), Ok(()));
@@ -317,11 +314,11 @@ mod tests {
     #[test]
     fn a_node_that_has_left_refuses_commands_and_packets() {
         let node = node(1, "a");
-        let update = Update { status: Some(Status::Left), ..Update::default() };
+        let update = StatusUpdate { status: Some(Status::Left), ..StatusUpdate::default() };
         lock(&node).update(update, at(1.0)).unwrap();
         lock(&node).run_timers(at(60.0));
         assert!(matches!(lock(&node).take_events().back(), Some(Event::Stopped { .. })));
-        assert_eq!(lock(&node).update(Update::default(), at(60.0)), Err(Error::Stopped));
+        assert_eq!(lock(&node).update(StatusUpdate::default(), at(60.0)), Err(Error::Stopped));
         assert_eq!(lock(&node).command(Command::Join(Vec::new()), at(60.0)), Err(Error::Stopped));
         assert!(!lock(&node).receive(([127, 0, 0, 1], 9).into(), b"", false, at(60.0)));
     }

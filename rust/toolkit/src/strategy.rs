@@ -34,19 +34,19 @@ impl FanoutStrategy {
     /// shortest win. Takes O(n) time. Weights must be finite and not negative.
     pub fn select_weighted(&mut self, n: usize, weights: &[f64], k: usize) -> Result<Vec<usize>, Error> {
         check_weights(weights, n)?;
-        let mut rings: Vec<(f64, usize)> = Vec::with_capacity(weights.len());
+        let mut waiting_times: Vec<(f64, usize)> = Vec::with_capacity(weights.len());
         for (index, &weight) in weights.iter().enumerate() {
             if weight > 0.0 {
-                rings.push((self.rng.waiting_time(weight), index));
+                waiting_times.push((self.rng.waiting_time(weight), index));
             }
         }
         let order = |a: &(f64, usize), b: &(f64, usize)| a.0.total_cmp(&b.0);
-        if k < rings.len() {
-            rings.select_nth_unstable_by(k, order);
-            rings.truncate(k);
+        if k < waiting_times.len() {
+            waiting_times.select_nth_unstable_by(k, order);
+            waiting_times.truncate(k);
         }
-        rings.sort_unstable_by(order);
-        Ok(rings.into_iter().map(|(_, index)| index).collect())
+        waiting_times.sort_unstable_by(order);
+        Ok(waiting_times.into_iter().map(|(_, index)| index).collect())
     }
 
     /// Return `k` distinct indices of `local`, which marks the nodes of the own zone: one index from another zone, the others from the own
@@ -56,11 +56,11 @@ impl FanoutStrategy {
     /// Takes O(n) time.
     pub fn select_zoned(&mut self, local: &[bool], k: usize, weights: Option<&[f64]>) -> Result<Vec<usize>, Error> {
         weights.map_or(Ok(()), |weights| check_weights(weights, local.len()))?;
-        let able = (0..local.len()).filter(|&index| weights.is_none_or(|weights| weights[index] > 0.0));
-        let (near, far): (Vec<usize>, Vec<usize>) = able.partition(|&index| local[index]);
-        let (at_home, abroad) = self.split(&near, &far, k);
-        let mut picks = Vec::with_capacity(at_home + abroad);
-        for (side, k) in [(near, at_home), (far, abroad)] {
+        let eligible = (0..local.len()).filter(|&index| weights.is_none_or(|weights| weights[index] > 0.0));
+        let (near, far): (Vec<usize>, Vec<usize>) = eligible.partition(|&index| local[index]);
+        let (local_count, remote_count) = self.split(&near, &far, k);
+        let mut picks = Vec::with_capacity(local_count + remote_count);
+        for (side, k) in [(near, local_count), (far, remote_count)] {
             let weights = weights.map(|weights| side.iter().map(|&index| weights[index]).collect::<Vec<_>>());
             picks.extend(self.pick(side.len(), k, weights.as_deref())?.into_iter().map(|i| side[i]));
         }
@@ -69,14 +69,14 @@ impl FanoutStrategy {
 
     /// Return how many of `k` nodes are selected from the node's own zone, and how many from others.
     fn split(&mut self, near: &[usize], far: &[usize], k: usize) -> (usize, usize) {
-        let abroad = match k {
+        let remote_count = match k {
             0 => 0,
             // Always staying would isolate zones, and always leaving would cost most.
             1 => usize::from(near.is_empty() || self.rng.below(REMOTE_DIVISOR) == 0),
             _ => 1,
         };
-        let abroad = abroad.max(k.saturating_sub(near.len())).min(far.len());
-        ((k - abroad.min(k)).min(near.len()), abroad)
+        let remote_count = remote_count.max(k.saturating_sub(near.len())).min(far.len());
+        ((k - remote_count.min(k)).min(near.len()), remote_count)
     }
 }
 
@@ -194,8 +194,9 @@ mod tests {
     #[test]
     fn a_single_pick_leaves_the_zone_one_time_in_four() {
         let mut strategy = FanoutStrategy::new(5);
-        let abroad = (0..10_000).filter(|_| strategy.select_zoned(&[true, false], 1, None) == Ok(vec![1])).count();
-        assert!((2_300..2_700).contains(&abroad), "{abroad}");
+        let remote_count =
+            (0..10_000).filter(|_| strategy.select_zoned(&[true, false], 1, None) == Ok(vec![1])).count();
+        assert!((2_300..2_700).contains(&remote_count), "{remote_count}");
     }
 
     #[test]

@@ -2,11 +2,11 @@
 
 use std::hint::black_box;
 
-use palaver_toolkit::queue_news;
 use palaver_gossip::{
-    BroadcastBuffer, ChangeKey, Entry, IdHashBuilder, KeyManager, MembershipTable, NodeId,
+    BroadcastBuffer, ChangeKey, IdHashBuilder, KeyManager, MemberEntry, MembershipTable, NodeId,
     NodeMetadata, NodeRecord, Precedence, Priority, Status, Time, record,
 };
+use palaver_toolkit::queue_news;
 
 use crate::MEMBERS;
 
@@ -14,12 +14,12 @@ fn hasher() -> IdHashBuilder {
     IdHashBuilder::new(7)
 }
 
-fn alive(n: usize, incarnation: u64) -> Entry {
+fn alive(n: usize, incarnation: u64) -> MemberEntry {
     let mut id = [0; 16];
     id[..8].copy_from_slice(&(n as u64).wrapping_mul(0x9E37_79B9_7F4A_7C15).to_le_bytes());
     id[8..].copy_from_slice(&(n as u64).to_le_bytes());
     let precedence = Precedence::new(incarnation, Status::Alive).expect("a small incarnation");
-    Entry {
+    MemberEntry {
         id: NodeId::from_bytes(id),
         precedence,
         last_heartbeat: Time::ZERO,
@@ -47,7 +47,7 @@ fn buffer() -> BroadcastBuffer {
 pub struct Table {
     table: MembershipTable,
     queue: BroadcastBuffer,
-    entries: Vec<Entry>,
+    entries: Vec<MemberEntry>,
     incarnation: u64,
 }
 
@@ -86,7 +86,7 @@ impl Table {
             for news in self
                 .table
                 .merge(
-                    &[Entry {
+                    &[MemberEntry {
                         precedence,
                         ..*entry
                     }],
@@ -164,7 +164,7 @@ fn raise(packet: &mut [u8]) {
 }
 
 fn packets(incarnation: u64) -> Vec<Vec<u8>> {
-    let entries: Vec<Entry> = (1..MEMBERS).map(|n| alive(n, incarnation)).collect();
+    let entries: Vec<MemberEntry> = (1..MEMBERS).map(|n| alive(n, incarnation)).collect();
     entries
         .chunks_exact(8)
         .map(|rows| {

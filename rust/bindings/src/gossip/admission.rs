@@ -10,7 +10,7 @@ use crate::gossip::keys::KeyManager;
 use crate::integers;
 use crate::names::{IdArgument, id_text};
 
-/// Return a ticket of 72 bytes that admits a public key to a cluster. See palaver/core/_native.pyi.
+/// Return a ticket of 72 bytes that admits the node with `public_key` to a cluster until `not_after`, in Unix seconds.
 #[pyfunction]
 pub(crate) fn sign_ticket(
     py: Python<'_>,
@@ -19,11 +19,11 @@ pub(crate) fn sign_ticket(
     public_key: BorrowedOctets<'_>,
     #[pyo3(from_py_with = integers::not_after)] not_after: u64,
 ) -> CoreResult<[u8; 72]> {
-    let key = sized(&public_key)?;
+    let key = Error::check_length("public key", &public_key)?;
     Ok(engine::sign_ticket(&authority.keys(py), ClusterTag::of(cluster.0), key, not_after).to_bytes())
 }
 
-/// Return a ban of 120 bytes, which excludes a node from a cluster for ever, whatever tickets it has. See palaver/core/_native.pyi.
+/// Return a permanent ban of 120 bytes, with which an authority excludes a node from a cluster, whatever tickets it has.
 #[pyfunction]
 pub(crate) fn sign_ban(
     py: Python<'_>,
@@ -34,13 +34,8 @@ pub(crate) fn sign_ban(
     Ban::sign(&authority.keys(py), ClusterTag::of(cluster.0), &node_id.0).as_bytes().to_vec()
 }
 
-/// Return the node id for a public key, as 32 hex digits. See palaver/core/_native.pyi.
+/// Return the node id of a public key as 32 hex digits.
 #[pyfunction]
 pub(crate) fn node_id_of<'py>(py: Python<'py>, public_key: BorrowedOctets<'_>) -> CoreResult<Bound<'py, PyString>> {
-    Ok(id_text(py, &NodeId::of_public_key(sized(&public_key)?)))
-}
-
-pub(crate) fn sized(public_key: &[u8]) -> Result<&[u8; 32], Error> {
-    let got = public_key.len();
-    public_key.try_into().map_err(|_| Error::Length { what: "public key", expected: 32, got })
+    Ok(id_text(py, &NodeId::of_public_key(Error::check_length("public key", &public_key)?)))
 }

@@ -11,7 +11,6 @@ use crate::integers;
 use crate::lock::Locked;
 use crate::names::IdArgument;
 
-/// Priority argument, by its name.
 struct PriorityArgument(Priority);
 
 impl<'py> FromPyObject<'_, 'py> for PriorityArgument {
@@ -23,7 +22,7 @@ impl<'py> FromPyObject<'_, 'py> for PriorityArgument {
     }
 }
 
-/// Changes waiting to be gossiped. See palaver/core/_native.pyi.
+/// Queue of changes to be spread by gossip, each for a limited number of times.
 #[pyclass(frozen, module = "palaver.core")]
 pub(crate) struct BroadcastBuffer(Locked<gossip::BroadcastBuffer>);
 

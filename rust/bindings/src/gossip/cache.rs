@@ -5,10 +5,10 @@ use pyo3::prelude::*;
 use crate::arguments::Octets;
 use crate::convert::{BytesOrText, count_or, hasher};
 use crate::error::CoreResult;
-use crate::listed::Listed;
+use crate::listed::ListArgument;
 use crate::lock::Locked;
 
-/// Set of message ids that contains at least the last `capacity` ones, and never more than twice as many. See palaver/core/_native.pyi.
+/// Cache of message ids for duplicate detection.
 #[pyclass(frozen, module = "palaver.core")]
 pub(crate) struct MessageCache(Locked<gossip::MessageCache>);
 
@@ -35,7 +35,7 @@ impl MessageCache {
         self.0.lock(py).track(MessageId::of(&msg_id.0))
     }
 
-    fn track_many(&self, py: Python<'_>, msg_ids: Listed<Octets>) -> Vec<bool> {
+    fn track_many(&self, py: Python<'_>, msg_ids: ListArgument<Octets>) -> Vec<bool> {
         py.detach(|| {
             let ids: Vec<MessageId> = msg_ids.0.iter().map(|id| MessageId::of(id)).collect();
             let mut cache = self.0.lock_detached();

@@ -2,37 +2,39 @@
 
 use std::net::SocketAddr;
 
-use palaver_gossip::PublicKey;
 use palaver_gossip::engine::{Admission, EngineConfig};
+use palaver_gossip::{Error, PublicKey};
 use pyo3::exceptions::PyOverflowError;
 use pyo3::prelude::*;
 
 use crate::arguments::Octets;
-use crate::convert::{Pairs, TextArgument, text, with_rule};
+use crate::convert::{DictItems, TextArgument, text, with_rule};
 use crate::error::{ArgumentError, CoreException, CoreResult};
-use crate::gossip::admission::sized;
-use crate::listed::Listed;
+use crate::listed::ListArgument;
 
 /// Optional argument with a list of Ed25519 public keys.
-pub(crate) type Keys = Option<Listed<Octets>>;
+pub(crate) type PublicKeys = Option<ListArgument<Octets>>;
 
 fn key(bytes: &Octets) -> CoreResult<[u8; 32]> {
-    let key = *sized(bytes)?;
+    let key = *Error::check_length("public key", bytes)?;
     PublicKey::from_bytes(&key)?;
     Ok(key)
 }
 
-fn keys<C: FromIterator<[u8; 32]>>(given: Listed<Octets>) -> CoreResult<C> {
+fn keys<C: FromIterator<[u8; 32]>>(given: ListArgument<Octets>) -> CoreResult<C> {
     given.0.iter().map(key).collect()
 }
 
 /// Build the admission rules from Python's lists of public keys: see [`Admission::of`].
-pub(crate) fn admission(authorities: Keys, allowed: Keys, administrators: Keys) -> CoreResult<Admission> {
+pub(crate) fn admission(
+    authorities: PublicKeys,
+    allowed: PublicKeys,
+    administrators: PublicKeys,
+) -> CoreResult<Admission> {
     let administrators = administrators.map(keys).transpose()?.unwrap_or_default();
     Ok(Admission::of(authorities.map(keys).transpose()?, allowed.map(keys).transpose()?, administrators)?)
 }
 
-/// Argument with an IP address and port.
 pub(crate) struct Address(pub(crate) SocketAddr);
 
 impl<'py> FromPyObject<'_, 'py> for Address {
@@ -49,19 +51,19 @@ impl<'py> FromPyObject<'_, 'py> for Address {
     }
 }
 
-pub(crate) fn addresses(given: Listed<Address>) -> Vec<SocketAddr> {
+pub(crate) fn addresses(given: ListArgument<Address>) -> Vec<SocketAddr> {
     given.0.into_iter().map(|Address(address)| address).collect()
 }
 
 /// Apply a Python dict of engine settings to `config`, and validate the result.
-pub(crate) fn configure(config: &mut EngineConfig, settings: Option<Pairs<'_>>) -> CoreResult<()> {
-    let Some(Pairs(settings)) = settings else { return Ok(()) };
+pub(crate) fn configure(config: &mut EngineConfig, settings: Option<DictItems<'_>>) -> CoreResult<()> {
+    let Some(DictItems(settings)) = settings else { return Ok(()) };
     for (name, value) in settings {
         let TextArgument(name) = name.extract()?;
-        if let Some(place) = config.number(name) {
-            *place = number(name, "a number", &value)?;
-        } else if let Some(place) = config.count(name) {
-            *place = number(name, "an int", &value)?;
+        if let Some(field) = config.number(name) {
+            *field = number(name, "a number", &value)?;
+        } else if let Some(field) = config.count(name) {
+            *field = number(name, "an int", &value)?;
         } else {
             return Err(ArgumentError::new_err(format!(
                 "there is no setting {name:?} of the engine; nothing was changed"

@@ -8,17 +8,17 @@ use pyo3::prelude::*;
 use pyo3::types::{PyDict, PyString};
 
 use crate::arguments::{BorrowedOctets, Instance, Octets, PathArgument, boolean};
-use crate::convert::{Number, Pairs, TextArgument, seconds, set_fields, status_text};
+use crate::convert::{DictItems, Number, TextArgument, seconds, set_fields, status_text};
 use crate::error::{ArgumentError, CoreResult, StoppedError};
-use crate::gossip::cluster_arguments::{Address, Keys, addresses, admission, configure};
+use crate::gossip::cluster_arguments::{Address, PublicKeys, addresses, admission, configure};
 use crate::gossip::events;
 use crate::gossip::keys::KeyManager;
 use crate::gossip::metadata::NodeMetadata;
 use crate::integers;
-use crate::listed::Listed;
+use crate::listed::ListArgument;
 use crate::names::{IdArgument, id_text};
 
-/// Cluster node on its own native thread, which is independent of Python. See palaver/core/_native.pyi.
+/// Cluster node on a native thread, which never runs Python code.
 #[pyclass(frozen, module = "palaver.core")]
 pub(crate) struct ClusterDriver {
     settings: Settings,
@@ -33,17 +33,17 @@ impl ClusterDriver {
     }
 
     /// Send a request to the driver's thread, with the GIL released.
-    fn ask<R: Send>(
+    fn call<R: Send>(
         &self,
         py: Python<'_>,
-        question: impl FnOnce(&Driver) -> Result<R, NodeStopped> + Send,
+        action: impl FnOnce(&Driver) -> Result<R, NodeStopped> + Send,
     ) -> CoreResult<R> {
         let driver = self.handle()?;
-        Ok(py.detach(|| question(&driver))?)
+        Ok(py.detach(|| action(&driver))?)
     }
 
     fn command(&self, py: Python<'_>, command: Command) -> CoreResult<()> {
-        Ok(self.ask(py, |driver| driver.command(command))??)
+        Ok(self.call(py, |driver| driver.command(command))??)
     }
 }
 
@@ -62,11 +62,11 @@ impl ClusterDriver {
         name: TextArgument<'_>,
         metadata: Option<Instance<'_, NodeMetadata>>,
         state_dir: Option<PathArgument>,
-        authorities: Keys,
-        allowed_keys: Keys,
-        administrators: Keys,
+        authorities: PublicKeys,
+        allowed_keys: PublicKeys,
+        administrators: PublicKeys,
         ticket: Option<BorrowedOctets<'_>>,
-        settings: Option<Pairs<'_>>,
+        settings: Option<DictItems<'_>>,
         #[pyo3(from_py_with = integers::queue)] queue: usize,
         blocked_after: Number,
         leave_after: Option<Number>,
@@ -94,13 +94,13 @@ impl ClusterDriver {
         Ok(Self { settings, driver: Mutex::new(None) })
     }
 
-    #[pyo3(signature = (bind, *, advertise = None, seeds = Listed(Vec::new())), text_signature = "($self, bind, *, advertise=None, seeds=())")]
+    #[pyo3(signature = (bind, *, advertise = None, seeds = ListArgument(Vec::new())), text_signature = "($self, bind, *, advertise=None, seeds=())")]
     fn start(
         &self,
         py: Python<'_>,
         bind: Address,
         advertise: Option<Address>,
-        seeds: Listed<Address>,
+        seeds: ListArgument<Address>,
     ) -> CoreResult<()> {
         let settings = Settings {
             bind: bind.0,
@@ -141,7 +141,7 @@ impl ClusterDriver {
 
     #[getter]
     fn incarnation(&self, py: Python<'_>) -> CoreResult<u64> {
-        self.ask(py, Driver::incarnation)
+        self.call(py, Driver::incarnation)
     }
 
     fn drain<'py>(&self, py: Python<'py>) -> CoreResult<Vec<Bound<'py, PyAny>>> {
@@ -155,40 +155,40 @@ impl ClusterDriver {
     }
 
     fn members<'py>(&self, py: Python<'py>) -> CoreResult<Vec<Bound<'py, PyAny>>> {
-        Ok(events::members(py, &self.ask(py, Driver::members)?)?)
+        Ok(events::members(py, &self.call(py, Driver::members)?)?)
     }
 
     fn member<'py>(&self, py: Python<'py>, node_id: IdArgument) -> CoreResult<Option<Bound<'py, PyAny>>> {
-        let member = self.ask(py, |driver| driver.member(node_id.0))?;
+        let member = self.call(py, |driver| driver.member(node_id.0))?;
         Ok(member.map(|member| events::member(py, &member)).transpose()?)
     }
 
     fn status<'py>(&self, py: Python<'py>, node_id: IdArgument) -> CoreResult<Option<Bound<'py, PyString>>> {
-        let status = self.ask(py, |driver| driver.status(node_id.0))?;
+        let status = self.call(py, |driver| driver.status(node_id.0))?;
         Ok(status.map(|status| status_text(py, status)))
     }
 
     fn rtt(&self, py: Python<'_>, node_id: IdArgument) -> CoreResult<Option<f64>> {
-        Ok(self.ask(py, |driver| driver.member(node_id.0))?.and_then(|member| member.round_trip))
+        Ok(self.call(py, |driver| driver.member(node_id.0))?.and_then(|member| member.round_trip))
     }
 
     fn reachability<'py>(&self, py: Python<'py>) -> CoreResult<Bound<'py, PyAny>> {
-        Ok(events::reachability(py, &self.ask(py, Driver::reachability)?)?)
+        Ok(events::reachability(py, &self.call(py, Driver::reachability)?)?)
     }
 
     fn counters<'py>(&self, py: Python<'py>) -> CoreResult<Bound<'py, PyDict>> {
         let driver = self.handle()?;
         let counts = py.detach(|| driver.counts());
-        let facts = engine_counters(py, &counts.engine)?;
-        set_fields! { facts, counts:
+        let dict = engine_counters(py, &counts.engine)?;
+        set_fields! { dict, counts:
             received_bytes, unsent, streams_received, streams_failed, connections_dropped, connections, broadcasts_lost,
             log_bytes_lost, cpu_seconds
         }
-        Ok(facts)
+        Ok(dict)
     }
 
     fn root(&self, py: Python<'_>) -> CoreResult<[u8; 16]> {
-        self.ask(py, Driver::root).map(u128::to_le_bytes)
+        self.call(py, Driver::root).map(u128::to_le_bytes)
     }
 
     #[pyo3(signature = (*, load = 0, sessions = 0, draining = false))]
@@ -200,7 +200,7 @@ impl ClusterDriver {
         #[pyo3(from_py_with = boolean)] draining: bool,
     ) -> CoreResult<()> {
         let vitals = Vitals { load, sessions, draining };
-        Ok(self.ask(py, |driver| driver.set_vitals(vitals))??)
+        Ok(self.call(py, |driver| driver.set_vitals(vitals))??)
     }
 
     fn set_metadata(
@@ -212,8 +212,8 @@ impl ClusterDriver {
         self.command(py, Command::SetMetadata { name: name.0.to_owned(), place: metadata.0.clone() })
     }
 
-    fn join(&self, py: Python<'_>, seeds: Listed<Address>) -> CoreResult<()> {
-        Ok(self.ask(py, |driver| driver.join(addresses(seeds)))??)
+    fn join(&self, py: Python<'_>, seeds: ListArgument<Address>) -> CoreResult<()> {
+        Ok(self.call(py, |driver| driver.join(addresses(seeds)))??)
     }
 
     #[pyo3(signature = (payload, *, urgent = false))]
@@ -231,19 +231,19 @@ impl ClusterDriver {
     fn set_admission(
         &self,
         py: Python<'_>,
-        authorities: Keys,
-        allowed_keys: Keys,
-        administrators: Keys,
+        authorities: PublicKeys,
+        allowed_keys: PublicKeys,
+        administrators: PublicKeys,
         ticket: Option<BorrowedOctets<'_>>,
     ) -> CoreResult<()> {
         let admission = admission(authorities, allowed_keys, administrators)?;
         let ticket = ticket.map(|given| AdmissionTicket::from_bytes(&given)).transpose()?;
-        Ok(self.ask(py, |driver| driver.set_admission(admission, ticket))??)
+        Ok(self.call(py, |driver| driver.set_admission(admission, ticket))??)
     }
 
     #[pyo3(signature = (take = true))]
     fn take_links(&self, py: Python<'_>, #[pyo3(from_py_with = boolean)] take: bool) -> CoreResult<()> {
-        self.ask(py, |driver| driver.take_links(take))
+        self.call(py, |driver| driver.take_links(take))
     }
 
     fn ban(&self, py: Python<'_>, ban: BorrowedOctets<'_>) -> CoreResult<()> {
@@ -295,12 +295,11 @@ impl Drop for ClusterDriver {
     }
 }
 
-/// Return the engine's counters by name.
 pub(crate) fn engine_counters<'py>(py: Python<'py>, counts: &Counters) -> PyResult<Bound<'py, PyDict>> {
-    let facts = PyDict::new(py);
-    set_fields! { facts, counts:
+    let dict = PyDict::new(py);
+    set_fields! { dict, counts:
         received, refused, throttled, bad_signatures, sent, sent_bytes, streams, stream_bytes, probes, probes_failed,
         accusations, refutations, syncs, records
     }
-    Ok(facts)
+    Ok(dict)
 }

@@ -10,7 +10,7 @@ use crate::gossip::keys::KeyManager;
 use crate::integers;
 use crate::names::id_text;
 
-/// Signed gossip packet. See palaver/core/_native.pyi.
+/// Gossip packet, signed by its sender.
 #[pyclass(frozen, eq, module = "palaver.core")]
 #[derive(PartialEq)]
 pub(crate) struct GossipEnvelope(pub(crate) gossip::GossipEnvelope);

@@ -2,8 +2,8 @@
 
 use std::os::fd::{AsRawFd, IntoRawFd};
 
-use palaver_driver::{Notice, Reachability, Seeds};
-use palaver_gossip::engine::{Change, Event, Member};
+use palaver_driver::{DriverEvent, JoinProgress, Reachability};
+use palaver_gossip::engine::{Event, Member, MemberChange};
 use palaver_gossip::{NodeId, Priority, Status};
 use pyo3::call::PyCallArgs;
 use pyo3::prelude::*;
@@ -16,30 +16,32 @@ fn make<'py>(py: Python<'py>, class: &str, args: impl PyCallArgs<'py>) -> PyResu
     py.import("palaver.core.events")?.getattr(class)?.call1(args)
 }
 
-fn change<'py>(py: Python<'py>, change: &Change) -> PyResult<Bound<'py, PyAny>> {
-    let Change { node, before, after, incarnation } = change;
-    let standing = |status: &Option<Status>| status.map(|status| status_text(py, status));
-    make(py, "Change", (id_text(py, node), standing(before), standing(after), incarnation))
+fn change<'py>(py: Python<'py>, change: &MemberChange) -> PyResult<Bound<'py, PyAny>> {
+    let MemberChange { node, before, after, incarnation } = change;
+    let text = |status: &Option<Status>| status.map(|status| status_text(py, status));
+    make(py, "Change", (id_text(py, node), text(before), text(after), incarnation))
 }
 
-/// Convert driver events to their Python objects.
-pub(crate) fn events(py: Python<'_>, notices: impl IntoIterator<Item = Notice>) -> PyResult<Vec<Bound<'_, PyAny>>> {
+pub(crate) fn events(
+    py: Python<'_>,
+    notices: impl IntoIterator<Item = DriverEvent>,
+) -> PyResult<Vec<Bound<'_, PyAny>>> {
     notices.into_iter().map(|notice| event(py, notice)).collect()
 }
 
-fn event(py: Python<'_>, notice: Notice) -> PyResult<Bound<'_, PyAny>> {
+fn event(py: Python<'_>, notice: DriverEvent) -> PyResult<Bound<'_, PyAny>> {
     match notice {
-        Notice::Engine(event) => engine_event(py, event),
-        Notice::BroadcastsLost(count) => make(py, "BroadcastsLost", (count,)),
-        Notice::Blocked(seconds) => make(py, "Blocked", (seconds,)),
-        Notice::Unblocked(seconds) => make(py, "Unblocked", (seconds,)),
-        Notice::LinkOffered { socket, from } => {
+        DriverEvent::Engine(event) => engine_event(py, event),
+        DriverEvent::BroadcastsLost(count) => make(py, "BroadcastsLost", (count,)),
+        DriverEvent::Blocked(seconds) => make(py, "Blocked", (seconds,)),
+        DriverEvent::Unblocked(seconds) => make(py, "Unblocked", (seconds,)),
+        DriverEvent::LinkOffered { socket, from } => {
             let event = make(py, "LinkOffered", (socket.0.as_raw_fd(), from.to_string()))?;
             let _ = socket.0.into_raw_fd(); // the receiver of the event must close it
             Ok(event)
         }
-        Notice::LogFailed(why) => make(py, "LogFailed", (why,)),
-        Notice::Stopped { acknowledged, why } => make(py, "Stopped", (acknowledged, why)),
+        DriverEvent::LogFailed(why) => make(py, "LogFailed", (why,)),
+        DriverEvent::Stopped { acknowledged, why } => make(py, "Stopped", (acknowledged, why)),
     }
 }
 
@@ -69,7 +71,7 @@ fn engine_event(py: Python<'_>, event: Event) -> PyResult<Bound<'_, PyAny>> {
 }
 
 pub(crate) fn member<'py>(py: Python<'py>, member: &Member) -> PyResult<Bound<'py, PyAny>> {
-    let standing = (
+    let identity = (
         id_text(py, &member.id),
         status_text(py, member.status),
         member.suspected,
@@ -81,7 +83,7 @@ pub(crate) fn member<'py>(py: Python<'py>, member: &Member) -> PyResult<Bound<'p
     let vitals = member.vitals;
     let activity = (vitals.load, vitals.sessions, vitals.draining);
     let contact = (member.last_heartbeat.seconds(), member.round_trip, member.takes_links);
-    let fields = standing.into_pyobject(py)?.into_any();
+    let fields = identity.into_pyobject(py)?.into_any();
     let fields = fields.add(place)?.add(activity)?.add(contact)?;
     make(py, "Member", fields.cast_into::<PyTuple>()?)
 }
@@ -93,10 +95,10 @@ pub(crate) fn members<'py>(py: Python<'py>, members: &[Member]) -> PyResult<Vec<
 pub(crate) fn reachability<'py>(py: Python<'py>, found: &Reachability) -> PyResult<Bound<'py, PyAny>> {
     let ids = |ids: &[NodeId]| PyTuple::new(py, ids.iter().map(|id| id_text(py, id)));
     let seeds = match found.seeds {
-        Seeds::None => "none",
-        Seeds::Asking => "asking",
-        Seeds::Silent => "silent",
-        Seeds::Joined => "joined",
+        JoinProgress::None => "none",
+        JoinProgress::Asking => "asking",
+        JoinProgress::Silent => "silent",
+        JoinProgress::Joined => "joined",
     };
     let fields = (
         found.members,

@@ -1,21 +1,21 @@
 use std::sync::Arc;
 
 use palaver_gossip as gossip;
-use palaver_gossip::Claim;
+use palaver_gossip::UnverifiedSignature;
 use pyo3::prelude::*;
 use pyo3::types::PyString;
 
 use crate::arguments::{BorrowedOctets, Octets};
 use crate::convert::{random, wrong_type};
 use crate::error::CoreResult;
-use crate::listed::Listed;
+use crate::listed::ListArgument;
 use crate::lock::Locked;
 use crate::names::id_text;
 
 /// Argument `(data, signature, public_key)`.
-struct ClaimArgument((Octets, Octets, Octets));
+struct SignatureArgument((Octets, Octets, Octets));
 
-impl<'py> FromPyObject<'_, 'py> for ClaimArgument {
+impl<'py> FromPyObject<'_, 'py> for SignatureArgument {
     type Error = PyErr;
 
     fn extract(object: Borrowed<'_, 'py, PyAny>) -> PyResult<Self> {
@@ -24,7 +24,7 @@ impl<'py> FromPyObject<'_, 'py> for ClaimArgument {
     }
 }
 
-/// Ed25519 key pair of a node (RFC 8032), with the trusted and revoked keys of others. See palaver/core/_native.pyi.
+/// Ed25519 key of a node (RFC 8032), for signing and verification.
 #[pyclass(frozen, module = "palaver.core")]
 pub(crate) struct KeyManager(Locked<Arc<gossip::KeyManager>>);
 
@@ -67,16 +67,16 @@ impl KeyManager {
         let keys = self.keys(py);
         py.detach(|| match public_key {
             None => keys.verify_own(&data, &signature),
-            Some(key) => keys.verify_claim(&Claim { data: &data, signature: &signature, public_key: &key }),
+            Some(key) => keys.verify_one(&UnverifiedSignature { data: &data, signature: &signature, public_key: &key }),
         })
     }
 
-    fn verify_batch(&self, py: Python<'_>, items: Listed<ClaimArgument>) -> Vec<bool> {
+    fn verify_batch(&self, py: Python<'_>, items: ListArgument<SignatureArgument>) -> Vec<bool> {
         let keys = self.keys(py);
         py.detach(|| {
-            let items = items.0.iter().map(|ClaimArgument(item)| item);
-            let claims = items.map(|(data, signature, public_key)| Claim { data, signature, public_key });
-            keys.verify_claims(&claims.collect::<Vec<_>>())
+            let items = items.0.iter().map(|SignatureArgument(item)| item);
+            let claims = items.map(|(data, signature, public_key)| UnverifiedSignature { data, signature, public_key });
+            keys.verify_many(&claims.collect::<Vec<_>>())
         })
     }
 
@@ -106,7 +106,7 @@ impl KeyManager {
 
 fn manager(seed: Option<BorrowedOctets<'_>>) -> CoreResult<gossip::KeyManager> {
     match seed {
-        Some(seed) => Ok(gossip::KeyManager::try_from(&seed[..])?),
+        Some(seed) => Ok(gossip::KeyManager::from_seed(gossip::Error::check_length("key seed", &seed)?)),
         None => Ok(gossip::KeyManager::from_seed(&random()?)),
     }
 }

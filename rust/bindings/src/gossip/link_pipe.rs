@@ -3,7 +3,7 @@ use std::io;
 use std::os::fd::{BorrowedFd, RawFd};
 use std::time::Instant;
 
-use palaver_gossip::{LinkReader, LinkWriter, Unpacked};
+use palaver_gossip::{LinkReader, LinkWriter, ReceivedMessage};
 use pyo3::PyTraverseError;
 use pyo3::gc::PyVisit;
 use pyo3::prelude::*;
@@ -16,8 +16,7 @@ use crate::gossip::links::PairwiseLinks;
 use crate::names::IdArgument;
 use crate::signaling::client_link::ClientLink;
 
-/// Maximum number of bytes in one read from the socket.
-const READ: usize = 256 << 10;
+const READ_BYTES: usize = 256 << 10;
 const FLAGS: SendFlags = SendFlags::DONTWAIT.union(SendFlags::NOSIGNAL);
 
 thread_local! {
@@ -25,7 +24,7 @@ thread_local! {
     static SCRATCH: Cell<Vec<u8>> = const { Cell::new(Vec::new()) };
 }
 
-/// Encrypted messages to and from one node, over one socket for each direction. See palaver/core/_native.pyi.
+/// Encrypted, batched message stream to and from one node, over two sockets.
 #[pyclass(module = "palaver.core")]
 pub(crate) struct LinkPipe {
     pairwise: Py<PairwiseLinks>,
@@ -97,16 +96,16 @@ impl LinkPipe {
         let py = slf.py();
         let mut scratch = SCRATCH.take();
         let found = slf.borrow_mut().receive(py, &mut scratch);
-        let left = found.map(|found| {
+        let unhandled = found.map(|found| {
             let link = slf.borrow().client_link.as_ref().map(|link| link.bind(py).clone());
             found.map(|found| dispatch(py, link.as_ref(), &found, &scratch))
         });
         SCRATCH.set(scratch);
-        left
+        unhandled
     }
 
     fn end(&mut self) {
-        self.writer.end();
+        self.writer.close();
     }
 
     /// Earlier name of `client_link`.
@@ -134,7 +133,7 @@ impl LinkPipe {
 impl LinkPipe {
     /// Queue a message that consists of these parts. The caller must then call `schedule_write` or `write` in this event loop iteration.
     pub(crate) fn put_parts(&mut self, py: Python<'_>, parts: &[&[u8]]) {
-        if self.writer.is_over() {
+        if self.writer.is_closed() {
             return;
         }
         self.messages_out += 1;
@@ -147,7 +146,7 @@ impl LinkPipe {
     pub(crate) fn schedule_write(slf: &Bound<'_, Self>) -> PyResult<()> {
         let mut pipe = slf.borrow_mut();
         let is_done =
-            pipe.writer.is_due() || pipe.writer.is_alone(Instant::now()) && pipe.flush(slf.py()).unwrap_or(false);
+            pipe.writer.is_due() || pipe.writer.is_idle(Instant::now()) && pipe.flush(slf.py()).unwrap_or(false);
         drop(pipe);
         if is_done { Ok(()) } else { Self::write_soon(slf) }
     }
@@ -164,7 +163,7 @@ impl LinkPipe {
 
     /// Write as much as the socket accepts. Return whether that was everything.
     fn flush(&mut self, py: Python<'_>) -> PyResult<bool> {
-        if self.writer.is_over() {
+        if self.writer.is_closed() {
             return Ok(false);
         }
         let (socket, pairwise) = (borrow_fd(self.out), self.pairwise.get());
@@ -186,16 +185,17 @@ impl LinkPipe {
     }
 
     /// Read from the socket. Return the complete messages, or None at the end of the connection.
-    fn receive(&mut self, py: Python<'_>, scratch: &mut Vec<u8>) -> PyResult<Option<Vec<Unpacked>>> {
-        let begun = self.reader.make_room(scratch, READ);
-        let count = match recv(borrow_fd(self.into), &mut scratch[begun..begun + READ], RecvFlags::DONTWAIT) {
+    fn receive(&mut self, py: Python<'_>, scratch: &mut Vec<u8>) -> PyResult<Option<Vec<ReceivedMessage>>> {
+        let begun = self.reader.make_room(scratch, READ_BYTES);
+        let count = match recv(borrow_fd(self.into), &mut scratch[begun..begun + READ_BYTES], RecvFlags::DONTWAIT) {
             Ok((0, _)) => return Ok(None),
             Ok((count, _)) => count,
             Err(Errno::AGAIN | Errno::INTR) => return Ok(Some(Vec::new())),
             Err(error) => return Err(io::Error::from(error).into()),
         };
         let mut links = self.pairwise.get().links.lock(py);
-        let messages = self.reader.take(&mut links, &mut scratch[..begun + count]).map_err(CoreException::from)?;
+        let messages =
+            self.reader.read_messages(&mut links, &mut scratch[..begun + count]).map_err(CoreException::from)?;
         drop(links);
         self.bytes_in += count as u64;
         self.messages_in += messages.len() as u64;
@@ -208,27 +208,27 @@ impl LinkPipe {
 fn dispatch<'py>(
     py: Python<'py>,
     link: Option<&Bound<'py, ClientLink>>,
-    found: &[Unpacked],
+    found: &[ReceivedMessage],
     bytes: &[u8],
 ) -> Vec<Bound<'py, PyBytes>> {
-    let mut left = Vec::new();
+    let mut unhandled = Vec::new();
     for message in found {
         let message = match message {
-            Unpacked::InPlace(range) => &bytes[range.clone()],
-            Unpacked::Assembled(message) => message,
+            ReceivedMessage::InPlace(range) => &bytes[range.clone()],
+            ReceivedMessage::Assembled(message) => message,
         };
         let is_taken = match link {
-            Some(link) if left.is_empty() => link.get().take_bytes(py, message).unwrap_or_else(|error| {
+            Some(link) if unhandled.is_empty() => link.get().take_bytes(py, message).unwrap_or_else(|error| {
                 error.write_unraisable(py, Some(link));
                 true
             }),
             _ => false,
         };
         if !is_taken {
-            left.push(PyBytes::new(py, message));
+            unhandled.push(PyBytes::new(py, message));
         }
     }
-    left
+    unhandled
 }
 
 fn borrow_fd<'a>(descriptor: RawFd) -> BorrowedFd<'a> {

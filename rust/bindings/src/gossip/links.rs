@@ -11,7 +11,7 @@ use crate::integers;
 use crate::lock::Locked;
 use crate::names::{IdArgument, id_text};
 
-/// Encrypted packets between nodes after a handshake. See palaver/core/_native.pyi.
+/// Encrypted links to other nodes, established by exchanging signed greetings (handshake messages).
 #[pyclass(frozen, module = "palaver.core")]
 pub(crate) struct PairwiseLinks {
     pub(crate) links: Locked<gossip::PairwiseLinks>,
@@ -114,9 +114,9 @@ impl PairwiseLinks {
     }
 }
 
-/// Decrypted packet from `sender_id`, authenticated and not a duplicate. See palaver/core/_native.pyi.
+/// Decrypted packet from `sender_id`, unmodified and received for the first time.
 #[pyclass(frozen, module = "palaver.core")]
-pub(crate) struct Opened(gossip::Opened);
+pub(crate) struct Opened(gossip::DecryptedPacket);
 
 #[pymethods]
 impl Opened {

@@ -1,17 +1,17 @@
 use palaver_gossip as gossip;
-use palaver_gossip::{Entry, Status};
+use palaver_gossip::{MemberEntry, Status};
 use pyo3::prelude::*;
 use pyo3::types::{PyDict, PyString};
 
 use crate::arguments::{BorrowedOctets, Octets};
-use crate::convert::{self, IncarnationArgument, Number, Pairs, StatusArgument, count_or, row, seconds};
+use crate::convert::{self, DictItems, IncarnationArgument, Number, StatusArgument, count_or, row, seconds};
 use crate::error::CoreResult;
 use crate::gossip::node_record::NodeRecord;
 use crate::gossip::signed_vitals::SignedVitals;
 use crate::lock::Locked;
-use crate::names::{IdArgument, KeptIdArgument, NamedId, id_text};
+use crate::names::{IdArgument, NamedId, id_text};
 
-/// One node's view of the cluster, as a join-semilattice. See palaver/core/_native.pyi.
+/// One node's view of the cluster, as a join-semilattice: gossip may arrive in any order, repeatedly, or in pieces.
 #[pyclass(frozen, module = "palaver.core")]
 pub(crate) struct MembershipTable(pub(crate) Locked<gossip::MembershipTable>);
 
@@ -19,9 +19,10 @@ pub(crate) struct MembershipTable(pub(crate) Locked<gossip::MembershipTable>);
 impl MembershipTable {
     #[new]
     #[pyo3(signature = (self_node_id, *, max_members = None), text_signature = "(self_node_id, *, max_members=1048576)")]
-    fn new(self_node_id: KeptIdArgument, max_members: Option<&Bound<'_, PyAny>>) -> CoreResult<Self> {
+    fn new(py: Python<'_>, self_node_id: NamedId<'_>, max_members: Option<&Bound<'_, PyAny>>) -> CoreResult<Self> {
+        self_node_id.keep(py)?;
         let limit = count_or(gossip::DEFAULT_MAX_MEMBERS, max_members, "members")?;
-        let table = gossip::MembershipTable::new(self_node_id.0, limit, convert::hasher())?;
+        let table = gossip::MembershipTable::new(self_node_id.id, limit, convert::hasher())?;
         Ok(Self(Locked::new(table)))
     }
 
@@ -36,7 +37,7 @@ impl MembershipTable {
     }
 
     fn snapshot<'py>(&self, py: Python<'py>) -> PyResult<Bound<'py, PyDict>> {
-        let rows: Vec<Entry> = self.0.lock(py).iter().collect(); // copied first, because creating Python objects can run Python code
+        let rows: Vec<MemberEntry> = self.0.lock(py).iter().collect(); // copied first, because creating Python objects can run Python code
         convert::members(py, rows)
     }
 
@@ -46,7 +47,12 @@ impl MembershipTable {
     }
 
     #[pyo3(signature = (incoming, *, now = None))]
-    fn merge<'py>(&self, py: Python<'py>, incoming: Pairs<'py>, now: Option<Number>) -> CoreResult<Bound<'py, PyDict>> {
+    fn merge<'py>(
+        &self,
+        py: Python<'py>,
+        incoming: DictItems<'py>,
+        now: Option<Number>,
+    ) -> CoreResult<Bound<'py, PyDict>> {
         let ((entries, names), now) = (convert::entries(&incoming)?, convert::now(py, now)?);
         self.0.lock(py).reserve(&entries)?; // first, because rejected ids must not be remembered
         names.iter().try_for_each(|id| id.keep(py))?;
@@ -140,9 +146,9 @@ impl MembershipTable {
     }
 }
 
-/// Result of `merge_bytes`. See palaver/core/_native.pyi.
+/// Result of `MembershipTable.merge_bytes`: the changed members, and the records to forward.
 #[pyclass(frozen, module = "palaver.core")]
-pub(crate) struct Merged(gossip::Merged);
+pub(crate) struct Merged(gossip::MergeResult);
 
 #[pymethods]
 impl Merged {

@@ -4,7 +4,7 @@ use pyo3::prelude::*;
 use crate::convert::TextArgument;
 use crate::error::CoreResult;
 
-/// Location of a node. See palaver/core/_native.pyi.
+/// Location of a node: a frozen value, compared and hashed by its names.
 #[pyclass(frozen, eq, hash, module = "palaver.core")]
 #[derive(PartialEq, Eq, Hash, Clone, Default)]
 pub(crate) struct NodeMetadata(pub(crate) gossip::NodeMetadata);

@@ -10,7 +10,7 @@ use crate::gossip::metadata::NodeMetadata;
 use crate::integers;
 use crate::names::id_text;
 
-/// Signed record of a node about itself: address, name and status. See palaver/core/_native.pyi.
+/// Signed statement of a node about its address, name and location.
 #[pyclass(frozen, eq, module = "palaver.core")]
 #[derive(PartialEq)]
 pub(crate) struct NodeRecord(pub(crate) gossip::NodeRecord);

@@ -4,17 +4,17 @@ use palaver_gossip as gossip;
 use pyo3::prelude::*;
 use pyo3::types::PyInt;
 
-use crate::convert::{BytesOrText, Pairs, count_or, hasher, wrong_type};
+use crate::convert::{BytesOrText, DictItems, count_or, hasher, wrong_type};
 use crate::error::CoreResult;
 use crate::names::{NamedId, id_text};
 
-/// Return the owner of `key` among the nodes in `weights`, then its successors: at most `count` node ids. See palaver/core/_native.pyi.
+/// Return the owner of `key` among the nodes of `weights`, and its successors: at most `count` node ids.
 #[pyfunction]
 #[pyo3(signature = (key, weights, count = None), text_signature = "(key, weights, count=1)")]
 pub(crate) fn rendezvous<'py>(
     py: Python<'py>,
     key: BytesOrText,
-    weights: Pairs<'py>,
+    weights: DictItems<'py>,
     count: Option<&Bound<'py, PyAny>>,
 ) -> CoreResult<Vec<Bound<'py, PyAny>>> {
     let wanted = count_or(1, count, "owners")?;

@@ -7,7 +7,7 @@ use crate::integers;
 use crate::lock::Locked;
 use crate::names::IdArgument;
 
-/// Filter for duplicate packets, with a window of 1,024 sequence numbers for each sender (RFC 4303, §3.4.3). See palaver/core/_native.pyi.
+/// Replay protection: accepts each packet of each sender once, with a window of 1,024 numbers per sender (RFC 4303, §3.4.3).
 #[pyclass(frozen, module = "palaver.core")]
 pub(crate) struct ReplayGuard(Locked<gossip::ReplayGuard>);
 

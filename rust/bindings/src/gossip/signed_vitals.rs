@@ -10,7 +10,7 @@ use crate::gossip::keys::KeyManager;
 use crate::integers;
 use crate::names::id_text;
 
-/// Signed load report of a node: the part of its state that changes all the time. See palaver/core/_native.pyi.
+/// Signed load report of a node.
 #[pyclass(name = "Beat", frozen, eq, module = "palaver.core")]
 #[derive(PartialEq)]
 pub(crate) struct SignedVitals(pub(crate) gossip::SignedVitals);

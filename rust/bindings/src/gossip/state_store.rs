@@ -1,4 +1,4 @@
-use palaver_durable::Store;
+use palaver_durable::StateDirectory;
 use palaver_gossip as gossip;
 use palaver_gossip::SavedState;
 use pyo3::prelude::*;
@@ -10,10 +10,10 @@ use crate::gossip::membership::MembershipTable;
 use crate::integers;
 use crate::lock::Locked;
 
-/// Directory with the saved view and the reserved incarnation of a node. See palaver/core/_native.pyi.
+/// Persistent storage of the membership and the own incarnation, in a separate directory.
 #[pyclass(frozen, module = "palaver.core")]
 pub(crate) struct StateStore {
-    store: Locked<Store>,
+    store: Locked<StateDirectory>,
     /// Path as given by the caller.
     #[pyo3(get)]
     directory: String,
@@ -24,7 +24,7 @@ impl StateStore {
     #[new]
     fn new(py: Python<'_>, directory: PathArgument) -> CoreResult<Self> {
         let given = directory.0.display().to_string();
-        let store = py.detach(|| Store::open(directory.0))?;
+        let store = py.detach(|| StateDirectory::open(directory.0))?;
         Ok(Self { store: Locked::new(store), directory: given })
     }
 
@@ -52,12 +52,12 @@ impl StateStore {
         Ok(py.detach(|| {
             let mut store = self.store.lock_detached();
             let first = gossip::first_incarnation(store.ceiling(), seconds)?;
-            store.cover(first).map(|()| first)
+            store.ensure_reserved(first).map(|()| first)
         })?)
     }
 
     fn cover_incarnation(&self, py: Python<'_>, incarnation: IncarnationArgument) -> CoreResult<()> {
-        Ok(py.detach(|| self.store.lock_detached().cover(incarnation.0))?)
+        Ok(py.detach(|| self.store.lock_detached().ensure_reserved(incarnation.0))?)
     }
 
     fn close(&self, py: Python<'_>) {
@@ -77,7 +77,7 @@ impl StateStore {
     }
 }
 
-/// Saved view. See palaver/core/_native.pyi.
+/// Membership snapshot as loaded by `StateStore.load_state`.
 #[pyclass(frozen, get_all, module = "palaver.core")]
 pub(crate) struct State {
     snapshot: Vec<u8>,

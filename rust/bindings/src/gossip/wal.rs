@@ -1,6 +1,6 @@
 use std::time::Duration;
 
-use palaver_durable::{Log, LogDamage, Policy, SharedLog};
+use palaver_durable::{Log, LogDamage, SharedLog, SyncPolicy};
 use palaver_gossip::replay;
 use pyo3::prelude::*;
 use pyo3::types::PyBytes;
@@ -9,9 +9,9 @@ use crate::arguments::{Octets, PathArgument};
 use crate::convert::{Number, TextArgument, random, seconds};
 use crate::error::{ArgumentError, CoreResult};
 use crate::integers;
-use crate::listed::Listed;
+use crate::listed::ListArgument;
 
-/// Durable log of changes in a file. See palaver/core/_native.pyi.
+/// Write-ahead log: `append` before acknowledging a change, `replay` after a crash.
 #[pyclass(frozen, module = "palaver.core")]
 pub(crate) struct WriteAheadLog {
     log: SharedLog,
@@ -36,9 +36,9 @@ impl WriteAheadLog {
         #[pyo3(from_py_with = integers::first_seq)] first_seq: u64,
     ) -> CoreResult<Self> {
         let policy = match policy.0 {
-            "always" => Policy::Always,
-            "interval" => Policy::Interval,
-            "never" => Policy::Never,
+            "always" => SyncPolicy::Always,
+            "interval" => SyncPolicy::Interval,
+            "never" => SyncPolicy::Never,
             _ => {
                 let message = "a policy is one of always, interval, never; nothing was changed";
                 return Err(ArgumentError::new_err(message).into());
@@ -76,7 +76,7 @@ impl WriteAheadLog {
     fn append_many(
         &self,
         py: Python<'_>,
-        changes: Listed<Octets>,
+        changes: ListArgument<Octets>,
         #[pyo3(from_py_with = integers::kind)] kind: u8,
     ) -> CoreResult<()> {
         py.detach(|| self.log.with(|log| log.append(&changes.0, kind)))?;

@@ -1,12 +1,12 @@
 use std::io::Write;
 
-use palaver_signaling::{Outcome, ProcessedFrames, is_plain, process_frames};
+use palaver_signaling::{FastPathOutcome, ProcessedFrames, is_plain, process_frames};
 use pyo3::buffer::PyBuffer;
 use pyo3::exceptions::PyValueError;
 use pyo3::prelude::*;
 use pyo3::types::PyBytes;
 
-/// Return the messages at the start of a WebSocket client's data, on the fast path. See palaver/core/_native.pyi.
+/// Return the messages at the start of a WebSocket client's data: payloads, their total size, and the size of their frames.
 #[pyfunction]
 #[pyo3(signature = (buffer, size, opcode, max_payload, /))]
 pub(crate) fn take_messages<'py>(
@@ -17,28 +17,28 @@ pub(crate) fn take_messages<'py>(
     max_payload: usize,
 ) -> PyResult<(Vec<Bound<'py, PyBytes>>, usize, usize)> {
     let mut messages = Vec::new();
-    let taken = take_plain(py, &buffer, size, opcode, max_payload, |message| {
+    let taken = process_messages(py, &buffer, size, opcode, max_payload, |message| {
         messages.push(message);
-        Ok(Outcome::Handled)
+        Ok(FastPathOutcome::Handled)
     })?;
     Ok((messages, taken.payload, taken.bytes))
 }
 
 /// Unmask each WebSocket message in `buffer` and pass it to `take` as `bytes`, up to the first one that needs the slow path.
-pub(crate) fn take_plain<'py>(
+pub(crate) fn process_messages<'py>(
     py: Python<'py>,
     buffer: &PyBuffer<u8>,
     size: usize,
     opcode: u8,
     max_payload: usize,
-    mut take: impl FnMut(Bound<'py, PyBytes>) -> PyResult<Outcome>,
+    mut take: impl FnMut(Bound<'py, PyBytes>) -> PyResult<FastPathOutcome>,
 ) -> PyResult<ProcessedFrames> {
     process_frames(bytes_of(buffer, size)?, opcode, max_payload, |frame| {
         let message = PyBytes::new_with(py, frame.size(), |into| {
             frame.unmask(into);
             Ok(())
         })?;
-        if is_plain(opcode, message.as_bytes()) { take(message) } else { Ok(Outcome::SlowPath) }
+        if is_plain(opcode, message.as_bytes()) { take(message) } else { Ok(FastPathOutcome::SlowPath) }
     })
 }
 

@@ -1,4 +1,4 @@
-use palaver_signaling::{NodeMessage, Outcome, TEXT, classify_frames};
+use palaver_signaling::{FastPathOutcome, NodeMessage, TEXT, classify_frames};
 use pyo3::PyTraverseError;
 use pyo3::buffer::PyBuffer;
 use pyo3::gc::PyVisit;
@@ -7,14 +7,14 @@ use pyo3::prelude::*;
 use pyo3::types::{PyBytes, PyDict};
 
 use crate::gossip::link_pipe::LinkPipe;
-use crate::signaling::client_frames::{join, take_plain};
-use crate::signaling::dialogue::Dialogue;
+use crate::signaling::client_frames::{join, process_messages};
 use crate::signaling::fast_path::FastPath;
 use crate::signaling::heartbeat_cache::HeartbeatCache;
 use crate::signaling::outbox::{Outbox, Sink};
 use crate::signaling::relay_copies::copy_relays;
+use crate::signaling::request_tracker::RequestTracker;
 
-/// Fast path for messages from and to another node. See palaver/core/_native.pyi.
+/// Fast path for the link to another node: messages from and to clients, and relayed events for replicas.
 #[pyclass(frozen, subclass, module = "palaver.core")]
 pub(crate) struct ClientLink {
     member: Py<PyAny>,
@@ -91,12 +91,11 @@ impl ClientLink {
         };
         let result = path.borrow_mut().process(py, message);
         match result {
-            Ok(result) => Ok(result != Outcome::SlowPath),
+            Ok(result) => Ok(result != FastPathOutcome::SlowPath),
             Err(error) => remote.call_method1(intern!(py, "fail"), (error,)).map(|_| true),
         }
     }
 
-    /// Send frames from the other node to a client of this one.
     fn deliver_frames(&self, py: Python<'_>, client: u64, frames: &[u8]) -> PyResult<bool> {
         let Some(proxy) = self.proxies.bind(py).get_item(client)? else { return Ok(false) };
         let proxy = proxy.cast_into::<ClientProxy>()?;
@@ -128,13 +127,13 @@ impl ClientLink {
     }
 }
 
-/// Fast path for the messages of a client whose room is on another node. See palaver/core/_native.pyi.
+/// Fast path for a client whose room another node owns.
 #[pyclass(frozen, subclass, module = "palaver.core")]
 pub(crate) struct ClientProxy {
     link: Py<ClientLink>,
     client: u64,
     sink: Py<PyAny>,
-    dialogue: Py<Dialogue>,
+    dialogue: Py<RequestTracker>,
     heartbeats: Py<HeartbeatCache>,
 }
 
@@ -145,7 +144,7 @@ impl ClientProxy {
         link: Py<ClientLink>,
         client: u64,
         sink: Py<PyAny>,
-        dialogue: Py<Dialogue>,
+        dialogue: Py<RequestTracker>,
         heartbeats: Py<HeartbeatCache>,
     ) -> Self {
         Self { link, client, sink, dialogue, heartbeats }
@@ -166,8 +165,8 @@ impl ClientProxy {
         size: usize,
         max_payload: usize,
     ) -> PyResult<(usize, usize, usize)> {
-        let processed = take_plain(py, &buffer, size, TEXT, max_payload, |message| {
-            Ok(if self.forward(&message)? { Outcome::Handled } else { Outcome::SlowPath })
+        let processed = process_messages(py, &buffer, size, TEXT, max_payload, |message| {
+            Ok(if self.forward(&message)? { FastPathOutcome::Handled } else { FastPathOutcome::SlowPath })
         })?;
         self.link.get().schedule_write(py)?;
         Ok((processed.bytes, processed.messages, processed.payload))

@@ -1,8 +1,8 @@
 use std::cell::Cell;
 
 use palaver_signaling::{
-    BINARY, Encoding, Heartbeat, Outcome, PeerExchange, Position, Relay, RelayMethod, Side, TEXT, is_plain,
-    negotiation_key, process_frames, read_relay,
+    BINARY, Encoding, EventPosition, FastPathOutcome, Heartbeat, Negotiation, RelayMethod, RelayRequest, Side, TEXT,
+    is_plain, negotiation_key, process_frames, read_relay,
 };
 use pyo3::buffer::PyBuffer;
 use pyo3::gc::PyVisit;
@@ -11,7 +11,7 @@ use pyo3::types::{PyBytes, PyDict, PyList, PyString};
 use pyo3::{PyTraverseError, intern};
 
 use crate::signaling::client_frames::{bytes_of, join};
-use crate::signaling::heartbeats::Heartbeats;
+use crate::signaling::heartbeats::HeartbeatResponder;
 use crate::signaling::histogram::Histogram;
 use crate::signaling::listener::Listener;
 use crate::signaling::log_tail::LogTail;
@@ -20,16 +20,16 @@ use crate::signaling::outbox::Sink;
 use crate::signaling::rate_limit::{RateLimit, charge};
 
 /// Rate limit, with the index at which each meter (a Python list of floats per account) stores the state of this limit.
-pub(crate) type Rate = (Py<RateLimit>, usize);
+pub(crate) type IndexedLimit = (Py<RateLimit>, usize);
 
-const SLOW_PATH: PyResult<Outcome> = Ok(Outcome::SlowPath);
+pub(crate) const SLOW_PATH: PyResult<FastPathOutcome> = Ok(FastPathOutcome::SlowPath);
 
 thread_local! {
     /// Reusable buffer for unmasked messages.
     static UNMASKED: Cell<Vec<u8>> = const { Cell::new(Vec::new()) };
 }
 
-/// Shared state of a node's fast paths: limits, clock and counters. See palaver/core/_native.pyi.
+/// Limits, clock and counters that all fast paths of a node share.
 #[pyclass(module = "palaver.core")]
 pub(crate) struct FastPaths {
     clock: Py<PyAny>,
@@ -37,15 +37,15 @@ pub(crate) struct FastPaths {
     /// Request duration histogram for each [`RelayMethod`], indexed by the variant.
     seconds: [Py<Histogram>; 3],
     unless: Vec<Py<PyList>>,
-    limits: Option<Limits>,
-    heartbeats: Option<Heartbeats>,
+    limits: Option<RelayLimits>,
+    heartbeats: Option<HeartbeatResponder>,
 }
 
-struct Limits {
+struct RelayLimits {
     sdp_bytes: usize,
-    rates: [Rate; 3],
+    rates: [IndexedLimit; 3],
     large_bytes: usize,
-    large: Rate,
+    large: IndexedLimit,
 }
 
 #[pymethods]
@@ -63,25 +63,25 @@ impl FastPaths {
     fn limit(
         &mut self,
         sdp_bytes: usize,
-        offers: Rate,
-        answers: Rate,
-        candidates: Rate,
+        offers: IndexedLimit,
+        answers: IndexedLimit,
+        candidates: IndexedLimit,
         large_bytes: usize,
-        large: Rate,
+        large: IndexedLimit,
     ) {
         let rates = [offers, answers, candidates];
-        self.limits = Some(Limits { sdp_bytes, rates, large_bytes, large });
+        self.limits = Some(RelayLimits { sdp_bytes, rates, large_bytes, large });
     }
 
     #[pyo3(signature = (*, rate, wall, seconds, has_news))]
-    fn answer_heartbeats(&mut self, rate: Rate, wall: Py<PyAny>, seconds: Py<Histogram>, has_news: Py<PyAny>) {
-        self.heartbeats = Some(Heartbeats { rate, wall, seconds, has_news });
+    fn answer_heartbeats(&mut self, rate: IndexedLimit, wall: Py<PyAny>, seconds: Py<Histogram>, has_news: Py<PyAny>) {
+        self.heartbeats = Some(HeartbeatResponder { rate, wall, seconds, has_news });
     }
 
     fn __traverse__(&self, visit: PyVisit<'_>) -> Result<(), PyTraverseError> {
         visit.call(&self.clock)?;
         visit.call(&self.calls)?;
-        if let Some(Heartbeats { wall, has_news, .. }) = &self.heartbeats {
+        if let Some(HeartbeatResponder { wall, has_news, .. }) = &self.heartbeats {
             visit.call(wall)?;
             visit.call(has_news)?;
         }
@@ -140,9 +140,9 @@ struct PeerRoutes {
 impl PeerRoutes {
     /// Return the route to the peer `to`, or None if the two peers have no connection yet.
     fn to(&mut self, py: Python<'_>, from: &str, transport: &str, to: &str) -> PyResult<Option<&PeerRoute>> {
-        let is_it =
+        let is_match =
             |route: &PeerRoute| route.to == to && route.transport == transport && !route.link.borrow(py).is_over;
-        if let Some(at) = self.known.iter().position(is_it) {
+        if let Some(at) = self.known.iter().position(is_match) {
             return Ok(Some(&self.known[at]));
         }
         let found = self.find.call1(py, (transport, to))?;
@@ -157,7 +157,7 @@ impl PeerRoutes {
     }
 }
 
-/// Fast path for the messages of one client: relays to other peers, and heartbeats. See palaver/core/_native.pyi.
+/// Fast path for one client, which relays SDP and candidates and answers heartbeats without running Python code.
 #[pyclass(module = "palaver.core")]
 pub(crate) struct FastPath {
     shared: Py<FastPaths>,
@@ -190,7 +190,7 @@ impl FastPath {
 
     #[pyo3(signature = (message, /))]
     fn pass_on(&mut self, message: &Bound<'_, PyBytes>) -> PyResult<bool> {
-        Ok(self.process(message.py(), message.as_bytes())? != Outcome::SlowPath)
+        Ok(self.process(message.py(), message.as_bytes())? != FastPathOutcome::SlowPath)
     }
 
     #[pyo3(signature = (buffer, size, max_payload, /))]
@@ -235,20 +235,25 @@ impl FastPath {
 }
 
 impl FastPath {
-    pub(crate) fn process(&mut self, py: Python<'_>, message: &[u8]) -> PyResult<Outcome> {
+    pub(crate) fn process(&mut self, py: Python<'_>, message: &[u8]) -> PyResult<FastPathOutcome> {
         let shared = self.shared.clone_ref(py);
         let shared = shared.borrow(py);
         let mut now = shared.now(py)?;
         self.dispatch(py, &shared, message, &mut now)
     }
 
-    fn dispatch(&mut self, py: Python<'_>, shared: &FastPaths, message: &[u8], now: &mut f64) -> PyResult<Outcome> {
-        let is_theirs = self.sender.borrow(py).sink.as_ref().is_some_and(|sink| sink.is(&self.sink));
-        if !is_theirs || shared.unless.iter().any(|list| !list.bind(py).is_empty()) {
+    fn dispatch(
+        &mut self,
+        py: Python<'_>,
+        shared: &FastPaths,
+        message: &[u8],
+        now: &mut f64,
+    ) -> PyResult<FastPathOutcome> {
+        let is_connected = self.sender.borrow(py).sink.as_ref().is_some_and(|sink| sink.is(&self.sink));
+        if !is_connected || shared.unless.iter().any(|list| !list.bind(py).is_empty()) {
             return SLOW_PATH;
         }
-        if message.len() <= Heartbeat::LONGEST
-            && let Some(heartbeats) = &shared.heartbeats
+        if let Some(heartbeats) = &shared.heartbeats
             && let Some(heartbeat) = Heartbeat::read(message, self.encoding)
         {
             return heartbeats.answer(py, shared, self, &heartbeat, now);
@@ -257,13 +262,19 @@ impl FastPath {
     }
 
     /// Relay a message. The checks have the same order as on the slow path (message handler, router, admission, transport handler, room).
-    fn relay(&mut self, py: Python<'_>, shared: &FastPaths, message: &[u8], now: &mut f64) -> PyResult<Outcome> {
+    fn relay(
+        &mut self,
+        py: Python<'_>,
+        shared: &FastPaths,
+        message: &[u8],
+        now: &mut f64,
+    ) -> PyResult<FastPathOutcome> {
         let Some(limits) = &shared.limits else { return SLOW_PATH };
         // The cost of a large message is its parsing, so its size is charged first.
-        let (identity, (large, place_of_bytes)) = (&self.meters[self.meters.len() - 1..], &limits.large);
+        let (identity, (large, size_index)) = (&self.meters[self.meters.len() - 1..], &limits.large);
         let bytes = if message.len() > limits.large_bytes {
             let size = u32::try_from(message.len()).unwrap_or(u32::MAX);
-            let Some(due) = large.get().due(py, *now, size, *place_of_bytes, identity)? else {
+            let Some(due) = large.get().check(py, *now, size, *size_index, identity)? else {
                 return SLOW_PATH;
             };
             Some(due)
@@ -271,7 +282,7 @@ impl FastPath {
             None
         };
         let Some(relay) = read_relay(message, self.encoding, limits.sdp_bytes) else { return SLOW_PATH };
-        let Relay { to, content, .. } = &relay;
+        let RelayRequest { to, content, .. } = &relay;
         let Ok(transport) = str::from_utf8(&message[content.transport.clone()]) else { return SLOW_PATH };
         let Some(route) = self.routes.to(py, &self.peer, transport, to)? else { return SLOW_PATH };
 
@@ -288,35 +299,35 @@ impl FastPath {
         let before = link.exchange;
         let (has_early, is_guarded) = (link.has_early, link.is_guarded);
         drop(link);
-        let exchange = PeerExchange { progress: before, has_early, is_guarded };
+        let exchange = Negotiation { progress: before, has_early, is_guarded };
         let Some(exchange) = exchange.after(content.method, route.by, content.generation) else {
             return SLOW_PATH;
         };
-        let (limit, place) = &limits.rates[content.method as usize];
-        let Some(due) = limit.get().due(py, *now, 1, *place, &self.meters)? else { return SLOW_PATH };
-        charge(py, &due, *place, &self.meters)?;
+        let (limit, index) = &limits.rates[content.method as usize];
+        let Some(due) = limit.get().check(py, *now, 1, *index, &self.meters)? else { return SLOW_PATH };
+        charge(py, &due, *index, &self.meters)?;
         if let Some(due) = bytes {
-            charge(py, &due, *place_of_bytes, identity)?;
+            charge(py, &due, *size_index, identity)?;
         }
         route.link.borrow_mut(py).exchange = exchange;
         let changed = (before != exchange).then(|| (route.key.as_str(), exchange.to_bytes()));
 
-        let mut result = Outcome::Handled;
+        let mut result = FastPathOutcome::Handled;
         if let Some(reply) = relay.reply()
             && !Sink::of(self.sink.bind(py)).send_frame(&PyBytes::new(py, &reply), false)?
         {
-            result = Outcome::Close;
+            result = FastPathOutcome::Close;
         }
         let mut log = self.log.borrow_mut(py);
         let seq = log.tail.seq() + 1;
         let prev = std::mem::replace(&mut route.receiver.borrow_mut(py).last_seq, seq);
-        let place = Position { epoch: log.tail.epoch(), seq, prev };
+        let position = EventPosition { epoch: log.tail.epoch(), seq, prev };
         let event =
-            content.notification(message, &self.peer, place).expect("what is read as a relay has at most 48 KiB");
+            content.notification(message, &self.peer, position).expect("what is read as a relay has at most 48 KiB");
         let frame = join(py, &event.parts())?;
-        let is_copied = log.push_frame(frame.as_bytes(), route.receiver_id.bind(py), changed)?;
+        let is_replicated = log.push_frame(frame.as_bytes(), route.receiver_id.bind(py), changed)?;
         drop(log);
-        if let (false, Some(_), Some(news)) = (is_copied, changed, &route.link.borrow(py).news) {
+        if let (false, Some(_), Some(news)) = (is_replicated, changed, &route.link.borrow(py).news) {
             news.bind(py).append(&route.link)?;
         }
         sink.send_frame(&frame, false)?;

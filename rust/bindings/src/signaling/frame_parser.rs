@@ -18,9 +18,9 @@ fn refused(failure: FrameFailure) -> PyErr {
 }
 
 /// Result of `FrameParser.parse`: end offset, complete messages, their total size, and opcode and payload of a control frame.
-type Parsed<'py> = (usize, Vec<Bound<'py, PyBytes>>, usize, Option<(u8, Bound<'py, PyBytes>)>);
+type ParseResult<'py> = (usize, Vec<Bound<'py, PyBytes>>, usize, Option<(u8, Bound<'py, PyBytes>)>);
 
-/// Parser for the WebSocket frames of one client (RFC 6455 § 5), which accepts data in pieces of any size. See palaver/core/_native.pyi.
+/// Incremental parser for a client's WebSocket frames (RFC 6455 § 5).
 #[pyclass(module = "palaver.core")]
 pub(crate) struct FrameParser(palaver_signaling::FrameParser);
 
@@ -51,7 +51,7 @@ impl FrameParser {
         end: usize,
         max_bytes: usize,
         max_fragments: u32,
-    ) -> PyResult<Parsed<'py>> {
+    ) -> PyResult<ParseResult<'py>> {
         let bytes = bytes_of(&buffer, end)?;
         let bytes = bytes.get(start..).ok_or_else(|| PyValueError::new_err("start is at most end"))?;
         let limits = MessageLimits { bytes: max_bytes, fragments: max_fragments };

@@ -5,10 +5,10 @@ use pyo3::gc::PyVisit;
 use pyo3::prelude::*;
 use pyo3::types::{PyBytes, PyDict, PyString};
 
-use crate::signaling::dialogue::Dialogue;
 use crate::signaling::heartbeats::reply;
+use crate::signaling::request_tracker::RequestTracker;
 
-/// Shared state for answering heartbeats of clients whose room is on another node. See palaver/core/_native.pyi.
+/// Clocks, intervals and counters that all HeartbeatCache objects of a node share.
 #[pyclass(frozen, subclass, module = "palaver.core")]
 pub(crate) struct HeartbeatCaches {
     doors: Py<PyAny>,
@@ -41,41 +41,38 @@ impl HeartbeatCaches {
     }
 }
 
-/// Answers to the heartbeats of one client whose room is on another node. See palaver/core/_native.pyi.
+/// Cache that answers a client's heartbeats on behalf of the node that owns its room, unless they acknowledge new events.
 #[pyclass(subclass, module = "palaver.core")]
 pub(crate) struct HeartbeatCache {
     caches: Py<HeartbeatCaches>,
-    dialogue: Py<Dialogue>,
+    dialogue: Py<RequestTracker>,
     encoding: Encoding,
     cache: signaling::HeartbeatCache,
     /// Request id of the latest heartbeat forwarded to the room's owner, and the node URLs announced to clients at that time.
-    asked: Option<(Py<PyAny>, Py<PyAny>)>,
+    forwarded: Option<(Py<PyAny>, Py<PyAny>)>,
 }
 
 #[pymethods]
 impl HeartbeatCache {
     #[new]
-    fn new(caches: Py<HeartbeatCaches>, dialogue: Py<Dialogue>, binary: bool) -> Self {
+    fn new(caches: Py<HeartbeatCaches>, dialogue: Py<RequestTracker>, binary: bool) -> Self {
         let encoding = if binary { Encoding::MessagePack } else { Encoding::Json };
         let cache = signaling::HeartbeatCache::new(caches.get().intervals);
-        Self { caches, dialogue, encoding, cache, asked: None }
+        Self { caches, dialogue, encoding, cache, forwarded: None }
     }
 
     #[pyo3(signature = (message, /))]
     pub(crate) fn answer<'py>(&mut self, py: Python<'py>, message: &[u8]) -> PyResult<Option<Bound<'py, PyBytes>>> {
         let dialogue = self.dialogue.borrow(py);
         let (caches, Some(last_seq)) = (self.caches.get(), dialogue.last_seq) else { return Ok(None) };
-        if message.len() > Heartbeat::LONGEST {
-            return Ok(None);
-        }
         let Some(heartbeat) = Heartbeat::read(message, self.encoding) else { return Ok(None) };
         let Some(id) = heartbeat.id else { return Ok(None) };
         let now: f64 = caches.clock.call0(py)?.extract(py)?;
         let doors = caches.doors.call0(py)?;
         if self.cache.may_answer(now, heartbeat.seq_seen, last_seq)
-            && let Some((asked, doors_then)) = &self.asked
-            && doors_then.bind(py).eq(&doors)?
-            && !dialogue.unanswered.bind(py).contains(asked)?
+            && let Some((forwarded, doors_before)) = &self.forwarded
+            && doors_before.bind(py).eq(&doors)?
+            && !dialogue.unanswered.bind(py).contains(forwarded)?
         {
             let calls = caches.calls.bind(py);
             calls.set_item("heartbeat", calls.as_any().get_item("heartbeat")?.add(1)?)?;
@@ -86,7 +83,7 @@ impl HeartbeatCache {
             RequestId::Text(text) => PyString::new(py, text).into_any().unbind(),
         };
         self.cache.record_forwarded(now, heartbeat.seq_seen, last_seq);
-        self.asked = Some((id, doors));
+        self.forwarded = Some((id, doors));
         Ok(None)
     }
 

@@ -1,25 +1,25 @@
 //! Answers to heartbeats on the fast path, if they do not change the room's state.
 
-use palaver_signaling::{Acknowledged, Heartbeat, Outcome};
+use palaver_signaling::{AcknowledgedPosition, FastPathOutcome, Heartbeat};
 use pyo3::intern;
 use pyo3::prelude::*;
 use pyo3::types::PyBytes;
 
-use crate::signaling::fast_path::{FastPath, FastPaths, Rate};
+use crate::signaling::fast_path::{FastPath, FastPaths, IndexedLimit, SLOW_PATH};
 use crate::signaling::histogram::Histogram;
 use crate::signaling::outbox::Sink;
 use crate::signaling::rate_limit::charge;
 
 /// Fast-path handler for the heartbeats of a node's clients, with its rate limit, wall clock and duration histogram.
-pub(crate) struct Heartbeats {
-    pub(crate) rate: Rate,
+pub(crate) struct HeartbeatResponder {
+    pub(crate) rate: IndexedLimit,
     pub(crate) wall: Py<PyAny>,
     pub(crate) seconds: Py<Histogram>,
     /// Callable that returns whether a client needs a new list of nodes to reconnect to.
     pub(crate) has_news: Py<PyAny>,
 }
 
-impl Heartbeats {
+impl HeartbeatResponder {
     /// Answer a heartbeat if it changes only counters. The checks have the same order as on the slow path.
     pub(crate) fn answer(
         &self,
@@ -28,30 +28,28 @@ impl Heartbeats {
         path: &FastPath,
         heartbeat: &Heartbeat<'_>,
         now: &mut f64,
-    ) -> PyResult<Outcome> {
+    ) -> PyResult<FastPathOutcome> {
         let sender = path.sender.borrow(py);
         let (last_seq, corked) = (sender.last_seq, sender.corked);
         drop(sender);
-        if corked || !is_known(path, py, heartbeat.seq_seen, last_seq)? {
-            return Ok(Outcome::SlowPath);
+        if corked
+            || !is_known(path, py, heartbeat.seq_seen, last_seq)?
+            || self.has_news.call1(py, (&path.sink,))?.is_truthy(py)?
+        {
+            return SLOW_PATH;
         }
-        if self.has_news.call1(py, (&path.sink,))?.is_truthy(py)? {
-            return Ok(Outcome::SlowPath);
-        }
-        let (limit, place) = &self.rate;
-        let Some(due) = limit.get().due(py, *now, 1, *place, &path.meters)? else {
-            return Ok(Outcome::SlowPath);
-        };
-        charge(py, &due, *place, &path.meters)?;
+        let (limit, index) = &self.rate;
+        let Some(due) = limit.get().check(py, *now, 1, *index, &path.meters)? else { return SLOW_PATH };
+        charge(py, &due, *index, &path.meters)?;
         let reply = reply(py, heartbeat, &self.wall, last_seq)?;
-        let mut step = Outcome::Handled;
+        let mut outcome = FastPathOutcome::Handled;
         if let Some(reply) = reply
             && !Sink::of(path.sink.bind(py)).send_frame(&reply, false)?
         {
-            step = Outcome::Close;
+            outcome = FastPathOutcome::Close;
         }
         shared.count(py, intern!(py, "heartbeat"), &self.seconds, now)?;
-        Ok(step)
+        Ok(outcome)
     }
 }
 
@@ -71,7 +69,7 @@ pub(crate) fn reply<'py>(
 fn is_known(path: &FastPath, py: Python<'_>, seen: Option<u64>, last_seq: u64) -> PyResult<bool> {
     let Some(seen) = seen else { return Ok(true) };
     let sender = path.sender.bind(py);
-    let known = Acknowledged {
+    let known = AcknowledgedPosition {
         seen: sender.getattr(intern!(py, "seq_seen"))?.extract()?,
         done: sender.getattr(intern!(py, "seq_done"))?.extract()?,
     };

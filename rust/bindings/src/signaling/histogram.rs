@@ -1,7 +1,7 @@
 use palaver_signaling as signaling;
 use pyo3::prelude::*;
 
-/// Histogram of durations. See palaver/core/_native.pyi.
+/// Histogram of durations: counts per bucket, and the sum.
 #[pyclass(subclass, module = "palaver.core")]
 pub(crate) struct Histogram(signaling::Histogram);
 

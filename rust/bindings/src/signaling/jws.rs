@@ -2,14 +2,14 @@ use palaver_signaling as signaling;
 use pyo3::prelude::*;
 use pyo3::types::PyBytes;
 
-/// Return header, payload and signature of a JWS token (RFC 7515 § 7.1), or None if it is malformed. See palaver/core/_native.pyi.
+/// Return the decoded header, payload and signature of a token in JWS compact form (RFC 7515 § 7.1), without verification.
 #[pyfunction]
 #[pyo3(signature = (token, /))]
 pub(crate) fn token_parts<'py>(py: Python<'py>, token: &[u8]) -> Option<[Bound<'py, PyBytes>; 3]> {
     Some(signaling::token_parts(token)?.map(|part| PyBytes::new(py, &part)))
 }
 
-/// Return the HMAC-SHA256 signature of a token (RFC 7518 § 3.2), 32 bytes. See palaver/core/_native.pyi.
+/// Return the HMAC-SHA256 signature of a token (RFC 7518 § 3.2), 32 bytes.
 #[pyfunction]
 #[pyo3(signature = (signed, secret, /))]
 pub(crate) fn hs256<'py>(py: Python<'py>, signed: &[u8], secret: &[u8]) -> Bound<'py, PyBytes> {

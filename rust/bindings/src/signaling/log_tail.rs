@@ -1,5 +1,5 @@
 use palaver_signaling as signaling;
-use palaver_signaling::{LogEntry, OfferAnswer, RelayCopy};
+use palaver_signaling::{LogEntry, OfferAnswer, ReplicatedRelay};
 use pyo3::IntoPyObjectExt;
 use pyo3::exceptions::PyValueError;
 use pyo3::prelude::*;
@@ -8,20 +8,20 @@ use pyo3::types::{PyList, PyString};
 use crate::signaling::client_frames::join;
 use crate::signaling::relay_copies::RelayCopies;
 
-/// The newest entries of a log, limited by number and size. See palaver/core/_native.pyi.
+/// Base class for a room's event log, which keeps its newest entries, limited by number and size.
 #[pyclass(subclass, module = "palaver.core")]
 pub(crate) struct LogTail {
     pub(crate) tail: signaling::LogTail<Py<PyString>, Py<PyAny>>,
-    news: Option<ChangeReport>,
+    news: Option<DirtyFlag>,
     /// Name of the room, and the queue that takes relayed events to the room's replica.
     replica: Option<(String, Py<RelayCopies>)>,
 }
 
 /// Offer/answer state of two peers for the room's replica: the key that identifies the pair, and the encoded state.
-pub(crate) type NegotiationState<'a> = (&'a str, [u8; OfferAnswer::BYTES]);
+pub(crate) type NegotiationUpdate<'a> = (&'a str, [u8; OfferAnswer::BYTES]);
 
 /// Dirty flag of a room's log. The first change after each `settle` appends the room's name to a Python list.
-struct ChangeReport {
+struct DirtyFlag {
     names: Py<PyList>,
     name: Py<PyString>,
     is_reported: bool,
@@ -33,14 +33,14 @@ impl LogTail {
         &mut self,
         frame: &[u8],
         to: &Bound<'_, PyString>,
-        changed: Option<NegotiationState<'_>>,
+        changed: Option<NegotiationUpdate<'_>>,
     ) -> PyResult<bool> {
-        let is_copied = self.tail.push_frame(frame, to.clone().unbind());
-        let Some((room, copies)) = self.replica.as_ref().filter(|_| is_copied) else {
+        let is_replicated = self.tail.push_frame(frame, to.clone().unbind());
+        let Some((room, copies)) = self.replica.as_ref().filter(|_| is_replicated) else {
             return self.stir(to.py()).map(|()| false);
         };
         let (link, progress) = changed.unwrap_or_default();
-        let relay = RelayCopy { room, seq: self.tail.seq(), to: to.to_str()?, frame, link, progress };
+        let relay = ReplicatedRelay { room, seq: self.tail.seq(), to: to.to_str()?, frame, link, progress };
         copies.borrow_mut(to.py()).push(to.py(), &relay);
         Ok(true)
     }
@@ -97,7 +97,7 @@ impl LogTail {
 
     #[pyo3(signature = (names, name, /))]
     fn report(&mut self, names: Option<Py<PyList>>, name: Py<PyString>) {
-        self.news = names.map(|names| ChangeReport { names, name, is_reported: false });
+        self.news = names.map(|names| DirtyFlag { names, name, is_reported: false });
     }
 
     fn stir(&mut self, py: Python<'_>) -> PyResult<()> {

@@ -5,7 +5,6 @@
 
 pub(crate) mod client_frames;
 pub(crate) mod client_link;
-pub(crate) mod dialogue;
 pub(crate) mod fast_path;
 pub(crate) mod frame_parser;
 pub(crate) mod heartbeat_cache;
@@ -18,6 +17,7 @@ pub(crate) mod offer_answer;
 pub(crate) mod outbox;
 pub(crate) mod rate_limit;
 pub(crate) mod relay_copies;
+pub(crate) mod request_tracker;
 pub(crate) mod sender;
 pub(crate) mod text;
 pub(crate) mod upgrade;

@@ -4,7 +4,7 @@ use pyo3::types::{PyBytes, PyList, PyTuple};
 
 use crate::error::CoreResult;
 
-/// Offer/answer negotiation of two peers that are connected directly (RFC 3264, RFC 8829 § 4.1). See palaver/core/_native.pyi.
+/// Base class with the offer/answer state of two peers (RFC 3264, RFC 8829 § 4.1).
 #[pyclass(subclass, module = "palaver.core")]
 #[derive(Default)]
 pub(crate) struct OfferAnswer {

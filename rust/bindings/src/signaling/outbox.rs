@@ -11,12 +11,12 @@ use pyo3::prelude::*;
 use pyo3::types::PyBytes;
 
 use crate::signaling::client_frames::join;
-use crate::signaling::sender::{AT_ONCE, Sender, Write};
+use crate::signaling::sender::{BatchSender, MAX_BATCH, SocketWrite};
 
 /// Maximum size of the buffer in which small frames are concatenated for one batch of socket writes, in bytes.
 const JOINED_BYTES: usize = 1 << 20;
 
-/// Queue of outgoing frames for one client, which are joined into few writes. See palaver/core/_native.pyi.
+/// Base class for the queue of outgoing WebSocket frames of one client, which are joined into few writes.
 #[pyclass(subclass, module = "palaver.core")]
 pub(crate) struct Outbox {
     shared: Py<Outboxes>,
@@ -180,7 +180,7 @@ impl Outbox {
     }
 }
 
-/// Shared state of all outboxes of one event loop: those that need a flush, and counters. See palaver/core/_native.pyi.
+/// State that the outboxes of one event loop share: the ones due for writing, and counters.
 #[pyclass(module = "palaver.core")]
 pub(crate) struct Outboxes {
     wake: Py<PyAny>,
@@ -194,7 +194,7 @@ pub(crate) struct Outboxes {
     due: Vec<Py<Outbox>>,
     /// Reusable buffer in which the frames of each outbox are concatenated.
     joined: Vec<u8>,
-    sender: Sender,
+    sender: BatchSender,
 }
 
 impl Outboxes {
@@ -206,25 +206,29 @@ impl Outboxes {
         due: &mut slice::Iter<'_, Py<Outbox>>,
         left: &mut Vec<(Py<Outbox>, Bound<'py, PyBytes>)>,
     ) {
-        let mut taken = Vec::with_capacity(due.len().min(AT_ONCE));
-        while taken.len() < AT_ONCE
+        let mut taken = Vec::with_capacity(due.len().min(MAX_BATCH));
+        while taken.len() < MAX_BATCH
             && self.joined.len() <= JOINED_BYTES
-            && let Some(each) = due.next()
+            && let Some(handle) = due.next()
         {
-            let mut outbox = each.borrow_mut(py);
+            let mut outbox = handle.borrow_mut(py);
             outbox.is_due = false;
             let waiting = outbox.frames.bytes();
             if outbox.is_clear && outbox.descriptor >= 0 && (1..=self.piece_bytes).contains(&waiting) {
                 self.bytes_out += waiting as u64;
-                taken.push((each, outbox.descriptor, outbox.take_all(py, &mut self.joined)));
+                taken.push((handle, outbox.descriptor, outbox.take_all(py, &mut self.joined)));
             } else {
-                left.push((each.clone_ref(py), PyBytes::new(py, b"")));
+                left.push((handle.clone_ref(py), PyBytes::new(py, b"")));
             }
         }
         // The owner of `descriptor` keeps it open while the outbox is clear, and runs on this thread.
         let mut writes: Vec<_> = taken
             .iter()
-            .map(|&(_, descriptor, ref what)| Write { descriptor, bytes: what.bytes(py, &self.joined), taken: None })
+            .map(|&(_, descriptor, ref what)| SocketWrite {
+                descriptor,
+                bytes: what.bytes(py, &self.joined),
+                taken: None,
+            })
             .collect();
         self.sender.send(&mut writes);
         for (write, (outbox, ..)) in writes.iter().zip(&taken) {
@@ -250,7 +254,7 @@ impl Outboxes {
             bytes_out: 0,
             due: Vec::new(),
             joined: Vec::new(),
-            sender: Sender::default(),
+            sender: BatchSender::default(),
         }
     }
 

@@ -1,12 +1,12 @@
 use palaver_signaling as signaling;
-use palaver_signaling::Due;
+use palaver_signaling::DueTimes;
 use pyo3::exceptions::PyValueError;
 use pyo3::prelude::*;
 use pyo3::types::PyList;
 
 use crate::error::CoreResult;
 
-/// Rate limit that applies to several accounts at once. See palaver/core/_native.pyi.
+/// Rate limit with several leaky buckets (accounts), such as client, address and identity.
 #[pyclass(frozen, module = "palaver.core")]
 pub(crate) struct RateLimit(signaling::RateLimit);
 
@@ -34,7 +34,7 @@ impl RateLimit {
 
     #[pyo3(signature = (now, count, place, /, *meters))]
     fn admit(&self, py: Python<'_>, now: f64, count: u32, place: usize, meters: Vec<Py<PyList>>) -> PyResult<bool> {
-        let due = self.due(py, now, count, place, &meters)?;
+        let due = self.check(py, now, count, place, &meters)?;
         due.map_or(Ok(false), |due| charge(py, &due, place, &meters).map(|()| true))
     }
 
@@ -45,14 +45,14 @@ impl RateLimit {
 
 impl RateLimit {
     /// Check whether all rate limiter buckets allow `count` events. Return their new states for [`charge`], or None if one is exhausted.
-    pub(crate) fn due(
+    pub(crate) fn check(
         &self,
         py: Python<'_>,
         now: f64,
         count: u32,
         place: usize,
         meters: &[Py<PyList>],
-    ) -> PyResult<Option<Due>> {
+    ) -> PyResult<Option<DueTimes>> {
         let accounts = self.0.accounts().len();
         if meters.len() > accounts {
             let message = format!("there are {accounts} accounts, not {}", meters.len());
@@ -63,6 +63,6 @@ impl RateLimit {
 }
 
 /// Consume rate limit: write the bucket states from [`RateLimit::check`] to index `place` of each account's Python list.
-pub(crate) fn charge(py: Python<'_>, due: &Due, place: usize, meters: &[Py<PyList>]) -> PyResult<()> {
+pub(crate) fn charge(py: Python<'_>, due: &DueTimes, place: usize, meters: &[Py<PyList>]) -> PyResult<()> {
     due.iter().zip(meters).try_for_each(|(due, meter)| meter.bind(py).set_item(place, due))
 }

@@ -1,7 +1,7 @@
 use std::mem;
 
 use palaver_signaling as signaling;
-use palaver_signaling::RelayCopy;
+use palaver_signaling::ReplicatedRelay;
 use pyo3::PyTraverseError;
 use pyo3::gc::PyVisit;
 use pyo3::intern;
@@ -12,19 +12,19 @@ use crate::error::CoreException;
 use crate::signaling::client_link::ClientLink;
 use crate::signaling::log_tail::LogTail;
 
-/// Relays of the fast paths on their way to a node with replicas. See palaver/core/_native.pyi.
+/// Queue of relayed offers, answers and candidates for the room replicas on another node.
 #[pyclass(module = "palaver.core")]
 pub(crate) struct RelayCopies {
     link: Py<ClientLink>,
     /// Records buffered until `leave` is called. Only used if the link has no native pipe.
-    waiting: signaling::RelayCopies,
+    waiting: signaling::RelayBatcher,
     /// Reusable buffer for the header of a record.
     head: Vec<u8>,
     has_news: bool,
 }
 
 impl RelayCopies {
-    pub(crate) fn push(&mut self, py: Python<'_>, relay: &RelayCopy<'_>) {
+    pub(crate) fn push(&mut self, py: Python<'_>, relay: &ReplicatedRelay<'_>) {
         self.has_news = true;
         let Some(pipe) = &self.link.get().pipe else { return self.waiting.push(relay) };
         self.head.clear();
@@ -38,7 +38,7 @@ impl RelayCopies {
     #[new]
     #[pyo3(signature = (link, /))]
     fn new(link: Py<ClientLink>) -> Self {
-        Self { link, waiting: signaling::RelayCopies::default(), head: Vec::new(), has_news: false }
+        Self { link, waiting: signaling::RelayBatcher::default(), head: Vec::new(), has_news: false }
     }
 
     fn leave(slf: &Bound<'_, Self>) -> PyResult<bool> {
@@ -60,7 +60,7 @@ impl RelayCopies {
 pub(crate) fn copy_relays(mut relays: &[u8], copies: &Bound<'_, PyDict>, owner: &Bound<'_, PyAny>) -> PyResult<()> {
     let py = copies.py();
     let (mut room, mut copy, mut to) = ("", None, PyString::new(py, ""));
-    while let Some(relay) = RelayCopy::read(&mut relays).map_err(CoreException::from)? {
+    while let Some(relay) = ReplicatedRelay::read(&mut relays).map_err(CoreException::from)? {
         if relay.room != room {
             room = relay.room;
             copy = match copies.get_item(room)? {

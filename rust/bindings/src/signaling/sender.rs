@@ -6,14 +6,13 @@ use io_uring::{IoUring, Probe, opcode, types};
 use rustix::net::{SendFlags, send};
 
 /// Maximum number of socket writes submitted to io_uring at once.
-pub(crate) const AT_ONCE: usize = 256;
+pub(crate) const MAX_BATCH: usize = 256;
 /// Minimum number of socket writes for which io_uring is faster than separate system calls.
 const MIN_RING_WRITES: usize = 4;
 const FLAGS: SendFlags = SendFlags::DONTWAIT.union(SendFlags::NOSIGNAL);
 
 /// Data for one socket, which is written as far as possible without blocking.
-pub(crate) struct Write<'a> {
-    /// File descriptor of an open socket.
+pub(crate) struct SocketWrite<'a> {
     pub(crate) descriptor: RawFd,
     pub(crate) bytes: &'a [u8],
     /// Number of bytes accepted by the socket, or 0 after an error. `None` before the attempt.
@@ -22,7 +21,7 @@ pub(crate) struct Write<'a> {
 
 /// Sender that uses io_uring(7), or `send` if the kernel, a container's seccomp profile or a limit forbids that.
 #[derive(Default)]
-pub(crate) enum Sender {
+pub(crate) enum BatchSender {
     /// No ring has been created yet, because no batch was large enough for io_uring.
     #[default]
     Untried,
@@ -30,11 +29,11 @@ pub(crate) enum Sender {
     OneByOne,
 }
 
-impl Sender {
-    /// Send to at most [`AT_ONCE`] sockets.
-    pub(crate) fn send(&mut self, writes: &mut [Write<'_>]) {
+impl BatchSender {
+    /// Send to at most [`MAX_BATCH`] sockets.
+    pub(crate) fn send(&mut self, writes: &mut [SocketWrite<'_>]) {
         if writes.len() < MIN_RING_WRITES {
-            return writes.iter_mut().for_each(Write::send);
+            return writes.iter_mut().for_each(SocketWrite::send);
         }
         if matches!(self, Self::Untried) {
             *self = create_ring().map_or(Self::OneByOne, |ring| Self::Ring(Box::new(ring)));
@@ -45,11 +44,11 @@ impl Sender {
             return;
         }
         *self = Self::OneByOne; // dropping the ring cancels operations that have not started
-        writes.iter_mut().filter(|write| write.taken.is_none()).for_each(Write::send);
+        writes.iter_mut().filter(|write| write.taken.is_none()).for_each(SocketWrite::send);
     }
 }
 
-impl Write<'_> {
+impl SocketWrite<'_> {
     fn send(&mut self) {
         // SAFETY: the creator of this value ensures that the descriptor is open. An invalid one would only cause EBADF.
         let socket = unsafe { BorrowedFd::borrow_raw(self.descriptor) };
@@ -59,14 +58,14 @@ impl Write<'_> {
 
 /// Return a ring, or None if the kernel has no io_uring or does not support `send` with it (before Linux 5.6).
 fn create_ring() -> Option<IoUring> {
-    let ring = IoUring::new(AT_ONCE as u32).ok()?;
+    let ring = IoUring::new(MAX_BATCH as u32).ok()?;
     let mut probe = Probe::new();
     ring.submitter().register_probe(&mut probe).ok()?;
     probe.is_supported(opcode::Send::CODE).then_some(ring)
 }
 
 /// Submit all writes to io_uring, and collect their results. Return false if some writes were not attempted.
-fn send_with_ring(ring: &mut IoUring, writes: &mut [Write<'_>]) -> bool {
+fn send_with_ring(ring: &mut IoUring, writes: &mut [SocketWrite<'_>]) -> bool {
     for (index, write) in writes.iter().enumerate() {
         let entry = opcode::Send::new(types::Fd(write.descriptor), write.bytes.as_ptr(), write.bytes.len() as u32)
             .flags(FLAGS.bits() as i32)

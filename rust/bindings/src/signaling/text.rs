@@ -6,7 +6,7 @@ use palaver_signaling::{self as signaling, Encoding, MediaFlow, MediaKind};
 use pyo3::prelude::*;
 use pyo3::types::PyBytes;
 
-/// Return the number of the first invalid line of an SDP (RFC 8866 § 5), or None if all are valid. See palaver/core/_native.pyi.
+/// Return the number, from 1, of the first SDP line that is not `<type>=<value>` (RFC 8866 § 5), or None if all are valid.
 #[pyfunction]
 #[pyo3(signature = (sdp, /))]
 pub(crate) fn first_bad_sdp_line(sdp: &str) -> Option<usize> {
@@ -16,7 +16,7 @@ pub(crate) fn first_bad_sdp_line(sdp: &str) -> Option<usize> {
 const KINDS: [(&str, MediaKind); 3] =
     [("audio", signaling::AUDIO), ("video", signaling::VIDEO), ("data", signaling::DATA)];
 
-/// Return the kinds of media that the creator of a valid SDP sends and receives. See palaver/core/_native.pyi.
+/// Return the kinds of media that the author of an SDP may send and receive.
 #[pyfunction]
 #[pyo3(signature = (sdp, /))]
 pub(crate) fn media_of_sdp(sdp: &str) -> (HashSet<&'static str>, HashSet<&'static str>) {
@@ -25,7 +25,7 @@ pub(crate) fn media_of_sdp(sdp: &str) -> (HashSet<&'static str>, HashSet<&'stati
     (names(sends), names(receives))
 }
 
-/// Remove media without permission from a valid SDP. See palaver/core/_native.pyi.
+/// Return an SDP without the media that its author may not send or receive, or None if nothing has to be removed.
 #[pyfunction]
 #[pyo3(signature = (sdp, sends, receives, /))]
 pub(crate) fn narrow_sdp(sdp: &str, sends: HashSet<String>, receives: HashSet<String>) -> Option<String> {
@@ -38,7 +38,7 @@ pub(crate) fn narrow_sdp(sdp: &str, sends: HashSet<String>, receives: HashSet<St
 const ODD: u8 = 1;
 const DEEP: u8 = 2;
 
-/// Analyse a JSON message before it is decoded. See palaver/core/_native.pyi.
+/// Return flags for the checks that a JSON message needs when it is decoded; 0 for nearly all.
 #[pyfunction]
 #[pyo3(signature = (message, levels, /))]
 pub(crate) fn json_shape(message: &[u8], levels: usize) -> u8 {
@@ -46,7 +46,7 @@ pub(crate) fn json_shape(message: &[u8], levels: usize) -> u8 {
     (u8::from(!shape.is_plain) * ODD) | (u8::from(shape.openers > levels) * DEEP)
 }
 
-/// Replace lone surrogates in a message with U+FFFD. See palaver/core/_native.pyi.
+/// Replace each lone surrogate in the strings of a JSON (or `binary`: MessagePack) message by U+FFFD.
 #[pyfunction]
 #[pyo3(signature = (message, binary, /))]
 pub(crate) fn mend_text<'py>(message: &Bound<'py, PyBytes>, binary: bool) -> Bound<'py, PyBytes> {

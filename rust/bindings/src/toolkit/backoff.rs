@@ -9,7 +9,7 @@ use crate::integers;
 use crate::lock::Locked;
 use crate::names::IdArgument;
 
-/// Rate limiter for gossip to each peer, with exponential backoff while a peer does not answer. See palaver/core/_native.pyi.
+/// Rate limit and backoff for messages to each peer.
 #[pyclass(frozen, module = "palaver.core")]
 pub(crate) struct GossipBackoff(Locked<toolkit::GossipBackoff>);
 

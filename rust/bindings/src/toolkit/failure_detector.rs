@@ -8,7 +8,7 @@ use crate::error::CoreResult;
 use crate::lock::Locked;
 use crate::names::{IdArgument, NamedId, id_text};
 
-/// φ-accrual failure detector (Hayashibara et al., 2004). See palaver/core/_native.pyi.
+/// Phi-accrual failure detector (Hayashibara et al. 2004).
 #[pyclass(frozen, module = "palaver.core")]
 pub(crate) struct FailureDetector(Locked<toolkit::FailureDetector>);
 

@@ -4,14 +4,14 @@ use pyo3::prelude::*;
 use pyo3::types::{PyDict, PyString};
 
 use crate::arguments::{Instance, Octets, boolean};
-use crate::convert::{self, Pairs, TextArgument};
+use crate::convert::{self, DictItems, TextArgument};
 use crate::error::CoreResult;
 use crate::gossip::envelope::GossipEnvelope;
 use crate::gossip::keys::KeyManager;
 use crate::integers;
 use crate::names::id_text;
 
-/// Signed message with one node's view of the cluster, in an envelope. See palaver/core/_native.pyi.
+/// Signed snapshot of one node's membership table, in a GossipEnvelope.
 #[pyclass(frozen, eq, module = "palaver.core")]
 #[derive(PartialEq)]
 pub(crate) struct GossipMessage(toolkit::GossipMessage);
@@ -22,7 +22,7 @@ impl GossipMessage {
     #[pyo3(signature = (membership_snapshot, keys, *, cluster = TextArgument(""), epoch = 0, seq = 0), text_signature = "(membership_snapshot, keys, *, cluster='', epoch=0, seq=0)")]
     fn new(
         py: Python<'_>,
-        membership_snapshot: Pairs<'_>,
+        membership_snapshot: DictItems<'_>,
         keys: Instance<'_, KeyManager>,
         cluster: TextArgument<'_>,
         #[pyo3(from_py_with = integers::epoch)] epoch: u64,

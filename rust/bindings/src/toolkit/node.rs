@@ -1,4 +1,4 @@
-use palaver_gossip::{self as gossip, NodeId, Precedence, Status, Time};
+use palaver_gossip::{NodeId, Precedence, Status, Time};
 use pyo3::prelude::*;
 use pyo3::types::PyString;
 
@@ -7,16 +7,16 @@ use crate::convert::{self, IncarnationArgument, Number, StatusArgument, seconds,
 use crate::error::CoreResult;
 use crate::gossip::metadata::NodeMetadata;
 use crate::lock::Locked;
-use crate::names::{KeptIdArgument, id_text};
+use crate::names::{NamedId, id_text};
 
-/// Record of one member. See palaver/core/_native.pyi.
+/// Id, incarnation, status, location and last heartbeat of one cluster member.
 #[pyclass(frozen, module = "palaver.core")]
 pub(crate) struct Node {
     id: NodeId,
     precedence: Precedence,
     last_heartbeat: Locked<Time>,
     #[pyo3(get)]
-    metadata: NodeMetadata,
+    pub(crate) metadata: NodeMetadata,
 }
 
 #[pymethods]
@@ -28,16 +28,18 @@ impl Node {
         text_signature = "(node_id, incarnation=0, status='alive', last_heartbeat=0.0, metadata=None)"
     )]
     fn new(
-        node_id: KeptIdArgument,
+        py: Python<'_>,
+        node_id: NamedId<'_>,
         incarnation: IncarnationArgument,
         status: StatusArgument,
         last_heartbeat: Number,
         metadata: Option<Instance<'_, NodeMetadata>>,
     ) -> CoreResult<Self> {
+        node_id.keep(py)?;
         let metadata = metadata.map(|given| given.clone()).unwrap_or_default();
         let precedence = Precedence::new(incarnation.0, status.0)?;
         let last_heartbeat = Locked::new(seconds(last_heartbeat)?);
-        Ok(Self { id: node_id.0, precedence, last_heartbeat, metadata })
+        Ok(Self { id: node_id.id, precedence, last_heartbeat, metadata })
     }
 
     #[getter]
@@ -76,12 +78,5 @@ impl Node {
             self.precedence.status().as_str(),
             self.last_heartbeat(py),
         )
-    }
-}
-
-impl Node {
-    /// Return whether the node has this location.
-    pub(crate) fn is_at(&self, place: &gossip::NodeMetadata) -> bool {
-        self.metadata.0 == *place
     }
 }

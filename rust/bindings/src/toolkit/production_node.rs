@@ -1,24 +1,24 @@
-use palaver_driver::Notice;
+use palaver_driver::DriverEvent;
 use palaver_gossip::engine::{Command, Engine, EngineConfig, Identity};
 use palaver_gossip::{AdmissionTicket, Error, NodeId, Priority, Status, Time};
-use palaver_toolkit::{self as toolkit, Update};
+use palaver_toolkit::{self as toolkit, StatusUpdate};
 use pyo3::prelude::*;
 use pyo3::types::{PyDict, PyString};
 
 use crate::arguments::{BorrowedOctets, Instance, Octets, boolean, optional_boolean};
-use crate::convert::{self, Number, Pairs, StatusArgument, TextArgument, random, status_text, wall_clock};
+use crate::convert::{self, DictItems, Number, StatusArgument, TextArgument, random, status_text, wall_clock};
 use crate::error::CoreResult;
-use crate::gossip::cluster_arguments::{Address, Keys, addresses, admission, configure};
+use crate::gossip::cluster_arguments::{Address, PublicKeys, addresses, admission, configure};
 use crate::gossip::cluster_driver::engine_counters;
 use crate::gossip::events;
 use crate::gossip::keys::KeyManager;
 use crate::gossip::metadata::NodeMetadata;
 use crate::integers;
-use crate::listed::Listed;
+use crate::listed::ListArgument;
 use crate::lock::Locked;
 use crate::names::id_text;
 
-/// Cluster node without sockets, thread or disk, for embedding and tests. See palaver/core/_native.pyi.
+/// Cluster node without sockets, thread or disk, for embedding and tests.
 #[pyclass(frozen, module = "palaver.core")]
 pub(crate) struct ProductionNode {
     id: NodeId,
@@ -51,8 +51,8 @@ impl ProductionNode {
         self.act(py, now, |local, now| local.command(command, now))
     }
 
-    fn ask<R: Send>(&self, py: Python<'_>, question: impl FnOnce(&Engine) -> R + Send) -> R {
-        py.detach(|| question(self.local.lock_detached().engine()))
+    fn call<R: Send>(&self, py: Python<'_>, action: impl FnOnce(&Engine) -> R + Send) -> R {
+        py.detach(|| action(self.local.lock_detached().engine()))
     }
 }
 
@@ -70,11 +70,11 @@ impl ProductionNode {
         address: Option<Address>,
         metadata: Option<Instance<'_, NodeMetadata>>,
         cluster: TextArgument<'_>,
-        authorities: Keys,
-        allowed_keys: Keys,
-        administrators: Keys,
+        authorities: PublicKeys,
+        allowed_keys: PublicKeys,
+        administrators: PublicKeys,
         ticket: Option<BorrowedOctets<'_>>,
-        settings: Option<Pairs<'_>>,
+        settings: Option<DictItems<'_>>,
         #[pyo3(from_py_with = integers::maybe_seed)] seed: Option<u64>,
         now: Option<Number>,
         unix_time: Option<Number>,
@@ -110,7 +110,7 @@ impl ProductionNode {
 
     #[getter]
     fn name(&self, py: Python<'_>) -> String {
-        self.ask(py, |engine| engine.member(&engine.id())).map(|member| member.name).unwrap_or_default()
+        self.call(py, |engine| engine.member(&engine.id())).map(|member| member.name).unwrap_or_default()
     }
 
     #[getter]
@@ -120,19 +120,19 @@ impl ProductionNode {
 
     #[getter]
     fn incarnation(&self, py: Python<'_>) -> u64 {
-        self.ask(py, Engine::incarnation)
+        self.call(py, Engine::incarnation)
     }
 
     #[getter]
     fn status<'py>(&self, py: Python<'py>) -> Bound<'py, PyString> {
-        let status = self.ask(py, |engine| engine.status(&engine.id()));
+        let status = self.call(py, |engine| engine.status(&engine.id()));
         status_text(py, status.unwrap_or(Status::Alive)) // the node's own row always exists
     }
 
     #[getter]
     fn membership<'py>(&self, py: Python<'py>) -> CoreResult<Bound<'py, PyDict>> {
         let rows = PyDict::new(py);
-        for member in self.ask(py, Engine::members) {
+        for member in self.call(py, Engine::members) {
             let last_heartbeat = member.last_heartbeat.seconds();
             let row = (member.incarnation, status_text(py, member.status), last_heartbeat);
             rows.set_item(id_text(py, &member.id), row)?;
@@ -142,16 +142,16 @@ impl ProductionNode {
 
     #[getter]
     fn metrics<'py>(&self, py: Python<'py>) -> CoreResult<Bound<'py, PyDict>> {
-        Ok(engine_counters(py, &self.ask(py, Engine::counters))?)
+        Ok(engine_counters(py, &self.call(py, Engine::counters))?)
     }
 
     #[getter]
     fn root(&self, py: Python<'_>) -> [u8; 16] {
-        self.ask(py, Engine::root).to_le_bytes()
+        self.call(py, Engine::root).to_le_bytes()
     }
 
     fn members<'py>(&self, py: Python<'py>) -> CoreResult<Vec<Bound<'py, PyAny>>> {
-        Ok(events::members(py, &self.ask(py, Engine::members))?)
+        Ok(events::members(py, &self.call(py, Engine::members))?)
     }
 
     #[pyo3(signature = (status = None, *, load = None, sessions = None, draining = None, now = None))]
@@ -164,13 +164,13 @@ impl ProductionNode {
         #[pyo3(from_py_with = optional_boolean)] draining: Option<bool>,
         now: Option<Number>,
     ) -> CoreResult<Bound<'py, PyString>> {
-        let update = Update { status: status.map(|given| given.0), load, sessions, draining };
+        let update = StatusUpdate { status: status.map(|given| given.0), load, sessions, draining };
         self.act(py, now, |local, now| local.update(update, now))?;
         Ok(self.status(py))
     }
 
     #[pyo3(signature = (addresses, *, now = None))]
-    fn join(&self, py: Python<'_>, addresses: Listed<Address>, now: Option<Number>) -> CoreResult<()> {
+    fn join(&self, py: Python<'_>, addresses: ListArgument<Address>, now: Option<Number>) -> CoreResult<()> {
         self.command(py, now, Command::Join(self::addresses(addresses)))
     }
 
@@ -223,7 +223,7 @@ impl ProductionNode {
 
     fn drain<'py>(&self, py: Python<'py>) -> CoreResult<Vec<Bound<'py, PyAny>>> {
         let queued = self.local.lock(py).take_events();
-        Ok(events::events(py, queued.into_iter().map(Notice::Engine))?)
+        Ok(events::events(py, queued.into_iter().map(DriverEvent::Engine))?)
     }
 
     fn print_membership(&self, py: Python<'_>) -> CoreResult<()> {
@@ -234,7 +234,7 @@ impl ProductionNode {
 
     fn __repr__(&self, py: Python<'_>) -> String {
         let (name, incarnation) = (self.name(py), self.incarnation(py));
-        let known = self.ask(py, Engine::known);
+        let known = self.call(py, Engine::known);
         format!(
             "ProductionNode({name:?}, {:?}, incarnation={incarnation}, members={known})",
             id_text(py, &self.id).to_string()

@@ -12,7 +12,7 @@ use crate::listed::numbers;
 use crate::lock::Locked;
 use crate::toolkit::node::Node;
 
-/// Random selection of gossip targets. See palaver/core/_native.pyi.
+/// Random selection of gossip targets.
 #[pyclass(frozen, module = "palaver.core")]
 pub(crate) struct FanoutStrategy(Locked<toolkit::FanoutStrategy>);
 
@@ -42,7 +42,7 @@ impl FanoutStrategy {
     }
 }
 
-/// Selection of gossip targets for a node with a location, based on FanoutStrategy. See palaver/core/_native.pyi.
+/// Selection of gossip peers that prefers the own zone.
 #[pyclass(frozen, module = "palaver.core")]
 pub(crate) struct GossipStrategy(Locked<toolkit::GossipStrategy>);
 
@@ -94,7 +94,9 @@ impl GossipStrategy {
         select(node_list, weights, |nodes, weights| {
             // The lock must not be held while Python code runs. Accessing a list and comparing locations runs none.
             let is_at = |index, place: &gossip::NodeMetadata| {
-                nodes.get_item(index).is_ok_and(|node| node.cast::<Node>().is_ok_and(|node| node.get().is_at(place)))
+                nodes
+                    .get_item(index)
+                    .is_ok_and(|node| node.cast::<Node>().is_ok_and(|node| node.get().metadata.0 == *place))
             };
             self.0.lock(py).select_peers(nodes.len(), k, weights, is_at)
         })
@@ -107,17 +109,17 @@ fn select<'py>(
     weights: Option<&Bound<'py, PyAny>>,
     choose: impl FnOnce(&Bound<'py, PyList>, Option<&[f64]>) -> Result<Vec<usize>, gossip::Error>,
 ) -> CoreResult<Bound<'py, PyList>> {
-    let nodes = listed(nodes)?;
+    let nodes = to_list(nodes)?;
     let weights = weights.map(|given| numbers(given, nodes.len(), "weight")).transpose()?;
     let picks = choose(&nodes, weights.as_deref())?.into_iter().map(|index| nodes.get_item(index));
     Ok(PyList::new(nodes.py(), picks.collect::<PyResult<Vec<_>>>()?)?)
 }
 
 /// Convert an iterable to a Python list, without copying if it already is one.
-fn listed<'py>(nodes: &Bound<'py, PyAny>) -> PyResult<Bound<'py, PyList>> {
+fn to_list<'py>(nodes: &Bound<'py, PyAny>) -> PyResult<Bound<'py, PyList>> {
     if let Ok(list) = nodes.cast_exact::<PyList>() {
         return Ok(list.clone());
     }
-    let each = nodes.try_iter().map_err(|error| with_rule(error, "nodes are an iterable", nodes))?;
-    PyList::new(nodes.py(), each.collect::<PyResult<Vec<_>>>()?)
+    let items = nodes.try_iter().map_err(|error| with_rule(error, "nodes are an iterable", nodes))?;
+    PyList::new(nodes.py(), items.collect::<PyResult<Vec<_>>>()?)
 }

@@ -14,11 +14,11 @@ use crate::convert::wrong_type;
 use crate::error::ArgumentError;
 
 /// Type that can be converted from an attribute of a Python load plan.
-trait Read: Sized {
+trait FromPlanAttribute: Sized {
     fn read(given: &Bound<'_, PyAny>, name: &str) -> PyResult<Self>;
 }
 
-fn field<T: Read>(object: &Bound<'_, PyAny>, name: &str) -> PyResult<T> {
+fn field<T: FromPlanAttribute>(object: &Bound<'_, PyAny>, name: &str) -> PyResult<T> {
     let py = object.py();
     match T::read(&object.getattr(name)?, name) {
         Err(error) if error.is_instance_of::<PyTypeError>(py) => {
@@ -34,7 +34,7 @@ fn field<T: Read>(object: &Bound<'_, PyAny>, name: &str) -> PyResult<T> {
 /// Implement [`FromPlanAttribute`] for structs whose fields have the same names in Python.
 macro_rules! read_by_name {
     ($($struct:ident { $($name:ident),+ })+) => {$(
-        impl Read for load::$struct {
+        impl FromPlanAttribute for load::$struct {
             fn read(given: &Bound<'_, PyAny>, _: &str) -> PyResult<Self> {
                 Ok(Self { $($name: field(given, stringify!($name))?),+ })
             }
@@ -56,7 +56,7 @@ read_by_name! {
 /// Implement [`FromPlanAttribute`] for types that PyO3 can extract or convert from.
 macro_rules! read_as {
     ($($type:ty: $extracted:ty),+) => {$(
-        impl Read for $type {
+        impl FromPlanAttribute for $type {
             fn read(given: &Bound<'_, PyAny>, _: &str) -> PyResult<Self> {
                 let extracted: $extracted = given.extract()?;
                 Ok(extracted.into())
@@ -70,21 +70,21 @@ read_as! {
     Arc<str>: &str, Arc<[u8]>: Cow<'_, [u8]>, Vec<u8>: Cow<'_, [u8]>
 }
 
-impl<T: Read> Read for Option<T> {
+impl<T: FromPlanAttribute> FromPlanAttribute for Option<T> {
     fn read(given: &Bound<'_, PyAny>, name: &str) -> PyResult<Self> {
         if given.is_none() { Ok(None) } else { T::read(given, name).map(Some) }
     }
 }
 
-impl<T: Read> Read for Vec<T> {
+impl<T: FromPlanAttribute> FromPlanAttribute for Vec<T> {
     fn read(given: &Bound<'_, PyAny>, name: &str) -> PyResult<Self> {
-        given.try_iter()?.map(|each| T::read(&each?, name)).collect()
+        given.try_iter()?.map(|item| T::read(&item?, name)).collect()
     }
 }
 
-impl Read for load::Part {
+impl FromPlanAttribute for load::Part {
     fn read(given: &Bound<'_, PyAny>, name: &str) -> PyResult<Self> {
-        if let Ok(bytes) = Read::read(given, name) {
+        if let Ok(bytes) = FromPlanAttribute::read(given, name) {
             Ok(Self::Bytes(bytes))
         } else if let Ok(client) = given.extract() {
             Ok(Self::Captured(client))
@@ -101,14 +101,14 @@ impl Read for load::Part {
     }
 }
 
-impl Read for load::Keepalive {
+impl FromPlanAttribute for load::Keepalive {
     fn read(given: &Bound<'_, PyAny>, _: &str) -> PyResult<Self> {
         let (ping, pong): (Vec<u8>, Vec<u8>) = given.extract()?;
         Ok(Self { ping, pong })
     }
 }
 
-impl Read for load::Stage {
+impl FromPlanAttribute for load::Stage {
     fn read(given: &Bound<'_, PyAny>, _: &str) -> PyResult<Self> {
         let pace = load::Pace::new(field(given, "window")?, field(given, "rate")?, field(given, "churn")?);
         let pace = pace.map_err(|error| ArgumentError::new_err(error.to_string()))?;
@@ -116,7 +116,7 @@ impl Read for load::Stage {
     }
 }
 
-impl Read for Duration {
+impl FromPlanAttribute for Duration {
     fn read(given: &Bound<'_, PyAny>, name: &str) -> PyResult<Self> {
         let value: f64 = given.extract()?;
         Self::try_from_secs_f64(value)
@@ -124,7 +124,7 @@ impl Read for Duration {
     }
 }
 
-impl Read for IpAddr {
+impl FromPlanAttribute for IpAddr {
     fn read(given: &Bound<'_, PyAny>, name: &str) -> PyResult<Self> {
         address(given.extract()?, &format!("a client's {name}"))
     }

@@ -8,7 +8,7 @@ use crate::convert::set_fields;
 use crate::error::ArgumentError;
 use crate::lock::Locked;
 
-/// Load test that runs on its own native thread, so that Python's speed is not what is measured. See palaver/core/_native.pyi.
+/// Load generator that executes a plan on a native thread, so that the benchmark does not measure Python.
 #[pyclass(frozen, module = "palaver.core")]
 pub(crate) struct LoadRun(Locked<load::Run>);
 
@@ -22,12 +22,12 @@ impl LoadRun {
 
     fn progress<'py>(&self, py: Python<'py>) -> PyResult<Bound<'py, PyDict>> {
         let progress = self.0.lock(py).progress();
-        let facts = PyDict::new(py);
-        facts.set_item("phase", progress.phase.name())?;
-        set_fields! { facts, progress:
+        let dict = PyDict::new(py);
+        dict.set_item("phase", progress.phase.name())?;
+        set_fields! { dict, progress:
             ready, failed, sent, arrived, replies, cycles, others, errors, closed, bytes_in, bytes_out, cpu
         }
-        Ok(facts)
+        Ok(dict)
     }
 
     fn go(&self, py: Python<'_>) {
@@ -56,19 +56,19 @@ impl LoadRun {
 }
 
 fn report(py: Python<'_>, report: load::Report) -> PyResult<Bound<'_, PyDict>> {
-    let facts = PyDict::new(py);
+    let dict = PyDict::new(py);
     let stages = report.stages.into_iter().map(|figures| {
-        let facts = PyDict::new(py);
-        set_fields! { facts, figures:
+        let dict = PyDict::new(py);
+        set_fields! { dict, figures:
             name, sent, arrived, in_time, replies, refused, lost, cut, undrained, limited, overdue, left_out, latency,
             reply_latency, lateness
         }
-        Ok(facts)
+        Ok(dict)
     });
-    facts.set_item("stages", stages.collect::<PyResult<Vec<_>>>()?)?;
-    set_fields! { facts, report:
+    dict.set_item("stages", stages.collect::<PyResult<Vec<_>>>()?)?;
+    set_fields! { dict, report:
         ready, failed, ready_after, ready_since_start, settled, errors, closes, pauses, anew, moves, others, measured, cpu,
         waited, entry, entry_cpu, entry_waited, stopped
     }
-    Ok(facts)
+    Ok(dict)
 }

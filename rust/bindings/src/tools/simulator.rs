@@ -14,19 +14,18 @@ macro_rules! scenarios {
     };
 }
 
-/// Built-in scenarios by name.
 const SCENARIOS: &[(&str, &str)] = scenarios! {
     "blocked", "bootstrap", "chaos", "crash-100", "crash-1000", "crash-4500", "flip-flop", "idle", "lossy-members",
     "mass-restart", "one-way", "partition", "rumour", "rumour-lossy", "semi-detached", "stopped"
 };
 
-/// Return the built-in scenarios, which docs/internals/gossip.md describes, as TOML by name. See palaver/core/_native.pyi.
+/// Return the built-in scenarios of docs/internals/gossip.md as TOML by name.
 #[pyfunction]
 pub(crate) fn simulation_scenarios() -> BTreeMap<&'static str, &'static str> {
     SCENARIOS.iter().copied().collect()
 }
 
-/// Simulate a cluster in virtual time with the faults of a scenario. See palaver/core/_native.pyi.
+/// Simulate a cluster in virtual time through the faults of a scenario, with the real engine and a model of the encryption.
 #[pyfunction]
 #[pyo3(signature = (scenario, nodes = None, seed = 1, *, rules = TextArgument("palaver"), sample_every = Number(1.0), progress = None), text_signature = "(scenario, nodes=None, seed=1, *, rules='palaver', sample_every=1.0, progress=None)")]
 pub(crate) fn simulate<'py>(
@@ -66,7 +65,7 @@ pub(crate) fn simulate<'py>(
     let options = Options { rival, sample_every: Some(sample_every), ..Options::default() };
     let mut raised = None;
     let report = py.detach(|| {
-        let mut tell = |share: f64| {
+        let mut report_progress = |share: f64| {
             if raised.is_some() {
                 return false;
             }
@@ -77,7 +76,7 @@ pub(crate) fn simulate<'py>(
             raised = result.err();
             raised.is_none()
         };
-        run(&read, seed, options, &mut tell)
+        run(&read, seed, options, &mut report_progress)
     });
     match raised {
         Some(error) => Err(error.into()),
@@ -90,23 +89,23 @@ fn refused(reason: impl std::fmt::Display) -> CoreException {
 }
 
 fn figures<'py>(py: Python<'py>, scenario: &Scenario, rules: &str, report: &Report) -> PyResult<Bound<'py, PyDict>> {
-    let facts = PyDict::new(py);
-    facts.set_item("title", &scenario.title)?;
-    facts.set_item("nodes", scenario.nodes)?;
-    facts.set_item("seed", report.seed)?;
-    facts.set_item("rules", rules)?;
-    facts.set_item("seconds", scenario.seconds)?;
-    facts.set_item("measures", &report.measures)?;
+    let dict = PyDict::new(py);
+    dict.set_item("title", &scenario.title)?;
+    dict.set_item("nodes", scenario.nodes)?;
+    dict.set_item("seed", report.seed)?;
+    dict.set_item("rules", rules)?;
+    dict.set_item("seconds", scenario.seconds)?;
+    dict.set_item("measures", &report.measures)?;
     let samples = report.samples.iter().map(|sample| {
         let [least, mean, most] = sample.sizes;
         (sample.at, sample.running, sample.views, least, mean, most)
     });
-    facts.set_item("samples", samples.collect::<Vec<_>>())?;
-    facts.set_item("spread", &report.spread)?;
+    dict.set_item("samples", samples.collect::<Vec<_>>())?;
+    dict.set_item("spread", &report.spread)?;
     let bars = scenario.bars.iter().map(|bar| {
         let got = report.measures.get(bar.measure.as_str()).copied();
         (bar.measure.as_str(), bar.at_most, got, got.is_some_and(|got| got <= bar.at_most))
     });
-    facts.set_item("bars", bars.collect::<Vec<_>>())?;
-    Ok(facts)
+    dict.set_item("bars", bars.collect::<Vec<_>>())?;
+    Ok(dict)
 }

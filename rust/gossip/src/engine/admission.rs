@@ -2,9 +2,10 @@
 
 use std::collections::HashSet;
 
-use super::contact::Contact;
+use super::contact::MemberContact;
+use crate::signature::verify_with_key;
 use crate::signed_body::{MIN_BYTES, SignedBody};
-use crate::{AdmissionTicket, ClusterTag, Error, KeyManager, NodeId, PublicKey, Signed, record, verify};
+use crate::{AdmissionTicket, ClusterTag, Error, KeyManager, NodeId, record};
 
 const TICKET_CONTEXT: &[u8] = b"palaver admission v1\0";
 const BAN_CONTEXT: &[u8] = b"palaver ban v1\0";
@@ -55,7 +56,12 @@ impl Admission {
     }
 
     /// Return the reason why the node of a record may not join, or None if it may.
-    pub(super) fn refusal(&self, contact: &Contact, cluster: ClusterTag, unix_seconds: u64) -> Option<&'static str> {
+    pub(super) fn refusal(
+        &self,
+        contact: &MemberContact,
+        cluster: ClusterTag,
+        unix_seconds: u64,
+    ) -> Option<&'static str> {
         match self {
             Self::Open { .. } => None,
             Self::Keys { members, .. } => {
@@ -67,13 +73,12 @@ impl Admission {
                     return Some("its ticket has run out");
                 }
                 let data = ticket_data(cluster, &contact.public_key, ticket.not_after);
-                let good = authorities.iter().any(|authority| signed(authority, &data, &ticket.signature));
+                let good = authorities.iter().any(|authority| verify_with_key(authority, &data, &ticket.signature));
                 (!good).then_some("its ticket is signed by no authority known here")
             }
         }
     }
 
-    /// Return whether this key is authorized to sign bans.
     pub(super) fn may_ban(&self, public_key: &[u8; 32]) -> bool {
         match self {
             Self::Open { administrators } | Self::Keys { administrators, .. } => administrators.contains(public_key),
@@ -95,10 +100,6 @@ pub fn sign_ticket(
 
 fn ticket_data(cluster: ClusterTag, public_key: &[u8; 32], not_after: u64) -> Vec<u8> {
     [TICKET_CONTEXT, cluster.as_bytes(), public_key, &not_after.to_le_bytes()].concat()
-}
-
-fn signed(key: &[u8; 32], data: &[u8], signature: &[u8; 64]) -> bool {
-    PublicKey::from_bytes(key).is_ok_and(|public_key| verify(&Signed { data, signature, public_key: &public_key }))
 }
 
 /// Ban of a node, signed by an administrator. It never expires.
@@ -154,11 +155,11 @@ mod tests {
     use super::*;
     use crate::{NodeMetadata, NodeRecord, Precedence, Status};
 
-    fn record(ticket: Option<&AdmissionTicket>) -> Contact {
+    fn record(ticket: Option<&AdmissionTicket>) -> MemberContact {
         let alive = Precedence::new(1, Status::Alive).unwrap();
         let keys = KeyManager::from_seed(&[5; 32]);
         let place = NodeMetadata::default();
-        Contact::of(&NodeRecord::sign_run(&keys, alive, 0, "", "", &place, None, ticket).unwrap())
+        MemberContact::of(&NodeRecord::sign_run(&keys, alive, 0, "", "", &place, None, ticket).unwrap())
     }
 
     #[test]

@@ -29,21 +29,17 @@ const VITALS_INTERVAL: f64 = 5.0;
 
 /// Duplicate detection for received broadcasts, and the sequence number of this node's next one.
 #[derive(Debug, Clone)]
-pub(super) struct Broadcasts {
+pub(super) struct BroadcastTracker {
     seen: MessageCache,
     /// Sequence numbers by origin, which reveal old broadcasts that the cache has forgotten.
-    numbers: ReplayGuard,
+    pub(super) replay_guard: ReplayGuard,
     next_seq: u64,
 }
 
-impl Broadcasts {
+impl BroadcastTracker {
     pub(super) fn new(capacity: usize, origins: usize, hasher: IdHashBuilder) -> Result<Self, Error> {
         let seen = MessageCache::new(capacity, hasher)?;
-        Ok(Self { seen, numbers: ReplayGuard::new(origins, hasher)?, next_seq: 0 })
-    }
-
-    pub(super) fn forget(&mut self, origin: &NodeId) {
-        self.numbers.forget(origin);
+        Ok(Self { seen, replay_guard: ReplayGuard::new(origins, hasher)?, next_seq: 0 })
     }
 }
 
@@ -85,7 +81,7 @@ impl Engine {
         let content = body.content();
         let (epoch, seq, issued_at) = (word(content, 0), word(content, 8), word(content, 16));
         let origin = NodeId::of_public_key(body.public_key());
-        let member = self.precedence_of(&origin).is_some_and(|held| held.status() < Status::Banned);
+        let member = self.precedence_of(&origin).is_some_and(|stored| stored.status() < Status::Banned);
         if !member || origin == self.id || (self.config.rules.refuse_old && self.is_old(issued_at)) {
             return Ok(()); // unknown or banned; a broadcast of a member that has left since is still valid
         }
@@ -93,7 +89,7 @@ impl Engine {
             return Err(Error::Signature);
         }
         self.broadcasts.seen.track(id);
-        if !self.broadcasts.numbers.accept(origin, epoch, seq)? && self.config.rules.deduplicate {
+        if !self.broadcasts.replay_guard.accept(origin, epoch, seq)? && self.config.rules.deduplicate {
             return Ok(());
         }
         let priority = Priority::of_broadcast(content[24] == Priority::Gone as u8);
@@ -105,7 +101,7 @@ impl Engine {
     /// Set this node's load, which is piggybacked on pings and acks. A significant change is also gossiped.
     pub(super) fn set_vitals(&mut self, vitals: Vitals) {
         self.own.vitals = vitals;
-        if !self.own.vitals_scheduled && differs(&vitals, &self.own.gossiped) {
+        if !self.own.vitals_scheduled && differs_significantly(&vitals, &self.own.gossiped) {
             self.gossip_vitals();
         }
     }
@@ -113,7 +109,7 @@ impl Engine {
     /// Gossip a signed load report if this node's load has changed significantly since the last one.
     pub(super) fn gossip_vitals(&mut self) {
         self.own.vitals_scheduled = false;
-        if !differs(&self.own.vitals, &self.own.gossiped) || self.leaving.is_leaving() {
+        if !differs_significantly(&self.own.vitals, &self.own.gossiped) || self.leaving.is_leaving() {
             return;
         }
         self.own.vitals_seq += 1;
@@ -121,14 +117,14 @@ impl Engine {
         if let Ok(report) = SignedVitals::sign(&self.identity.keys, incarnation, seq, self.own.vitals) {
             self.own.gossiped = self.own.vitals;
             self.own.vitals_scheduled = true;
-            self.timers.set(self.clock.after(VITALS_INTERVAL), Timer::SignedVitals);
+            self.timers.set(self.clock.after(VITALS_INTERVAL), Timer::LoadReport);
             self.queue(self.id, Priority::Application, &report.framed(), NO_LIMIT);
         }
     }
 }
 
 /// Return whether the load has changed enough to gossip it: the draining flag, 10 % of the capacity, or about 20 % of the sessions.
-fn differs(now: &Vitals, gossiped: &Vitals) -> bool {
+fn differs_significantly(now: &Vitals, gossiped: &Vitals) -> bool {
     now.draining != gossiped.draining
         || now.load.abs_diff(gossiped.load) >= 100
         || now.sessions.abs_diff(gossiped.sessions) > 10 + gossiped.sessions / 5

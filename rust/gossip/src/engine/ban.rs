@@ -4,7 +4,7 @@
 //! receive the ban, and then whenever it introduces itself, at most once a second. The packet is shorter than the one received, and goes to
 //! the address in the node's signed record. The banned node verifies the ban like any other, logs it, notifies its application and stops.
 
-use super::contact::Contact;
+use super::contact::MemberContact;
 use super::gossip::NO_LIMIT;
 use super::packets::BAN;
 use super::{Ban, Engine, Event};
@@ -21,7 +21,7 @@ impl Engine {
             return Err(Error::Signature);
         }
         let banned = Precedence::new(MAX_INCARNATION, Status::Banned)?;
-        let standing = self.precedence_of(&subject);
+        let current = self.precedence_of(&subject);
         self.table.reserve_one(&subject)?;
         let own = subject == self.id;
         let watches = !own && !self.restoring && self.observers(&subject).contains(&self.id);
@@ -29,7 +29,7 @@ impl Engine {
         self.table.forget(&subject);
         let contact = self.contacts.remove(&subject);
         self.merge_status(&subject, banned);
-        self.status_changed(&subject, standing);
+        self.status_changed(&subject, current);
         self.log_and_gossip(subject, Priority::Gone, &record::framed(record::KIND_BAN, ban.as_bytes()), NO_LIMIT);
         self.bans.insert(subject, ban);
         if own {
@@ -43,7 +43,7 @@ impl Engine {
     }
 
     /// Notify a banned node of its ban. Send at most `received` bytes, the size of the node's own packet, to prevent amplification.
-    pub(super) fn send_ban(&mut self, contact: &Contact, received: usize) {
+    pub(super) fn send_ban(&mut self, contact: &MemberContact, received: usize) {
         let (Some(address), Some(ban)) = (contact.address, self.bans.get(&contact.id)) else { return };
         let packet = self.introduction_header(BAN, ban.as_bytes());
         if packet.len() <= received && self.may_answer(&contact.id) {
@@ -51,7 +51,6 @@ impl Engine {
         }
     }
 
-    /// Handle a packet that notifies this node of its own ban.
     pub(super) fn handle_own_ban(&mut self, body: &[u8]) -> Result<(), Error> {
         let ban = Ban::decode(body, self.cluster)?;
         if ban.subject() != self.id {

@@ -12,15 +12,15 @@ use super::Engine;
 use crate::{Error, Gcra, NodeId, Time};
 
 /// Rate limit on invalid signatures from one member or address, as (per second, burst).
-const EACH: (f64, f64) = (10.0, 50.0);
+const SOURCE_LIMIT: (f64, f64) = (10.0, 50.0);
 /// Rate limit on invalid signatures from all non-members together, as (per second, burst). Verifying them takes 2 % of a core.
-const STRANGERS: (f64, f64) = (500.0, 1_000.0);
+const STRANGERS_LIMIT: (f64, f64) = (500.0, 1_000.0);
 /// Maximum number of non-member addresses with a rate limit of their own. Further ones only count towards the shared limit.
 const MAX_STRANGERS: usize = 1_024;
 
 /// Sender that is charged for invalid signatures: an authenticated member, or the source address of a non-member.
 #[derive(Debug, Clone, Copy)]
-pub(super) enum Source {
+pub(super) enum SignatureSource {
     Member(NodeId),
     Stranger(SocketAddr),
 }
@@ -39,8 +39,8 @@ impl Default for SignatureBudget {
     fn default() -> Self {
         let rate = |(rate, burst)| Gcra::new(rate, burst).expect("constants above one");
         Self {
-            per_source: rate(EACH),
-            shared_limit: rate(STRANGERS),
+            per_source: rate(SOURCE_LIMIT),
+            shared_limit: rate(STRANGERS_LIMIT),
             members: HashMap::new(),
             strangers: HashMap::new(),
             strangers_total: 0.0,
@@ -49,27 +49,27 @@ impl Default for SignatureBudget {
 }
 
 impl SignatureBudget {
-    fn allows(&self, source: Source, now: f64) -> bool {
+    fn allows(&self, source: SignatureSource, now: f64) -> bool {
         let left = |due: Option<&f64>| self.per_source.admit(due.copied().unwrap_or(0.0), now, 1).is_some();
         match source {
-            Source::Member(id) => left(self.members.get(&id)),
-            Source::Stranger(from) => {
+            SignatureSource::Member(id) => left(self.members.get(&id)),
+            SignatureSource::Stranger(from) => {
                 left(self.strangers.get(&from)) && self.shared_limit.admit(self.strangers_total, now, 1).is_some()
             }
         }
     }
 
-    fn charge(&mut self, source: Source, count: u64, now: f64) {
+    fn charge(&mut self, source: SignatureSource, count: u64, now: f64) {
         if count == 0 {
             return;
         }
         let later = |due: f64, rate: &Gcra| due.max(now) + count as f64 * rate.interval();
         match source {
-            Source::Member(id) => {
+            SignatureSource::Member(id) => {
                 let due = self.members.entry(id).or_default();
                 *due = later(*due, &self.per_source);
             }
-            Source::Stranger(from) => {
+            SignatureSource::Stranger(from) => {
                 self.strangers_total = later(self.strangers_total, &self.shared_limit);
                 if self.strangers.len() >= MAX_STRANGERS {
                     self.strangers.retain(|_, due| *due > now);
@@ -94,7 +94,7 @@ impl Engine {
     /// for input that is rejected for any other reason.
     pub(super) fn with_budget<R>(
         &mut self,
-        source: Source,
+        source: SignatureSource,
         act: impl FnOnce(&mut Self) -> Result<R, Error>,
     ) -> Result<R, Error> {
         let now = self.clock.now.seconds();
@@ -102,13 +102,13 @@ impl Engine {
             self.counters.throttled += 1;
             return Err(Error::Signature);
         }
-        let before = self.checks.bad();
-        let taken = act(self);
-        let bad = self.checks.bad() - before;
-        self.counters.bad_signatures += bad;
-        let refused = matches!((source, &taken), (Source::Stranger(_), Err(_)));
-        self.budget.charge(source, bad.max(u64::from(refused)), now);
-        taken
+        let before = self.checks.invalid();
+        let result = act(self);
+        let invalid = self.checks.invalid() - before;
+        self.counters.bad_signatures += invalid;
+        let refused = matches!((source, &result), (SignatureSource::Stranger(_), Err(_)));
+        self.budget.charge(source, invalid.max(u64::from(refused)), now);
+        result
     }
 }
 
@@ -116,12 +116,12 @@ impl Engine {
 mod tests {
     use super::*;
 
-    fn stranger(n: u32) -> Source {
-        Source::Stranger(SocketAddr::from((n.to_be_bytes(), 1)))
+    fn stranger(n: u32) -> SignatureSource {
+        SignatureSource::Stranger(SocketAddr::from((n.to_be_bytes(), 1)))
     }
 
     /// Return how many of `count` invalid signatures were verified at `now`.
-    fn checked(budget: &mut SignatureBudget, source: impl Fn(u32) -> Source, count: u32, now: f64) -> u32 {
+    fn checked(budget: &mut SignatureBudget, source: impl Fn(u32) -> SignatureSource, count: u32, now: f64) -> u32 {
         let mut checked = 0;
         for n in 0..count {
             if budget.allows(source(n), now) {
@@ -135,10 +135,10 @@ mod tests {
     #[test]
     fn a_source_may_be_wrong_fifty_times_at_once_and_then_ten_times_a_second() {
         let mut budget = SignatureBudget::default();
-        let liar = |_| Source::Member(NodeId::from_bytes([1; 16]));
+        let liar = |_| SignatureSource::Member(NodeId::from_bytes([1; 16]));
         assert_eq!(checked(&mut budget, liar, 1_000, 5.0), 50);
         assert_eq!(checked(&mut budget, liar, 1_000, 6.0), 10);
-        assert!(budget.allows(Source::Member(NodeId::from_bytes([2; 16])), 6.0));
+        assert!(budget.allows(SignatureSource::Member(NodeId::from_bytes([2; 16])), 6.0));
         assert_eq!(checked(&mut budget, |_| stranger(1), 1_000, 6.0), 50);
     }
 

@@ -1,7 +1,7 @@
 //! Byzantine member for tests, which constantly sends every false statement that its key allows.
 
 use super::wire::Message;
-use super::{Accusation, Certificate, Engine};
+use super::{Accusation, Engine, FailureCertificate};
 use crate::{NodeId, Precedence, Status, record};
 
 /// Offsets of incarnation and status in the body of a node record.
@@ -42,8 +42,8 @@ impl Engine {
             state(&dead.id, dead.precedence.incarnation() + 1, Status::Alive);
         }
         let accusation = Accusation::sign(&self.identity.keys, subject, incarnation);
-        let count = self.config.quorum.clamp(1, Certificate::MAX_ACCUSERS);
-        Certificate { accusations: vec![accusation; count] }.write(&mut records);
+        let count = self.config.quorum.clamp(1, FailureCertificate::MAX_ACCUSERS);
+        FailureCertificate { accusations: vec![accusation; count] }.write(&mut records);
         records
     }
 

@@ -18,12 +18,12 @@ const PART: usize = 96;
 
 /// Proof that a member is unreachable: signed accusations of several members against the same incarnation.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub struct Certificate {
+pub struct FailureCertificate {
     /// Accusations of the certificate, never empty. Their number and signatures have not been verified.
     pub(super) accusations: Vec<Accusation>,
 }
 
-impl Certificate {
+impl FailureCertificate {
     /// Maximum number of accusers in one certificate. Equals the default number of observers per member.
     pub const MAX_ACCUSERS: usize = 8;
 
@@ -77,17 +77,17 @@ mod tests {
     fn a_certificate_is_read_back_with_each_accuser_once_and_its_signatures_hold() {
         let subject = NodeId::from_bytes([9; 16]);
         let accusation = |n| Accusation::sign(&KeyManager::from_seed(&[n; 32]), &subject, 5);
-        let certificate = Certificate::of([1, 2, 1, 3].map(accusation).into());
+        let certificate = FailureCertificate::of([1, 2, 1, 3].map(accusation).into());
         assert_eq!(certificate.accusations.len(), 3);
         let mut record = Vec::new();
         certificate.write(&mut record);
-        let read = Certificate::decode(&record[3..]).unwrap();
+        let read = FailureCertificate::decode(&record[3..]).unwrap();
         assert_eq!((read.subject(), read.incarnation()), (subject, 5));
         assert_eq!(read, certificate);
         let bodies: Vec<_> = read.accusations.iter().map(|accusation| &accusation.body).collect();
         assert!(SignedBody::verify_all(&bodies));
         for length in 0..record.len() - 3 {
-            let cut = Certificate::decode(&record[3..3 + length]);
+            let cut = FailureCertificate::decode(&record[3..3 + length]);
             assert!(cut.is_err() || cut.is_ok_and(|cut| cut.accusations.len() < 3));
         }
     }

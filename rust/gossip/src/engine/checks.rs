@@ -7,18 +7,18 @@ use std::cell::Cell;
 use std::collections::HashMap;
 use std::sync::{Arc, Mutex};
 
-use super::contact::Contact;
+use super::contact::MemberContact;
 use crate::id::half_hash;
 use crate::signed_body::SignedBody;
 use crate::{Error, NodeRecord};
 
 /// Results of signature checks that simulated nodes share. Unbounded, because the cache lives only as long as the simulation.
 #[derive(Debug, Clone, Default)]
-pub struct SharedSignatureCache(Arc<Mutex<CachedResults>>);
+pub struct SharedSignatureCache(Arc<Mutex<SignatureResults>>);
 
 #[derive(Debug, Default)]
-struct CachedResults {
-    contacts: HashMap<[u8; 16], Result<Arc<Contact>, Error>>,
+struct SignatureResults {
+    contacts: HashMap<[u8; 16], Result<Arc<MemberContact>, Error>>,
     bodies: HashMap<[u8; 16], bool>,
 }
 
@@ -27,48 +27,48 @@ struct CachedResults {
 pub(super) struct SignatureChecker {
     shared: Option<SharedSignatureCache>,
     enabled: bool,
-    bad: Cell<u64>,
+    invalid: Cell<u64>,
 }
 
 impl SignatureChecker {
     pub(super) fn new(shared: Option<SharedSignatureCache>, enabled: bool) -> Self {
-        Self { shared, enabled, bad: Cell::new(0) }
+        Self { shared, enabled, invalid: Cell::new(0) }
     }
 
     /// Return the number of invalid signatures so far.
-    pub(super) fn bad(&self) -> u64 {
-        self.bad.get()
+    pub(super) fn invalid(&self) -> u64 {
+        self.invalid.get()
     }
 
     /// Parse the body of a node record and verify its signature.
-    pub(super) fn contact(&self, body: &[u8]) -> Result<Arc<Contact>, Error> {
+    pub(super) fn contact(&self, body: &[u8]) -> Result<Arc<MemberContact>, Error> {
         let read = || {
             let record = NodeRecord::decode(body)?;
             if self.enabled && !record.verify() {
                 return Err(Error::Signature);
             }
-            Ok(Arc::new(Contact::of(&record)))
+            Ok(Arc::new(MemberContact::of(&record)))
         };
-        let contact = match self.book() {
-            Some(mut book) => book.contacts.entry(half_hash(body)).or_insert_with(read).clone(),
+        let contact = match self.shared_cache() {
+            Some(mut shared_cache) => shared_cache.contacts.entry(half_hash(body)).or_insert_with(read).clone(),
             None => read(),
         };
-        self.bad.set(self.bad.get() + u64::from(matches!(contact, Err(Error::Signature))));
+        self.invalid.set(self.invalid.get() + u64::from(matches!(contact, Err(Error::Signature))));
         contact
     }
 
     /// Return whether the signature of a record is valid, and count invalid ones.
     pub(super) fn body(&self, body: &SignedBody) -> bool {
         let check = || !self.enabled || SignedBody::verify_all(&[body]);
-        let good = match self.book() {
-            Some(mut book) => *book.bodies.entry(half_hash(body.as_bytes())).or_insert_with(check),
+        let good = match self.shared_cache() {
+            Some(mut shared_cache) => *shared_cache.bodies.entry(half_hash(body.as_bytes())).or_insert_with(check),
             None => check(),
         };
-        self.bad.set(self.bad.get() + u64::from(!good));
+        self.invalid.set(self.invalid.get() + u64::from(!good));
         good
     }
 
-    fn book(&self) -> Option<std::sync::MutexGuard<'_, CachedResults>> {
+    fn shared_cache(&self) -> Option<std::sync::MutexGuard<'_, SignatureResults>> {
         // A poisoned lock is harmless, because entries are inserted in one step.
         Some(self.shared.as_ref()?.0.lock().unwrap_or_else(std::sync::PoisonError::into_inner))
     }

@@ -74,7 +74,7 @@ pub struct EngineConfig {
     /// Whether the application accepts TCP links from other nodes. Announced to them in this node's record.
     pub takes_links: bool,
     /// Protocol switches that only tests and simulations change.
-    pub rules: Rules,
+    pub rules: ProtocolRules,
 }
 
 impl EngineConfig {
@@ -120,7 +120,7 @@ impl EngineConfig {
             buffer_capacity: 1 << 14,
             cache_capacity: 1 << 14,
             takes_links: false,
-            rules: Rules::default(),
+            rules: ProtocolRules::default(),
         }
     }
 
@@ -151,7 +151,7 @@ impl EngineConfig {
 
     /// Look up a floating-point setting by name, for modification.
     pub fn number(&mut self, name: &str) -> Option<&mut f64> {
-        self.numbers().into_iter().find(|(known, ..)| *known == name).map(|(_, place, ..)| place)
+        self.numbers().into_iter().find(|(known, ..)| *known == name).map(|(_, value, ..)| value)
     }
 
     /// Look up an integer setting by name, for modification.
@@ -201,12 +201,11 @@ const MIN_SECONDS: f64 = 0.001;
 /// Maximum of settings that are times: ten years. No process runs longer, and clock arithmetic is still exact.
 const MAX_SECONDS: f64 = 3_652.0 * 86_400.0;
 
-/// Maximum of settings that are factors.
 const MAX_FACTOR: f64 = 10_000.0;
 
 /// Encryption of packets between members.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub enum Sealing {
+pub enum PacketEncryption {
     /// X25519 and ChaCha20-Poly1305, for all real networks.
     Pairwise,
     /// Model for simulations of thousands of nodes: the same sizes, headers and replay windows, but a checksum instead of encryption. It
@@ -216,7 +215,7 @@ pub enum Sealing {
 
 /// Protocol for detecting and announcing failures.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub enum Detection {
+pub enum DetectionProtocol {
     /// Palaver's protocol: several observers probe a suspected member, and a quorum of them signs a failure certificate.
     Observers,
     /// Model of memberlist's LAN settings: one member suspects, all are informed, with Lifeguard.
@@ -229,11 +228,11 @@ pub enum Detection {
 /// protocols. Real nodes always use the default.
 #[derive(Debug, Clone)]
 #[expect(clippy::struct_excessive_bools, reason = "each is one rule that can be broken on its own")]
-pub struct Rules {
+pub struct ProtocolRules {
     /// Encryption of packets.
-    pub sealing: Sealing,
+    pub sealing: PacketEncryption,
     /// Failure detection protocol.
-    pub detection: Detection,
+    pub detection: DetectionProtocol,
     /// Cache of verified signatures that simulated nodes in one process share.
     pub shared: Option<SharedSignatureCache>,
     /// Verify signatures of records.
@@ -272,11 +271,11 @@ pub struct Rules {
     pub byzantine: bool,
 }
 
-impl Default for Rules {
+impl Default for ProtocolRules {
     fn default() -> Self {
         Self {
-            sealing: Sealing::Pairwise,
-            detection: Detection::Observers,
+            sealing: PacketEncryption::Pairwise,
+            detection: DetectionProtocol::Observers,
             shared: None,
             check_signatures: true,
             replay_window: true,

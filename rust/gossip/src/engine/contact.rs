@@ -8,7 +8,7 @@ use crate::{AdmissionTicket, ClusterTag, Hello, NodeId, NodeRecord, Precedence};
 
 /// Verified and parsed record of a member: its address, keys, protocol versions and admission ticket.
 #[derive(Debug, Clone)]
-pub(super) struct Contact {
+pub(super) struct MemberContact {
     pub(super) id: NodeId,
     pub(super) public_key: [u8; 32],
     pub(super) precedence: Precedence,
@@ -20,30 +20,29 @@ pub(super) struct Contact {
     /// Hash of the member's region and zone, or zero if both are unknown.
     pub(super) zone: u64,
     pub(super) ticket: Option<Box<AdmissionTicket>>,
-    pub(super) held: Arc<StoredRecord>,
+    pub(super) stored: Arc<StoredRecord>,
 }
 
-impl Contact {
+impl MemberContact {
     pub(super) fn of(record: &NodeRecord) -> Self {
-        let node_run = record.node_run();
+        let handshake_info = record.handshake_info();
         Self {
             id: record.node_id(),
             public_key: *record.public_key(),
             precedence: record.precedence(),
             issued_at: record.issued_at(),
             address: record.address().parse().ok(),
-            epoch: node_run.map_or(0, |node_run| node_run.epoch),
-            exchange: node_run.map(|node_run| node_run.exchange),
-            versions: node_run.map_or((1, 1), |node_run| node_run.versions),
-            zone: record.metadata().place(),
+            epoch: handshake_info.map_or(0, |handshake_info| handshake_info.epoch),
+            exchange: handshake_info.map(|handshake_info| handshake_info.exchange),
+            versions: handshake_info.map_or((1, 1), |handshake_info| handshake_info.versions),
+            zone: record.metadata().zone_hash(),
             ticket: record.admission().map(|ticket| Box::new(*ticket)),
-            held: Arc::new(StoredRecord::of(record)),
+            stored: Arc::new(StoredRecord::of(record)),
         }
     }
 
-    /// Return the encoded record.
     pub(super) fn bytes(&self) -> &[u8] {
-        &self.held.bytes
+        &self.stored.bytes
     }
 
     /// Return the key exchange message that the record contains.

@@ -6,7 +6,7 @@
 use std::f64::consts::LN_10;
 
 use super::Engine;
-use super::config::Detection;
+use super::config::DetectionProtocol;
 use super::timers::Timer;
 use crate::rng::ln;
 use crate::{NodeId, Precedence, Status};
@@ -22,11 +22,11 @@ impl Engine {
     /// Start the timeout after which an unreachable member is dead. Independent accusers shorten it (Lifeguard §III-B).
     pub(super) fn start_death_timeout(&mut self, subject: &NodeId, incarnation: u64, accusers: usize) {
         let (least, most, needed) = match self.config.rules.detection {
-            Detection::Observers => {
+            DetectionProtocol::Observers => {
                 (self.config.dead_factor, self.config.dead_factor_unconfirmed, self.config.quorum - 1)
             }
-            Detection::Memberlist => (4.0, 6.0, 2),
-            Detection::Swim => (5.0, 1.0, 1),
+            DetectionProtocol::Memberlist => (4.0, 6.0, 2),
+            DetectionProtocol::Swim => (5.0, 1.0, 1),
         };
         let confirmations = accusers.saturating_sub(1).min(needed) as f64;
         let confirmed = if needed == 0 { 1.0 } else { ln(1.0 + confirmations) / ln(1.0 + needed as f64) };
@@ -34,7 +34,7 @@ impl Engine {
         // Slightly random, so that the first node to finish informs the others.
         let jitter = if self.is_other_protocol() { 1.0 } else { 1.0 + 0.2 * self.rng.unit() };
         let wait = least * self.time_scale() * factor * jitter;
-        self.timers.set(self.clock.after(wait), Timer::Death(*subject, incarnation));
+        self.timers.set(self.clock.after(wait), Timer::DeathTimeout(*subject, incarnation));
     }
 
     /// Return the unit of suspicion timeouts in seconds. It grows with the number of periods that gossip needs to reach all members.
@@ -55,7 +55,7 @@ impl Engine {
         let hold = self.config.partition_hold;
         if let Some(end) = self.partition.deaths_suspended_until(self.clock.now, hold, grace) {
             let again = end.after(SUSPENDED_DEATHS_SPREAD * self.rng.unit());
-            self.timers.set(again, Timer::Death(subject, incarnation));
+            self.timers.set(again, Timer::DeathTimeout(subject, incarnation));
             return;
         }
         if let Ok(dead) = Precedence::new(incarnation, Status::Dead) {
@@ -65,9 +65,9 @@ impl Engine {
 
     /// Declare an unreachable member dead because an operator says so.
     pub(super) fn force_leave(&mut self, subject: NodeId) {
-        if let Some(held) = self.precedence_of(&subject)
-            && held.status() == Status::Unreachable
-            && let Ok(dead) = Precedence::new(held.incarnation(), Status::Dead)
+        if let Some(stored) = self.precedence_of(&subject)
+            && stored.status() == Status::Unreachable
+            && let Ok(dead) = Precedence::new(stored.incarnation(), Status::Dead)
         {
             self.set_status(&subject, dead);
         }

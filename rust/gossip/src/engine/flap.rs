@@ -10,29 +10,29 @@ use crate::{IdHashBuilder, NodeId, Status, Time};
 /// Flap penalties by member. Each failure adds one point, and [`PENALTY_DECAY`] seconds of stability remove one.
 #[derive(Debug, Clone)]
 pub(super) struct FlapDamping {
-    by_member: HashMap<NodeId, Flap, IdHashBuilder>,
+    by_member: HashMap<NodeId, FlapState, IdHashBuilder>,
     reported: HashSet<NodeId, IdHashBuilder>,
 }
 
 #[derive(Debug, Clone, Copy)]
-struct Flap {
+struct FlapState {
     penalty: f64,
     /// Time of the member's latest failure or recovery, at which `penalty` was computed.
     at: Time,
-    is_away: bool,
+    is_down: bool,
     is_hidden: bool,
     /// Number of times that the member has recovered. Identifies outdated hold timers.
     returns: u64,
 }
 
 /// Time in seconds of stability that removes one failure from the penalty.
-const FORGIVEN: f64 = 60.0;
+const PENALTY_DECAY: f64 = 60.0;
 const MAX_REPORTED: usize = 1 << 10;
 
-impl Flap {
+impl FlapState {
     fn penalty(&self, now: Time) -> f64 {
-        let here = if self.is_away { 0.0 } else { now.since(self.at) };
-        (self.penalty - here / FORGIVEN).max(0.0)
+        let stable_for = if self.is_down { 0.0 } else { now.since(self.at) };
+        (self.penalty - stable_for / PENALTY_DECAY).max(0.0)
     }
 }
 
@@ -70,22 +70,22 @@ impl Engine {
     /// Update a member's flap penalty after a status change. A recovered member is shown as unreachable for a hold time.
     pub(super) fn record_flap(&mut self, id: &NodeId, before: Option<Status>, after: Status) {
         let gone = |status: Status| matches!(status, Status::Unreachable | Status::Dead);
-        let went = before == Some(Status::Alive) && gone(after);
+        let failed = before == Some(Status::Alive) && gone(after);
         let returned = before.is_some_and(gone) && after == Status::Alive;
-        if !went && !returned {
+        if !failed && !returned {
             return;
         }
         let (now, allowed) = (self.clock.now, self.config.flaps_allowed);
-        let new = Flap { penalty: 0.0, at: now, is_away: returned, is_hidden: false, returns: 0 };
+        let new = FlapState { penalty: 0.0, at: now, is_down: returned, is_hidden: false, returns: 0 };
         let flap = self.flaps.by_member.entry(*id).or_insert(new);
         // Limited to what a minute of stability forgives.
-        let penalty = (flap.penalty(now) + f64::from(u8::from(went))).min(allowed + 0.5);
+        let penalty = (flap.penalty(now) + f64::from(u8::from(failed))).min(allowed + 0.5);
         let returns = flap.returns + u64::from(returned);
-        let damped = if penalty > allowed { (penalty - allowed / 2.0) * FORGIVEN } else { 0.0 };
+        let damped = if penalty > allowed { (penalty - allowed / 2.0) * PENALTY_DECAY } else { 0.0 };
         let hold = damped.max(self.config.return_hold);
-        *flap = Flap { penalty, at: now, is_away: went, is_hidden: hold > 0.0, returns };
+        *flap = FlapState { penalty, at: now, is_down: failed, is_hidden: hold > 0.0, returns };
         if returned && hold > 0.0 {
-            self.timers.set(self.clock.after(hold), Timer::Flap(*id, returns));
+            self.timers.set(self.clock.after(hold), Timer::FlapHoldEnd(*id, returns));
         }
     }
 
@@ -96,7 +96,7 @@ impl Engine {
             return;
         }
         flap.is_hidden = false;
-        if self.precedence_of(&id).is_some_and(|held| held.status() == Status::Alive) {
+        if self.precedence_of(&id).is_some_and(|stored| stored.status() == Status::Alive) {
             self.record_view_change(&id, Some(Status::Unreachable));
         }
     }

@@ -6,7 +6,6 @@ use super::timers::Timer;
 use super::wire::Message;
 use crate::{ChangeKey, NodeId, Priority, Time};
 
-/// Schedule of gossip messages.
 #[derive(Debug, Clone, Default)]
 pub(super) struct GossipSchedule {
     next: Option<Time>,
@@ -17,7 +16,7 @@ pub(super) struct GossipSchedule {
 
 /// Maximum cluster size in which gossip targets are chosen round-robin. Random selection would miss a member in one of a thousand changes
 /// there, because changes are repeated so few times.
-const SMALL: usize = 64;
+const MAX_ROUND_ROBIN: usize = 64;
 
 /// Number of times that each member forwards a record that was merely re-signed. One member in e^5 ≈ 150 misses the record (Demers 1987,
 /// §1.4) and gets it by anti-entropy, hours before the old one expires.
@@ -80,10 +79,13 @@ impl Engine {
             self.send(&target, &Message::Gossip { records: &records });
         }
         // Unreachable members may still receive packets. Their copy does not count, so that reachable members do not get fewer.
-        if let Some(lost) = self.random_unreachable_member() {
+        if !self.is_other_protocol()
+            && self.unreachable_count() > 0
+            && let Some(lost) = self.random_member(false)
+        {
             // Most important are the proofs against the member, so that it can refute them.
             let news = records.len();
-            self.evidence(&lost, &mut records);
+            self.write_evidence(&lost, &mut records);
             if records.len() > self.record_space(0) {
                 self.send(&lost, &Message::Gossip { records: &records[news..] });
                 records.truncate(news);
@@ -102,7 +104,7 @@ impl Engine {
         let (count, members) = (self.config.gossip_fanout, self.order.members().len());
         let in_reach =
             if self.is_other_protocol() { members } else { members.saturating_sub(self.unreachable_count()) };
-        if !self.is_other_protocol() && in_reach <= SMALL {
+        if !self.is_other_protocol() && in_reach <= MAX_ROUND_ROBIN {
             return self.next_members(count);
         }
         let own = self.own.contact.zone;
@@ -119,16 +121,12 @@ impl Engine {
             picks.retain(|id| self.is_reachable(id));
         }
         if own != 0 {
-            let remote = picks.iter().position(|id| self.location_hash(id) != own).map(|at| picks.remove(at));
-            picks.sort_by_key(|id| self.location_hash(id) != own); // stable sort: keeps the random order within each group
+            let remote = picks.iter().position(|id| self.zone_hash(id) != own).map(|at| picks.remove(at));
+            picks.sort_by_key(|id| self.zone_hash(id) != own); // stable sort: keeps the random order within each group
             picks.splice(0..0, remote);
         }
         picks.truncate(count);
         picks
-    }
-
-    fn random_unreachable_member(&mut self) -> Option<NodeId> {
-        if self.is_other_protocol() || self.unreachable_count() == 0 { None } else { self.random_member(false) }
     }
 
     /// Return a random reachable member, or an unreachable one if `reachable` is false.

@@ -11,7 +11,7 @@ use crate::{Error, NodeId, Status, Time, record};
 
 /// Seed addresses, and the progress of joining the cluster through them.
 #[derive(Debug, Clone, Default)]
-pub(super) struct Seeds {
+pub(super) struct SeedState {
     given: Vec<SocketAddr>,
     /// Addresses of members that were saved before the last restart.
     remembered: Vec<SocketAddr>,
@@ -27,17 +27,17 @@ pub(super) struct Seeds {
 const ALONE_AFTER: u32 = 3;
 
 /// Maximum delay between join attempts, in seconds. The delay starts at one second.
-const MAX_PAUSE: f64 = 10.0;
+const MAX_BACKOFF: f64 = 10.0;
 
 /// Minimum interval between reports of refused nodes, in seconds.
 pub(super) const REFUSAL_REPORT_INTERVAL: f64 = 60.0;
 
 /// Minimum age at which the own record is re-signed, in seconds. A cluster that starts or recovers has more urgent records to send.
-const QUIET: f64 = 60.0;
+const MIN_RENEWAL_AGE: f64 = 60.0;
 
 /// Return the minimum age at which the own record is re-signed, in seconds, given the configured renewal interval.
 pub(super) fn min_renewal_age(resign_interval: f64) -> f64 {
-    QUIET.min(resign_interval / 2.0)
+    MIN_RENEWAL_AGE.min(resign_interval / 2.0)
 }
 
 impl Engine {
@@ -66,7 +66,7 @@ impl Engine {
         if self.seeds.attempts == ALONE_AFTER {
             self.output.events.push(Event::Alone);
         }
-        let pause = f64::from(self.seeds.attempts).min(MAX_PAUSE);
+        let pause = f64::from(self.seeds.attempts).min(MAX_BACKOFF);
         let at = self.clock.after(pause * (0.75 + 0.5 * self.rng.unit()));
         self.timers.set(at, Timer::Join);
     }
@@ -162,12 +162,12 @@ impl Engine {
         let mut old: Vec<NodeId> = gone.map(|(id, _)| id).filter(|id| *id != self.id && is_old(id)).collect();
         old.sort_unstable();
         for id in old {
-            self.bury(&id);
+            self.replace_with_tombstone(&id);
         }
         let age = self.config.tombstone_age;
         self.tombstones.retain(|_, tombstone| now.since(tombstone.since) < age);
         let interval = super::packets::ANSWER_INTERVAL;
-        self.answered.retain(|id, answered_at| {
+        self.last_replies.retain(|id, answered_at| {
             let keep = now.since(*answered_at) < interval;
             if !keep && !self.contacts.contains_key(id) {
                 self.links.forget(id); // exchanged a greeting, but never joined
@@ -180,7 +180,7 @@ impl Engine {
         self.check_partition();
     }
 
-    fn bury(&mut self, id: &NodeId) {
+    fn replace_with_tombstone(&mut self, id: &NodeId) {
         let Some(precedence) = self.precedence_of(id) else { return };
         self.record_view_change(id, Some(precedence.status()));
         self.partition.count(Some(precedence.status()), None);
@@ -189,11 +189,11 @@ impl Engine {
         self.certificates.remove(id);
         self.vitals.remove(id);
         self.flaps.forget(id);
-        self.broadcasts.forget(id);
+        self.broadcasts.replay_guard.forget(id);
         self.links.forget(id);
         if self.tombstones.len() < self.config.max_members {
-            let (buried_at, since) = (self.clock.unix_millis, self.clock.now);
-            self.tombstones.insert(*id, Tombstone { precedence, buried_at, since });
+            let (removed_at, since) = (self.clock.unix_millis, self.clock.now);
+            self.tombstones.insert(*id, Tombstone { precedence, removed_at, since });
         }
     }
 }

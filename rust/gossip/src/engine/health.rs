@@ -20,7 +20,6 @@ impl LocalHealth {
         self.score = (self.score + by).min(self.max);
     }
 
-    /// Record a successful probe.
     pub(super) fn record_success(&mut self) {
         self.score = self.score.saturating_sub(1);
     }

@@ -3,8 +3,8 @@
 use std::net::SocketAddr;
 use std::sync::Arc;
 
-use super::contact::Contact;
-use crate::{AdmissionTicket, Error, KeyManager, NodeMetadata, NodeRecord, NodeRun, Precedence};
+use super::contact::MemberContact;
+use crate::{AdmissionTicket, Error, HandshakeInfo, KeyManager, NodeMetadata, NodeRecord, Precedence};
 
 /// Identity and secrets of a node. The caller generates all secrets.
 #[derive(Debug, Clone)]
@@ -28,16 +28,16 @@ pub struct Identity {
 }
 
 impl Identity {
-    /// Sign the node's record.
     pub(super) fn sign(
         &self,
         precedence: Precedence,
         issued_at: u64,
-        node_run: &NodeRun,
-    ) -> Result<Arc<Contact>, Error> {
+        handshake_info: &HandshakeInfo,
+    ) -> Result<Arc<MemberContact>, Error> {
         let Self { keys, name, place, ticket, .. } = self;
         let (address, ticket) = (self.address.to_string(), ticket.as_ref());
-        let record = NodeRecord::sign_run(keys, precedence, issued_at, name, &address, place, Some(node_run), ticket)?;
-        Ok(Arc::new(Contact::of(&record)))
+        let record =
+            NodeRecord::sign_run(keys, precedence, issued_at, name, &address, place, Some(handshake_info), ticket)?;
+        Ok(Arc::new(MemberContact::of(&record)))
     }
 }

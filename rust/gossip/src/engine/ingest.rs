@@ -12,12 +12,12 @@
 
 use std::sync::Arc;
 
-use super::contact::Contact;
+use super::contact::MemberContact;
 use super::gossip::{NO_LIMIT, RENEWAL_SENDS};
-use super::{Accusation, Ban, Certificate, Engine, Event};
+use super::{Accusation, Ban, Engine, Event, FailureCertificate};
 use crate::record::{self, RawRecord};
 use crate::signed_body::SignedBody;
-use crate::{ChangeKey, Entry, Error, NodeId, NodeRecord, Precedence, Priority, SignedVitals, Status, Time};
+use crate::{ChangeKey, Error, MemberEntry, NodeId, NodeRecord, Precedence, Priority, SignedVitals, Status, Time};
 
 /// Minimum cluster size assumed for the number of retransmissions. The usual 4 in a cluster of nine would miss a member in one of 200
 /// changes, and anti-entropy does not repair broadcasts.
@@ -39,7 +39,7 @@ impl Engine {
                 let (subject, precedence) = part.status()?;
                 self.handle_status(&subject, precedence);
             }
-            record::KIND_CERTIFICATE => self.handle_certificate(Certificate::decode(part.body())?),
+            record::KIND_CERTIFICATE => self.handle_certificate(FailureCertificate::decode(part.body())?),
             record::KIND_BAN => self.handle_ban(Ban::decode(part.body(), self.cluster)?)?,
             record::KIND_VITALS => self.handle_vitals(part)?,
             record::KIND_BROADCAST => self.handle_broadcast(part)?,
@@ -67,7 +67,8 @@ impl Engine {
             }
         }
         let contact = self.checks.contact(body)?;
-        if self.config.rules.tombstones && self.tombstones.get(&id).is_some_and(|buried| buried.covers(&contact)) {
+        if self.config.rules.tombstones && self.tombstones.get(&id).is_some_and(|tombstone| tombstone.covers(&contact))
+        {
             return Ok(());
         }
         if self.admit(&contact).is_err() {
@@ -76,22 +77,22 @@ impl Engine {
             return Ok(());
         }
         if let Some(before) = self.contacts.get(&id) {
-            let (held, new) = (before.held.order, contact.held.order);
-            if new.equivocates(&held) && self.flaps.may_report(&id) {
+            let (stored, new) = (before.stored.order, contact.stored.order);
+            if new.equivocates(&stored) && self.flaps.may_report(&id) {
                 let pair = (NodeRecord::decode(before.bytes())?, NodeRecord::decode(contact.bytes())?);
                 self.output.events.push(Event::Equivocation(Box::new(pair)));
             }
-            if new <= held {
+            if new <= stored {
                 return Ok(());
             }
         }
-        let standing = self.precedence_of(&id);
+        let current = self.precedence_of(&id);
         self.table.reserve_one(&id)?;
         self.merge_status(&id, contact.precedence);
-        self.table.store_record(&id, Arc::clone(&contact.held));
+        self.table.store_record(&id, Arc::clone(&contact.stored));
         self.tombstones.remove(&id);
         let before = self.contacts.insert(id, Arc::clone(&contact));
-        self.status_changed(&id, standing);
+        self.status_changed(&id, current);
         self.log_and_gossip_node(&contact, before.as_deref(), Priority::of(contact.precedence.status()));
         Ok(())
     }
@@ -112,23 +113,23 @@ impl Engine {
 
     /// Merge an unsigned status record. Only "dead" is accepted this way, and only after a failure certificate.
     fn handle_status(&mut self, subject: &NodeId, precedence: Precedence) {
-        let standing = self.precedence_of(subject);
+        let current = self.precedence_of(subject);
         let rules = &self.config.rules;
         let certified =
-            self.certificates.get(subject).is_some_and(|held| held.incarnation() == precedence.incarnation());
+            self.certificates.get(subject).is_some_and(|stored| stored.incarnation() == precedence.incarnation());
         let rival = self.is_other_protocol();
-        let known = standing.is_some_and(|held| held.incarnation() == precedence.incarnation());
+        let known = current.is_some_and(|stored| stored.incarnation() == precedence.incarnation());
         if *subject == self.id && known && precedence.status() == Status::Dead {
-            self.answer_unproven(precedence.incarnation());
+            self.refute_unverified(precedence.incarnation());
             return;
         }
         let believed = match precedence.status() {
             Status::Dead => (certified || rival || !rules.certified_deaths) && known,
             Status::Suspect => rival && known,
-            Status::Alive => !rules.own_revival_only && standing.is_some_and(|held| precedence > held),
+            Status::Alive => !rules.own_revival_only && current.is_some_and(|stored| precedence > stored),
             Status::Unreachable | Status::Left | Status::Banned => false,
-        } || (!rules.own_incarnation_only && standing.is_some_and(|held| precedence > held));
-        if !believed || standing.is_some_and(|held| held >= precedence) {
+        } || (!rules.own_incarnation_only && current.is_some_and(|stored| precedence > stored));
+        if !believed || current.is_some_and(|stored| stored >= precedence) {
             return;
         }
         if *subject != self.id {
@@ -138,9 +139,9 @@ impl Engine {
 
     /// Store a member's new status, which the caller has validated, and gossip it.
     pub(super) fn set_status(&mut self, subject: &NodeId, precedence: Precedence) {
-        let standing = self.precedence_of(subject);
+        let current = self.precedence_of(subject);
         if self.merge_status(subject, precedence) {
-            self.status_changed(subject, standing);
+            self.status_changed(subject, current);
             let mut record = Vec::new();
             record::write_status(&mut record, subject, precedence);
             self.log_and_gossip(*subject, Priority::of(precedence.status()), &record, NO_LIMIT);
@@ -149,27 +150,27 @@ impl Engine {
 
     /// Merge a status into the table. Return whether it is new. The caller must then call [`Self::status_changed`].
     pub(super) fn merge_status(&mut self, id: &NodeId, precedence: Precedence) -> bool {
-        let entry = Entry { id: *id, precedence, last_heartbeat: Time::ZERO };
+        let entry = MemberEntry { id: *id, precedence, last_heartbeat: Time::ZERO };
         self.table.join(&entry, self.clock.now).is_some()
     }
 
     /// Verify a failure certificate, and mark its member as unreachable. A certificate against this node is refuted.
-    pub(super) fn handle_certificate(&mut self, certificate: Certificate) {
+    pub(super) fn handle_certificate(&mut self, certificate: FailureCertificate) {
         let (subject, incarnation) = (certificate.subject(), certificate.incarnation());
-        let Some(standing) = self.precedence_of(&subject) else { return };
-        if standing.incarnation() != incarnation || self.certificates.contains_key(&subject) {
+        let Some(current) = self.precedence_of(&subject) else { return };
+        if current.incarnation() != incarnation || self.certificates.contains_key(&subject) {
             return; // refuted, for an unknown incarnation, or proven already
         }
         if subject == self.id {
             if self.proves(&certificate) {
                 self.refute_proof(incarnation)
             } else {
-                self.answer_unproven(incarnation)
+                self.refute_unverified(incarnation)
             }
             return;
         }
         if !self.proves(&certificate) {
-            self.reuse_accusations(&certificate, standing);
+            self.reuse_accusations(&certificate, current);
             return;
         }
         let Ok(unreachable) = Precedence::new(incarnation, Status::Unreachable) else { return };
@@ -178,14 +179,14 @@ impl Engine {
         certificate.write(&mut record);
         self.certificates.insert(subject, certificate);
         if self.merge_status(&subject, unreachable) {
-            self.status_changed(&subject, Some(standing));
+            self.status_changed(&subject, Some(current));
             self.start_death_timeout(&subject, incarnation, accusers);
         }
         self.log_and_gossip(subject, Priority::Suspect, &record, NO_LIMIT);
     }
 
     /// Return whether a failure certificate has valid signatures of a quorum of distinct members.
-    pub(super) fn proves(&self, certificate: &Certificate) -> bool {
+    pub(super) fn proves(&self, certificate: &FailureCertificate) -> bool {
         let subject = certificate.subject();
         let accusations = &certificate.accusations;
         let mut accusers: Vec<NodeId> = accusations.iter().map(Accusation::accuser).collect();
@@ -205,7 +206,7 @@ impl Engine {
 
     /// Return whether `id` is a member that is neither dead, left nor banned. Only such members may make new accusations.
     pub(super) fn is_current_member(&self, id: &NodeId) -> bool {
-        self.precedence_of(id).is_some_and(|held| held.status() < Status::Dead)
+        self.precedence_of(id).is_some_and(|stored| stored.status() < Status::Dead)
             && (*id == self.id || self.contacts.contains_key(id))
     }
 
@@ -213,7 +214,7 @@ impl Engine {
         let report = SignedVitals::decode(part.body())?;
         let id = report.node_id();
         let current = self.contacts.get(&id).is_some_and(|c| c.precedence.incarnation() == report.incarnation());
-        if !current || self.table.vitals(&id).is_some_and(|held| !report.is_later_than(held)) {
+        if !current || self.table.vitals(&id).is_some_and(|stored| !report.is_later_than(stored)) {
             return Ok(());
         }
         if !self.checks.body(&report.body) {
@@ -236,7 +237,12 @@ impl Engine {
 
     /// Log and gossip a node record. One that only has a newer signing time is sent less often, because it is most of the traffic in an
     /// idle cluster.
-    pub(super) fn log_and_gossip_node(&mut self, contact: &Contact, before: Option<&Contact>, priority: Priority) {
+    pub(super) fn log_and_gossip_node(
+        &mut self,
+        contact: &MemberContact,
+        before: Option<&MemberContact>,
+        priority: Priority,
+    ) {
         let renews = before.is_some_and(|before| NodeRecord::renews(contact.bytes(), before.bytes()));
         let times = if renews { RENEWAL_SENDS } else { NO_LIMIT };
         let record = record::framed(record::KIND_NODE, contact.bytes());

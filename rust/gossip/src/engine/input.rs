@@ -7,7 +7,7 @@ use crate::{AdmissionTicket, NodeId, NodeMetadata, Priority, Time, Vitals};
 
 /// The current time, by the monotonic clock and by the wall clock.
 #[derive(Debug, Clone, Copy, PartialEq)]
-pub struct Moment {
+pub struct ClockReading {
     /// Monotonic clock, for all timers.
     pub now: Time,
     /// Unix time in milliseconds, only for the age of signed records and the common order of probes.
@@ -74,6 +74,4 @@ pub enum Command {
     /// Declare an unreachable member dead now, without waiting for the timeout or the end of a partition. No effect on a member that still
     /// answers.
     ForceLeave(NodeId),
-    /// Write all membership records to the log, as the start of a new segment.
-    Checkpoint,
 }

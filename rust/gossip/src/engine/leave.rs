@@ -5,25 +5,24 @@ use super::wire::Message;
 use super::{Engine, Event};
 use crate::{Error, NodeId, Status, Time, record};
 
-/// Progress of the node's own departure.
 #[derive(Debug, Clone, Default)]
-pub(super) struct Leaving {
+pub(super) struct LeaveProgress {
     since: Option<Time>,
     /// Members that have been sent the leave message, but have not acknowledged it.
-    missing: Vec<NodeId>,
+    unacknowledged: Vec<NodeId>,
     acknowledged: usize,
     /// Whether the node has stopped, and sends nothing any more.
     pub(super) has_stopped: bool,
 }
 
 /// Interval for retransmitting the leave message, in seconds.
-const AGAIN: f64 = 0.25;
+const RETRY_INTERVAL: f64 = 0.25;
 
 /// Number of times that pending broadcasts and bans are sent before the node stops, so that they are not lost with it. Other members spread
 /// them further.
 const MIN_FINAL_SENDS: u8 = 4;
 
-impl Leaving {
+impl LeaveProgress {
     pub(super) fn is_leaving(&self) -> bool {
         self.since.is_some()
     }
@@ -43,7 +42,7 @@ impl Engine {
         self.leaving.since = Some(self.clock.now);
         let members: Vec<NodeId> = self.order.members().iter().filter(|id| self.is_reachable(id)).copied().collect();
         let picks = self.fanout.select(members.len(), self.config.leave_acknowledgements);
-        self.leaving.missing = picks.into_iter().map(|index| members[index]).collect();
+        self.leaving.unacknowledged = picks.into_iter().map(|index| members[index]).collect();
         self.repeat_leave();
     }
 
@@ -54,10 +53,10 @@ impl Engine {
             return;
         }
         let records = record::framed(record::KIND_NODE, self.own.contact.bytes());
-        for id in self.leaving.missing.clone() {
+        for id in self.leaving.unacknowledged.clone() {
             self.send(&id, &Message::Leave { records: &records });
         }
-        self.timers.set(self.clock.after(AGAIN), Timer::Leave);
+        self.timers.set(self.clock.after(RETRY_INTERVAL), Timer::Leave);
     }
 
     /// Return whether enough members have acknowledged the departure, and pending broadcasts have been sent.
@@ -65,7 +64,7 @@ impl Engine {
         let kinds = [record::KIND_BROADCAST, record::KIND_BAN];
         let has_handed_over =
             self.order.members().is_empty() || !self.buffer.has_pending_sends(&kinds, MIN_FINAL_SENDS);
-        self.leaving.missing.is_empty() && has_handed_over
+        self.leaving.unacknowledged.is_empty() && has_handed_over
     }
 
     fn stop(&mut self) {
@@ -79,15 +78,15 @@ impl Engine {
 
     pub(super) fn handle_leave(&mut self, sender: &NodeId, records: &[u8]) -> Result<(), Error> {
         self.ingest(records)?;
-        if self.precedence_of(sender).is_some_and(|held| held.status() == Status::Left) {
+        if self.precedence_of(sender).is_some_and(|stored| stored.status() == Status::Left) {
             self.send(sender, &Message::LeaveAck);
         }
         Ok(())
     }
 
     pub(super) fn handle_leave_ack(&mut self, sender: &NodeId) {
-        if let Some(at) = self.leaving.missing.iter().position(|id| id == sender) {
-            self.leaving.missing.remove(at);
+        if let Some(at) = self.leaving.unacknowledged.iter().position(|id| id == sender) {
+            self.leaving.unacknowledged.remove(at);
             self.leaving.acknowledged += 1;
             if self.is_departure_complete() {
                 self.stop();

@@ -2,13 +2,13 @@
 
 use std::collections::HashMap;
 
-use super::config::{EngineConfig, Sealing};
-use super::contact::Contact;
+use super::config::{EngineConfig, PacketEncryption};
+use super::contact::MemberContact;
 use super::identity::Identity;
 use crate::envelope::{HEAD, PAIRWISE};
-use crate::link_runs::LinkRuns;
-use crate::replay::Window;
-use crate::{ClusterTag, Error, IdHashBuilder, NodeId, NodeRun, Opened, PacketHeader, PairwiseLinks};
+use crate::link_runs::EpochLinks;
+use crate::replay::ReplayWindow;
+use crate::{ClusterTag, DecryptedPacket, Error, HandshakeInfo, IdHashBuilder, NodeId, PacketHeader, PairwiseLinks};
 
 /// Encrypted links from this node to its peers, real or simulated.
 #[derive(Debug, Clone)]
@@ -16,7 +16,7 @@ pub(super) enum EngineLinks {
     /// Real encryption.
     Pairwise(Box<PairwiseLinks>),
     /// Checksums instead of encryption, for simulations.
-    Model(Box<ModelLinks>),
+    Model(Box<SimulatedLinks>),
 }
 
 /// Bytes that encryption and header add to each payload.
@@ -31,11 +31,11 @@ impl EngineLinks {
     ) -> Result<Self, Error> {
         let (keys, epoch, max_peers) = (&identity.keys, identity.incarnation, config.max_links);
         Ok(match config.rules.sealing {
-            Sealing::Pairwise => {
+            PacketEncryption::Pairwise => {
                 let links = PairwiseLinks::new(keys, cluster, epoch, identity.exchange, max_peers, hasher)?;
                 Self::Pairwise(Box::new(links))
             }
-            Sealing::Model => Self::Model(Box::new(ModelLinks {
+            PacketEncryption::Model => Self::Model(Box::new(SimulatedLinks {
                 own: keys.node_id(),
                 cluster,
                 epoch,
@@ -48,26 +48,25 @@ impl EngineLinks {
     }
 
     /// Return the epoch, X25519 key and protocol versions that this node publishes in its record.
-    pub(super) fn node_run(&self, config: &EngineConfig) -> NodeRun {
+    pub(super) fn handshake_info(&self, config: &EngineConfig) -> HandshakeInfo {
         let (versions, takes_links) = (config.rules.versions, config.takes_links);
         match self {
             Self::Pairwise(links) => {
                 let hello = links.hello();
-                NodeRun { epoch: hello.epoch(), exchange: *hello.exchange(), versions, takes_links }
+                HandshakeInfo { epoch: hello.epoch(), exchange: *hello.exchange(), versions, takes_links }
             }
-            Self::Model(links) => NodeRun { epoch: links.epoch, exchange: [1; 32], versions, takes_links },
+            Self::Model(links) => HandshakeInfo { epoch: links.epoch, exchange: [1; 32], versions, takes_links },
         }
     }
 
     /// Derive the link keys for a member from its verified record. Fails if the member has restarted since it signed the record.
-    pub(super) fn establish(&mut self, contact: &Contact, cluster: ClusterTag) -> Result<(), Error> {
+    pub(super) fn establish(&mut self, contact: &MemberContact, cluster: ClusterTag) -> Result<(), Error> {
         match self {
             Self::Pairwise(links) => links.establish_from_record(&contact.hello(cluster).ok_or(Error::NoLink)?),
             Self::Model(links) => links.establish(contact),
         }
     }
 
-    /// Return whether there is a link to this node.
     pub(super) fn contains(&self, peer: &NodeId) -> bool {
         match self {
             Self::Pairwise(links) => links.contains(peer),
@@ -82,7 +81,7 @@ impl EngineLinks {
         }
     }
 
-    pub(super) fn open(&mut self, packet: &[u8]) -> Result<Option<Opened>, Error> {
+    pub(super) fn open(&mut self, packet: &[u8]) -> Result<Option<DecryptedPacket>, Error> {
         match self {
             Self::Pairwise(links) => links.open(packet),
             Self::Model(links) => links.open(packet),
@@ -105,26 +104,26 @@ impl EngineLinks {
 
 /// Links for simulations: sizes, headers and replay windows of [`PairwiseLinks`], but a checksum instead of encryption.
 #[derive(Debug, Clone)]
-pub(super) struct ModelLinks {
+pub(super) struct SimulatedLinks {
     own: NodeId,
     cluster: ClusterTag,
     epoch: u64,
     next_seq: u64,
     max_peers: usize,
     replay_window: bool,
-    peers: HashMap<NodeId, LinkRuns<ModelLink>, IdHashBuilder>,
+    peers: HashMap<NodeId, EpochLinks<SimulatedLink>, IdHashBuilder>,
 }
 
 #[derive(Debug, Clone)]
-struct ModelLink {
+struct SimulatedLink {
     epoch: u64,
-    taken: Option<Box<Window>>,
+    received: Option<Box<ReplayWindow>>,
 }
 
 const TAG: usize = 16;
 
-impl ModelLinks {
-    fn establish(&mut self, contact: &Contact) -> Result<(), Error> {
+impl SimulatedLinks {
+    fn establish(&mut self, contact: &MemberContact) -> Result<(), Error> {
         if contact.exchange.is_none() {
             return Err(Error::NoLink);
         }
@@ -138,10 +137,10 @@ impl ModelLinks {
         } else if self.peers.len() >= self.max_peers {
             return Err(Error::Full { what: "list of links", limit: self.max_peers });
         }
-        let link = ModelLink { epoch: contact.epoch, taken: None };
+        let link = SimulatedLink { epoch: contact.epoch, received: None };
         let runs = match self.peers.remove(&contact.id) {
             Some(runs) => runs.add_later(link),
-            None => LinkRuns::of(link),
+            None => EpochLinks::of(link),
         };
         self.peers.insert(contact.id, runs);
         Ok(())
@@ -159,7 +158,7 @@ impl ModelLinks {
         Ok(packet)
     }
 
-    fn open(&mut self, packet: &[u8]) -> Result<Option<Opened>, Error> {
+    fn open(&mut self, packet: &[u8]) -> Result<Option<DecryptedPacket>, Error> {
         let Some(head) = packet.first_chunk::<HEAD>().filter(|_| packet.len() >= OVERHEAD) else {
             return Err(Error::Decode("a packet has at least 64 bytes"));
         };
@@ -171,9 +170,10 @@ impl ModelLinks {
             return Err(Error::Signature);
         }
         let (epoch, seq) = (header.epoch, header.seq);
-        let new = link.taken.get_or_insert_with(|| Box::new(Window::starting_at(epoch, seq))).accept(epoch, seq);
+        let new =
+            link.received.get_or_insert_with(|| Box::new(ReplayWindow::starting_at(epoch, seq))).accept(epoch, seq);
         runs.confirm(|link| link.epoch == header.epoch);
-        let opened = Opened { sender, header, payload: content[HEAD..].to_vec() };
+        let opened = DecryptedPacket { sender, header, payload: content[HEAD..].to_vec() };
         Ok((new || !self.replay_window).then_some(opened))
     }
 }

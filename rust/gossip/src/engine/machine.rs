@@ -4,26 +4,26 @@ use std::collections::HashMap;
 use std::net::SocketAddr;
 use std::sync::Arc;
 
-use super::application::Broadcasts;
+use super::application::BroadcastTracker;
 use super::budget::SignatureBudget;
 use super::checks::SignatureChecker;
-use super::config::{Detection, EngineConfig};
-use super::contact::Contact;
+use super::config::{DetectionProtocol, EngineConfig};
+use super::contact::MemberContact;
 use super::flap::FlapDamping;
 use super::gossip::GossipSchedule;
-use super::heal::{Seeds, min_renewal_age};
+use super::heal::{SeedState, min_renewal_age};
 use super::health::LocalHealth;
 use super::identity::Identity;
-use super::leave::Leaving;
+use super::leave::LeaveProgress;
 use super::links::EngineLinks;
-use super::partition::Partition;
-use super::probe::Probes;
+use super::partition::PartitionDetector;
+use super::probe::ProbeTracker;
 use super::probe_order::ProbeOrder;
-use super::round_trip::RoundTrips;
+use super::round_trip::RttEstimator;
 use super::suspicions::Suspicions;
-use super::sync::Syncs;
-use super::timers::{Clock, Timer, Timers};
-use super::{Ban, Certificate, Command, Counters, Event, Input, LogRecord, Moment, Output};
+use super::sync::AntiEntropyState;
+use super::timers::{EngineClock, Timer, Timers};
+use super::{Ban, ClockReading, Command, Counters, Event, FailureCertificate, Input, LogRecord, Output};
 use crate::rng::Rng;
 use crate::{
     BroadcastBuffer, ClusterTag, Error, IdHashBuilder, MembershipTable, NodeId, Precedence, Priority, Status, Time,
@@ -37,37 +37,37 @@ pub struct Engine {
     pub(super) identity: Identity,
     pub(super) id: NodeId,
     pub(super) cluster: ClusterTag,
-    pub(super) clock: Clock,
+    pub(super) clock: EngineClock,
     pub(super) rng: Rng,
     pub(super) timers: Timers,
     pub(super) checks: SignatureChecker,
     pub(super) budget: SignatureBudget,
     pub(super) links: EngineLinks,
     pub(super) table: MembershipTable,
-    pub(super) contacts: HashMap<NodeId, Arc<Contact>, IdHashBuilder>,
-    pub(super) certificates: HashMap<NodeId, Certificate, IdHashBuilder>,
+    pub(super) contacts: HashMap<NodeId, Arc<MemberContact>, IdHashBuilder>,
+    pub(super) certificates: HashMap<NodeId, FailureCertificate, IdHashBuilder>,
     pub(super) bans: HashMap<NodeId, Ban, IdHashBuilder>,
     pub(super) tombstones: HashMap<NodeId, Tombstone, IdHashBuilder>,
     pub(super) vitals: HashMap<NodeId, Vitals, IdHashBuilder>,
     /// Time at which each node was last sent a rate-limited reply, such as the answer to a handshake.
-    pub(super) answered: HashMap<NodeId, Time, IdHashBuilder>,
-    pub(super) own: OwnState,
+    pub(super) last_replies: HashMap<NodeId, Time, IdHashBuilder>,
+    pub(super) own: LocalNodeState,
     pub(super) order: ProbeOrder,
-    pub(super) probes: Probes,
+    pub(super) probes: ProbeTracker,
     pub(super) health: LocalHealth,
-    pub(super) round_trips: RoundTrips,
+    pub(super) round_trips: RttEstimator,
     pub(super) suspicions: Suspicions,
     /// Time of the latest ping that was sent to a suspected member outside of the probe schedule.
     pub(super) last_extra_ping: Option<Time>,
-    pub(super) partition: Partition,
+    pub(super) partition: PartitionDetector,
     pub(super) flaps: FlapDamping,
     pub(super) buffer: BroadcastBuffer,
     pub(super) fanout: Rng,
     pub(super) gossip_schedule: GossipSchedule,
-    pub(super) broadcasts: Broadcasts,
-    pub(super) syncs: Syncs,
-    pub(super) seeds: Seeds,
-    pub(super) leaving: Leaving,
+    pub(super) broadcasts: BroadcastTracker,
+    pub(super) syncs: AntiEntropyState,
+    pub(super) seeds: SeedState,
+    pub(super) leaving: LeaveProgress,
     /// Status that the application last saw for each member whose change has not been reported yet.
     pub(super) status_before: HashMap<NodeId, Option<Status>, IdHashBuilder>,
     pub(super) counters: Counters,
@@ -81,8 +81,8 @@ pub struct Engine {
 
 /// Data that the node publishes about itself.
 #[derive(Debug, Clone)]
-pub(super) struct OwnState {
-    pub(super) contact: Arc<Contact>,
+pub(super) struct LocalNodeState {
+    pub(super) contact: Arc<MemberContact>,
     pub(super) vitals: Vitals,
     /// Load in the latest gossiped report.
     pub(super) gossiped: Vitals,
@@ -91,7 +91,7 @@ pub(super) struct OwnState {
     /// Start time of the engine. Shortly after it, other nodes may not have this node's new X25519 key yet.
     pub(super) since: Time,
     /// Time at which this node last refuted an accusation that it could not verify.
-    pub(super) last_unproven_answer: Option<Time>,
+    pub(super) last_unverified_refutation: Option<Time>,
     ceiling: Option<u64>,
 }
 
@@ -100,23 +100,23 @@ pub(super) struct OwnState {
 pub(super) struct Tombstone {
     pub(super) precedence: Precedence,
     /// Unix time at which the member was removed, in milliseconds.
-    pub(super) buried_at: u64,
+    pub(super) removed_at: u64,
     pub(super) since: Time,
 }
 
 impl Tombstone {
     /// Return whether the tombstone invalidates a record: one of the same or an earlier incarnation, signed before the member's removal.
-    pub(super) fn covers(&self, contact: &Contact) -> bool {
-        self.precedence >= contact.precedence && contact.issued_at <= self.buried_at
+    pub(super) fn covers(&self, contact: &MemberContact) -> bool {
+        self.precedence >= contact.precedence && contact.issued_at <= self.removed_at
     }
 }
 
 /// Interval for removing old tombstones, suspicions and the like, in seconds.
-const SWEEP: f64 = 10.0;
+const SWEEP_INTERVAL: f64 = 10.0;
 
 impl Engine {
     /// Create a node that knows only itself. [`Command::Restore`] and [`Command::Join`] come next.
-    pub fn new(config: EngineConfig, identity: Identity, seed: u64, moment: Moment) -> Result<Self, Error> {
+    pub fn new(config: EngineConfig, identity: Identity, seed: u64, moment: ClockReading) -> Result<Self, Error> {
         config.check()?;
         let mut rng = Rng::new(seed);
         let hasher = IdHashBuilder::new(rng.bits());
@@ -124,9 +124,9 @@ impl Engine {
         let cluster = ClusterTag::of(&config.cluster);
         let checks = SignatureChecker::new(config.rules.shared.clone(), config.rules.check_signatures);
         let links = EngineLinks::new(&config, &identity, cluster, hasher)?;
-        let clock = Clock::new(moment.now, moment.unix_millis);
+        let clock = EngineClock::new(moment.now, moment.unix_millis);
         let alive = Precedence::new(identity.incarnation, Status::Alive)?;
-        let contact = identity.sign(alive, moment.unix_millis, &links.node_run(&config))?;
+        let contact = identity.sign(alive, moment.unix_millis, &links.handshake_info(&config))?;
         let mut engine = Self {
             table: MembershipTable::new(id, config.max_members, hasher)?,
             contacts: HashMap::with_hasher(hasher),
@@ -134,35 +134,35 @@ impl Engine {
             bans: HashMap::with_hasher(hasher),
             tombstones: HashMap::with_hasher(hasher),
             vitals: HashMap::with_hasher(hasher),
-            answered: HashMap::with_hasher(hasher),
-            own: OwnState {
+            last_replies: HashMap::with_hasher(hasher),
+            own: LocalNodeState {
                 contact: Arc::clone(&contact),
                 vitals: Vitals::default(),
                 gossiped: Vitals::default(),
                 vitals_seq: 0,
                 vitals_scheduled: false,
                 since: moment.now,
-                last_unproven_answer: None,
+                last_unverified_refutation: None,
                 ceiling: identity.ceiling,
             },
-            order: ProbeOrder::new(id, config.rules.detection == Detection::Observers),
-            probes: Probes::default(),
+            order: ProbeOrder::new(id, config.rules.detection == DetectionProtocol::Observers),
+            probes: ProbeTracker::default(),
             health: LocalHealth::new(match config.rules.detection {
-                Detection::Swim => 0,
-                Detection::Observers | Detection::Memberlist => LocalHealth::MAX,
+                DetectionProtocol::Swim => 0,
+                DetectionProtocol::Observers | DetectionProtocol::Memberlist => LocalHealth::MAX,
             }),
-            round_trips: RoundTrips::new(config.probe_timeout_min, config.probe_timeout_max),
+            round_trips: RttEstimator::new(config.probe_timeout_min, config.probe_timeout_max),
             suspicions: Suspicions::new(hasher),
             last_extra_ping: None,
-            partition: Partition::default(),
+            partition: PartitionDetector::default(),
             flaps: FlapDamping::new(hasher),
             buffer: BroadcastBuffer::new(config.buffer_capacity, hasher)?,
             fanout: Rng::new(rng.bits()),
             gossip_schedule: GossipSchedule::default(),
-            broadcasts: Broadcasts::new(config.cache_capacity, config.max_members, hasher)?,
-            syncs: Syncs::default(),
-            seeds: Seeds::default(),
-            leaving: Leaving::default(),
+            broadcasts: BroadcastTracker::new(config.cache_capacity, config.max_members, hasher)?,
+            syncs: AntiEntropyState::default(),
+            seeds: SeedState::default(),
+            leaving: LeaveProgress::default(),
             status_before: HashMap::with_hasher(hasher),
             counters: Counters::default(),
             output: Output::default(),
@@ -181,9 +181,9 @@ impl Engine {
         };
         engine.store_own_record(contact, alive);
         let phase = engine.rng.unit();
-        engine.timers.set(engine.clock.after(engine.config.probe_interval * phase), Timer::Period);
+        engine.timers.set(engine.clock.after(engine.config.probe_interval * phase), Timer::NextProbe);
         engine.timers.set(engine.clock.after(engine.config.heal_interval * phase), Timer::Heal);
-        engine.timers.set(engine.clock.after(SWEEP * phase), Timer::Sweep);
+        engine.timers.set(engine.clock.after(SWEEP_INTERVAL * phase), Timer::Sweep);
         // Renewals are spread evenly from the first interval on, even if all nodes start together, but never disturb the initial join.
         let interval = engine.config.resign_interval;
         let quiet = min_renewal_age(interval);
@@ -192,7 +192,7 @@ impl Engine {
         Ok(engine)
     }
 
-    /// Return the time for the next call of [`Engine::handle`] with [`Input::Deadline`], by the clock of [`Moment::now`].
+    /// Return the time for the next call of [`Engine::handle`] with [`Input::Deadline`], by the clock of [`ClockReading::now`].
     pub fn deadline(&self) -> Option<Time> {
         if self.leaving.has_stopped {
             return None;
@@ -201,7 +201,7 @@ impl Engine {
     }
 
     /// Return whether the node has left or is banned, and ignores all input.
-    pub fn has_ended(&self) -> bool {
+    pub fn has_stopped(&self) -> bool {
         self.leaving.has_stopped
     }
 
@@ -209,7 +209,7 @@ impl Engine {
     ///
     /// Invalid network input is counted, and is no error for the caller. A command that cannot be carried out is an error and changes
     /// nothing.
-    pub fn handle(&mut self, input: Input<'_>, moment: Moment, output: &mut Output) -> Result<(), Error> {
+    pub fn handle(&mut self, input: Input<'_>, moment: ClockReading, output: &mut Output) -> Result<(), Error> {
         if self.leaving.has_stopped {
             return Ok(());
         }
@@ -242,24 +242,24 @@ impl Engine {
 
     fn fire(&mut self, timer: Timer) {
         match timer {
-            Timer::Period => self.probe_next(),
-            Timer::Probe(nonce) => self.probe_timed_out(nonce),
-            Timer::Relay(nonce) => self.relay_timed_out(nonce),
+            Timer::NextProbe => self.probe_next(),
+            Timer::ProbeTimeout(nonce) => self.probe_timed_out(nonce),
+            Timer::IndirectProbeTimeout(nonce) => self.indirect_probe_timed_out(nonce),
             Timer::Gossip => self.gossip(),
-            Timer::Death(subject, incarnation) => self.declare_dead(subject, incarnation),
-            Timer::Zones(subject, incarnation) => self.certify(&subject, incarnation, true),
+            Timer::DeathTimeout(subject, incarnation) => self.declare_dead(subject, incarnation),
+            Timer::SecondZoneTimeout(subject, incarnation) => self.certify(&subject, incarnation, true),
             Timer::Heal => self.heal(),
             Timer::Renewal => self.renew_record(),
-            Timer::View => self.report_view(),
+            Timer::ViewReport => self.report_view(),
             Timer::Sweep => {
                 self.sweep();
-                self.timers.set(self.clock.after(SWEEP), Timer::Sweep);
+                self.timers.set(self.clock.after(SWEEP_INTERVAL), Timer::Sweep);
             }
             Timer::Join => self.contact_seeds(),
             Timer::Leave => self.repeat_leave(),
-            Timer::Flap(subject, returns) => self.end_flap_hold(subject, returns),
-            Timer::SignedVitals => self.gossip_vitals(),
-            Timer::Sync => self.sync_again(),
+            Timer::FlapHoldEnd(subject, returns) => self.end_flap_hold(subject, returns),
+            Timer::LoadReport => self.gossip_vitals(),
+            Timer::AntiEntropy => self.sync_again(),
         }
     }
 
@@ -277,7 +277,6 @@ impl Engine {
             Command::SetTicket(ticket) => self.change_own_record(|own| own.ticket = Some(ticket))?,
             Command::Ban(ban) => self.handle_ban(ban)?,
             Command::ForceLeave(subject) => self.force_leave(subject),
-            Command::Checkpoint => self.journal = self.snapshot(),
         }
         Ok(())
     }
@@ -302,7 +301,7 @@ impl Engine {
     pub(super) fn publish_record(&mut self, incarnation: u64, status: Status) -> Result<(), Error> {
         let precedence = Precedence::new(incarnation, status)?;
         let issued_at = self.clock.unix_millis.max(self.own.contact.issued_at + 1);
-        let contact = self.identity.sign(precedence, issued_at, &self.links.node_run(&self.config))?;
+        let contact = self.identity.sign(precedence, issued_at, &self.links.handshake_info(&self.config))?;
         let refutes = precedence.incarnation() > self.incarnation();
         let before = std::mem::replace(&mut self.own.contact, Arc::clone(&contact));
         self.store_own_record(Arc::clone(&contact), precedence);
@@ -311,12 +310,11 @@ impl Engine {
         Ok(())
     }
 
-    /// Put this node's record into the membership table.
-    fn store_own_record(&mut self, contact: Arc<Contact>, precedence: Precedence) {
+    fn store_own_record(&mut self, contact: Arc<MemberContact>, precedence: Precedence) {
         let now = self.clock.now;
         // This node's row always exists, so neither call can fail.
         let _ = self.table.update(self.id, Some(precedence.incarnation()), precedence.status(), None, now);
-        self.table.store_record(&self.id, Arc::clone(&contact.held));
+        self.table.store_record(&self.id, Arc::clone(&contact.stored));
     }
 
     /// Emit a log record that reserves the current incarnation number, so that it is not reused after a restart.
@@ -331,7 +329,6 @@ impl Engine {
         }
     }
 
-    /// Return the gossip address of a member.
     pub(super) fn address(&self, id: &NodeId) -> Option<SocketAddr> {
         self.contacts.get(id)?.address
     }

@@ -65,7 +65,7 @@ impl Engine {
     }
 
     /// Return whether a partition is suspected, so that no member is declared dead.
-    pub fn suspects_partition(&self) -> bool {
+    pub fn is_partition_suspected(&self) -> bool {
         self.partition.since.is_some()
     }
 
@@ -96,7 +96,9 @@ impl Engine {
             vitals: if own { self.own.vitals } else { self.vitals.get(id).copied().unwrap_or_default() },
             last_heartbeat: self.clock.to_caller(if own { self.clock.now } else { entry.last_heartbeat }),
             round_trip: self.round_trips.smoothed(self.contacts.get(id).map_or(0, |contact| contact.zone)),
-            takes_links: record.and_then(NodeRecord::node_run).is_some_and(|node_run| node_run.takes_links),
+            takes_links: record
+                .and_then(NodeRecord::handshake_info)
+                .is_some_and(|handshake_info| handshake_info.takes_links),
         })
     }
 

@@ -16,9 +16,9 @@
 //!
 //! - Call [`Engine::handle`] with [`Input::Deadline`] at or after [`Engine::deadline`]. Earlier calls do no harm. The deadline may change
 //!   with every call, so read it again after each.
-//! - [`Moment::now`] is a monotonic clock that never goes back; [`Moment::unix_millis`] is the wall clock, which may jump. If a deadline is
-//!   handled more than [`EngineConfig::pause_limit`] late, this process has stalled, and the engine blames no member for the time it has
-//!   missed.
+//! - [`ClockReading::now`] is a monotonic clock that never goes back; [`ClockReading::unix_millis`] is the wall clock, which may jump. If a
+//!   deadline is handled more than [`EngineConfig::pause_limit`] late, this process has stalled, and the engine blames no member for the
+//!   time it has missed.
 //! - A datagram is one UDP payload of at most [`EngineConfig::packet_bytes`]. A stream message is delivered completely or not at all; send
 //!   it over TCP, preceded by its length. Both are addressed by the gossip address of the node. A reply may use the connection that the
 //!   message came on.
@@ -69,11 +69,11 @@ mod wire;
 
 pub use accusation::Accusation;
 pub use admission::{Admission, Ban, sign_ticket};
-pub use certificate::Certificate;
+pub use certificate::FailureCertificate;
 pub use checks::SharedSignatureCache;
-pub use config::{Detection, EngineConfig, Rules, Sealing};
+pub use config::{DetectionProtocol, EngineConfig, PacketEncryption, ProtocolRules};
 pub use identity::Identity;
-pub use input::{Command, Input, Moment};
+pub use input::{ClockReading, Command, Input};
 pub use machine::Engine;
 pub use membership::Member;
-pub use output::{Change, Counters, Event, LogRecord, Output, Transmission};
+pub use output::{Counters, Event, LogRecord, MemberChange, OutgoingMessage, Output};

@@ -1,19 +1,19 @@
 //! Failure detection of other protocols, for simulations: one accusation makes a member suspect, all are informed, and a timeout follows.
 
 use super::gossip::NO_LIMIT;
-use super::{Accusation, Detection, Engine};
+use super::{Accusation, DetectionProtocol, Engine};
 use crate::{Precedence, Priority, Status};
 
 impl Engine {
     /// Return whether a simulation has selected SWIM or memberlist instead of Palaver's failure detection.
     pub(super) fn is_other_protocol(&self) -> bool {
-        self.config.rules.detection != Detection::Observers
+        self.config.rules.detection != DetectionProtocol::Observers
     }
 
     pub(super) fn handle_simulated_accusation(&mut self, accusation: Accusation) {
         let (subject, incarnation) = (accusation.subject(), accusation.incarnation());
-        let Some(standing) = self.precedence_of(&subject) else { return };
-        if standing.incarnation() != incarnation || standing.status() > Status::Suspect {
+        let Some(current) = self.precedence_of(&subject) else { return };
+        if current.incarnation() != incarnation || current.status() > Status::Suspect {
             return;
         }
         if subject == self.id {
@@ -24,14 +24,14 @@ impl Engine {
         accusation.write(&mut record);
         let new = self.suspicions.add(accusation, self.clock.now);
         let accusers = self.suspicions.accusers(&subject);
-        let confirmations = if self.config.rules.detection == Detection::Swim { 1 } else { 3 };
+        let confirmations = if self.config.rules.detection == DetectionProtocol::Swim { 1 } else { 3 };
         if !new || accusers > confirmations {
             return;
         }
         if let Ok(suspect) = Precedence::new(incarnation, Status::Suspect)
             && self.merge_status(&subject, suspect)
         {
-            self.status_changed(&subject, Some(standing));
+            self.status_changed(&subject, Some(current));
         }
         self.start_death_timeout(&subject, incarnation, accusers);
         self.queue(subject, Priority::Suspect, &record, NO_LIMIT);

@@ -10,9 +10,9 @@ pub struct Output {
     /// Records to write to disk before any message is sent.
     pub log: Vec<LogRecord>,
     /// UDP datagrams to send.
-    pub datagrams: Vec<Transmission>,
+    pub datagrams: Vec<OutgoingMessage>,
     /// Stream messages to send. Lost ones are recovered later.
-    pub streams: Vec<Transmission>,
+    pub streams: Vec<OutgoingMessage>,
     /// Events for the application.
     pub events: Vec<Event>,
 }
@@ -29,7 +29,7 @@ impl Output {
 
 /// Outgoing message.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub struct Transmission {
+pub struct OutgoingMessage {
     /// Gossip address of the receiver.
     pub to: SocketAddr,
     /// Payload.
@@ -49,7 +49,7 @@ pub enum LogRecord {
 #[derive(Debug, Clone, PartialEq)]
 pub enum Event {
     /// Batch of membership changes, collected for one [`super::EngineConfig::view_window`].
-    View(Vec<Change>),
+    View(Vec<MemberChange>),
     /// A member has stopped answering this node, or answers again. Routes may avoid it; other members are not informed.
     Suspected {
         /// Id of the member.
@@ -103,7 +103,7 @@ pub enum Event {
 
 /// Change of one member's status or record, for the application.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub struct Change {
+pub struct MemberChange {
     /// Id of the member.
     pub node: NodeId,
     /// Status before the batch of changes, or `None` if the member was unknown.

@@ -20,14 +20,14 @@
 use std::net::SocketAddr;
 use std::sync::Arc;
 
-use super::budget::Source;
-use super::contact::Contact;
+use super::budget::SignatureSource;
+use super::contact::MemberContact;
 use super::heal::REFUSAL_REPORT_INTERVAL;
 use super::links::{EngineLinks, OVERHEAD};
 use super::wire::Message;
-use super::{Engine, Event, Transmission};
+use super::{Engine, Event, OutgoingMessage};
 use crate::signed_body::SignedBody;
-use crate::{Error, NodeId, Opened};
+use crate::{DecryptedPacket, Error, NodeId};
 
 const MAGIC: [u8; 2] = *b"PC";
 const VERSION: u8 = 1;
@@ -45,12 +45,11 @@ pub(super) const ANSWER_INTERVAL: f64 = 1.0;
 const RECORD_PROPAGATION: f64 = 10.0;
 
 /// Reason for rejecting an expired record, shown to the operator.
-const OLD: &str = "its record was issued too long ago, or its clock and the one here differ by hours";
+const RECORD_EXPIRED: &str = "its record was issued too long ago, or its clock and the one here differ by hours";
 const BANNED: Error = Error::Decode("the node is banned");
 const VERSIONS_DIFFER: &str = "it speaks no version of the protocol that is spoken here";
 
 impl Engine {
-    /// Process a datagram or stream message.
     pub(super) fn receive(&mut self, from: SocketAddr, bytes: &[u8], stream: bool) {
         self.counters.received += 1;
         let taken = if bytes.starts_with(&MAGIC) {
@@ -78,7 +77,7 @@ impl Engine {
     /// Process a packet that is prefixed with its sender's record. `from` may be forged, so answers go to the address in the record.
     fn handle_introduction(&mut self, from: SocketAddr, bytes: &[u8], stream: bool) -> Result<(), Error> {
         let (flags, body, rest) = self.parse_introduction(bytes)?;
-        let stranger = Source::Stranger(from);
+        let stranger = SignatureSource::Stranger(from);
         if flags & BAN != 0 {
             return self.with_budget(stranger, |engine| engine.handle_own_ban(body));
         }
@@ -147,7 +146,7 @@ impl Engine {
     }
 
     /// Verify the record at the start of a packet, and check that its sender may join. Known records are not verified again.
-    fn check_newcomer(&mut self, stranger: Source, body: &[u8]) -> Result<Arc<Contact>, Error> {
+    fn check_newcomer(&mut self, stranger: SignatureSource, body: &[u8]) -> Result<Arc<MemberContact>, Error> {
         let id = SignedBody::signer_of(body)?;
         if let Some(known) = self.contacts.get(&id)
             && known.bytes() == body
@@ -162,7 +161,7 @@ impl Engine {
     }
 
     /// Check whether a verified record is acceptable: its age, its admission and its protocol versions.
-    pub(super) fn admit(&mut self, contact: &Contact) -> Result<(), Error> {
+    pub(super) fn admit(&mut self, contact: &MemberContact) -> Result<(), Error> {
         if self.bans.contains_key(&contact.id) {
             return Err(BANNED);
         }
@@ -170,7 +169,7 @@ impl Engine {
         let (own_low, own_high) = self.config.rules.versions;
         let admission = &self.config.admission;
         let (why, error) = if self.config.rules.refuse_old && self.is_old(contact.issued_at) {
-            (OLD, Error::Decode(OLD))
+            (RECORD_EXPIRED, Error::Decode(RECORD_EXPIRED))
         } else if let Some(why) = admission.refusal(contact, self.cluster, self.clock.unix_seconds()) {
             (why, Error::Decode("the node is not admitted"))
         } else if low > own_high || high < own_low {
@@ -190,7 +189,7 @@ impl Engine {
         self.clock.unix_millis.abs_diff(issued_at) as f64 > self.config.record_age * 1000.0
     }
 
-    fn answer_greeting(&mut self, contact: &Contact, received: usize) {
+    fn answer_greeting(&mut self, contact: &MemberContact, received: usize) {
         let Some(address) = contact.address else { return };
         if !self.may_answer(&contact.id) {
             return;
@@ -206,7 +205,7 @@ impl Engine {
 
     /// Answer a packet whose sender uses an outdated record with the newest record of the same key. The sender can then detect that another
     /// process uses its key, or that it has lost its saved incarnation.
-    fn send_later_record(&mut self, earlier: &Contact, received: usize) {
+    fn send_later_record(&mut self, earlier: &MemberContact, received: usize) {
         let Some(later) = self.contacts.get(&earlier.id).map(Arc::clone) else { return };
         let Some(address) = earlier.address else { return };
         let packet = self.introduction_header(GREETING, later.bytes());
@@ -219,12 +218,12 @@ impl Engine {
     /// Return whether the rate limit allows a reply to `id` now, and count the reply if so.
     pub(super) fn may_answer(&mut self, id: &NodeId) -> bool {
         let now = self.clock.now;
-        if self.answered.get(id).is_some_and(|last| now.since(*last) < ANSWER_INTERVAL)
-            || self.answered.len() >= self.config.max_members
+        if self.last_replies.get(id).is_some_and(|last| now.since(*last) < ANSWER_INTERVAL)
+            || self.last_replies.len() >= self.config.max_members
         {
             return false;
         }
-        self.answered.insert(*id, now);
+        self.last_replies.insert(*id, now);
         true
     }
 
@@ -240,7 +239,6 @@ impl Engine {
         self.send_as(to, message, false, false);
     }
 
-    /// Send an encrypted message to a member over a stream.
     pub(super) fn send_stream(&mut self, to: &NodeId, message: &Message<'_>) {
         self.send_as(to, message, true, false);
     }
@@ -287,20 +285,19 @@ impl Engine {
         if stream {
             self.counters.streams += 1;
             self.counters.stream_bytes += bytes.len() as u64;
-            self.output.streams.push(Transmission { to, bytes });
+            self.output.streams.push(OutgoingMessage { to, bytes });
         } else {
             self.counters.sent += 1;
             self.counters.sent_bytes += bytes.len() as u64;
-            self.output.datagrams.push(Transmission { to, bytes });
+            self.output.datagrams.push(OutgoingMessage { to, bytes });
         }
     }
 
-    /// Process a decrypted message from a member.
-    fn handle_opened(&mut self, opened: &Opened, stream: bool) -> Result<(), Error> {
-        self.with_budget(Source::Member(opened.sender), |engine| engine.dispatch(opened, stream))
+    fn handle_opened(&mut self, opened: &DecryptedPacket, stream: bool) -> Result<(), Error> {
+        self.with_budget(SignatureSource::Member(opened.sender), |engine| engine.dispatch(opened, stream))
     }
 
-    fn dispatch(&mut self, opened: &Opened, stream: bool) -> Result<(), Error> {
+    fn dispatch(&mut self, opened: &DecryptedPacket, stream: bool) -> Result<(), Error> {
         let sender = opened.sender;
         if !self.contacts.contains_key(&sender) {
             return Err(Error::NoLink); // forgotten in the meantime

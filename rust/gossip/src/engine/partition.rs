@@ -5,7 +5,7 @@ use crate::{NodeId, Status, Time};
 
 /// Count of unreachable members, and the start and end time of a suspected network partition.
 #[derive(Debug, Clone, Default)]
-pub(super) struct Partition {
+pub(super) struct PartitionDetector {
     unreachable: usize,
     /// Start of the suspected partition.
     pub(super) since: Option<Time>,
@@ -13,9 +13,9 @@ pub(super) struct Partition {
 }
 
 /// Number of unreachable members up to which no partition is suspected, however small the cluster is.
-const FEW: usize = 3;
+const MAX_ISOLATED_FAILURES: usize = 3;
 
-impl Partition {
+impl PartitionDetector {
     /// Update the number of unreachable members after a member's status has changed.
     pub(super) fn count(&mut self, before: Option<Status>, after: Option<Status>) {
         let is_counted = |status| usize::from(status == Some(Status::Unreachable));
@@ -34,7 +34,8 @@ impl Partition {
 impl Engine {
     /// Return the number of members that do not answer: those proven to be unreachable, and those that this node suspects.
     pub(super) fn unreachable_count(&self) -> usize {
-        let in_reach = |id: &&NodeId| self.precedence_of(id).is_some_and(|held| held.status() < Status::Unreachable);
+        let in_reach =
+            |id: &&NodeId| self.precedence_of(id).is_some_and(|stored| stored.status() < Status::Unreachable);
         self.partition.unreachable + self.suspicions.own().filter(in_reach).count()
     }
 
@@ -45,7 +46,7 @@ impl Engine {
         }
         let others = self.order.members().len();
         let unreachable = self.unreachable_count();
-        let many = unreachable > FEW.max((self.config.mass_share * others as f64) as usize);
+        let many = unreachable > MAX_ISOLATED_FAILURES.max((self.config.mass_share * others as f64) as usize);
         if many && self.partition.since.is_none() {
             self.partition.since = Some(self.clock.now);
             self.output.events.push(Event::PartitionSuspected { unreachable, members: others + 1 });

@@ -3,17 +3,17 @@
 use std::collections::HashMap;
 
 use super::Engine;
-use super::config::Detection;
+use super::config::DetectionProtocol;
 use super::timers::Timer;
 use super::wire::{Message, PING, Ping};
-use crate::{Entry, Error, NodeId, Status, Time, record};
+use crate::{Error, MemberEntry, NodeId, Status, Time, record};
 
 /// Running probes, and indirect probes on behalf of others.
 #[derive(Debug, Clone, Default)]
-pub(super) struct Probes {
+pub(super) struct ProbeTracker {
     next_nonce: u32,
     running: HashMap<u32, Probe>,
-    relays: HashMap<u32, Relay>,
+    indirect_probes: HashMap<u32, IndirectProbe>,
     /// Offset of this node's probe periods from the Unix epoch, in milliseconds. Set by the first probe.
     base: Option<u64>,
 }
@@ -22,29 +22,28 @@ pub(super) struct Probes {
 struct Probe {
     target: NodeId,
     incarnation: u64,
-    began: Time,
+    started_at: Time,
     /// Whether the indirect probes have started.
     indirect: bool,
     /// Whether the probe was scheduled, and not triggered by an accusation. Only scheduled probes affect the local health score.
     regular: bool,
-    asked: Vec<NodeId>,
+    helpers: Vec<NodeId>,
     nacks: usize,
 }
 
-/// Indirect probe on behalf of another member.
 #[derive(Debug, Clone)]
-struct Relay {
-    asker: NodeId,
+struct IndirectProbe {
+    requester: NodeId,
     nonce: u32,
     subject: NodeId,
-    began: Time,
+    started_at: Time,
 }
 
 /// Maximum number of simultaneous indirect probes, which bounds the work that other members can cause.
-const MAX_RELAYS: usize = 1 << 10;
+const MAX_INDIRECT_PROBES: usize = 1 << 10;
 
 /// Time in seconds after which an indirect probe is removed. No answer comes that late.
-const RELAY_AGE: f64 = 10.0;
+const INDIRECT_PROBE_TTL: f64 = 10.0;
 
 /// Nonce of pings that are not part of a probe. Their ack still clears a suspicion.
 pub(super) const NO_PROBE: u32 = 0;
@@ -52,7 +51,7 @@ pub(super) const NO_PROBE: u32 = 0;
 /// Maximum number of simultaneous probes caused by accusations.
 const MAX_PROBES: usize = 1 << 8;
 
-impl Probes {
+impl ProbeTracker {
     fn nonce(&mut self) -> u32 {
         self.next_nonce = self.next_nonce.wrapping_add(1);
         self.next_nonce
@@ -61,14 +60,14 @@ impl Probes {
     /// Count a nack from a member that was asked for an indirect probe. A nack shows that this node's own network works (Lifeguard).
     pub(super) fn record_nack(&mut self, nonce: u32, sender: &NodeId) {
         if let Some(probe) = self.running.get_mut(&nonce)
-            && probe.asked.contains(sender)
+            && probe.helpers.contains(sender)
         {
             probe.nacks += 1;
         }
     }
 
     pub(super) fn sweep(&mut self, now: Time) {
-        self.relays.retain(|_, relay| now.since(relay.began) < RELAY_AGE);
+        self.indirect_probes.retain(|_, request| now.since(request.started_at) < INDIRECT_PROBE_TTL);
     }
 }
 
@@ -76,7 +75,7 @@ impl Engine {
     /// Probe the next member, and schedule the following probe.
     pub(super) fn probe_next(&mut self) {
         let interval = self.config.probe_interval;
-        self.timers.set(self.clock.after(interval * self.health.factor()), Timer::Period);
+        self.timers.set(self.clock.after(interval * self.health.factor()), Timer::NextProbe);
         self.check_partition();
         if self.config.rules.byzantine {
             self.send_false_records();
@@ -100,15 +99,15 @@ impl Engine {
         }
         let Some(incarnation) = self.incarnation_of(&target) else { return };
         let nonce = self.probes.nonce();
-        let began = self.clock.now;
-        let (asked, indirect) = (Vec::new(), false);
-        let probe = Probe { target, incarnation, began, indirect, regular, asked, nacks: 0 };
+        let started_at = self.clock.now;
+        let (helpers, indirect) = (Vec::new(), false);
+        let probe = Probe { target, incarnation, started_at, indirect, regular, helpers, nacks: 0 };
         self.probes.running.insert(nonce, probe);
 
         self.ping(&target, nonce, false, false);
         if regular {
             let wait = self.direct_timeout(&target) * self.health.factor();
-            self.timers.set(self.clock.after(wait), Timer::Probe(nonce));
+            self.timers.set(self.clock.after(wait), Timer::ProbeTimeout(nonce));
         } else {
             self.probe_indirectly(nonce);
         }
@@ -118,11 +117,11 @@ impl Engine {
         if self.is_other_protocol() {
             self.config.probe_timeout_max
         } else {
-            self.round_trips.timeout(self.location_hash(target))
+            self.round_trips.timeout(self.zone_hash(target))
         }
     }
 
-    pub(super) fn location_hash(&self, id: &NodeId) -> u64 {
+    pub(super) fn zone_hash(&self, id: &NodeId) -> u64 {
         self.contact_of(id).map_or(0, |contact| contact.zone)
     }
 
@@ -142,16 +141,16 @@ impl Engine {
     fn probe_indirectly(&mut self, nonce: u32) {
         let Some(target) = self.probes.running.get(&nonce).map(|probe| probe.target) else { return };
         let candidates = self.fanout.select(self.order.members().len(), self.config.indirect_probes + 1);
-        let asked: Vec<NodeId> = candidates
+        let helpers: Vec<NodeId> = candidates
             .into_iter()
             .map(|index| self.order.members()[index])
             .filter(|id| *id != target && self.is_reachable(id))
             .take(self.config.indirect_probes)
             .collect();
-        for id in &asked {
+        for id in &helpers {
             self.send(id, &Message::PingRequest { nonce, subject: target });
         }
-        if self.config.rules.detection != Detection::Swim {
+        if self.config.rules.detection != DetectionProtocol::Swim {
             self.ping(&target, nonce, true, true);
         }
         let direct = self.direct_timeout(&target);
@@ -159,26 +158,26 @@ impl Engine {
             self.config.probe_interval - direct
         } else {
             self.ping(&target, nonce, false, true); // the first ping may have been lost, or encrypted for an earlier run
-            asked.iter().map(|id| self.direct_timeout(id)).fold(direct, f64::max) + direct
+            helpers.iter().map(|id| self.direct_timeout(id)).fold(direct, f64::max) + direct
         };
-        self.timers.set(self.clock.after(wait * self.health.factor()), Timer::Probe(nonce));
+        self.timers.set(self.clock.after(wait * self.health.factor()), Timer::ProbeTimeout(nonce));
         if let Some(probe) = self.probes.running.get_mut(&nonce) {
             probe.indirect = true;
-            probe.asked = asked;
+            probe.helpers = helpers;
         }
     }
 
     fn probe_failed(&mut self, probe: &Probe) {
-        let Some(standing) = self.precedence_of(&probe.target) else { return };
-        let confirms = self.is_other_protocol() && standing.status() == Status::Suspect;
-        if standing.incarnation() != probe.incarnation || standing.status() != Status::Alive && !confirms {
+        let Some(current) = self.precedence_of(&probe.target) else { return };
+        let confirms = self.is_other_protocol() && current.status() == Status::Suspect;
+        if current.incarnation() != probe.incarnation || current.status() != Status::Alive && !confirms {
             return; // it has answered in the meantime, or no answer was expected
         }
         if probe.regular && !confirms {
             self.counters.probes_failed += 1;
             // If other members have no answer either, the target is at fault, and not this node (Lifeguard §III-A).
-            let missing = probe.asked.len() - probe.nacks.min(probe.asked.len());
-            self.health.record_failures(if probe.asked.is_empty() { 1 } else { missing as u32 });
+            let missing = probe.helpers.len() - probe.nacks.min(probe.helpers.len());
+            self.health.record_failures(if probe.helpers.is_empty() { 1 } else { missing as u32 });
         }
         self.suspect(&probe.target, probe.incarnation);
     }
@@ -193,7 +192,7 @@ impl Engine {
 
     fn ping_records(&mut self, target: &NodeId, introduce: bool) -> Vec<u8> {
         let mut records = Vec::new();
-        self.evidence(target, &mut records);
+        self.write_evidence(target, &mut records);
         let room = self.record_space(PING).saturating_sub(records.len());
         if !introduce {
             self.buffer.next_batch(room, |change| records.extend_from_slice(change));
@@ -202,16 +201,16 @@ impl Engine {
     }
 
     /// Append all failure reports and bans about a member to `out`, so that the member can refute them (Lifeguard's buddy system).
-    pub(super) fn evidence(&self, subject: &NodeId, out: &mut Vec<u8>) {
-        let Some(standing) = self.precedence_of(subject) else { return };
-        if standing.status() == Status::Suspect {
+    pub(super) fn write_evidence(&self, subject: &NodeId, out: &mut Vec<u8>) {
+        let Some(current) = self.precedence_of(subject) else { return };
+        if current.status() == Status::Suspect {
             self.suspicions.write(subject, out);
         }
         if let Some(certificate) = self.certificates.get(subject) {
             certificate.write(out);
         }
-        if standing.status() == Status::Dead {
-            record::write_status(out, subject, standing);
+        if current.status() == Status::Dead {
+            record::write_status(out, subject, current);
         }
         if let Some(ban) = self.bans.get(subject) {
             ban.write(out);
@@ -236,24 +235,24 @@ impl Engine {
         self.ingest(ack.records)?;
         self.record_activity(sender, ack);
         self.compare_roots(sender, ack.root);
-        if self.probes.relays.get(&ack.nonce).is_some_and(|relay| relay.subject == *sender)
-            && let Some(Relay { asker, nonce, .. }) = self.probes.relays.remove(&ack.nonce)
+        if self.probes.indirect_probes.get(&ack.nonce).is_some_and(|request| request.subject == *sender)
+            && let Some(IndirectProbe { requester, nonce, .. }) = self.probes.indirect_probes.remove(&ack.nonce)
         {
             self.clear_suspicion(sender);
             let (root, vitals) = (self.table.cached_root(), self.own.vitals);
-            self.send(&asker, &Message::Ack(Ping { nonce, root, vitals, records: &[] }));
+            self.send(&requester, &Message::Ack(Ping { nonce, root, vitals, records: &[] }));
             return Ok(());
         }
         let Some(probe) = self.probes.running.get(&ack.nonce) else {
             self.clear_suspicion(sender); // late, or to a ping outside of probes; it still shows that the member receives packets
             return Ok(());
         };
-        if probe.target != *sender && !probe.asked.contains(sender) {
+        if probe.target != *sender && !probe.helpers.contains(sender) {
             return Ok(());
         }
         let Some(probe) = self.probes.running.remove(&ack.nonce) else { return Ok(()) };
         if probe.target == *sender && !probe.indirect && !stream {
-            self.round_trips.record(self.location_hash(sender), self.clock.now.since(probe.began));
+            self.round_trips.record(self.zone_hash(sender), self.clock.now.since(probe.started_at));
         }
         if probe.regular {
             self.health.record_success();
@@ -265,30 +264,33 @@ impl Engine {
     /// Update a member's last heartbeat and load from its ping or ack.
     fn record_activity(&mut self, sender: &NodeId, ping: &Ping<'_>) {
         if let Some(entry) = self.table.get(sender) {
-            self.table.join(&Entry { last_heartbeat: self.clock.now, ..entry }, self.clock.now);
+            self.table.join(&MemberEntry { last_heartbeat: self.clock.now, ..entry }, self.clock.now);
         }
         self.vitals.insert(*sender, ping.vitals);
     }
 
-    pub(super) fn handle_ping_request(&mut self, asker: &NodeId, nonce: u32, subject: &NodeId) {
-        if *subject == self.id || self.probes.relays.len() >= MAX_RELAYS || !self.contacts.contains_key(subject) {
+    pub(super) fn handle_ping_request(&mut self, requester: &NodeId, nonce: u32, subject: &NodeId) {
+        if *subject == self.id
+            || self.probes.indirect_probes.len() >= MAX_INDIRECT_PROBES
+            || !self.contacts.contains_key(subject)
+        {
             return;
         }
         let own = self.probes.nonce();
-        let relay = Relay { asker: *asker, nonce, subject: *subject, began: self.clock.now };
-        self.probes.relays.insert(own, relay);
+        let request = IndirectProbe { requester: *requester, nonce, subject: *subject, started_at: self.clock.now };
+        self.probes.indirect_probes.insert(own, request);
         self.ping(subject, own, false, false);
-        if self.config.rules.detection != Detection::Swim {
+        if self.config.rules.detection != DetectionProtocol::Swim {
             // Before the asker gives up (Lifeguard: at 80 % of the timeout).
             let wait = 0.8 * self.direct_timeout(subject);
-            self.timers.set(self.clock.after(wait), Timer::Relay(own));
+            self.timers.set(self.clock.after(wait), Timer::IndirectProbeTimeout(own));
         }
     }
 
     /// Send a nack to the member that requested an indirect probe, because the target has not answered in time.
-    pub(super) fn relay_timed_out(&mut self, nonce: u32) {
-        if let Some(&Relay { asker, nonce, .. }) = self.probes.relays.get(&nonce) {
-            self.send(&asker, &Message::Nack { nonce });
+    pub(super) fn indirect_probe_timed_out(&mut self, nonce: u32) {
+        if let Some(&IndirectProbe { requester, nonce, .. }) = self.probes.indirect_probes.get(&nonce) {
+            self.send(&requester, &Message::Nack { nonce });
         }
     }
 }

@@ -26,7 +26,7 @@ impl Engine {
         let status = self.precedence_of(sender).map(Precedence::status);
         if uninformed && matches!(status, Some(Status::Unreachable | Status::Dead)) && self.may_answer(sender) {
             let mut records = Vec::new();
-            self.evidence(sender, &mut records);
+            self.write_evidence(sender, &mut records);
             self.send(sender, &Message::Gossip { records: &records });
         }
         if self.suspicions.is_own(sender) {

@@ -4,51 +4,51 @@ use std::collections::HashMap;
 
 /// Smoothed round-trip time and its variation, in seconds.
 #[derive(Debug, Clone, Copy)]
-struct Estimate {
+struct RttEstimate {
     smoothed: f64,
     variation: f64,
 }
 
 /// Round-trip time estimates by zone. Zones above the limit share one.
 #[derive(Debug, Clone)]
-pub(super) struct RoundTrips {
+pub(super) struct RttEstimator {
     min: f64,
     max: f64,
-    places: HashMap<u64, Estimate>,
+    zones: HashMap<u64, RttEstimate>,
 }
 
 /// Maximum number of zones with an estimate of their own.
-const MAX_PLACES: usize = 256;
+const MAX_ZONES: usize = 256;
 
-impl RoundTrips {
+impl RttEstimator {
     pub(super) fn new(min: f64, max: f64) -> Self {
-        Self { min, max, places: HashMap::new() }
+        Self { min, max, zones: HashMap::new() }
     }
 
     /// Add a measured round-trip time.
-    pub(super) fn record(&mut self, place: u64, seconds: f64) {
-        let first = Estimate { smoothed: seconds, variation: seconds / 2.0 };
-        let later = |estimate: &mut Estimate| {
+    pub(super) fn record(&mut self, zone: u64, seconds: f64) {
+        let first = RttEstimate { smoothed: seconds, variation: seconds / 2.0 };
+        let later = |estimate: &mut RttEstimate| {
             let error = seconds - estimate.smoothed;
             estimate.smoothed += error / 8.0;
             estimate.variation += (error.abs() - estimate.variation) / 4.0;
         };
-        self.places.entry(self.key(place)).and_modify(later).or_insert(first);
+        self.zones.entry(self.key(zone)).and_modify(later).or_insert(first);
     }
 
     /// Return the probe timeout for members in `zone`, in seconds.
-    pub(super) fn timeout(&self, place: u64) -> f64 {
-        let estimate = self.places.get(&self.key(place));
+    pub(super) fn timeout(&self, zone: u64) -> f64 {
+        let estimate = self.zones.get(&self.key(zone));
         estimate.map_or(self.max, |e| (e.smoothed + 4.0 * e.variation).clamp(self.min, self.max))
     }
 
     /// Return the smoothed round-trip time to `zone` in seconds, or None without a measurement.
-    pub(super) fn smoothed(&self, place: u64) -> Option<f64> {
-        self.places.get(&self.key(place)).map(|estimate| estimate.smoothed)
+    pub(super) fn smoothed(&self, zone: u64) -> Option<f64> {
+        self.zones.get(&self.key(zone)).map(|estimate| estimate.smoothed)
     }
 
-    fn key(&self, place: u64) -> u64 {
-        if self.places.len() < MAX_PLACES || self.places.contains_key(&place) { place } else { 0 }
+    fn key(&self, zone: u64) -> u64 {
+        if self.zones.len() < MAX_ZONES || self.zones.contains_key(&zone) { zone } else { 0 }
     }
 }
 
@@ -58,7 +58,7 @@ mod tests {
 
     #[test]
     fn the_timeout_follows_the_round_trips_of_each_place_within_its_bounds() {
-        let mut trips = RoundTrips::new(0.1, 0.5);
+        let mut trips = RttEstimator::new(0.1, 0.5);
         assert_eq!(trips.timeout(1), 0.5);
         for _ in 0..50 {
             trips.record(1, 0.001);

@@ -8,7 +8,7 @@
 use super::recheck::MAX_EXTRA_PINGS;
 use super::timers::Timer;
 use super::wire::Message;
-use super::{Accusation, Certificate, Engine, Event};
+use super::{Accusation, Engine, Event, FailureCertificate};
 use crate::{Error, NodeId, Precedence, Status, record, rendezvous};
 
 /// Minimum interval for sending the same accusations to the observers again, in seconds.
@@ -36,7 +36,7 @@ impl Engine {
     }
 
     fn is_alive(&self, id: &NodeId) -> bool {
-        self.precedence_of(id).is_some_and(|held| held.status() == Status::Alive)
+        self.precedence_of(id).is_some_and(|stored| stored.status() == Status::Alive)
     }
 
     /// Suspect a member after its direct and indirect probes have failed: sign an accusation, and send it to the member's observers.
@@ -77,10 +77,10 @@ impl Engine {
         let candidates = members.filter(|id| id != subject && self.is_alive(id));
         let nodes: Vec<(NodeId, u32)> = candidates.map(|id| (id, 1)).collect();
         let mut observers = rendezvous(subject.as_bytes(), &nodes, self.config.observers);
-        if let Some(first) = observers.first().map(|id| self.location_hash(id))
-            && observers.iter().all(|id| self.location_hash(id) == first)
+        if let Some(first) = observers.first().map(|id| self.zone_hash(id))
+            && observers.iter().all(|id| self.zone_hash(id) == first)
         {
-            let others: Vec<_> = nodes.into_iter().filter(|(id, _)| self.location_hash(id) != first).collect();
+            let others: Vec<_> = nodes.into_iter().filter(|(id, _)| self.zone_hash(id) != first).collect();
             let remote = rendezvous(subject.as_bytes(), &others, 2);
             observers.truncate(self.config.observers - remote.len().min(self.config.observers));
             observers.extend(remote);
@@ -107,7 +107,6 @@ impl Engine {
         }
     }
 
-    /// Process accusations against other members.
     pub(super) fn handle_accusations(&mut self, sender: &NodeId, records: &[u8]) -> Result<(), Error> {
         for part in record::split(records) {
             let part = part?;
@@ -120,11 +119,11 @@ impl Engine {
 
     fn handle_accusation(&mut self, sender: &NodeId, accusation: &Accusation) -> Result<(), Error> {
         let (subject, incarnation) = (accusation.subject(), accusation.incarnation());
-        let Some(standing) = self.precedence_of(&subject) else { return Ok(()) };
-        if subject == self.id || standing.incarnation() < incarnation {
+        let Some(current) = self.precedence_of(&subject) else { return Ok(()) };
+        if subject == self.id || current.incarnation() < incarnation {
             return Ok(()); // receiving this packet disproves it, or the subject's new record is still on its way
         }
-        if standing.incarnation() > incarnation || standing.status() >= Status::Unreachable {
+        if current.incarnation() > incarnation || current.status() >= Status::Unreachable {
             self.send_missed_records(sender, &subject);
             return Ok(());
         }
@@ -156,14 +155,14 @@ impl Engine {
         if let Some(contact) = self.contacts.get(subject) {
             record::write(&mut records, record::KIND_NODE, contact.bytes());
         }
-        self.evidence(subject, &mut records);
+        self.write_evidence(subject, &mut records);
         self.send(to, &Message::Gossip { records: &records });
-        if let Some(held) = self.precedence_of(subject)
-            && matches!(held.status(), Status::Unreachable | Status::Dead)
+        if let Some(stored) = self.precedence_of(subject)
+            && matches!(stored.status(), Status::Unreachable | Status::Dead)
         {
             // The receiver may not know the accusers in the certificate, because they have been banned or forgotten since.
             let mut records = Vec::new();
-            Accusation::sign(&self.identity.keys, subject, held.incarnation()).write(&mut records);
+            Accusation::sign(&self.identity.keys, subject, stored.incarnation()).write(&mut records);
             self.send(to, &Message::Accuse { records: &records });
         }
     }
@@ -183,11 +182,11 @@ impl Engine {
             if let Some(suspicion) = self.suspicions.by_subject.get_mut(subject)
                 && !std::mem::replace(&mut suspicion.awaits_second_zone, true)
             {
-                self.timers.set(self.clock.after(ZONE_WAIT), Timer::Zones(*subject, incarnation));
+                self.timers.set(self.clock.after(ZONE_WAIT), Timer::SecondZoneTimeout(*subject, incarnation));
             }
             return;
         }
-        let certificate = Certificate::of(counting);
+        let certificate = FailureCertificate::of(counting);
         // An insufficient certificate would lead to `reuse_accusations` and back here. A member that accuses itself would cause endless
         // recursion that way.
         if self.proves(&certificate) {
@@ -197,8 +196,8 @@ impl Engine {
 
     /// Keep the accusations of a failure certificate that lacks a quorum because it dates from a smaller cluster. Further accusations may
     /// complete the quorum.
-    pub(super) fn reuse_accusations(&mut self, certificate: &Certificate, standing: Precedence) {
-        if standing.status() != Status::Alive || self.is_other_protocol() {
+    pub(super) fn reuse_accusations(&mut self, certificate: &FailureCertificate, current: Precedence) {
+        if current.status() != Status::Alive || self.is_other_protocol() {
             return;
         }
         for accusation in &certificate.accusations {
@@ -215,9 +214,9 @@ impl Engine {
 
     /// Return whether the accusers are from two zones, or all members are in one.
     fn spans_zones(&self, accusations: &[Accusation]) -> bool {
-        let mut zones = accusations.iter().map(|accusation| self.location_hash(&accusation.accuser()));
+        let mut zones = accusations.iter().map(|accusation| self.zone_hash(&accusation.accuser()));
         let Some(first) = zones.next() else { return false };
-        let is_first = |id: &NodeId| self.location_hash(id) == first;
+        let is_first = |id: &NodeId| self.zone_hash(id) == first;
         zones.any(|zone| zone != first) || (is_first(&self.id) && self.order.members().iter().all(is_first))
     }
 
@@ -232,8 +231,8 @@ impl Engine {
 
     /// Refute an accusation whose proof this node cannot verify, because it may not know the accusers after a long partition. Limited, so
     /// that a malicious member cannot keep the cluster busy.
-    pub(super) fn answer_unproven(&mut self, incarnation: u64) {
-        if self.clock.allows(&mut self.own.last_unproven_answer, UNPROVEN_ANSWER_INTERVAL) {
+    pub(super) fn refute_unverified(&mut self, incarnation: u64) {
+        if self.clock.allows(&mut self.own.last_unverified_refutation, UNPROVEN_ANSWER_INTERVAL) {
             self.refute_proof(incarnation);
         }
     }

@@ -3,7 +3,7 @@
 use std::collections::HashMap;
 
 use super::Accusation;
-use super::timers::Clock;
+use super::timers::EngineClock;
 use crate::{IdHashBuilder, NodeId, Time};
 
 /// Accusations by accused member.
@@ -12,7 +12,6 @@ pub(super) struct Suspicions {
     pub(super) by_subject: HashMap<NodeId, Suspicion, IdHashBuilder>,
 }
 
-/// Accusations against one member.
 #[derive(Debug, Clone, Default)]
 pub(super) struct Suspicion {
     pub(super) incarnation: u64,
@@ -59,12 +58,11 @@ impl Suspicions {
     }
 
     /// Return whether a suspected member can be pinged again after `interval` seconds, and record the ping.
-    pub(super) fn may_ping(&mut self, subject: &NodeId, clock: &Clock, interval: f64) -> bool {
+    pub(super) fn may_ping(&mut self, subject: &NodeId, clock: &EngineClock, interval: f64) -> bool {
         let suspicion = self.by_subject.get_mut(subject).filter(|suspicion| suspicion.own);
         suspicion.is_some_and(|suspicion| clock.allows(&mut suspicion.pinged_at, interval))
     }
 
-    /// Return the number of members that accuse `subject`.
     pub(super) fn accusers(&self, subject: &NodeId) -> usize {
         self.by_subject.get(subject).map_or(0, |suspicion| suspicion.accusations.len())
     }
@@ -87,7 +85,7 @@ impl Suspicions {
             ..Suspicion::default()
         });
         let accuser = accusation.accuser();
-        let known = suspicion.accusations.iter().any(|held| held.accuser() == accuser);
+        let known = suspicion.accusations.iter().any(|stored| stored.accuser() == accuser);
         if known || suspicion.incarnation != accusation.incarnation() || suspicion.accusations.len() >= MAX_ACCUSERS {
             return false;
         }

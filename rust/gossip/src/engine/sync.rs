@@ -8,32 +8,32 @@
 use std::collections::HashMap;
 use std::sync::Arc;
 
-use super::contact::Contact;
+use super::contact::MemberContact;
 use super::timers::Timer;
 use super::wire::Message;
-use super::{Certificate, Engine, Event};
+use super::{Engine, Event, FailureCertificate};
 use crate::signed_body::SignedBody;
-use crate::{Entry, Error, NodeId, NodeRecord, Status, Time, record};
+use crate::{Error, MemberEntry, NodeId, NodeRecord, Status, Time, record};
 
 /// State of the anti-entropy exchanges that this node initiates.
 #[derive(Debug, Clone, Default)]
-pub(super) struct Syncs {
-    mismatch: Option<Time>,
-    begun: Option<Time>,
-    current: Option<Exchange>,
+pub(super) struct AntiEntropyState {
+    mismatch_since: Option<Time>,
+    started_at: Option<Time>,
+    current: Option<AntiEntropyRound>,
 }
 
 #[derive(Debug, Clone)]
-struct Exchange {
+struct AntiEntropyRound {
     peer: NodeId,
     theirs: HashMap<NodeId, (u64, u64, Status)>,
     /// Number of records from the peer that were new to this node.
-    joined: u64,
+    merged: u64,
 }
 
-impl Exchange {
+impl AntiEntropyRound {
     /// Record the status that the other node has for a member.
-    fn note(&mut self, id: &NodeId, incarnation: u64, status: Status) {
+    fn record_status(&mut self, id: &NodeId, incarnation: u64, status: Status) {
         if let Some(theirs) = self.theirs.get_mut(id)
             && theirs.0 == incarnation
         {
@@ -43,16 +43,16 @@ impl Exchange {
 }
 
 /// Time for which two membership hashes must differ before anti-entropy starts, in seconds. Gossip in transit explains shorter ones.
-const SETTLED: f64 = 0.5;
+const MISMATCH_GRACE: f64 = 0.5;
 
 /// Timeout of an anti-entropy exchange, in seconds.
-const PATIENCE: f64 = 5.0;
+const ROUND_TIMEOUT: f64 = 5.0;
 
 /// Number of records transferred in one anti-entropy exchange above which another exchange follows. A missed renewal stays below it.
-const MUCH: u64 = 3;
+const REPEAT_THRESHOLD: u64 = 3;
 
 /// Approximate size of the records in one stream message, in bytes.
-const CHUNK: usize = 256 << 10;
+const CHUNK_BYTES: usize = 256 << 10;
 
 impl Engine {
     /// Compare a peer's membership hash with this node's, and start anti-entropy if the hashes have differed for a while.
@@ -61,23 +61,23 @@ impl Engine {
             return;
         }
         if root == self.table.cached_root() {
-            self.syncs.mismatch = None;
+            self.syncs.mismatch_since = None;
             return;
         }
-        let since = *self.syncs.mismatch.get_or_insert(self.clock.now);
-        if self.clock.now.since(since) >= SETTLED {
+        let since = *self.syncs.mismatch_since.get_or_insert(self.clock.now);
+        if self.clock.now.since(since) >= MISMATCH_GRACE {
             self.begin_sync(peer);
         }
     }
 
     /// Start an anti-entropy exchange with `peer`, unless one is running or has just been started.
     pub(super) fn begin_sync(&mut self, peer: &NodeId) {
-        let wait = if self.syncs.current.is_some() { PATIENCE } else { self.config.sync_interval };
-        if !self.clock.allows(&mut self.syncs.begun, wait) {
+        let wait = if self.syncs.current.is_some() { ROUND_TIMEOUT } else { self.config.sync_interval };
+        if !self.clock.allows(&mut self.syncs.started_at, wait) {
             return;
         }
         self.counters.syncs += 1;
-        self.syncs.current = Some(Exchange { peer: *peer, theirs: HashMap::new(), joined: 0 });
+        self.syncs.current = Some(AntiEntropyRound { peer: *peer, theirs: HashMap::new(), merged: 0 });
         let sums = Box::new(self.table.buckets());
         self.send_stream(peer, &Message::SyncRequest { sums });
     }
@@ -106,11 +106,11 @@ impl Engine {
     ) -> Result<(), Error> {
         let before = self.counters.records;
         self.ingest(records)?;
-        let joined = self.counters.records - before;
+        let merged = self.counters.records - before;
         let Some(exchange) = self.syncs.current.as_mut().filter(|current| current.peer == *sender) else {
             return Ok(());
         };
-        exchange.joined += joined;
+        exchange.merged += merged;
         for part in record::split(records) {
             let part = part?;
             match part.kind {
@@ -121,11 +121,11 @@ impl Engine {
                 }
                 record::KIND_STATUS => {
                     let (id, precedence) = part.status()?;
-                    exchange.note(&id, precedence.incarnation(), precedence.status());
+                    exchange.record_status(&id, precedence.incarnation(), precedence.status());
                 }
                 record::KIND_CERTIFICATE => {
-                    let proof = Certificate::decode(part.body())?;
-                    exchange.note(&proof.subject(), proof.incarnation(), Status::Unreachable);
+                    let proof = FailureCertificate::decode(part.body())?;
+                    exchange.record_status(&proof.subject(), proof.incarnation(), Status::Unreachable);
                 }
                 _ => {}
             }
@@ -133,11 +133,11 @@ impl Engine {
         if more {
             return Ok(());
         }
-        let Some(Exchange { theirs, joined, .. }) = self.syncs.current.take() else { return Ok(()) };
+        let Some(AntiEntropyRound { theirs, merged, .. }) = self.syncs.current.take() else { return Ok(()) };
         let pushed = self.push_records(sender, buckets, &theirs);
-        if joined + pushed as u64 > MUCH && !self.is_other_protocol() {
+        if merged + pushed as u64 > REPEAT_THRESHOLD && !self.is_other_protocol() {
             let wait = self.config.sync_interval * (1.0 + 0.5 * self.rng.unit());
-            self.timers.set(self.clock.after(wait), Timer::Sync);
+            self.timers.set(self.clock.after(wait), Timer::AntiEntropy);
         }
         if std::mem::take(&mut self.seeds.joining) {
             self.output.events.push(Event::Joined);
@@ -174,34 +174,34 @@ impl Engine {
     }
 
     /// Return the latest record of a member, or of this node.
-    pub(super) fn contact_of(&self, id: &NodeId) -> Option<&Arc<Contact>> {
+    pub(super) fn contact_of(&self, id: &NodeId) -> Option<&Arc<MemberContact>> {
         if *id == self.id { Some(&self.own.contact) } else { self.contacts.get(id) }
     }
 
     /// Return the members in the hash buckets whose bits are set in `buckets`, in ascending order of id.
-    fn rows(&self, buckets: &[u8; 32]) -> Vec<Entry> {
+    fn rows(&self, buckets: &[u8; 32]) -> Vec<MemberEntry> {
         let marked = |id: &NodeId| {
             let bucket = usize::from(id.as_bytes()[0]);
             buckets[bucket / 8] & 1 << (bucket % 8) != 0
         };
-        let mut rows: Vec<Entry> = self.table.iter().filter(|entry| marked(&entry.id)).collect();
+        let mut rows: Vec<MemberEntry> = self.table.iter().filter(|entry| marked(&entry.id)).collect();
         rows.sort_unstable_by_key(|entry| entry.id);
         rows
     }
 
     /// Encode the records of these members in chunks for streams. The members' own records come first, because proofs count only if their
     /// signers are known.
-    fn chunks(&self, rows: &[Entry]) -> Vec<Vec<u8>> {
+    fn chunks(&self, rows: &[MemberEntry]) -> Vec<Vec<u8>> {
         let mut chunks = Vec::new();
         let mut records = Vec::new();
         let parts = rows.iter().map(|row| (row, true)).chain(rows.iter().map(|row| (row, false)));
         for (row, of_itself) in parts {
             if !of_itself {
-                self.evidence(&row.id, &mut records);
+                self.write_evidence(&row.id, &mut records);
             } else if let Some(contact) = self.contact_of(&row.id) {
                 record::write(&mut records, record::KIND_NODE, contact.bytes());
             }
-            if records.len() >= CHUNK {
+            if records.len() >= CHUNK_BYTES {
                 chunks.push(std::mem::take(&mut records));
             }
         }

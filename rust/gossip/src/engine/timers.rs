@@ -6,27 +6,26 @@ use std::collections::{BinaryHeap, VecDeque};
 
 use crate::{NodeId, Time};
 
-/// Kind of timer, with the data that its handler needs.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 pub(super) enum Timer {
     /// Start of a protocol period: probe the next member.
-    Period,
+    NextProbe,
     /// Timeout of the probe with this nonce: try indirect probes, or suspect the target if those have failed, too.
-    Probe(u32),
+    ProbeTimeout(u32),
     /// Timeout of an indirect probe on behalf of another member: send that member a nack.
-    Relay(u32),
+    IndirectProbeTimeout(u32),
     /// Send gossip.
     Gossip,
     /// Declare an unreachable member dead.
-    Death(NodeId, u64),
+    DeathTimeout(NodeId, u64),
     /// End of the wait for accusers from a second availability zone: declare the member unreachable on the accusations of one zone.
-    Zones(NodeId, u64),
+    SecondZoneTimeout(NodeId, u64),
     /// Contact a dead member or a seed, so that partitions heal.
     Heal,
     /// Re-sign this node's record before it expires.
     Renewal,
     /// Report the batched membership changes to the application.
-    View,
+    ViewReport,
     /// Remove old tombstones, suspicions and the like.
     Sweep,
     /// Retry joining through the seeds.
@@ -34,11 +33,11 @@ pub(super) enum Timer {
     /// Retransmit the leave message, or stop the node after the leave timeout.
     Leave,
     /// End of flap damping for a recovered member: show it as alive, unless it has failed again.
-    Flap(NodeId, u64),
+    FlapHoldEnd(NodeId, u64),
     /// Gossip this node's load if it has changed significantly.
-    SignedVitals,
+    LoadReport,
     /// Start another anti-entropy exchange, after one that has transferred many records.
-    Sync,
+    AntiEntropy,
 }
 
 /// Tolerance for rounding errors of the clock conversion, in seconds, so that a timer is due at its own deadline.
@@ -58,7 +57,6 @@ impl Timers {
         self.heap.push(Reverse((at, self.count, timer)));
     }
 
-    /// Return the time of the next timer.
     pub(super) fn next(&self) -> Option<Time> {
         self.heap.peek().map(|Reverse((at, ..))| *at)
     }
@@ -73,11 +71,11 @@ impl Timers {
 }
 
 /// Number of process stalls that the clock remembers, for converting past times to the caller's clock.
-const PAUSES: usize = 16;
+const MAX_STALLS: usize = 16;
 
 /// The engine's clock: monotonic time without the stalls of this process, so that no timer expires during one.
 #[derive(Debug, Clone)]
-pub(super) struct Clock {
+pub(super) struct EngineClock {
     /// Current time, without the stalls of this process.
     pub(super) now: Time,
     /// Unix time in milliseconds.
@@ -88,7 +86,7 @@ pub(super) struct Clock {
     pauses: VecDeque<(f64, f64)>,
 }
 
-impl Clock {
+impl EngineClock {
     pub(super) fn new(now: Time, unix_millis: u64) -> Self {
         Self { now, unix_millis, paused: 0.0, pauses: VecDeque::new() }
     }
@@ -98,7 +96,7 @@ impl Clock {
         let inner = now.seconds() - self.paused;
         let late = due.map_or(0.0, |due| inner - due.seconds());
         if late > limit {
-            if self.pauses.len() == PAUSES {
+            if self.pauses.len() == MAX_STALLS {
                 self.pauses.pop_front();
             }
             self.pauses.push_back((inner - late, self.paused));
@@ -154,17 +152,17 @@ mod tests {
     #[test]
     fn timers_come_in_order_and_equal_ones_as_they_were_set() {
         let mut timers = Timers::default();
-        for (at, timer) in [(2.0, Timer::Heal), (1.0, Timer::View), (1.0, Timer::Join)] {
+        for (at, timer) in [(2.0, Timer::Heal), (1.0, Timer::ViewReport), (1.0, Timer::Join)] {
             timers.set(time(at), timer);
         }
         assert_eq!(timers.pop(time(0.5)), None);
         let order: Vec<_> = std::iter::from_fn(|| timers.pop(time(3.0))).collect();
-        assert_eq!(order, [Timer::View, Timer::Join, Timer::Heal]);
+        assert_eq!(order, [Timer::ViewReport, Timer::Join, Timer::Heal]);
     }
 
     #[test]
     fn a_pause_is_taken_out_of_time_and_a_small_delay_is_not() {
-        let mut clock = Clock::new(time(10.0), 0);
+        let mut clock = EngineClock::new(time(10.0), 0);
         assert_eq!(clock.advance(time(11.9), Some(time(11.0)), 1.0), None);
         assert_eq!(clock.now, time(11.9));
         assert_eq!(clock.advance(time(32.0), Some(time(12.0)), 1.0), Some(20.0));
@@ -174,7 +172,7 @@ mod tests {
 
     #[test]
     fn the_past_is_told_as_the_caller_saw_it() {
-        let mut clock = Clock::new(time(10.0), 0);
+        let mut clock = EngineClock::new(time(10.0), 0);
         for (now, due) in [(120.0, 20.0), (135.0, 34.0), (1_050.0, 50.0)] {
             clock.advance(time(now), Some(time(due)), 2.0);
         }
@@ -184,13 +182,13 @@ mod tests {
             let due = clock.now;
             clock.advance(time(2_000.0 + 100.0 * f64::from(pause)), Some(due), 1.0);
         }
-        assert_eq!(clock.pauses.len(), PAUSES);
+        assert_eq!(clock.pauses.len(), MAX_STALLS);
         assert_eq!(clock.to_caller(clock.now), time(5_900.0));
     }
 
     #[test]
     fn a_timer_is_due_at_its_own_deadline_whatever_the_pauses_were() {
-        let mut clock = Clock::new(time(0.1), 0);
+        let mut clock = EngineClock::new(time(0.1), 0);
         let mut rng = crate::rng::Rng::new(1);
         let mut now = 0.1;
         for _ in 0..1_000 {

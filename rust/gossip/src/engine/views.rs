@@ -1,14 +1,14 @@
 //! Batching of view changes, so that the failure of a rack is one event for the application and not forty.
 
 use super::timers::Timer;
-use super::{Change, Engine, Event};
+use super::{Engine, Event, MemberChange};
 use crate::{NodeId, Status};
 
 impl Engine {
     /// Add a member to the next batch of membership changes for the application. `before` is its previous status.
     pub(super) fn record_view_change(&mut self, id: &NodeId, before: Option<Status>) {
         if self.status_before.is_empty() {
-            self.timers.set(self.clock.after(self.config.view_window), Timer::View);
+            self.timers.set(self.clock.after(self.config.view_window), Timer::ViewReport);
         }
         let before = before.map(|status| self.flaps.visible(id, status));
         self.status_before.entry(*id).or_insert(before);
@@ -22,9 +22,9 @@ impl Engine {
     pub(super) fn report_view(&mut self) {
         let mut moved: Vec<_> = self.status_before.drain().collect();
         moved.sort_unstable_by_key(|(id, _)| *id);
-        let changes: Vec<Change> = moved
+        let changes: Vec<MemberChange> = moved
             .into_iter()
-            .map(|(node, before)| Change {
+            .map(|(node, before)| MemberChange {
                 node,
                 before,
                 after: self.status(&node),

@@ -23,7 +23,6 @@ pub(super) const PING: usize = 27;
 
 const DRAINING: u8 = 1;
 
-/// Message between engines.
 #[derive(Debug, Clone, PartialEq)]
 pub(super) enum Message<'a> {
     Ping(Ping<'a>),
@@ -49,7 +48,6 @@ pub(super) struct Ping<'a> {
 }
 
 impl<'a> Message<'a> {
-    /// Return the type for the packet header.
     pub(super) fn kind(&self) -> u8 {
         match self {
             Self::Ping(_) => 16,
@@ -66,7 +64,6 @@ impl<'a> Message<'a> {
         }
     }
 
-    /// Return the payload.
     pub(super) fn encode(&self) -> Vec<u8> {
         let mut out = Vec::with_capacity(PING + 64);
         match self {

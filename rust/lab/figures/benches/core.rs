@@ -8,9 +8,9 @@ use std::time::{Duration, Instant};
 
 use criterion::{BatchSize, Criterion, Throughput, criterion_group, criterion_main};
 use palaver_gossip::{
-    BroadcastBuffer, ChangeKey, ClusterTag, Entry, IdHashBuilder, KeyManager, LogWriter, MembershipTable, MessageCache,
-    MessageId, NodeId, NodeMetadata, PairwiseLinks, Precedence, Priority, Signed, SignedVitals, Status, Time, Vitals,
-    record, replay, verify, verify_batch,
+    BroadcastBuffer, ChangeKey, ClusterTag, IdHashBuilder, KeyManager, LogWriter, MemberEntry, MembershipTable,
+    MessageCache, MessageId, NodeId, NodeMetadata, PairwiseLinks, Precedence, Priority, SignedMessage, SignedVitals,
+    Status, Time, Vitals, record, replay, verify, verify_batch,
 };
 use palaver_toolkit::{FanoutStrategy, GossipStrategy, queue_news};
 
@@ -27,16 +27,16 @@ fn id(n: usize) -> NodeId {
     NodeId::of_public_key(blake3::hash(&n.to_le_bytes()).as_bytes())
 }
 
-fn alive(n: usize, incarnation: u64) -> Entry {
+fn alive(n: usize, incarnation: u64) -> MemberEntry {
     let precedence = Precedence::new(incarnation, Status::Alive).unwrap();
-    Entry { id: id(n), precedence, last_heartbeat: Time::ZERO }
+    MemberEntry { id: id(n), precedence, last_heartbeat: Time::ZERO }
 }
 
-fn rows(n: usize) -> Vec<Entry> {
+fn rows(n: usize) -> Vec<MemberEntry> {
     (1..n).map(|n| alive(n, 1)).collect()
 }
 
-fn table(rows: &[Entry]) -> MembershipTable {
+fn table(rows: &[MemberEntry]) -> MembershipTable {
     let mut table = MembershipTable::new(id(0), 1 << 21, hasher()).unwrap();
     table.merge(rows, Time::ZERO).unwrap();
     table
@@ -51,7 +51,7 @@ fn buffer(changes: usize) -> BroadcastBuffer {
     buffer
 }
 
-fn add(buffer: &mut BroadcastBuffer, entry: &Entry) {
+fn add(buffer: &mut BroadcastBuffer, entry: &MemberEntry) {
     let mut bytes = Vec::with_capacity(record::STATUS_RECORD_LENGTH);
     record::write_status(&mut bytes, &entry.id, entry.precedence);
     let key = ChangeKey { kind: record::KIND_STATUS, subject: entry.id };
@@ -88,7 +88,7 @@ fn merge(c: &mut Criterion) {
         b.iter(|| {
             incarnation += 1;
             let precedence = Precedence::new(incarnation, Status::Alive).unwrap();
-            let entry = Entry { precedence, ..*next(&mut at, &rows) };
+            let entry = MemberEntry { precedence, ..*next(&mut at, &rows) };
             for news in table.merge(&[entry], Time::ZERO).unwrap() {
                 add(&mut queue, &news);
             }
@@ -155,7 +155,7 @@ fn refill(queue: &mut BroadcastBuffer, changes: usize) {
     }
 }
 
-fn written(rows: &[Entry]) -> Vec<u8> {
+fn written(rows: &[MemberEntry]) -> Vec<u8> {
     let mut packet = Vec::new();
     for row in rows {
         record::write_status(&mut packet, &row.id, row.precedence);
@@ -233,10 +233,10 @@ fn fill(c: &mut Criterion) {
 fn signatures(c: &mut Criterion) {
     let keys: Vec<KeyManager> = (0..64).map(|n| KeyManager::from_seed(&[n; 32])).collect();
     let made: Vec<[u8; 64]> = keys.iter().map(|keys| keys.sign(&[9; 100])).collect();
-    let signed: Vec<Signed<'_>> = keys
+    let signed: Vec<SignedMessage<'_>> = keys
         .iter()
         .zip(&made)
-        .map(|(keys, signature)| Signed { data: &[9; 100], signature, public_key: keys.public_key() })
+        .map(|(keys, signature)| SignedMessage { data: &[9; 100], signature, public_key: keys.public_key() })
         .collect();
     let mut group = c.benchmark_group("signatures");
     group.bench_function("sign", |b| b.iter(|| keys[0].sign(black_box(&[9; 100]))));

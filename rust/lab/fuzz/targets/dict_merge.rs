@@ -5,13 +5,13 @@
 
 use libfuzzer_sys::fuzz_target;
 use palaver_fuzz::table;
-use palaver_gossip::{Entry, Error, Precedence, Time};
+use palaver_gossip::{Error, MemberEntry, Precedence, Time};
 
-fn entry(line: &str) -> Result<Entry, Error> {
+fn entry(line: &str) -> Result<MemberEntry, Error> {
     let mut words = line.split(' ');
     let mut word = || words.next().unwrap_or_default();
     let (id, incarnation, status, heard) = (word(), word(), word(), word());
-    Ok(Entry {
+    Ok(MemberEntry {
         id: id.parse()?,
         precedence: Precedence::new(incarnation.parse().map_err(|_| Error::Incarnation)?, status.parse()?)?,
         last_heartbeat: Time::new(heard.parse().unwrap_or(f64::NAN))?,

@@ -10,16 +10,16 @@ use std::cell::RefCell;
 use libfuzzer_sys::fuzz_target;
 use palaver_fuzz::{cluster, hasher, keys};
 use palaver_gossip::engine::{
-    Admission, Command, Engine, EngineConfig, Identity, Input, LogRecord, Moment, Output, Rules,
+    Admission, ClockReading, Command, Engine, EngineConfig, Identity, Input, LogRecord, Output, ProtocolRules,
 };
 use palaver_gossip::{NodeMetadata, PairwiseLinks, Time, record};
 
 const UNIX_MILLIS: u64 = 1_700_000_000_000;
 const LIFE: u64 = 5;
 
-fn moment(seconds: f64) -> Moment {
+fn moment(seconds: f64) -> ClockReading {
     let now = Time::new(seconds).expect("a finite time");
-    Moment { now, unix_millis: UNIX_MILLIS + (seconds * 1_000.0) as u64 }
+    ClockReading { now, unix_millis: UNIX_MILLIS + (seconds * 1_000.0) as u64 }
 }
 
 fn engine(node: u8, check_signatures: bool) -> Engine {
@@ -27,7 +27,7 @@ fn engine(node: u8, check_signatures: bool) -> Engine {
     let mut config = EngineConfig::new("fuzz", Admission::Open { administrators });
     (config.max_members, config.max_links) = (20, 20);
     (config.buffer_capacity, config.cache_capacity) = (100, 100);
-    config.rules = Rules { check_signatures, ..Rules::default() };
+    config.rules = ProtocolRules { check_signatures, ..ProtocolRules::default() };
     let identity = Identity {
         keys: keys(node),
         name: format!("node-{node}"),
@@ -84,8 +84,7 @@ fuzz_target!(|bytes: &[u8]| {
                 &sealed
             };
             let from = ([127, 0, 0, 8], 7946).into();
-            let input =
-                if how & 1 != 0 { Input::Stream { from, bytes } } else { Input::Datagram { from, bytes } };
+            let input = if how & 1 != 0 { Input::Stream { from, bytes } } else { Input::Datagram { from, bytes } };
             own.handle(input, moment(seconds), &mut output).expect("input is counted, never an error");
             if how & 4 != 0 {
                 seconds = own.deadline().map_or(seconds, Time::seconds).max(seconds);

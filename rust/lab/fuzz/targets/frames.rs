@@ -18,11 +18,7 @@ fuzz_target!(|bytes: &[u8]| {
         frame.unmask(&mut payload);
         let mask = &rest[head - 4..head];
         assert!(
-            payload
-                .iter()
-                .zip(&rest[head..taken])
-                .zip(mask.iter().cycle())
-                .all(|((is, was), mask)| *is == was ^ mask)
+            payload.iter().zip(&rest[head..taken]).zip(mask.iter().cycle()).all(|((is, was), mask)| *is == was ^ mask)
         );
         rest = &rest[taken..];
     }
@@ -33,8 +29,7 @@ fuzz_target!(|bytes: &[u8]| {
         for piece in pieces {
             let mut rest = *piece;
             while !rest.is_empty() {
-                let Ok((taken, _)) = parser.parse(rest, limits, |message| messages.push(message.to_vec()))
-                else {
+                let Ok((taken, _)) = parser.parse(rest, limits, |message| messages.push(message.to_vec())) else {
                     return messages;
                 };
                 rest = &rest[taken..];

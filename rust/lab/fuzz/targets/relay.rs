@@ -3,9 +3,7 @@
 #![no_main]
 
 use libfuzzer_sys::fuzz_target;
-use palaver_signaling::{
-    ClientMessage, Encoding, Heartbeat, NodeMessage, Position, ServerMessage, read_relay,
-};
+use palaver_signaling::{ClientMessage, Encoding, EventPosition, Heartbeat, NodeMessage, ServerMessage, read_relay};
 
 fuzz_target!(|message: &[u8]| {
     let _ = (ClientMessage::read(message), ServerMessage::read(message), NodeMessage::read(message));
@@ -16,7 +14,7 @@ fuzz_target!(|message: &[u8]| {
         assert_eq!(reply.is_some(), is_request);
     }
     let Some(relay) = read_relay(message, encoding, 1000) else { return };
-    let place = Position { epoch: 1, seq: 2, prev: 1 };
+    let place = EventPosition { epoch: 1, seq: 2, prev: 1 };
     let notification = relay.content.notification(message, "peer", place).expect("less than 64 KiB");
     let [header, rest @ ..] = notification.parts();
     let size = rest.iter().map(|part| part.len()).sum::<usize>();

@@ -7,7 +7,8 @@ use std::net::SocketAddr;
 use std::sync::atomic::{AtomicI64, Ordering::Relaxed};
 
 use palaver_gossip::engine::{
-    Admission, Command, Engine, EngineConfig, Identity, Input, Moment, Output, Sealing, SharedSignatureCache,
+    Admission, ClockReading, Command, Engine, EngineConfig, Identity, Input, Output, PacketEncryption,
+    SharedSignatureCache,
 };
 use palaver_gossip::{ClusterTag, IdHashBuilder, KeyManager, NodeMetadata, PairwiseLinks, SignedVitals, Time, Vitals};
 use palaver_sim::{EPOCH_MILLIS, LinkQuality, Recording, START, World};
@@ -44,7 +45,7 @@ fn tell(name: &str, members: usize, unit: &str, value: f64) {
 fn world(nodes: usize) -> World {
     let mut config = EngineConfig::new("bench", Admission::open());
     config.cache_capacity = 1 << 8;
-    config.rules.sealing = Sealing::Model;
+    config.rules.sealing = PacketEncryption::Model;
     config.rules.replay_window = false; // one packet is delivered many times
     let mut world = World::new(config, LinkQuality::default(), nodes, 1, 7);
     world.start_all().unwrap();
@@ -64,9 +65,9 @@ fn with_news(nodes: usize) -> World {
     world
 }
 
-fn moment(world: &World) -> Moment {
+fn moment(world: &World) -> ClockReading {
     let now = Time::new(START + world.now()).unwrap();
-    Moment { now, unix_millis: EPOCH_MILLIS + (world.now() * 1_000.0) as u64 }
+    ClockReading { now, unix_millis: EPOCH_MILLIS + (world.now() * 1_000.0) as u64 }
 }
 
 /// Return the CPU time of this thread, which other processes do not affect.
@@ -155,7 +156,7 @@ fn sealed_datagrams(nodes: usize) {
         PairwiseLinks::new(&keys, ClusterTag::of("bench"), 1, exchange, 100, IdHashBuilder::new(1)).unwrap()
     };
     let mut records = Vec::new();
-    let time = Moment { now: Time::new(START).unwrap(), unix_millis: EPOCH_MILLIS };
+    let time = ClockReading { now: Time::new(START).unwrap(), unix_millis: EPOCH_MILLIS };
     let start = |node| Engine::new(EngineConfig::new("bench", Admission::open()), identity(node), 1, time).unwrap();
     for node in 1..nodes {
         records.extend_from_slice(&start(node).snapshot());
@@ -164,7 +165,7 @@ fn sealed_datagrams(nodes: usize) {
     let mut output = Output::default();
     engine.handle(Input::Command(Command::Restore(records)), time, &mut output).unwrap();
     // By then packets no longer start with the sender's record.
-    let late = Moment { now: Time::new(START + 20.0).unwrap(), unix_millis: EPOCH_MILLIS + 20_000 };
+    let late = ClockReading { now: Time::new(START + 20.0).unwrap(), unix_millis: EPOCH_MILLIS + 20_000 };
     engine.handle(Input::Deadline, late, &mut output).unwrap();
     let (mut peer, from) = (links(1), identity(1).address);
     peer.establish(links(0).hello()).unwrap();

@@ -2,7 +2,7 @@
 
 use std::collections::{BTreeMap, HashMap};
 
-use palaver_gossip::engine::{Change, Counters, Engine, Event};
+use palaver_gossip::engine::{Counters, Engine, Event, MemberChange};
 use palaver_gossip::{NodeId, Status};
 
 use crate::scenario::Scenario;
@@ -156,7 +156,7 @@ impl Measure {
         }
     }
 
-    fn changed(&mut self, at: f64, observer: usize, change: &Change) {
+    fn changed(&mut self, at: f64, observer: usize, change: &MemberChange) {
         self.moved |= change.before != change.after;
         let stands = |status: Option<Status>, least: Status| status.is_some_and(|status| status >= least);
         let observer_healthy = !self.affected[observer];

@@ -11,7 +11,7 @@
 
 use std::collections::{HashMap, HashSet};
 
-use palaver_gossip::engine::{Admission, Ban, Command, Engine, Event, Rules};
+use palaver_gossip::engine::{Admission, Ban, Command, Engine, Event, ProtocolRules};
 use palaver_gossip::{ClusterTag, KeyManager, NodeId, Priority, Status, rendezvous};
 
 use crate::fault_broadcast::FaultBroadcast;
@@ -49,7 +49,7 @@ struct Observations {
 }
 
 /// Run random faults from a seed, and return an error on the first broken guarantee. `break_rules` can disable rules of all nodes.
-pub fn check(seed: u64, break_rules: impl Fn(&mut Rules)) -> Result<(), String> {
+pub fn check(seed: u64, break_rules: impl Fn(&mut ProtocolRules)) -> Result<(), String> {
     history(seed, None, break_rules)
 }
 
@@ -58,7 +58,7 @@ pub fn check_under(faults: &[Fault], seed: u64) -> Result<(), String> {
     history(seed, Some(faults), |_| {})
 }
 
-fn history(seed: u64, faults: Option<&[Fault]>, break_rules: impl Fn(&mut Rules)) -> Result<(), String> {
+fn history(seed: u64, faults: Option<&[Fault]>, break_rules: impl Fn(&mut ProtocolRules)) -> Result<(), String> {
     let mut rng = Rng::new(seed ^ 0x0050_524F_4D49_5345);
     let nodes = 4 + rng.below(9);
     let administrator = KeyManager::from_seed(&[200; 32]);

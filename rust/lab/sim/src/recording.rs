@@ -3,13 +3,13 @@
 use std::net::SocketAddr;
 
 use palaver_gossip::Error;
-use palaver_gossip::engine::{Command, Engine, Input, Moment, Output};
+use palaver_gossip::engine::{ClockReading, Command, Engine, Input, Output};
 
 /// All inputs of one node with their times.
 #[derive(Debug)]
 pub struct Recording {
     node: usize,
-    inputs: Vec<(Moment, RecordedInput)>,
+    inputs: Vec<(ClockReading, RecordedInput)>,
 }
 
 #[derive(Debug)]
@@ -26,7 +26,7 @@ impl Recording {
         Self { node, inputs: Vec::new() }
     }
 
-    pub(crate) fn note(&mut self, node: usize, input: &Input<'_>, moment: Moment) {
+    pub(crate) fn note(&mut self, node: usize, input: &Input<'_>, moment: ClockReading) {
         if node == self.node {
             let node_event = match input {
                 Input::Datagram { from, bytes } => RecordedInput::Datagram(*from, bytes.to_vec()),

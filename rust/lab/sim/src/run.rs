@@ -1,7 +1,7 @@
 //! One run of a scenario, and the configuration of simulated nodes and of rival protocols.
 
 use palaver_gossip::Error;
-use palaver_gossip::engine::{Admission, Detection, EngineConfig, Sealing};
+use palaver_gossip::engine::{Admission, DetectionProtocol, EngineConfig, PacketEncryption};
 
 use crate::measure::{Measure, Report, Sample};
 use crate::scenario::{Rival, Scenario, Start};
@@ -27,9 +27,10 @@ pub fn configuration(rival: Option<Rival>, real_cryptography: bool) -> EngineCon
     let mut config = EngineConfig::new("simulation", Admission::open());
     config.cache_capacity = 1 << 8; // the default size would take 2 GB for a thousand nodes
     config.max_links = 1 << 14;
-    config.rules.sealing = if real_cryptography { Sealing::Pairwise } else { Sealing::Model };
+    config.rules.sealing = if real_cryptography { PacketEncryption::Pairwise } else { PacketEncryption::Model };
     if let Some(rival) = rival {
-        config.rules.detection = if rival == Rival::Swim { Detection::Swim } else { Detection::Memberlist };
+        config.rules.detection =
+            if rival == Rival::Swim { DetectionProtocol::Swim } else { DetectionProtocol::Memberlist };
         config.gossip_fanout = 3;
         config.quick_gossip = 0.0;
         config.rules.brake = false;

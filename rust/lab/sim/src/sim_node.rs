@@ -68,7 +68,7 @@ impl Arrival {
 impl SimNode {
     /// Return the engine of a process that runs and has not left the cluster.
     pub fn running_engine(&self) -> Option<&Engine> {
-        self.engine.as_ref().filter(|engine| !engine.has_ended())
+        self.engine.as_ref().filter(|engine| !engine.has_stopped())
     }
 
     /// Create a stopped node.

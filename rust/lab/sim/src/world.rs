@@ -6,8 +6,8 @@ use std::net::{Ipv4Addr, SocketAddr};
 use std::ops::Range;
 
 use palaver_gossip::engine::{
-    Change, Command, Engine, EngineConfig, Event, Identity, Input, LogRecord, Moment, Output, Sealing,
-    SharedSignatureCache,
+    ClockReading, Command, Engine, EngineConfig, Event, Identity, Input, LogRecord, MemberChange, Output,
+    PacketEncryption, SharedSignatureCache,
 };
 use palaver_gossip::{Error, KeyManager, NodeMetadata, Time, first_incarnation};
 
@@ -65,7 +65,7 @@ pub struct World {
 impl World {
     /// Create a cluster of `nodes` stopped nodes in `zones` zones.
     pub fn new(mut config: EngineConfig, quality: LinkQuality, nodes: usize, zones: u32, seed: u64) -> Self {
-        if config.rules.sealing == Sealing::Model && config.rules.shared.is_none() {
+        if config.rules.sealing == PacketEncryption::Model && config.rules.shared.is_none() {
             config.rules.shared = Some(SharedSignatureCache::default());
         }
         let rng = Rng::new(seed);
@@ -127,10 +127,10 @@ impl World {
         (bits >> 24 == 10).then_some((bits & 0xFF_FFFF) as usize)
     }
 
-    fn moment(&self, node: usize) -> Moment {
+    fn moment(&self, node: usize) -> ClockReading {
         let now = Time::new(self.now).unwrap_or(Time::ZERO);
         let unix = EPOCH_MILLIS as f64 + (self.now - START + self.nodes[node].clock_error) * 1000.0;
-        Moment { now, unix_millis: unix.max(0.0) as u64 }
+        ClockReading { now, unix_millis: unix.max(0.0) as u64 }
     }
 
     /// Start the process of a node with the contents of its disk.
@@ -156,7 +156,7 @@ impl World {
     }
 
     /// Return a new engine for the next start of a node at `moment`. Two engines of the same start behave identically.
-    pub fn engine(&self, node: usize, moment: Moment) -> Result<Engine, Error> {
+    pub fn engine(&self, node: usize, moment: ClockReading) -> Result<Engine, Error> {
         let mut config = self.config.clone();
         config.rules.byzantine = self.byzantine.contains(&node);
         let place = &self.nodes[node];
@@ -254,7 +254,7 @@ impl World {
     }
 
     /// Run until `until` seconds after the start, and return all changes of views as (time, observer, change).
-    pub fn changes(&mut self, until: f64) -> Vec<(f64, usize, Change)> {
+    pub fn changes(&mut self, until: f64) -> Vec<(f64, usize, MemberChange)> {
         let mut seen = Vec::new();
         self.run(until, &mut |node_event| {
             if let Event::View(changes) = node_event.event {

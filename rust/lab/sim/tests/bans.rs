@@ -60,7 +60,7 @@ fn one_that_was_away_is_told_when_it_greets_and_knows_it_after_a_restart() {
     world.crash(4);
     world.start(4).unwrap();
     world.command(4, Command::Restore(log), &mut |_| {});
-    assert!(world.nodes[4].engine.as_ref().unwrap().has_ended());
+    assert!(world.nodes[4].engine.as_ref().unwrap().has_stopped());
 }
 
 #[test]

@@ -1,7 +1,7 @@
 //! Tests that every accepted broadcast or ban reaches all members that stay connected. A node that cannot accept one returns an error.
 #![allow(clippy::unwrap_used)]
 
-use palaver_gossip::engine::{Admission, Ban, Command, EngineConfig, Event, Input, Moment, Output};
+use palaver_gossip::engine::{Admission, Ban, ClockReading, Command, EngineConfig, Event, Input, Output};
 use palaver_gossip::{ClusterTag, Error, KeyManager, Priority, Status, Time};
 use palaver_sim::promises::check;
 use palaver_sim::{LinkQuality, World, configuration};
@@ -69,7 +69,7 @@ fn what_would_push_out_what_was_accepted_before_is_refused() {
     let mut config = configuration(None, false);
     config.buffer_capacity = 3;
     let world = World::new(config, LinkQuality::default(), 1, 1, 1);
-    let moment = Moment { now: Time::new(1.0).unwrap(), unix_millis: palaver_sim::EPOCH_MILLIS };
+    let moment = ClockReading { now: Time::new(1.0).unwrap(), unix_millis: palaver_sim::EPOCH_MILLIS };
     let mut engine = world.engine(0, moment).unwrap();
     let mut tell = |payload: u8| {
         let command = Command::Broadcast { priority: Priority::Application, payload: vec![payload] };

@@ -1,7 +1,7 @@
 //! Tests of small clusters with real encryption: discovery, convergence, failure detection and determinism.
 #![allow(clippy::unwrap_used)]
 
-use palaver_gossip::engine::{Admission, Command, EngineConfig, Event, Sealing};
+use palaver_gossip::engine::{Admission, Command, EngineConfig, Event, PacketEncryption};
 use palaver_gossip::{Priority, Status};
 use palaver_sim::{LinkQuality, World};
 
@@ -100,7 +100,7 @@ fn a_broadcast_reaches_everybody_once() {
 }
 
 /// Return a history as numbers: hash of all packets, hash of the final views, and number of inputs.
-fn history(seed: u64, sealing: Sealing) -> (u64, u64, u64) {
+fn history(seed: u64, sealing: PacketEncryption) -> (u64, u64, u64) {
     let mut world = world(6, seed);
     world.config.rules.sealing = sealing;
     world.trace = Some(0);
@@ -113,7 +113,7 @@ fn history(seed: u64, sealing: Sealing) -> (u64, u64, u64) {
 
 #[test]
 fn the_same_seed_gives_the_same_bytes_and_another_seed_others() {
-    for sealing in [Sealing::Pairwise, Sealing::Model] {
+    for sealing in [PacketEncryption::Pairwise, PacketEncryption::Model] {
         assert_eq!(history(1, sealing), history(1, sealing));
         assert_ne!(history(1, sealing).0, history(2, sealing).0);
     }
@@ -122,5 +122,5 @@ fn the_same_seed_gives_the_same_bytes_and_another_seed_others() {
 /// A change of these numbers means that the content or the time of packets has changed. The commit message must say so.
 #[test]
 fn a_known_history_stays_byte_for_byte_the_same() {
-    assert_eq!(history(1, Sealing::Pairwise), (792_088_450_411_337_221, 9_406_964_119_915_191_631, 1_361));
+    assert_eq!(history(1, PacketEncryption::Pairwise), (792_088_450_411_337_221, 9_406_964_119_915_191_631, 1_361));
 }

@@ -1,7 +1,7 @@
 //! Tests of the traffic of an idle cluster, which consists of probes and occasionally renewed records.
 #![allow(clippy::unwrap_used)]
 
-use palaver_gossip::engine::{Admission, Counters, EngineConfig, Sealing};
+use palaver_gossip::engine::{Admission, Counters, EngineConfig, PacketEncryption};
 use palaver_gossip::record::{self, Record};
 use palaver_sim::{EPOCH_MILLIS, LinkQuality, World};
 
@@ -11,7 +11,7 @@ const NODES: usize = 100;
 fn settled(resign_interval: f64) -> World {
     let mut config = EngineConfig::new("test", Admission::open());
     config.cache_capacity = 1 << 8;
-    config.rules.sealing = Sealing::Model;
+    config.rules.sealing = PacketEncryption::Model;
     config.resign_interval = resign_interval;
     let mut world = World::new(config, LinkQuality::default(), NODES, 1, 11);
     world.start_all().unwrap();

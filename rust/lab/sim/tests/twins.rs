@@ -3,7 +3,7 @@
 
 use std::net::SocketAddr;
 
-use palaver_gossip::engine::{Admission, EngineConfig, Event, Sealing};
+use palaver_gossip::engine::{Admission, EngineConfig, Event, PacketEncryption};
 use palaver_gossip::{NodeId, Status};
 use palaver_sim::{LinkQuality, World};
 
@@ -24,7 +24,7 @@ struct Stage {
 
 impl Stage {
     /// Create a cluster that one of the two processes joined half a second ago.
-    fn new(sealing: Sealing) -> Self {
+    fn new(sealing: PacketEncryption) -> Self {
         let mut config = EngineConfig::new("test", Admission::open());
         config.rules.sealing = sealing;
         let mut world = World::new(config, LinkQuality::default(), 3, 1, 1);
@@ -61,7 +61,7 @@ impl Stage {
 
 #[test]
 fn a_greeting_of_a_later_life_that_proves_nothing_cuts_nobody_off() {
-    for sealing in [Sealing::Pairwise, Sealing::Model] {
+    for sealing in [PacketEncryption::Pairwise, PacketEncryption::Model] {
         let mut stage = Stage::new(sealing);
         stage.run(1.1); // next second, which gives a higher incarnation
         stage.world.nodes[OTHER].links.inbound_loss = 1.0; // sends a greeting but receives no answer
@@ -74,7 +74,7 @@ fn a_greeting_of_a_later_life_that_proves_nothing_cuts_nobody_off() {
 
 #[test]
 fn a_process_of_a_later_second_takes_the_place_of_the_one_before_which_is_told() {
-    let mut stage = Stage::new(Sealing::Pairwise);
+    let mut stage = Stage::new(PacketEncryption::Pairwise);
     stage.run(1.1);
     stage.world.join(OTHER, [FIRST]).unwrap();
     stage.run(6.0);
@@ -86,7 +86,7 @@ fn a_process_of_a_later_second_takes_the_place_of_the_one_before_which_is_told()
 
 #[test]
 fn of_one_second_the_process_that_came_first_stays_and_the_other_is_told() {
-    let mut stage = Stage::new(Sealing::Pairwise);
+    let mut stage = Stage::new(PacketEncryption::Pairwise);
     stage.world.join(OTHER, [FIRST]).unwrap();
     stage.run(6.0);
     assert_eq!((stage.shown.as_slice(), stage.suspected), (&[Some(Status::Alive)][..], 0));

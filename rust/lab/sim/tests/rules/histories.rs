@@ -1,12 +1,12 @@
 //! One short history for each rule of the cluster, which returns an error if the rule does not hold.
 
-use palaver_gossip::engine::{Admission, Command, Event, Rules};
+use palaver_gossip::engine::{Admission, Command, Event, ProtocolRules};
 use palaver_gossip::{Priority, Status};
 use palaver_sim::promises::check;
 use palaver_sim::{LinkQuality, World, configuration};
 
 /// Change of the configuration that disables a rule.
-pub(crate) type Break = fn(&mut Rules);
+pub(crate) type Break = fn(&mut ProtocolRules);
 /// Check of a rule in a short history, with the given change of the configuration.
 pub(crate) type Rule = fn(Break) -> Verdict;
 /// Description of the violation, if any.

@@ -2,19 +2,16 @@ use palaver_signaling::{ClientMessage, ServerMessage, next_frame};
 use pyo3::prelude::*;
 use pyo3::types::{PyBytes, PyDict, PyTuple};
 
-/// State of the requests and events between a client and the owner of its room on another node. See palaver/core/_native.pyi.
-#[pyclass(subclass, module = "palaver.core")]
-pub(crate) struct Dialogue {
+/// Base class that tracks the unanswered requests and the last event of a client whose room is on another node.
+#[pyclass(name = "Dialogue", subclass, module = "palaver.core")]
+pub(crate) struct RequestTracker {
     #[pyo3(get, set)]
     pub(crate) last_seq: Option<u64>,
     #[pyo3(get)]
     pub(crate) unanswered: Py<PyDict>,
 }
 
-impl Dialogue {
-    /// Maximum number of unanswered requests stored for one client. Only a malicious client exceeds it.
-    const UNANSWERED: usize = 256;
-
+impl RequestTracker {
     /// Record a message sent to the client: an event advances `last_seq`, and a reply removes its request from `unanswered`.
     pub(crate) fn record(&mut self, py: Python<'_>, kind: ServerMessage) -> PyResult<()> {
         match kind {
@@ -31,9 +28,10 @@ impl Dialogue {
 }
 
 #[pymethods]
-impl Dialogue {
+impl RequestTracker {
+    /// Maximum number of unanswered requests stored for one client. Only a malicious client exceeds it.
     #[classattr]
-    const MAX_UNANSWERED: usize = Self::UNANSWERED;
+    const MAX_UNANSWERED: usize = 256;
 
     #[new]
     #[pyo3(signature = (*_arguments, **_named))]
@@ -44,7 +42,7 @@ impl Dialogue {
     #[pyo3(signature = (id, message, /))]
     fn keep(&self, id: &Bound<'_, PyAny>, message: &Bound<'_, PyBytes>) -> PyResult<()> {
         let unanswered = self.unanswered.bind(id.py());
-        if unanswered.len() >= Self::UNANSWERED
+        if unanswered.len() >= Self::MAX_UNANSWERED
             && let Some(oldest) = unanswered.keys().iter().next()
         {
             unanswered.del_item(oldest)?;
