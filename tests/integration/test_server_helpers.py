@@ -14,7 +14,7 @@ import pytest
 from harness.node import running_node
 from harness.operator import ADMIN_TOKEN
 from harness.settings import KEY_ID, SECRET
-from palaver.client import connect
+from palaver.client import RequestRefused, connect
 from palaver.server import Admin, AdminError, BadSignature, make_token, read_token, read_webhook
 from palaver.webhooks.signature import sign
 
@@ -47,11 +47,23 @@ async def test_a_server_bans_somebody_from_a_room_that_is_not_open_yet() -> None
         await asyncio.to_thread(admin.prepare, "later", opensAt=int(time.time()) + 3600)
         await asyncio.to_thread(admin.ban, "mallory", room="later")
         await asyncio.to_thread(admin.ban, "eve")
+
+        async def join(identity: str, room: str) -> None:
+            async with connect(node.url, make_token(KEY_ID, SECRET, identity, room)) as client:
+                await client.join(room)
+
+        await asyncio.to_thread(admin.update, "later", opensAt=int(time.time()) - 1)
+        with pytest.raises(RequestRefused) as refused:
+            await join("mallory", "later")
+        assert refused.value.reason == "banned"
+        await join("mallory", "other")
+        await join("alice", "later")
         assert {ban["identity"] for ban in await asyncio.to_thread(admin.bans)} == {"mallory", "eve"}
         for path in ("bans", "/bans", "v1/bans", "/v1/bans"):
             assert len((await asyncio.to_thread(admin.call, "GET", path))["bans"]) == 2
         assert await asyncio.to_thread(admin.unban, "mallory") == 0, "that ban is of one room"
         assert await asyncio.to_thread(admin.unban, "mallory", "later") == 1
+        await join("mallory", "later")
         assert await asyncio.to_thread(admin.unban, "eve") == 1
         assert await asyncio.to_thread(admin.bans) == []
 
