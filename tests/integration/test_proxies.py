@@ -53,9 +53,17 @@ class Proxied:
         found = await asyncio.to_thread(self.nodes["a"].get, "/v1/sessions?cluster=true")
         return {each["identity"]: each for each in found["sessions"]}
 
-    async def homes(self) -> dict[str, str]:
-        """Identity → name of the node that has its socket."""
-        return {who: each["node"]["name"] for who, each in (await self.sessions()).items() if "node" in each}
+    async def homes(self, *identities: str) -> dict[str, str]:
+        """Return the name of the node that has the socket, by identity.
+
+        Wait for a list with all the identities, because a room that moves between nodes can be missing from a list.
+        """
+        async with asyncio.timeout(60):
+            while True:
+                sessions = await self.sessions()
+                if all("node" in sessions.get(identity, ()) for identity in identities):
+                    return {identity: sessions[identity]["node"]["name"] for identity in identities}
+                await asyncio.sleep(0.05)
 
     @asynccontextmanager
     async def people(self, *identities: str) -> AsyncIterator[list[Client]]:
@@ -106,15 +114,14 @@ async def test_while_a_node_drains_nobody_is_refused(proxied: Proxied) -> None:
     """Newcomers go to the other one, and so does who is sent away, through the proxy; the others stay until then."""
     newcomers = ("eve", "fay", "gus", "hal")
     async with proxied.people(*(earlier := ("ann", "bob", "cem", "dot"))) as old:
-        homes = await proxied.homes()  # also of clients that earlier tests have left behind
-        before = {who: homes[who] for who in earlier}
+        before = await proxied.homes(*earlier)
         assert sorted(before.values()) == ["a", "a", "b", "b"]
         async with proxied.draining("a", LONG), proxied.people(*newcomers):
-            now = await proxied.homes()
+            now = await proxied.homes(*earlier, *newcomers)
             assert {now[each] for each in newcomers} == {"b"}
             assert "a" in {now[each] for each in earlier}
             async with proxied.draining("a", 0), asyncio.timeout(20):
-                while set(map((await proxied.homes()).get, (*earlier, *newcomers))) != {"b"}:
+                while set((await proxied.homes(*earlier, *newcomers)).values()) != {"b"}:
                     await asyncio.sleep(0.05)
         assert all(each.state == "joined" for each in old)
 
