@@ -34,6 +34,7 @@ from palaver.protocol.methods.session import EMPTY, Empty, Join, JoinOffer, Join
 from palaver.protocol.methods.transport import SdpOffer, SdpOfferResult
 from palaver.protocol.types import IceServer, Kind, Name, Params, Result, Source, UsernameFragment
 from palaver.sdp.text import ParsedSdp, SdpError
+from palaver.signaling.invitations import ENCODER_SUFFIX
 
 log = logging.getLogger(__name__)
 
@@ -54,8 +55,6 @@ SOURCES: Final[Mapping[str, tuple[Source, ...]]] = {
 """Sources of the media sections of each kind, in the order of the offer."""
 SDP: Final = "application/sdp"
 FRAGMENT: Final = "application/trickle-ice-sdpfrag"
-ENCODER: Final = "whip-encoder"
-"""Guest suffix that all encoders add to an invitation code, so that a reconnecting encoder replaces its earlier session."""
 STATUS: Final = HTTP_STATUS | {"codec_unsupported": 406, "stale_generation": 412, "limit": 503}
 """HTTP status for each reason of a ProtocolError (RFC 9725 § 4)."""
 
@@ -108,7 +107,7 @@ class MediaSession:
     async def publish(self, room: str, token: str, offer: str) -> JoinResult:
         """Join the room and publish all tracks of the offer. Raise RequestRefused and SdpError."""
         if _INVITATION.fullmatch(token):
-            token = f"{token}~{ENCODER}"
+            token = f"{token}~{ENCODER_SUFFIX}"
         await self._authorize(room, token, "Encoder")
         text = ParsedSdp.parse(offer)
         sources = {kind: iter(names) for kind, names in SOURCES.items()}

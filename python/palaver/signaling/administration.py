@@ -358,7 +358,7 @@ class Administration:
         return invitation
 
     def revoke_invitation(self, room: str, id: str, actor: Principal) -> bool:
-        """Revoke an invitation. Return False if it had already ended. Raise what `Invitations.revoke` raises."""
+        """Revoke an invitation. Return False if it already admitted nobody. Raise what `Invitations.revoke` raises."""
         ended = self.invitations.revoke(room, id, actor.rank)
         if ended is not None:
             self._observe_invitation("invitation_revoked", ended, actor)

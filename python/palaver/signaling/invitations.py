@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-import contextlib
 import hmac
 import math
 import re
@@ -198,7 +197,7 @@ class Register:
 
     def _write(self) -> None:
         if self._unwritten and self._store is not None:
-            with contextlib.suppress(OSError):  # `sweep` tries again
+            with suppress(OSError):  # `sweep` tries again
                 self._store.record([self._entries[key] for key in self._unwritten if key in self._entries])
                 self._unwritten.clear()
 
@@ -252,7 +251,7 @@ class Register:
         for entry in forgotten:
             self._remove(entry)
         if forgotten and self._store is not None:
-            with contextlib.suppress(OSError):  # the entries are removed again after a restart
+            with suppress(OSError):  # the entries are removed again after a restart
                 self._store.erase(forgotten)
 
 
@@ -285,6 +284,12 @@ NODE_LETTERS: Final = 10
 
 MAX_PER_ROOM: Final = 1000
 """Maximum number of invitations per room."""
+REJOIN_SECONDS: Final = 4 * 3600.0
+"""Time after the expiry of an invitation in which its guests may join again, in seconds. A call can outlast its invitation."""
+MAX_CALL_SECONDS: Final = 24 * 3600.0
+"""Time before the expiry of an invitation from which all its guests are stored, in seconds. Earlier calls end in time."""
+ENCODER_SUFFIX: Final = "whip-encoder"
+"""Guest suffix that all encoders add to an invitation code, so that a reconnecting encoder replaces its earlier session."""
 CLAIMS_SECONDS: Final = 10 * 365 * 86_400
 """Nominal lifetime of a guest's claims, in seconds. In fact they are valid for as long as the invitation is known."""
 
@@ -313,11 +318,18 @@ class StoredInvitation(NamedTuple):
     record: Record
     until: float | None
     guests: frozenset[str]
-    """Identity suffixes of all guests who have joined or been admitted."""
+    """Identity suffixes of the stored guests who have joined or been admitted. Empty once REJOIN_SECONDS have passed."""
 
     @property
     def used(self) -> int:
-        return len(self.guests)
+        return len(self.guests) if self.record.uses is not None or self.record.knock else 0
+
+    def admits_again(self, guest: str, why: str) -> bool:
+        """Return whether a guest may join although the invitation admits no new guests for the reason `why`."""
+        if why == "revoked" or guest not in self.guests:
+            return False
+        # Everybody who has the code can use the pass of encoders, so that pass identifies no guest.
+        return why == "used" or guest != _letters_of(f"{self.record.code}~{ENCODER_SUFFIX}".encode(), GUEST_LETTERS)
 
     def unavailable_reason(self, now: float) -> str | None:
         """Return why the invitation admits no new guests ("revoked", "ended" or "used"), or None if it still does."""
@@ -386,8 +398,8 @@ class Invitations:
     def revoke(self, room: str, id: str, rank: int) -> Invitation | None:
         """Revoke an invitation.
 
-        Return None if it had already ended. Guests in the room stay. Raise ProtocolError not_found, forbidden for a
-        role above `rank`, or unavailable.
+        Return None if it already admitted nobody. Guests in the room stay. Raise ProtocolError not_found, forbidden for
+        a role above `rank`, or unavailable.
         """
         invitation = self._find(id)
         if invitation is None or invitation.record.room != room:
@@ -395,7 +407,8 @@ class Invitations:
         if RANK[invitation.record.role] > rank:
             raise ProtocolError("forbidden", "you cannot revoke an invitation to a role above your own", need="role")
         now = self._wall()
-        if invitation.unavailable_reason(now) in ("revoked", "ended"):
+        why = invitation.unavailable_reason(now)
+        if why == "revoked" or (why == "ended" and not invitation.guests):
             return None
         self._register.put(ENTRY_KIND, id, _encode(replace(invitation.record, revoked=True)), now)
         with suppress(ProtocolError):  # the revocation is effective without this cleanup
@@ -463,17 +476,24 @@ class Invitations:
         invitation = self._find(claims.invitation)
         if invitation is None:  # ended so long ago that it was removed
             raise ProtocolError("invitation_over", _END_MESSAGES["ended"], why="ended")
-        is_known = claims.identity[-GUEST_LETTERS:] in invitation.guests
+        guest = claims.identity[-GUEST_LETTERS:]
         why = invitation.unavailable_reason(self._wall())
-        if why is not None and not (why == "used" and is_known):
+        if why is not None and not invitation.admits_again(guest, why):
             raise ProtocolError("invitation_over", _END_MESSAGES[why], why=why)
-        return invitation.record.knock and not is_known
+        return invitation.record.knock and guest not in invitation.guests
 
     def count_guest(self, claims: Claims) -> None:
         """Count a joining guest once. Raise ProtocolError invitation_over, or unavailable if the count cannot be written."""
         invitation = self._find(claims.invitation) if claims.invitation else None
-        if invitation is not None and invitation.record.uses is not None:
-            self._add_guest(invitation, claims.identity[-GUEST_LETTERS:])
+        if invitation is None:
+            return
+        guest = claims.identity[-GUEST_LETTERS:]
+        ends_soon = invitation.until is not None and invitation.until - self._wall() < MAX_CALL_SECONDS
+        if invitation.record.uses is not None:
+            self._add_guest(invitation, guest)
+        elif ends_soon and not invitation.record.knock and len(invitation.guests) < MAX_USES:
+            with suppress(ProtocolError):  # only a join after the expiry depends on this entry
+                self._add_guest(invitation, guest)
 
     # --- records ---
 
@@ -485,7 +505,8 @@ class Invitations:
         own = self._register.get(ENTRY_KIND, invitation.id + self._guests_here)
         before = own.body.decode().split() if own is not None else []
         guests = " ".join([*before, guest][-MAX_USES:])
-        self._register.put(ENTRY_KIND, invitation.id + self._guests_here, guests.encode(), invitation.until)
+        until = None if invitation.until is None else invitation.until + REJOIN_SECONDS
+        self._register.put(ENTRY_KIND, invitation.id + self._guests_here, guests.encode(), until)
         return True
 
     def _find(self, id: str) -> StoredInvitation | None:

@@ -14,7 +14,7 @@ from palaver.protocol.methods.invitation import CreateInvitation
 from palaver.protocol.types import Role
 from palaver.rooms.rights import RANK
 from palaver.signaling.administration import OPERATOR
-from palaver.signaling.invitations import ALPHABET, KEEP_ENDED_SECONDS, MAX_PER_ROOM
+from palaver.signaling.invitations import ALPHABET, ENCODER_SUFFIX, KEEP_ENDED_SECONDS, MAX_PER_ROOM, REJOIN_SECONDS
 
 
 def guest(stage: Stage, invitation: dict[str, Any], own: str, **params: Any) -> Client:
@@ -93,6 +93,35 @@ def test_an_invitation_that_is_over_says_why(stage: Stage, owner: Client) -> Non
     stage.advance(KEEP_ENDED_SECONDS + 120)
     stage.plane.register.sweep()
     assert why_not(stage, short, "ben") == ("token_invalid", None)
+
+
+@pytest.mark.parametrize("options", [{}, {"uses": 1}, {"knock": True}], ids=str)
+@pytest.mark.parametrize("end", ["ended", "revoked"])
+def test_a_guest_reloads_after_the_expiry_until_the_time_is_up_or_the_invitation_is_revoked(
+    stage: Stage, owner: Client, options: dict[str, Any], end: str
+) -> None:
+    invitation = owner.call("createInvitation", ttlS=60, **options)
+    token = f"{invitation['code']}~annaxxxx"
+    if "knock" in options:
+        owner.call("admit", identity=stage.connect().call("auth", token=token)["identity"])
+    anna = guest(stage, invitation, "anna")
+    stage.advance(61)
+    anna.call("leave")
+    stage.connect().call("auth", token=token)
+    guest(stage, invitation, "anna").call("leave")
+    assert why_not(stage, invitation, "ben") == ("invitation_over", "ended")
+    if end == "revoked":
+        assert owner.call("revokeInvitation", id=invitation["id"]) == {"changed": True}
+    else:
+        stage.advance(REJOIN_SECONDS)
+    assert why_not(stage, invitation, "anna") == ("invitation_over", end)
+
+
+def test_a_stream_key_ends_with_its_invitation(stage: Stage, owner: Client) -> None:
+    invitation = owner.call("createInvitation", ttlS=60)
+    guest(stage, invitation, ENCODER_SUFFIX).call("leave")
+    stage.advance(61)
+    assert why_not(stage, invitation, ENCODER_SUFFIX) == ("invitation_over", "ended")
 
 
 def test_a_guest_who_waits_outside_for_days_comes_too_late(stage: Stage) -> None:
