@@ -168,7 +168,7 @@ links.handshake: cluster.link_greeting Greeter=Handshaker Half=LinkConnection No
 links.indirect: routing.detours Carried=RelayedMessage Detours=IndirectLinks
 links.link: cluster.link LinkFigures=LinkTraffic
 links.nats.connection: cluster.nats_connection NatsOwner=NatsConnectionListener
-links.nats.discovery: cluster.nats_meetings Links=LinkRegistry NatsMeetings=NatsDiscovery
+links.nats.discovery: cluster.nats_meetings Links=palaver.links.nats.links.NatsLinks NatsMeetings=NatsDiscovery
 links.nats.handshake: cluster.nats_greeting Admission=MemberAdmission Call=LinkRequest
     Subjects=palaver.links.nats.discovery.NatsSubjects
 links.nats.link: cluster.nats_link Missing=PacketStreamError

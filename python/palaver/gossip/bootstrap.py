@@ -50,10 +50,7 @@ class BootstrapConfig:
     def __init__(
         self, seeds: Iterable[str] = (), *, gossip_interval: float = GOSSIP_INTERVAL, resolver: Resolver = resolve
     ) -> None:
-        """Parse the seeds.
-
-        Raises SettingsError for an invalid seed, and ValueError if the interval is not positive.
-        """
+        """Parse the seeds. Raises SettingsError for an invalid seed, and ValueError if the interval is not positive."""
         if not gossip_interval > 0:
             raise ValueError(f"the gossip interval is above zero seconds, not {gossip_interval}")
         self.entries = (seeds,) if isinstance(seeds, str) else tuple(seeds)

@@ -28,10 +28,7 @@ class CredentialKeeper:
     """Holder of a node's key, ticket and trusted authorities. Changes from notices are saved to disk before they take effect."""
 
     def __init__(self, settings: ClusterSettings, directory: Path | None) -> None:
-        """Read the credentials of this node.
-
-        Raises SettingsError if the credentials are missing, expired or invalid.
-        """
+        """Read the credentials of this node. Raises SettingsError if they are missing, expired or invalid."""
         self._settings = settings
         self._pending_notices: deque[bytes] = deque(maxlen=MAX_PENDING_NOTICES)
         self._store = IdentityStore(directory) if directory is not None else None
@@ -65,7 +62,6 @@ class CredentialKeeper:
 
     @property
     def cluster(self) -> str:
-        """Name of the cluster."""
         return self.credentials.cluster if self.credentials is not None else self._settings.name
 
     @property

@@ -17,8 +17,7 @@ from typing import Any, Final, TypeVar
 
 from msgspec import Struct
 
-from palaver.core import ClusterDriver, CoreError, DecodeError, NodeMetadata, StoppedError
-from palaver.core import events as cluster_events
+from palaver.core import ClusterDriver, CoreError, DecodeError, NodeMetadata, StoppedError, events
 from palaver.errors import SettingsError, StartError
 from palaver.file_owner import explain_file_error
 from palaver.gossip.bootstrap import Address, BootstrapConfig
@@ -37,58 +36,58 @@ LogEntry = tuple[int, str, str, dict[str, Any]]
 _PROBLEM_STATUSES = frozenset({"unreachable", "dead", "banned"})
 
 
-def log_entries(event: cluster_events.Event) -> Iterator[LogEntry]:
+def log_entries(event: events.Event) -> Iterator[LogEntry]:
     """Yield the log entries for a cluster event, one for each changed member. Broadcasts and link offers are not logged."""
     match event:
-        case cluster_events.ViewChanged(changes=changes):
+        case events.ViewChanged(changes=changes):
             for change in changes:
                 yield from _change_entries(change)
-        case cluster_events.Suspected(node_id=node, suspect=suspect):
+        case events.Suspected(node_id=node, suspect=suspect):
             message = "a member does not answer this node" if suspect else "a member answers this node again"
             yield logging.DEBUG, "suspected" if suspect else "trusted", message, {"member": node}
-        case cluster_events.BroadcastsLost(count=count):
+        case events.BroadcastsLost(count=count):
             message = "broadcasts were lost, because the event loop was too slow"
             yield logging.WARNING, "broadcastsLost", message, {"count": count}
-        case cluster_events.PartitionSuspected(unreachable=unreachable, members=members):
+        case events.PartitionSuspected(unreachable=unreachable, members=members):
             message = "a partition is suspected: no member is declared dead"
             fields = {"unreachable": unreachable, "members": members}
             yield logging.WARNING, "partitionSuspected", message, fields
-        case cluster_events.PartitionEnded():
+        case events.PartitionEnded():
             yield logging.INFO, "partitionEnded", "the partition has ended", {}
-        case cluster_events.Paused(seconds=seconds):
+        case events.Paused(seconds=seconds):
             yield logging.WARNING, "paused", "the process has stalled", {"seconds": round(seconds, 3)}
-        case cluster_events.Blocked(seconds=seconds):
+        case events.Blocked(seconds=seconds):
             yield logging.WARNING, "blocked", "the event loop is blocked", {"seconds": round(seconds, 3)}
-        case cluster_events.Unblocked(seconds=seconds):
+        case events.Unblocked(seconds=seconds):
             yield logging.INFO, "unblocked", "the event loop runs again", {"seconds": round(seconds, 3)}
-        case cluster_events.Equivocation(node_id=node):
+        case events.Equivocation(node_id=node):
             message = "a member has signed two conflicting records"
             yield logging.ERROR, "equivocation", message, {"member": node}
-        case cluster_events.IdentityConflict():
+        case events.IdentityConflict():
             yield logging.ERROR, "identityConflict", "another process uses this node's key", {}
-        case cluster_events.Refused(node_id=node, why=why):
+        case events.Refused(node_id=node, why=why):
             yield logging.WARNING, "refused", "a node was refused admission", {"member": node, "why": why}
-        case cluster_events.Joined():
+        case events.Joined():
             yield logging.INFO, "joined", "found the cluster", {}
-        case cluster_events.Alone():
+        case events.Alone():
             yield logging.WARNING, "alone", "no seed or earlier member has answered; alone, trying again", {}
-        case cluster_events.LogFailed(why=why):
+        case events.LogFailed(why=why):
             yield logging.ERROR, "logFailed", "the membership cannot be written to the disk", {"why": why}
-        case cluster_events.Stopped(why="banned"):
+        case events.Stopped(why="banned"):
             message = "an authority has banned this node: it needs a new key to be a member"
             yield logging.ERROR, "stopped", message, {"acknowledged": 0, "why": "banned"}
-        case cluster_events.Stopped(acknowledged=acknowledged, why=why):
+        case events.Stopped(acknowledged=acknowledged, why=why):
             yield (
                 logging.INFO,
                 "stopped",
                 "this node is no longer a member of the cluster",
                 {"acknowledged": acknowledged, "why": why},
             )
-        case cluster_events.BroadcastReceived() | cluster_events.LinkOffered():
+        case events.BroadcastReceived() | events.LinkOffered():
             return
 
 
-def _change_entries(change: cluster_events.MemberChange) -> Iterator[LogEntry]:
+def _change_entries(change: events.MemberChange) -> Iterator[LogEntry]:
     fields = {
         "member": change.node_id,
         "before": change.before,
@@ -116,7 +115,7 @@ MEMBERS_PER_SECOND: Final = 1_000
 """Maximum rate at which the members' heartbeat times are copied to the metrics tracker. One takes about 1 µs."""
 
 Broadcast = Callable[[str, bytes], None]
-Watcher = Callable[[cluster_events.Event], None]
+Watcher = Callable[[events.Event], None]
 T = TypeVar("T")
 
 
@@ -194,7 +193,7 @@ class ClusterMember:
         await asyncio.wait({lookup}, timeout=MAX_SEED_LOOKUP_SECONDS)
         bind = format_address((self.settings.host, self.settings.port))
         try:
-            await asyncio.to_thread(self._start, bind)
+            await asyncio.to_thread(self.driver.start, bind, advertise=self._advertised_address(), seeds=[])
         except (OSError, CoreError) as error:
             lookup.cancel()
             await asyncio.to_thread(self.driver.close)
@@ -228,9 +227,6 @@ class ClusterMember:
                 return explain_bind_error("cluster", self.settings.host, self.settings.port, error)
         return f"this node cannot join its cluster: {error}"
 
-    def _start(self, bind: str) -> None:
-        self.driver.start(bind, advertise=self._advertised_address(), seeds=[])
-
     def _advertised_address(self) -> str | None:
         address = parse_advertised(self.settings.advertise) if self.settings.advertise else None
         if address is None:
@@ -258,16 +254,16 @@ class ClusterMember:
         """Whether the node has started and has not left the cluster."""
         return self._running and not self._left
 
-    def members(self) -> list[cluster_events.Member]:
+    def members(self) -> list[events.Member]:
         """Return all members as seen by this node, including itself, or an empty list after it has left."""
-        members: list[cluster_events.Member] = self._query_driver(self.driver.members, [])
+        members: list[events.Member] = self._query_driver(self.driver.members, [])
         return [self._with_link_status(member) for member in members]
 
-    def member(self, node: str) -> cluster_events.Member | None:
+    def member(self, node: str) -> events.Member | None:
         member = self._query_driver(lambda: self.driver.member(node), None)
         return None if member is None else self._with_link_status(member)
 
-    def reachability(self) -> cluster_events.Reachability | None:
+    def reachability(self) -> events.Reachability | None:
         """Return which members this node reaches, or None after it has left."""
         reachability = self._query_driver(self.driver.reachability, None)
         if reachability is None:
@@ -279,7 +275,7 @@ class ClusterMember:
             unreachable=tuple(sorted({*reachability.unreachable, *lost})),
         )
 
-    def _with_link_status(self, member: cluster_events.Member) -> cluster_events.Member:
+    def _with_link_status(self, member: events.Member) -> events.Member:
         """Return the member, with the status "unreachable" if it answers no probe and its link is closed.
 
         Gossip needs the agreement of other members for this status, but in a small cluster all of them may have failed.
@@ -311,8 +307,8 @@ class ClusterMember:
     def on_broadcast(self, listener: Broadcast) -> None:
         """Call `listener(origin, payload)` for each broadcast, except notices of authorities."""
 
-        def watch(event: cluster_events.Event) -> None:
-            if isinstance(event, cluster_events.BroadcastReceived) and not is_notice(event.payload):
+        def watch(event: events.Event) -> None:
+            if isinstance(event, events.BroadcastReceived) and not is_notice(event.payload):
                 listener(event.origin, event.payload)
 
         self.on_event(watch)
@@ -374,16 +370,16 @@ class ClusterMember:
                 except Exception:  # the remaining events must be processed even if one fails
                     log.exception("an event of the cluster could not be handled", extra={"event": type(event).__name__})
 
-    def _handle(self, event: cluster_events.Event) -> None:
+    def _handle(self, event: events.Event) -> None:
         match event:
-            case cluster_events.BroadcastReceived(origin=origin, payload=payload):
+            case events.BroadcastReceived(origin=origin, payload=payload):
                 self.tracker.record_gossip(origin)
                 if is_notice(payload):
                     self._handle_notice(origin, payload)
                 return
-            case cluster_events.Suspected(node_id=node_id, suspect=True):
+            case events.Suspected(node_id=node_id, suspect=True):
                 self.tracker.record_suspicion(node_id)
-            case cluster_events.ViewChanged(changes=changes):
+            case events.ViewChanged(changes=changes):
                 for change in changes:
                     if (member := self.member(change.node_id)) is not None:
                         member_names.set_name(change.node_id, member.name)
@@ -392,9 +388,9 @@ class ClusterMember:
                     elif change.after is None:
                         self.tracker.forget(change.node_id)
                         member_names.remove_name(change.node_id)
-            case cluster_events.Alone() | cluster_events.Joined():
-                self._is_unanswered = isinstance(event, cluster_events.Alone)
-            case cluster_events.Stopped(acknowledged=acknowledged, why=why):
+            case events.Alone() | events.Joined():
+                self._is_unanswered = isinstance(event, events.Alone)
+            case events.Stopped(acknowledged=acknowledged, why=why):
                 self._acknowledged = acknowledged
                 self.is_banned = why == "banned"
                 self._left = True

@@ -50,8 +50,6 @@ class MemoryLedger:
 
 
 class MemoryEntries:
-    """Prepared rooms and invitations in memory."""
-
     def __init__(self) -> None:
         self._entries: dict[tuple[str, str], Entry] = {}
 

@@ -59,8 +59,8 @@ class LedgerFile:
         self._last_error: str | None = None
         self._next_probe = 0.0
         with self.reading():
-            self._database = open_database(path)
-            (state,) = self._database.execute("PRAGMA integrity_check(1)").fetchone()
+            self.database = open_database(path)
+            (state,) = self.database.execute("PRAGMA integrity_check(1)").fetchone()
         if state != "ok":
             raise self.damage_error(str(state))
 
@@ -81,9 +81,9 @@ class LedgerFile:
     def writing(self) -> Iterator[sqlite3.Connection]:
         """Run the `with` block as a transaction, which is on disk at its end. Raises OSError on failure."""
         try:
-            with self._database:  # commits or rolls back
-                self._database.execute("BEGIN IMMEDIATE")
-                yield self._database
+            with self.database:  # commits or rolls back
+                self.database.execute("BEGIN IMMEDIATE")
+                yield self.database
         except sqlite3.Error as error:
             self.record_error(error)
             raise OSError(errno.EIO, str(error)) from error
@@ -92,13 +92,9 @@ class LedgerFile:
             self._last_error = None
 
     @property
-    def database(self) -> sqlite3.Connection:
-        return self._database
-
-    @property
     def data_version(self) -> int:
         """Number that changes when another process has written to the file."""
-        (version,) = self._database.execute("PRAGMA data_version").fetchone()
+        (version,) = self.database.execute("PRAGMA data_version").fetchone()
         return int(version)
 
     def damage_error(self, reason: str) -> StartError:
@@ -125,10 +121,10 @@ class LedgerFile:
         return self._last_error
 
     def _set_busy_timeout(self, seconds: float) -> None:
-        self._database.execute(f"PRAGMA busy_timeout = {round(seconds * 1000)}")
+        self.database.execute(f"PRAGMA busy_timeout = {round(seconds * 1000)}")
 
     def close(self) -> None:
-        self._database.close()
+        self.database.close()
 
 
 class SqliteLedger:
@@ -259,7 +255,6 @@ class SqliteLedger:
         return msgspec.json.decode(body, type=BanRecord)
 
     def why_not_ready(self) -> str | None:
-        """Return why rulings cannot be stored, or None."""
         return self._file.why_not_ready()
 
     def close(self) -> None:

@@ -17,8 +17,7 @@ import socket
 from contextlib import suppress
 from typing import Final
 
-from palaver.core import CoreError, Status
-from palaver.core import events as cluster_events
+from palaver.core import CoreError, Status, events
 from palaver.gossip.member import ClusterMember
 from palaver.links.handshake import HandshakeError, Handshaker, LinkConnection, configure_socket
 from palaver.links.link import Link
@@ -122,14 +121,14 @@ class ClusterLinks(OpenLinks[Link]):
 
     # --- from the cluster ---
 
-    def _handle_event(self, event: cluster_events.Event) -> None:
+    def _handle_event(self, event: events.Event) -> None:
         match event:
-            case cluster_events.LinkOffered(descriptor=descriptor):
+            case events.LinkOffered(descriptor=descriptor):
                 self._accept(socket.socket(fileno=descriptor))
-            case cluster_events.ViewChanged(changes=changes):
+            case events.ViewChanged(changes=changes):
                 for change in changes:
                     self._update_member(change.node_id, change.after)
-            case cluster_events.Stopped() if not self._is_stopped:
+            case events.Stopped() if not self._is_stopped:
                 self._end_all("this node has left the cluster")
 
     def _update_member(self, node: str, status: Status | None) -> None:

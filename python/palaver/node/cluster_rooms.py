@@ -8,7 +8,7 @@ import time
 from collections.abc import Callable
 from typing import Final
 
-from palaver.core import events as cluster_events
+from palaver.core import events
 from palaver.gateway import ClientGateway
 from palaver.links.port import NO_OWNER, Member
 from palaver.node.membership import Membership, RoomLinks, links_of
@@ -146,14 +146,14 @@ class ClusterRooms:
                 self.router.replicas.clear()
             await self.links.stop()
 
-    def _handle_event(self, event: cluster_events.Event) -> None:
+    def _handle_event(self, event: events.Event) -> None:
         match event:
-            case cluster_events.ViewChanged():
+            case events.ViewChanged():
                 self._update_members()
-            case cluster_events.Joined() | cluster_events.Alone():
+            case events.Joined() | events.Alone():
                 self._knows_all_members = True
                 self._update_members()
-            case cluster_events.Stopped():
+            case events.Stopped():
                 self.router.replicas.clear()
 
     def _update_members(self) -> None:
@@ -178,7 +178,7 @@ def _call_soon(call: Callable[[], object]) -> None:
     asyncio.get_running_loop().call_soon(call)
 
 
-def _may_link(member: cluster_events.Member) -> bool:
+def _may_link(member: events.Member) -> bool:
     """Return whether a member supports links. Nodes of release 0.1 do not; they keep their rooms and are ignored here."""
     return member.takes_links or member.address is None  # unknown until its record arrives
 

@@ -23,7 +23,7 @@ from palaver.core import CoreError, Status
 from palaver.core import events as cluster_events
 from palaver.errors import SettingsError
 from palaver.node.membership import Membership
-from palaver.observe import DiagnosticReport, DiagnosticTool, Metric, counters, gauges
+from palaver.observe import DiagnosticTool, Metric, counters, gauges
 from palaver.protocol.errors import ProtocolError
 
 log = logging.getLogger(__name__)
@@ -111,7 +111,8 @@ class GossipClusterAdmin:
             tool.report_failures(),
             tool.report_heartbeat_health(time.monotonic()),
         )
-        return DiagnosticsView([_report(report) for report in reports], dict(self._member.driver.counters()))
+        views = [ReportView(report.subject, report.healthy, list(report.findings)) for report in reports]
+        return DiagnosticsView(views, dict(self._member.driver.counters()))
 
     def events(self, after: int, limit: int) -> ClusterEventPage:
         entries = self._member.journal.after(after, limit)
@@ -180,10 +181,6 @@ def _findings(reachability: cluster_events.Reachability) -> Iterable[str]:
         yield f"only this node gets no answers from {len(reachability.suspected)}: check the network between them"
     if reachability.partition_suspected:
         yield "a partition is suspected: no member is declared dead until the partition ends"
-
-
-def _report(report: DiagnosticReport) -> ReportView:
-    return ReportView(report.subject, report.healthy, list(report.findings))
 
 
 def apply_notice(member: Membership, notice: bytes) -> None:

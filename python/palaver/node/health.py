@@ -68,7 +68,6 @@ class HealthIssue(Struct, frozen=True):
     summary: str
     """Description as a clause, without secrets, because everybody with access to the side port can read it."""
     advice: str
-    """Advice how to solve the issue."""
     subject: str = ""
     """Name of the affected thing, such as a receiver or setting, which tells issues of the same kind apart."""
     may_wait: bool = False

@@ -7,7 +7,7 @@ from pathlib import Path
 from typing import Protocol
 
 from palaver.cluster import ClusterMember, Vitals
-from palaver.core import events as cluster_events
+from palaver.core import events
 from palaver.gossip.credential_keeper import CredentialKeeper
 from palaver.links.port import Links, LinkTraffic
 from palaver.links.tcp import ClusterLinks
@@ -37,11 +37,11 @@ class Membership(Protocol):
 
     async def start(self) -> None: ...
     async def close(self) -> None: ...
-    def members(self) -> list[cluster_events.Member]:
+    def members(self) -> list[events.Member]:
         """Return all known members, possibly including this node."""
 
-    def member(self, node: str) -> cluster_events.Member | None: ...
-    def on_event(self, watcher: Callable[[cluster_events.Event], None]) -> None:
+    def member(self, node: str) -> events.Member | None: ...
+    def on_event(self, watcher: Callable[[events.Event], None]) -> None:
         """Call the watcher for cluster events, at least for ViewChanged, Joined and Alone."""
 
     def why_alone(self) -> str | None: ...

@@ -223,6 +223,5 @@ def certificate_expiries(expiries: Iterable[tuple[str, Expiry]]) -> Metric:
 
 
 def _labelled_counter(name: str, help: str, counts: Mapping[Any, int], label: str) -> Metric:
-    """Return a counter with one label."""
     samples: dict[tuple[str, ...], float] = {(str(key),): float(number) for key, number in counts.items()}
     return Metric(name, "counter", help, samples, (label,))

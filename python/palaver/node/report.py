@@ -5,27 +5,25 @@ from __future__ import annotations
 import os
 import resource
 import time
-from typing import TYPE_CHECKING, Any, Final
+from typing import Any, Final
 
 import msgspec
 
 from palaver.admin import Attention, NodeReport, NodeView
 from palaver.cluster import ClusterMember, Vitals
+from palaver.gateway import ClientGateway
+from palaver.node.health import HealthReport
+from palaver.node.membership import Membership
 from palaver.node.page_config import gateway_url
+from palaver.observe import LoopLag, SpanExport
 from palaver.settings import Settings, remarks
 from palaver.settings.addresses import redacted_source, redacted_url
 from palaver.settings.describe import all_settings
 from palaver.settings.nats import redacted_servers
 from palaver.signaling.media import ice_servers
 from palaver.version import VERSION
-
-if TYPE_CHECKING:
-    from palaver.gateway import ClientGateway
-    from palaver.node.health import HealthReport
-    from palaver.node.membership import Membership
-    from palaver.observe import LoopLag, SpanExport
-    from palaver.webhooks import Webhooks
-    from palaver.webhooks.join_authorizer import JoinAuthorizer
+from palaver.webhooks import Webhooks
+from palaver.webhooks.join_authorizer import JoinAuthorizer
 
 OPERATOR: Final = "palaver-operator"
 """Identity for which the TURN credentials in a node's report are issued."""

@@ -11,7 +11,6 @@ import random
 import socket
 import time
 from collections.abc import Awaitable, Callable, Coroutine, Iterator, Sequence
-from dataclasses import dataclass
 from functools import lru_cache
 from pathlib import Path
 from typing import TYPE_CHECKING, Any, Final, cast
@@ -23,7 +22,7 @@ from palaver.gateway import ClientGateway
 from palaver.http import KeySets, SidePort
 from palaver.ledger import MemoryLedger, SqliteLedger
 from palaver.node import health_checks, metrics
-from palaver.node.admin import NodeAdmin, create_admin
+from palaver.node.admin import create_admin
 from palaver.node.agents import AgentDispatcher
 from palaver.node.cluster_rooms import ClusterRooms
 from palaver.node.drain import NodeDrain
@@ -46,7 +45,6 @@ from palaver.signaling.plane import SignalingPlane
 from palaver.signaling.ports import MediaEvents, MediaNode
 from palaver.signaling.tokens import mint_for_room
 from palaver.version import VERSION
-from palaver.webhooks import Webhooks
 from palaver.webhooks.join_authorizer import JoinAuthorizer
 
 log = logging.getLogger(__name__)
@@ -159,251 +157,200 @@ class MediaRequestTasks:
             log.error("a media request failed", exc_info=task.exception())
 
 
-@dataclass(frozen=True, slots=True)
 class NodeParts:
     """Parts of a node that SignalingNode starts, runs and closes."""
 
-    live: LiveSettings
-    name: str
-    worker: Worker | None
-    lock: StateLock | None
-    lag: LoopLag
-    tasks: MediaRequestTasks
-    ledger: SqliteLedger | MemoryLedger
-    spans: SpanExport | None
-    webhooks: Webhooks | None
-    join_authorizer: JoinAuthorizer
-    rooms: ClusterRooms | None
-    plane: SignalingPlane
-    media: EmbeddedMediaNode | None
-    gateway: ClientGateway
-    doors: Doors
-    drain: NodeDrain
-    recorders: RecorderManager
-    agents: AgentDispatcher
-    cluster: Membership | None
-    key_sets: KeySets
-    health: HealthReport
-    admin: NodeAdmin
-    side_port: SidePort
-    reloader: SettingsReloader
+    def __init__(self, settings: Settings, source: Callable[[], Settings] | None, worker: Worker | None) -> None:
+        """Create the parts and lock the state directory, without serving yet. Raises StartError and SettingsError."""
+        live = self.live = LiveSettings(settings)
+        self.worker = worker
+        name = self.name = settings.node.name or socket.gethostname()
+        lag = self.lag = LoopLag(TICK_SECONDS)
+        tasks = self.tasks = MediaRequestTasks()
 
-    @property
-    def settings(self) -> Settings:
-        return self.live.tree
+        # Persistent state, and the delivery of events.
+        state_dir = settings.node.state_dir
+        lock = self.lock = StateLock.of(Path(state_dir)) if state_dir else None
+        if lock is not None:
+            lock.acquire()
+        ledger = self.ledger = SqliteLedger(rulings_file(settings, worker)) if state_dir else MemoryLedger()
+        spans = self.spans = SpanExport(settings.tracing, name) if settings.tracing.endpoint else None
+        webhooks = self.webhooks = create_webhooks(live, name, worker)
+        join_authorizer = self.join_authorizer = JoinAuthorizer(lambda: live.auth)
 
+        # Rooms, and media for rooms that other nodes own.
+        is_first = worker is None or worker.number == 1
+        hosts_media, expects_media = settings.media.embedded, False
+        if hosts_media and settings.cluster.enabled and not is_first:
+            from palaver.media import is_at_first_worker
 
-def create_parts(settings: Settings, source: Callable[[], Settings] | None, worker: Worker | None) -> NodeParts:
-    """Create a node, which locks its state directory but does not serve yet. Raises StartError and SettingsError."""
-    live = LiveSettings(settings)
-    name = settings.node.name or socket.gethostname()
-    lag, tasks = LoopLag(TICK_SECONDS), MediaRequestTasks()
+            expects_media = is_at_first_worker(settings.media)
+            hosts_media = not expects_media
 
-    # Persistent state, and the delivery of events.
-    state_dir = settings.node.state_dir
-    lock = StateLock.of(Path(state_dir)) if state_dir else None
-    if lock is not None:
-        lock.acquire()
-    ledger = SqliteLedger(rulings_file(settings, worker)) if state_dir else MemoryLedger()
-    spans = SpanExport(settings.tracing, name) if settings.tracing.endpoint else None
-    webhooks = create_webhooks(live, name, worker)
-    join_authorizer = JoinAuthorizer(lambda: live.auth)
+        def create_engine(events: MediaEvents) -> EmbeddedMediaNode | None:
+            if not hosts_media:
+                return None
+            from palaver.media import (  # only needed for media, and the import takes a second
+                media_node,
+                with_free_port,
+            )
 
-    # Rooms, and media for rooms that other nodes own.
-    is_first = worker is None or worker.number == 1
-    hosts_media, expects_media = settings.media.embedded, False
-    if hosts_media and settings.cluster.enabled and not is_first:
-        from palaver.media import is_at_first_worker
+            return media_node(with_free_port(settings), name, events)
 
-        expects_media = is_at_first_worker(settings.media)
-        hosts_media = not expects_media
-
-    def create_engine(events: MediaEvents) -> EmbeddedMediaNode | None:
-        if not hosts_media:
-            return None
-        from palaver.media import (  # only needed for media, and the import takes a second
-            media_node,
-            with_free_port,
+        rooms: ClusterRooms | None = None
+        media_nodes: dict[str, MediaNode] = {}
+        directory = SingleNodeDirectory(name, time.time)
+        if settings.cluster.enabled:
+            handoff = WorkerHandoff(worker, settings.gateway) if worker and worker.inboxes else None
+            rooms = ClusterRooms(create_engine, handoff, settings.cluster.weight)
+            media_nodes = rooms.media_nodes
+            directory = ClusterDirectory(name, time.time, rooms.forwarding)
+        plane = self.plane = SignalingPlane(
+            settings,
+            node=name,
+            version=VERSION,
+            directory=directory,
+            media=media_nodes,
+            ledger=ledger,
+            clock=time.monotonic,
+            wall=time.time,
+            entropy=RandomBytePool(),
+            spawn=tasks.spawn,
+            drain=lambda seconds: drain.fail_health_checks_for(seconds),
+            observer=None if webhooks is None else webhooks.observe,
+            tracer=spans,
+            forwarding=None if rooms is None else rooms.forwarding,
+            within=tasks.within(lambda: live.media.answer_seconds),
+            join_policy=join_authorizer,
+            expects_media=expects_media,
+            refetch_keys=lambda: key_sets.refresh_for_unknown_key(),
+            why_no_recording=lambda: recorders.storage_problem,
         )
+        if rooms is not None:
+            media = cast("EmbeddedMediaNode | None", rooms.hosted_media.engine)
+        elif media := create_engine(plane.media_reports):
+            media_nodes[name] = media
+        self.rooms, self.media = rooms, media
 
-        return media_node(with_free_port(settings), name, events)
-
-    rooms: ClusterRooms | None = None
-    media_nodes: dict[str, MediaNode] = {}
-    directory = SingleNodeDirectory(name, time.time)
-    if settings.cluster.enabled:
-        handoff = WorkerHandoff(worker, settings.gateway) if worker and worker.inboxes else None
-        rooms = ClusterRooms(create_engine, handoff, settings.cluster.weight)
-        media_nodes = rooms.media_nodes
-        directory = ClusterDirectory(name, time.time, rooms.forwarding)
-    plane = SignalingPlane(
-        settings,
-        node=name,
-        version=VERSION,
-        directory=directory,
-        media=media_nodes,
-        ledger=ledger,
-        clock=time.monotonic,
-        wall=time.time,
-        entropy=RandomBytePool(),
-        spawn=tasks.spawn,
-        drain=lambda seconds: drain.fail_health_checks_for(seconds),
-        observer=None if webhooks is None else webhooks.observe,
-        tracer=spans,
-        forwarding=None if rooms is None else rooms.forwarding,
-        within=tasks.within(lambda: live.media.answer_seconds),
-        join_policy=join_authorizer,
-        expects_media=expects_media,
-        refetch_keys=lambda: key_sets.refresh_for_unknown_key(),
-        why_no_recording=lambda: recorders.storage_problem,
-    )
-    if rooms is not None:
-        media = cast("EmbeddedMediaNode | None", rooms.hosted_media.engine)
-    elif media := create_engine(plane.media_reports):
-        media_nodes[name] = media
-
-    # Clients.
-    gateway = ClientGateway(
-        settings.gateway,
-        plane.messages,
-        token_in_query=settings.auth.token_in_query,
-        is_ready=lambda: health.why_not_ready() is None,
-        report_refusal=plane.record_gateway_refusal,
-        may_read=None if rooms is None else rooms.forwarding.may_read,
-        may_write=None if rooms is None else rooms.forwarding.may_write,
-    )
-    doors = Doors(
-        settings.doors,
-        gateway,
-        plane,
-        node=lambda: cluster.node_id if cluster is not None else "",
-        ask_node=lambda node, request: admin.ask_node(node, request),
-        administer=lambda request: admin.rooms.execute(request),
-        create_agent_token=lambda identity, room, **grants: mint_for_room(
-            live.auth, identity, room, time.time(), agent=True, **grants
-        ),
-    )
-    drain = NodeDrain(live, plane.sessions, gateway, rooms, tasks.spawn)
-    recorders = RecorderManager(live, plane.sessions, gateway, drain)
-    agents = AgentDispatcher(
-        live,
-        plane.sessions,
-        time.monotonic,
-        time.time,
-        None if rooms is None else lambda room, request, on_reply: rooms.router.ask_owner(room, request, on_reply),
-    )
-    key_sets = KeySets(settings.auth, plane.verifier.set_published_keys)
-
-    # Other nodes, and operators.
-    def vitals() -> Vitals:
-        return node_vitals(gateway, lag, len(plane.sessions.sessions), drain.is_on)
-
-    cluster: Membership | None = None
-    if settings.cluster.enabled:
-        cluster = create_membership(settings, name, vitals, is_new=bool(worker and worker.invitation))
-
-    def expiries() -> Iterator[tuple[str, Expiry]]:
-        ticket = None if cluster is None else cluster.keeper.credentials
-        return find_expiries(live.tree, gateway.certificate, side_port.certificate, ticket)
-
-    def find_issues() -> Iterator[HealthIssue]:
-        """Yield all health issues, first those that keep clients away."""
-        yield from health_checks.check_readiness(
-            is_draining=drain.fails_health_checks,
-            is_out_of_descriptors=gateway.paused,
-            ledger_problem=ledger.why_not_ready(),
-            journal_problem=None if webhooks is None else webhooks.why_not_ready(),
+        # Clients.
+        gateway = self.gateway = ClientGateway(
+            settings.gateway,
+            plane.messages,
+            token_in_query=settings.auth.token_in_query,
+            is_ready=lambda: health.why_not_ready() is None,
+            report_refusal=plane.record_gateway_refusal,
+            may_read=None if rooms is None else rooms.forwarding.may_read,
+            may_write=None if rooms is None else rooms.forwarding.may_write,
         )
-        yield from health_checks.check_load(lag.seconds)
-        yield from health_checks.check_settings(reloader.problem, key_sets, plane.auth.tokens.why_refused())
-        yield from health_checks.check_expiries(expiries())
-        if cluster is not None and rooms is not None:
-            yield from health_checks.check_cluster(cluster, rooms)
-        if media is not None:
-            yield from health_checks.check_media(media)
-        yield from health_checks.check_join_authorizer(join_authorizer, live.auth.ask_away)
-        if webhooks is not None:
-            yield from health_checks.check_event_delivery(webhooks)
-        yield from health_checks.check_refusals(gateway.table.refusal_log.recent_warnings())
-        yield from health_checks.check_recording(recorders.storage_problem)
-        if spans is not None:
-            yield from health_checks.check_tracing(spans)
+        doors = self.doors = Doors(
+            settings.doors,
+            gateway,
+            plane,
+            node=lambda: cluster.node_id if cluster is not None else "",
+            ask_node=lambda node, request: admin.ask_node(node, request),
+            administer=lambda request: admin.rooms.execute(request),
+            create_agent_token=lambda identity, room, **grants: mint_for_room(
+                live.auth, identity, room, time.time(), agent=True, **grants
+            ),
+        )
+        drain = self.drain = NodeDrain(live, plane.sessions, gateway, rooms, tasks.spawn)
+        recorders = self.recorders = RecorderManager(live, plane.sessions, gateway, drain)
+        agents = self.agents = AgentDispatcher(
+            live,
+            plane.sessions,
+            time.monotonic,
+            time.time,
+            None if rooms is None else lambda room, request, on_reply: rooms.router.ask_owner(room, request, on_reply),
+        )
+        key_sets = self.key_sets = KeySets(settings.auth, plane.verifier.set_published_keys)
 
-    health = HealthReport(find_issues)
-    node_api = NodeApi(
-        lambda: node_report(live.tree, gateway, cluster, health, failing_services(webhooks, join_authorizer, spans)),
-        lambda: node_view(
-            id=name if cluster is None else cluster.node_id,
-            name=name,
-            settings=live.tree,
-            vitals=vitals(),
-            rooms=len(plane.sessions.rooms),
-            connections=len(gateway.table.sockets),
-            lag=lag,
+        # Other nodes, and operators.
+        def vitals() -> Vitals:
+            return node_vitals(gateway, lag, len(plane.sessions.sessions), drain.is_on)
+
+        cluster: Membership | None = None
+        if settings.cluster.enabled:
+            cluster = create_membership(settings, name, vitals, is_new=bool(worker and worker.invitation))
+        self.cluster = cluster
+
+        def expiries() -> Iterator[tuple[str, Expiry]]:
+            ticket = None if cluster is None else cluster.keeper.credentials
+            return find_expiries(live.tree, gateway.certificate, side_port.certificate, ticket)
+
+        def find_issues() -> Iterator[HealthIssue]:
+            """Yield all health issues, first those that keep clients away."""
+            yield from health_checks.check_readiness(
+                is_draining=drain.fails_health_checks,
+                is_out_of_descriptors=gateway.paused,
+                ledger_problem=ledger.why_not_ready(),
+                journal_problem=None if webhooks is None else webhooks.why_not_ready(),
+            )
+            yield from health_checks.check_load(lag.seconds)
+            yield from health_checks.check_settings(reloader.problem, key_sets, plane.auth.tokens.why_refused())
+            yield from health_checks.check_expiries(expiries())
+            if cluster is not None and rooms is not None:
+                yield from health_checks.check_cluster(cluster, rooms)
+            if media is not None:
+                yield from health_checks.check_media(media)
+            yield from health_checks.check_join_authorizer(join_authorizer, live.auth.ask_away)
+            if webhooks is not None:
+                yield from health_checks.check_event_delivery(webhooks)
+            yield from health_checks.check_refusals(gateway.table.refusal_log.recent_warnings())
+            yield from health_checks.check_recording(recorders.storage_problem)
+            if spans is not None:
+                yield from health_checks.check_tracing(spans)
+
+        health = self.health = HealthReport(find_issues)
+        node_api = NodeApi(
+            lambda: node_report(
+                live.tree, gateway, cluster, health, failing_services(webhooks, join_authorizer, spans)
+            ),
+            lambda: node_view(
+                id=name if cluster is None else cluster.node_id,
+                name=name,
+                settings=live.tree,
+                vitals=vitals(),
+                rooms=len(plane.sessions.rooms),
+                connections=len(gateway.table.sockets),
+                lag=lag,
+                health=health,
+            ),
+        )
+        admin = self.admin = create_admin(
+            plane=plane,
+            webhooks=webhooks,
+            drain=drain,
+            about=node_api,
+            cluster=cluster,
+            rooms=rooms,
+            others=(*doors.operations, *agents.operations),
+        )
+        metric_sources: dict[str, MetricSource] = {
+            "gateway": lambda: metrics.gateway_metrics(gateway),
+            "signaling": lambda: metrics.signaling_metrics(plane),
+            "media": lambda: metrics.media_metrics(media),
+            "http": lambda: side_port.metrics(),
+            "agents": lambda: metrics.agent_metrics(agents),
+            "node": lambda: [*metrics.node_metrics(lag, drain.is_on), metrics.build_info()],
+            "attention": lambda: [*health.metrics(), metrics.certificate_expiries(expiries())],
+            **metrics.optional_sources(spans=spans, cluster=cluster, rooms=rooms, webhooks=webhooks),
+        }
+        side_port = self.side_port = SidePort(
+            settings=settings.http,
+            ready=health.why_not_ready,
+            exporter=MetricsExporter(metric_sources),
+            page_config=lambda host: page_config(live.tree, gateway.address, worker, directory.nodes, host),
+            admin=admin.api,
+            remark=health.summary,
+            gateway=gateway,
+        )
+        reloader = self.reloader = SettingsReloader(
+            live=live,
+            source=source,
+            plane=plane,
+            gateway=gateway,
+            side_port=side_port,
+            key_sets=key_sets,
+            cluster=cluster,
             health=health,
-        ),
-    )
-    admin = create_admin(
-        plane=plane,
-        webhooks=webhooks,
-        drain=drain,
-        about=node_api,
-        cluster=cluster,
-        rooms=rooms,
-        others=(*doors.operations, *agents.operations),
-    )
-    metric_sources: dict[str, MetricSource] = {
-        "gateway": lambda: metrics.gateway_metrics(gateway),
-        "signaling": lambda: metrics.signaling_metrics(plane),
-        "media": lambda: metrics.media_metrics(media),
-        "http": lambda: side_port.metrics(),
-        "agents": lambda: metrics.agent_metrics(agents),
-        "node": lambda: [*metrics.node_metrics(lag, drain.is_on), metrics.build_info()],
-        "attention": lambda: [*health.metrics(), metrics.certificate_expiries(expiries())],
-        **metrics.optional_sources(spans=spans, cluster=cluster, rooms=rooms, webhooks=webhooks),
-    }
-    side_port = SidePort(
-        settings=settings.http,
-        ready=health.why_not_ready,
-        exporter=MetricsExporter(metric_sources),
-        page_config=lambda host: page_config(live.tree, gateway.address, worker, directory.nodes, host),
-        admin=admin.api,
-        remark=health.summary,
-        gateway=gateway,
-    )
-    reloader = SettingsReloader(
-        live=live,
-        source=source,
-        plane=plane,
-        gateway=gateway,
-        side_port=side_port,
-        key_sets=key_sets,
-        cluster=cluster,
-        health=health,
-    )
-    return NodeParts(
-        live=live,
-        name=name,
-        worker=worker,
-        lock=lock,
-        lag=lag,
-        tasks=tasks,
-        ledger=ledger,
-        spans=spans,
-        webhooks=webhooks,
-        join_authorizer=join_authorizer,
-        rooms=rooms,
-        plane=plane,
-        media=media,
-        gateway=gateway,
-        doors=doors,
-        drain=drain,
-        recorders=recorders,
-        agents=agents,
-        cluster=cluster,
-        key_sets=key_sets,
-        health=health,
-        admin=admin,
-        side_port=side_port,
-        reloader=reloader,
-    )
+        )

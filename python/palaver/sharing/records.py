@@ -245,9 +245,6 @@ class BanReplication:
         self.sync = RecordSync(links, digests, messages, clock)
         rulings.connect_replication(digests.toggle, self.sync.broadcast, lambda: self.sync.has_others)
 
-    def linked(self, member: Member) -> None:
-        self.sync.linked(member)
-
     def unlinked(self, member: Member) -> None:
         self.sync.unlinked(member)
         self._forget_skew(member)
@@ -301,7 +298,6 @@ class RegisterReplication:
         messages = SyncMessages(wire.RegisterDigestSums, wire.RegisterEntriesRequest, wire.RegisterEntries)
         self.sync = RecordSync(links, digests, messages, clock)
         register.connect_replication(digests.toggle, self.sync.broadcast)
-        self.linked, self.unlinked = self.sync.linked, self.sync.unlinked
 
     def tick(self) -> None:
         """Exchange digest sums if they are due, and remove old entries. Must be called regularly."""

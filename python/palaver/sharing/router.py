@@ -416,8 +416,8 @@ class RoomRouter:
         self.client_links.add(member)
         self.media.linked(member)
         self.roster.linked(member)
-        self.rulings.linked(member)
-        self.register.linked(member)
+        self.rulings.sync.linked(member)
+        self.register.sync.linked(member)
         self.orphans.member_returned(member)
 
     def unlinked(self, member: Member, is_complete: bool) -> None:
@@ -433,7 +433,7 @@ class RoomRouter:
         self.media.unlinked(member, has_ended, self._stall_detector.has_recently_stalled)
         self.roster.unlinked(member, has_ended)
         self.rulings.unlinked(member)
-        self.register.unlinked(member)
+        self.register.sync.unlinked(member)
         self.proxies.link_lost(member)
         self.owner_requests.link_lost(member)
         self.partition_merger.link_lost(member)

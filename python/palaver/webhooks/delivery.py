@@ -26,6 +26,12 @@ DISCARDED_HELP: Final = (
 """Description of the metric for discarded events."""
 
 
+ReadEvent = Callable[[int], Awaitable[bytes | None]]
+"""Function that reads the event with a number from the journal, or returns None if the event has been dropped."""
+MarkDone = Callable[[tuple[str, int]], None]
+"""Function that removes an event from a receiver's queue in the journal, given the receiver and the event's number."""
+
+
 class ReceiverUnavailable(PalaverError):
     """Error for an unreachable receiver. Events do not expire because of this error."""
 
@@ -39,18 +45,11 @@ class Delivery(ABC):
     event_description: ClassVar[str]
     """Noun for one event in log messages, such as "a webhook"."""
 
-    def __init__(
-        self,
-        receiver: str,
-        settings: WebhookSettings,
-        body: Callable[[int], Awaitable[bytes | None]],
-        settle: Callable[[tuple[str, int]], None],
-    ) -> None:
-        """`receiver` is the receiver's name in the journal.
-
-        `body` reads an event from the journal, and `settle` marks it as done.
-        """
+    def __init__(self, receiver: str, name: str, settings: WebhookSettings, body: ReadEvent, settle: MarkDone) -> None:
         self.receiver = receiver
+        """Key of the receiver in the journal: its URL, or NATS_RECEIVER."""
+        self.receiver_name = name
+        """Name of the receiver for logs and metrics, instead of its URL, which may contain a secret."""
         self.schedule = DeliveryQueue(settings.deadline_seconds, random.random)
         self.sent = 0
         self.failed = 0
@@ -64,11 +63,6 @@ class Delivery(ABC):
         self._wake = asyncio.Event()
         self._tasks: set[asyncio.Task[None]] = set()
         self._paused_until = 0.0
-
-    @property
-    @abstractmethod
-    def receiver_name(self) -> str:
-        """Name of the receiver for log messages, instead of its URL, which may contain a secret."""
 
     def add(self, number: int, sid: str, created: float) -> None:
         self.schedule.add(number, sid, created)

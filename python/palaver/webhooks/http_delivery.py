@@ -3,14 +3,14 @@
 from __future__ import annotations
 
 import time
-from collections.abc import Awaitable, Callable, Sequence
+from collections.abc import Callable, Sequence
 from email.utils import parsedate_to_datetime
 from http import HTTPStatus
 from typing import TYPE_CHECKING, Final
 
 from palaver.settings import WebhookSettings
 from palaver.webhooks.delivery import MAX_CONCURRENT_REQUESTS as MAX_CONCURRENT_REQUESTS
-from palaver.webhooks.delivery import Delivery
+from palaver.webhooks.delivery import Delivery, MarkDone, ReadEvent
 from palaver.webhooks.delivery import log as log
 
 if TYPE_CHECKING:
@@ -40,8 +40,8 @@ class HttpDelivery(Delivery):
         url: str,
         name: str,
         settings: WebhookSettings,
-        body: Callable[[int], Awaitable[bytes | None]],
-        settle: Callable[[tuple[str, int]], None],
+        body: ReadEvent,
+        settle: MarkDone,
         sign: Callable[[bytes], Sequence[str]],
         convert: EventConverter | None = None,
     ) -> None:
@@ -50,18 +50,13 @@ class HttpDelivery(Delivery):
         `name` is for logs and metrics. `sign` returns a signature for each variant of the secret (with and without
         quotes or white space). Without `convert`, the receiver gets events in the format of the journal.
         """
-        super().__init__(url, settings, body, settle)
+        super().__init__(url, name, settings, body, settle)
         self.url = url
-        self._name = name
         self._sign = sign
         self._convert = convert
         self._accepted_variant: int | None = None
         """Index of the variant of the signing secret (with or without quotes and white space) that the receiver accepted last."""
         self._session: aiohttp.ClientSession
-
-    @property
-    def receiver_name(self) -> str:
-        return self._name
 
     async def run(self) -> None:
         import aiohttp

@@ -6,7 +6,6 @@ import asyncio
 import logging
 import math
 import time
-from collections.abc import Awaitable, Callable
 from typing import TYPE_CHECKING, Any, Final
 
 import msgspec
@@ -16,7 +15,7 @@ from palaver.nats_client import ConnectionEnd, require_client, stay_connected
 from palaver.observe import Metric, counters, gauges
 from palaver.settings import EventSettings, WebhookSettings
 from palaver.settings.nats import NatsServer
-from palaver.webhooks.delivery import DISCARDED_HELP, Delivery, ReceiverUnavailable
+from palaver.webhooks.delivery import DISCARDED_HELP, Delivery, MarkDone, ReadEvent, ReceiverUnavailable
 
 if TYPE_CHECKING:
     from nats.aio.client import Client
@@ -53,16 +52,11 @@ class NatsDelivery(Delivery):
     event_description = "an event"
 
     def __init__(
-        self,
-        events: EventSettings,
-        node: str,
-        settings: WebhookSettings,
-        body: Callable[[int], Awaitable[bytes | None]],
-        settle: Callable[[tuple[str, int]], None],
+        self, events: EventSettings, node: str, settings: WebhookSettings, body: ReadEvent, settle: MarkDone
     ) -> None:
         """Raise StartError if the NATS client is not installed."""
         require_client("events", events)
-        super().__init__(NATS_RECEIVER, settings, body, settle)
+        super().__init__(NATS_RECEIVER, events.nats_subject, settings, body, settle)
         self.waiting_reason = "the first connection attempt has not finished"
         """Reason why events cannot be published right now; empty while the stream accepts them."""
         self._events = events
@@ -71,10 +65,6 @@ class NatsDelivery(Delivery):
         self._max_payload = 0
         self._connection_ended: ConnectionEnd
         self._pause_until(math.inf)
-
-    @property
-    def receiver_name(self) -> str:
-        return self._events.nats_subject
 
     async def run(self) -> None:
         connected = stay_connected(self._events, f"palaver {self._node} events", self._serve, self._handle_loss)

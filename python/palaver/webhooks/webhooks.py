@@ -21,7 +21,7 @@ from palaver.rooms.observer import ObservedEvent, UndeliveredEvents
 from palaver.settings import EventSettings, WebhookSettings
 from palaver.settings.groups import receiver_names
 from palaver.shared_secrets import secret_variants
-from palaver.webhooks.delivery import DISCARDED_HELP, Delivery
+from palaver.webhooks.delivery import DISCARDED_HELP, Delivery, MarkDone, ReadEvent
 from palaver.webhooks.event_encoder import EventEncoder, JournalRecord, RoomIncarnation
 from palaver.webhooks.http_delivery import EventConverter, HttpDelivery
 from palaver.webhooks.journal import DeliveredEvent, Journal
@@ -68,10 +68,7 @@ class UnconfirmedEvents:
     They are held back, because the node that took over their room may have sent them since.
     """
 
-    def __init__(
-        self, body: Callable[[int], Awaitable[bytes | None]], settle: Callable[[tuple[str, int]], None]
-    ) -> None:
-        """`settle` removes an event from a receiver's queue, given the receiver's name and the event's number."""
+    def __init__(self, body: ReadEvent, settle: MarkDone) -> None:
         self._body = body
         self._settle = settle
         self._waiting: dict[str, list[tuple[Delivery, int, float]]] = {}

@@ -19,7 +19,6 @@ class End:
         self.link = NatsLink(
             member=Member("b", 1),
             number=number,
-            name="b",
             greeting=Greeting(b""),
             publish=self._publish,
             max_payload=max_payload,

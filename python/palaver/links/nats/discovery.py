@@ -6,7 +6,7 @@ import asyncio
 import logging
 import secrets
 from collections.abc import Container
-from typing import Final, Protocol
+from typing import TYPE_CHECKING, Final
 from urllib.parse import quote
 
 from msgspec import Struct
@@ -14,7 +14,6 @@ from msgspec.msgpack import decode, encode
 
 from palaver.core import Opened
 from palaver.gossip.credential_keeper import CredentialKeeper
-from palaver.links.nats.connection import NatsConnection
 from palaver.links.nats.handshake import (
     INTRODUCTION,
     Greeting,
@@ -22,8 +21,10 @@ from palaver.links.nats.handshake import (
     LinkRequest,
     MemberAdmission,
 )
-from palaver.links.nats.link import NatsLink
 from palaver.links.port import Member
+
+if TYPE_CHECKING:
+    from palaver.links.nats.links import NatsLinks
 
 log = logging.getLogger(__name__)
 
@@ -52,16 +53,6 @@ class NatsSubjects:
         return f"{self.prefix}.{member.node}.{member.life}.{what}"
 
 
-class LinkRegistry(Protocol):
-    """Operations of NatsLinks that the discovery needs to open and replace links."""
-
-    connection: NatsConnection
-
-    def link_with(self, node: str) -> NatsLink | None: ...
-    def end_replaced_link(self, link: NatsLink, reason: str) -> None: ...
-    def open_link(self, member: Member, greeting: Greeting, introduction: Introduction) -> None: ...
-
-
 class _PendingRequest(Struct):
     """Link request that has not been answered yet."""
 
@@ -78,7 +69,7 @@ class NatsDiscovery:
     """
 
     def __init__(
-        self, keeper: CredentialKeeper, banned: Container[str], me: Member, name: str, links: LinkRegistry
+        self, keeper: CredentialKeeper, banned: Container[str], me: Member, name: str, links: NatsLinks
     ) -> None:
         self.subjects = NatsSubjects(keeper.cluster)
         self.admission = MemberAdmission(keeper, me.life, banned)

@@ -50,7 +50,6 @@ class Introduction(Struct, frozen=True):
     link: int
     """Random link id, chosen by the node that requests the link. Packets with another id are ignored."""
     name: str = ""
-    """Name of the node."""
 
 
 class MemberAdmission:

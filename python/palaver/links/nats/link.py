@@ -53,7 +53,6 @@ class NatsLink:
         *,
         member: Member,
         number: int,
-        name: str,
         greeting: Greeting,
         publish: Callable[[PacketType, bytes], int],
         max_payload: int,
@@ -66,7 +65,6 @@ class NatsLink:
         """
         self.member = member
         self.number = number
-        self.name = name
         self.greeting = greeting
         self.end_reason = ""
         """Reason why the link has ended; empty while it is open."""

@@ -194,7 +194,6 @@ class NatsLinks(OpenLinks[NatsLink]):
         self._links[member.node] = NatsLink(
             member=member,
             number=introduction.link,
-            name=introduction.name,
             greeting=greeting,
             publish=publish,
             max_payload=self.connection.max_payload,

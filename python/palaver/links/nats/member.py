@@ -11,8 +11,7 @@ from collections.abc import Callable
 from pathlib import Path
 from typing import Final
 
-from palaver.core import CoreError, PairwiseLinks, StateStore
-from palaver.core import events as cluster_events
+from palaver.core import CoreError, PairwiseLinks, StateStore, events
 from palaver.errors import SettingsError, StartError
 from palaver.gossip.credential_keeper import CredentialKeeper
 from palaver.gossip.notice import NoticeError, is_notice
@@ -101,7 +100,7 @@ class NatsMember:
         self.advertised = reached_at
         self._settings = settings
         self._directory = directory
-        self._watchers: list[Callable[[cluster_events.Event], None]] = []
+        self._watchers: list[Callable[[events.Event], None]] = []
         self._roster = NatsRoster(self._notify_watchers)
         self._notices = NatsAuthorityNotices(self.keeper, directory)
         self._links: NatsLinks | None = None
@@ -134,24 +133,24 @@ class NatsMember:
         assert self._links is not None, "links exist only after `start`"
         return self._links
 
-    def on_event(self, watcher: Callable[[cluster_events.Event], None]) -> None:
+    def on_event(self, watcher: Callable[[events.Event], None]) -> None:
         """Call a function whenever members join or leave."""
         self._watchers.append(watcher)
 
-    def _notify_watchers(self, event: cluster_events.Event) -> None:
+    def _notify_watchers(self, event: events.Event) -> None:
         for watcher in self._watchers:
             try:
                 watcher(event)
             except Exception:  # an error in one watcher must not break the links
                 log.exception("a change of the membership could not be handled")
 
-    def members(self) -> list[cluster_events.Member]:
+    def members(self) -> list[events.Member]:
         """Return all known members, including this node."""
         if self._links is None:
             return []
         return [as_gossip_member(self._links.me, self.name, True), *self._roster.members()]
 
-    def member(self, node: str) -> cluster_events.Member | None:
+    def member(self, node: str) -> events.Member | None:
         return next((member for member in self.members() if member.node_id == node), None)
 
     def why_alone(self) -> str | None:
@@ -164,7 +163,6 @@ class NatsMember:
 
     @property
     def is_banned(self) -> bool:
-        """Whether the authority has banned this node."""
         return self.node_id in self._notices.bans
 
     def take_notice(self, payload: bytes) -> None:

@@ -12,8 +12,7 @@ from typing import Final
 
 from msgspec import Struct
 
-from palaver.core import Status
-from palaver.core import events as cluster_events
+from palaver.core import Status, events
 from palaver.links.port import HEARTBEAT_SECONDS, Member
 from palaver.observe import member_names
 
@@ -33,7 +32,7 @@ class _KnownMember(Struct):
 class NatsRoster:
     """Members of a cluster over NATS, derived from their links. `changed` receives the same events as from the gossip."""
 
-    def __init__(self, changed: Callable[[cluster_events.Event], None]) -> None:
+    def __init__(self, changed: Callable[[events.Event], None]) -> None:
         self._changed = changed
         self._known: dict[str, _KnownMember] = {}
         self._heartbeats_left: int | None = None
@@ -43,7 +42,7 @@ class NatsRoster:
     def has_missing_members(self) -> bool:
         return any(not member.is_linked for member in self._known.values())
 
-    def members(self) -> list[cluster_events.Member]:
+    def members(self) -> list[events.Member]:
         """Return all members except this node."""
         return [as_gossip_member(member.member, member.name, member.is_linked) for member in self._known.values()]
 
@@ -71,7 +70,7 @@ class NatsRoster:
         if self._heartbeats_left:
             self._heartbeats_left -= 1
             if not self._heartbeats_left:
-                self._changed(cluster_events.Joined() if self._known else cluster_events.Alone())
+                self._changed(events.Joined() if self._known else events.Alone())
         present = 1 + sum(member.is_linked for member in self._known.values())
         for node, member in list(self._known.items()):
             member.missing_heartbeats = 0 if member.is_linked else member.missing_heartbeats + 1
@@ -81,13 +80,13 @@ class NatsRoster:
 
     def _report(self) -> None:
         if self._heartbeats_left == 0:
-            self._changed(cluster_events.ViewChanged(()) if self._known else cluster_events.Alone())
+            self._changed(events.ViewChanged(()) if self._known else events.Alone())
 
 
-def as_gossip_member(member: Member, name: str, is_linked: bool) -> cluster_events.Member:
+def as_gossip_member(member: Member, name: str, is_linked: bool) -> events.Member:
     """Return a member in the format of the gossip, with default values for unknown fields."""
     status: Status = "alive" if is_linked else "unreachable"
-    return cluster_events.Member(
+    return events.Member(
         node_id=member.node,
         status=status,
         suspected=False,

@@ -86,7 +86,9 @@ class HostedMedia:
                 error_message = (
                     "the media node does not know this command" if call is None else "another node owns the room"
                 )
-                self._reply(member, wire.MediaResult(message.number, b"", MediaUnavailable.__name__, error_message))
+                wire.send(
+                    self._links, member, wire.MediaResult(message.number, b"", MediaUnavailable.__name__, error_message)
+                )
             return
         self._track_transports(message.room, hosted, message.method, call)
         if message.number:
@@ -141,10 +143,7 @@ class HostedMedia:
         except Exception:
             log.exception("the media node failed", extra={"verb": message.method, "room": message.room})
             error_class, error_message = MediaUnavailable.__name__, "the media node failed"
-        self._reply(member, wire.MediaResult(message.number, result, error_class, error_message, line))
-
-    def _reply(self, member: Member, message: wire.Message) -> None:
-        wire.send(self._links, member, message)
+        wire.send(self._links, member, wire.MediaResult(message.number, result, error_class, error_message, line))
 
     # --- change of owner ---
 
@@ -215,7 +214,7 @@ class HostedMedia:
         if hosted is None or self._owns(room):
             getattr(self._plane.media_reports, event)(*astuple(call))
         elif hosted.owner is not None:
-            self._reply(hosted.owner, wire.MediaEvent(event, wire.encode(call)))
+            wire.send(self._links, hosted.owner, wire.MediaEvent(event, wire.encode(call)))
 
     # --- data channel messages between two owners ---
 
