@@ -87,8 +87,7 @@ cli.workers: cli.kept_ports cli.worker_watch CALM=STABLE_SECONDS FIRST_WAIT=MIN_
 client.bot: BadMedia=UnplayableMedia SOURCES=palaver.client.media.DEFAULT_SOURCES file_media=file_tracks
     pattern_media=pattern_tracks
 client.codec: client.wire
-client.local_tracks: client.sources Sources=LocalTracks
-client.media: SOURCES=DEFAULT_SOURCES
+client.media: client.sources SOURCES=DEFAULT_SOURCES Sources=LocalTracks
 client.node_selector: client.route MAX_ALTERNATIVES=MAX_URLS Route=NodeSelector alternatives=redirect_urls
 client.peer_calls: Answering=CallHandler
 client.pending_requests: client.calls Call=PendingRequest Calls=PendingRequests OF_ONE_SOCKET=SOCKET_BOUND_METHODS
@@ -161,7 +160,7 @@ http: AdminApi=palaver.admin.AdminApi ClusterPort=palaver.admin.ClusterAdmin
 http.key_sets: MAX_BYTES=MAX_KEY_SET_BYTES
 http.pages: console_policy=console_security_headers host_asked=requested_host policy=security_headers
     seen_through=gateway_url_for
-http.side_port: http.passing_on EVERY_ANSWER=DEFAULT_HEADERS Gateway=palaver.gateway.ClientGateway
+http.side_port: http.passing_on http.short_links EVERY_ANSWER=DEFAULT_HEADERS Gateway=palaver.gateway.ClientGateway
     passing_on=websocket_upgrade
 links.handshake: cluster.link_greeting Greeter=Handshaker Half=LinkConnection NotGreeted=HandshakeError
     framed=with_length prepare=configure_socket
@@ -199,13 +198,12 @@ node.wiring: node_directory
 node.worker_handoff: node_siblings Client=TransferredClient Hello=WorkerAnnouncement Siblings=WorkerHandoff
 observe: Report=DiagnosticReport Source=MetricSource Summary=GossipSummary
 observe.diagnostic_tool: LATE=LATE_INTERVALS QUIET=QUIET_SHARE Report=DiagnosticReport TURNS=MIN_PROBE_ROUNDS
-observe.logs: KNOWN_EVENTS=MAX_COUNTED_EVENTS REPEATS=MAX_REPEATS
+observe.logs: observe.trace KNOWN_EVENTS=MAX_COUNTED_EVENTS REPEATS=MAX_REPEATS traced=trace_context
 observe.loop_lag: observe.lag
 observe.metric: Source=MetricSource
 observe.metrics_exporter: observe.exporter
 observe.metrics_tracker: Heartbeats=HeartbeatStats Summary=GossipSummary
 observe.opentelemetry: observe.spans LAST_SPANS=SHUTDOWN_THREAD
-observe.trace_context: observe.trace traced=trace_context
 private_file: cluster.private_file alone_in=lock_directory
 protocol.codec: protocol.frames protocol.nesting protocol.whole_numbers head_size=header_size
     make_whole=floats_to_integers settle=normalize_text

@@ -4,7 +4,6 @@ from typing import TYPE_CHECKING, Final
 
 DISTRIBUTION: Final = "palaver-rtc"
 FORMER_DISTRIBUTION: Final = "palaver"
-"""Former name of the distribution."""
 
 if TYPE_CHECKING:
     VERSION: str

@@ -213,15 +213,15 @@ class _PlanBuilder:
 
 def join_step(room: str) -> OpeningStep:
     """Return the step that authenticates and joins in one message, and stores the peer id."""
-    message_or_params = _message_with_placeholders("join", {"room": room, "token": _TOKEN}, id=1)
-    return OpeningStep(b'"result":{"session"', message_or_params, capture=b'"you":{"peer":"')
+    request = _message_with_placeholders("join", {"room": room, "token": _TOKEN}, id=1)
+    return OpeningStep(b'"result":{"session"', request, capture=b'"you":{"peer":"')
 
 
 def resume_step(room: str) -> OpeningStep:
     """Return the step that resumes a session after the last received event."""
     resume = {"ticket": _TICKET, "lastSeq": _SEEN_NUMBER}
-    message_or_params = _message_with_placeholders("join", {"room": room, "token": _TOKEN, "resume": resume}, id=1)
-    return replace(join_step(room), send=message_or_params)
+    request = _message_with_placeholders("join", {"room": room, "token": _TOKEN, "resume": resume}, id=1)
+    return replace(join_step(room), send=request)
 
 
 def relay_flow(pair: Sequence[int], size: int, replies: bool) -> Flow:
@@ -244,18 +244,16 @@ def trickle_flow(pair: Sequence[int], size: int, burst: int) -> Flow:
     sender, receiver = pair
     base = {"transport": "c", "to": _PEER, "generation": 1}
     line = {"candidate": candidate(size), "sdpMid": "0", "sdpMLineIndex": 0}
-    message_or_params: dict[str, Any] = {**base, "candidates": [line]}
+    params: dict[str, Any] = {**base, "candidates": [line]}
     return Flow(
         sender=sender,
         receivers=(receiver,),
-        messages=(_message_with_placeholders("iceCandidate", message_or_params, receiver),),
+        messages=(_message_with_placeholders("iceCandidate", params, receiver),),
         arrival=b'"method":"transportIce"',
         prologue=_message_with_placeholders("sdpOffer", {**base, "direction": "p2p", "sdp": offer(2048)}, receiver),
         burst=burst,
         inquiry=LossInquiry(
-            FENCE_REQUEST,
-            FENCE_REPLY,
-            (_message_with_placeholders("iceCandidate", message_or_params, receiver, id=_NUMBER),),
+            FENCE_REQUEST, FENCE_REPLY, (_message_with_placeholders("iceCandidate", params, receiver, id=_NUMBER),)
         ),
     )
 

@@ -78,16 +78,12 @@ def offer(size: int) -> str:
     filler = LINES - 1 - len(lines)
     rest = size - sum(len(line) + 2 for line in lines)
     # Short lines provide the required number of lines. The last line fills the remaining space.
-    while filler > 0 and rest - len(_filler_line(filler)) - 2 >= len(last) + 2:
-        lines.append(_filler_line(filler))
-        rest -= len(lines[-1]) + 2
+    while filler > 0 and rest - len(line := f"a=x-h:{filler}") - 2 >= len(last) + 2:
+        lines.append(line)
+        rest -= len(line) + 2
         filler -= 1
     lines.append(last + "x" * (rest - len(last) - 2))
     return "\r\n".join(lines) + "\r\n"
-
-
-def _filler_line(port: int) -> str:
-    return f"a=x-h:{port}"
 
 
 def candidate(size: int) -> str:

@@ -19,7 +19,7 @@ from palaver.cli.output import print_error, print_json, print_text
 from palaver.errors import SettingsError, StartError
 
 if TYPE_CHECKING:
-    from palaver.http.short_links import ShortLinks
+    from palaver.http.side_port import ShortLinks
     from palaver.node import SignalingNode
     from palaver.protocol.types import Role
     from palaver.settings import NodeSettings, Settings
@@ -206,15 +206,10 @@ def guest_code(administration: Administration, room: str) -> str:
     from palaver.signaling.administration import OPERATOR
 
     request = CreateInvitation(ttl_s=None)
+    wanted_terms = request.role, None, request.uses, request.knock, request.name
     for invitation in administration.invitations.of_room(room, OPERATOR.rank):
         terms = invitation.role, invitation.until, invitation.uses, invitation.knock, invitation.name
-        if invitation.by == OPERATOR.identity and terms == (
-            request.role,
-            None,
-            request.uses,
-            request.knock,
-            request.name,
-        ):
+        if invitation.by == OPERATOR.identity and terms == wanted_terms:
             break
     else:
         invitation = administration.invite(room, request, OPERATOR)

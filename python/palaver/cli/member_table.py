@@ -19,7 +19,6 @@ def sorted_by_name(members: Iterable[Mapping[str, Any]]) -> list[Mapping[str, An
 
 
 def member_rows(members: Iterable[Mapping[str, Any]]) -> list[tuple[str, ...]]:
-    """Return a table row for each member, in the same order."""
     return [_row(member) for member in members]
 
 

@@ -18,7 +18,7 @@ class Verbosity:
     tracebacks = False
 
 
-def _enable_tracebacks(value: bool) -> bool:
+def _set_verbose(value: bool) -> bool:
     Verbosity.tracebacks = Verbosity.tracebacks or value
     return value
 
@@ -32,9 +32,7 @@ def without_surplus(value: str | None) -> str | None:
 
 Verbose = Annotated[
     bool,
-    typer.Option(
-        "--verbose", "-v", help="Show tracebacks; for a node, log at debug level.", callback=_enable_tracebacks
-    ),
+    typer.Option("--verbose", "-v", help="Show tracebacks; for a node, log at debug level.", callback=_set_verbose),
 ]
 Json = Annotated[bool, typer.Option("--json", help="Print one line of JSON instead of text.")]
 Watch = Annotated[bool, typer.Option("--watch", "-w", help="Refresh the output continuously until Ctrl-C.")]

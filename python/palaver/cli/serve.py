@@ -77,10 +77,10 @@ def serve(
         workers=workers,
         verbose=verbose,
     )
-    this_worker = receive_invitation(parse_worker(worker)) if worker is not None else None
-    if this_worker is not None:
+    assigned = receive_invitation(parse_worker(worker)) if worker is not None else None
+    if assigned is not None:
         process_stop.handle_supervisor_signals()
-    listeners = inherited_sockets(os.environ) if this_worker is None else open_sockets(this_worker.listeners)
+    listeners = inherited_sockets(os.environ) if assigned is None else open_sockets(assigned.listeners)
 
     def source() -> Settings:
         settings = sources.load(config, environ=os.environ, overrides=flags, state=state_dir)
@@ -93,10 +93,10 @@ def serve(
         name = settings.node.name or socket.gethostname()
         settings = replace(settings, node=replace(settings.node, name=name, state_dir=str(directory)))
         settings = with_socket_address(listeners, settings)
-        return settings if this_worker is None else worker_settings(settings, this_worker)
+        return settings if assigned is None else worker_settings(settings, assigned)
 
     settings = source()
-    if this_worker is None and settings.gateway.workers > 1:
+    if assigned is None and settings.gateway.workers > 1:
         command = [sys.executable, "-m", "palaver.cli", *sys.argv[1:], *([] if json else ["--json"])]
         sys.exit(supervise(settings, command, lambda nodes: _print_workers(nodes, json), listeners))
 
@@ -105,21 +105,19 @@ def serve(
         http = side_port_url(settings, node.http_address)
         if json:
             own_gateway = {}
-            if this_worker is not None:
+            if assigned is not None:
                 host, _ = node.gateway_address
-                own_gateway = {
-                    "ownGateway": gateway_url(settings, (host, this_worker.own_ports[this_worker.number - 1]))
-                }
-            cluster_address = {} if this_worker is not None and this_worker.invitation else gossip_information(node)
+                own_gateway = {"ownGateway": gateway_url(settings, (host, assigned.own_ports[assigned.number - 1]))}
+            cluster_address = {} if assigned is not None and assigned.invitation else gossip_information(node)
             print_json({"gateway": gateway, **own_gateway, "http": http, **cluster_address})
-            if this_worker is not None:
+            if assigned is not None:
                 end_with_supervisor()
         else:
             others = "".join(f", {key} {value}" for key, value in gossip_information(node).items() if key != "nodeId")
             print_error(f"palaver: clients {gateway}, side port {http}{others}")
 
     reload_source = sources.Source(source, () if config is None else (config,))
-    run_node(settings, announce, reload_source, this_worker, listeners)
+    run_node(settings, announce, reload_source, assigned, listeners)
 
 
 def _print_workers(nodes: list[dict[str, Any]], json: bool) -> None:

@@ -47,7 +47,6 @@ class PeerRequests:
         self.answer_tasks: set[asyncio.Task[None]] = set()
         """Tasks that answer requests of other participants."""
         self._pending: dict[str, _PendingPeerRequest] = {}
-        """Pending requests by id."""
 
     async def ask(self, room: Room, peer: str, method: str, params: Any, seconds: float) -> Any:
         if peer not in room.peers:

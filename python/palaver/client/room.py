@@ -294,10 +294,7 @@ class Room:
 
     def has_unpaused(self, peer: str, source: str) -> bool:
         """Return whether a peer has a producer of this source that is not paused."""
-        matching = [
-            producer for producer in self.producers.values() if producer.peer == peer and producer.source == source
-        ]
-        return any(not producer.paused for producer in matching)
+        return any(not self.producers[id].paused for id in self.sent_by(peer) if self.producers[id].source == source)
 
     has_open = has_unpaused  # name in release 0.2.0
 
@@ -354,7 +351,6 @@ class Room:
 
 
 def _own_producers(reply: Mapping[str, Any]) -> set[str]:
-    """Return the ids of the client's own producers in a join reply."""
     return {producer["id"] for producer in reply["you"].get("producers", ())}
 
 

@@ -279,21 +279,18 @@ class Session:
         Close the socket if no answer comes.
         """
         now = time.monotonic
-        heartbeat_sent_at = now()
+        sent_at = now()
         while True:
-            due = min(
-                max(self._last_message_at, heartbeat_sent_at) + min(PROBE_AFTER_SECONDS, interval),
-                heartbeat_sent_at + interval,
-            )
+            due = min(max(self._last_message_at, sent_at) + min(PROBE_AFTER_SECONDS, interval), sent_at + interval)
             if due > now():
                 await asyncio.sleep(due - now())
                 continue
-            heartbeat_sent_at = now()
+            sent_at = now()
             try:
                 await self._heartbeat(max(MIN_HEARTBEAT_TIMEOUT_SECONDS, 4 * (self.rtt_seconds or 0.0)))
             except RequestTimeout:
                 await asyncio.sleep(READ_AFTER_STALL_SECONDS)
-                if self._last_message_at < heartbeat_sent_at:
+                if self._last_message_at < sent_at:
                     self._abandon_socket(CloseCode.NO_PONG, "the node does not respond")
                     return
             except ClientError as error:

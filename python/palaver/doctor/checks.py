@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import asyncio
 from collections.abc import Awaitable, Callable, Iterable, Iterator, Mapping, Sequence
+from itertools import chain
 from typing import Final
 
 from palaver.doctor import (
@@ -80,12 +81,7 @@ async def run_checks(
         if pending:
             on_pending([name for name, task in tasks.items() if task in pending])
     findings_by_check = {name: task.result() for name, task in tasks.items()}
-    return worst_first(
-        [
-            *reported_issues(target, findings_by_check),
-            *(finding for findings in findings_by_check.values() for finding in findings),
-        ]
-    )
+    return worst_first(chain(reported_issues(target, findings_by_check), *findings_by_check.values()))
 
 
 def reported_issues(target: CheckTarget, findings_by_check: Mapping[str, Sequence[Finding]]) -> Iterator[Finding]:

@@ -28,7 +28,7 @@ async def check(target: CheckTarget) -> list[Finding]:
     if running is None or not target.settings.cluster.enabled:
         return []
     own = running.report.advertised
-    view, members, reachability, (unlinked, nodes), event_page, is_reachable = await asyncio.gather(
+    view, members, reachability, (unlinked, nodes), recent, is_reachable = await asyncio.gather(
         run_in_daemon_thread(running.ask, "/v1/cluster"),
         run_in_daemon_thread(running.ask, "/v1/cluster/members"),
         run_in_daemon_thread(running.ask, "/v1/cluster/reachability"),
@@ -38,17 +38,15 @@ async def check(target: CheckTarget) -> list[Finding]:
     )
     if membership_findings := list(check_membership(view["state"])):
         return membership_findings
-    if reachability["unreachable"] and (
-        duplicate_findings := list(check_duplicate_identity(event_page["events"], time.time()))
-    ):
-        return duplicate_findings
+    if reachability["unreachable"] and (duplicates := list(check_duplicate_identity(recent["events"], time.time()))):
+        return duplicates
     cluster = target.settings.cluster
     findings = await _check_unjoined_seeds(view["seeds"], target.timeout) if is_alone(reachability) else []
     names = {member["nodeId"]: member["name"] or member["nodeId"] for member in members["members"]}
     findings = findings or list(check_reachability(reachability, cluster.nats, names))
     if reachability["members"] == 1 and view["admission"] == "keys":
         findings += check_own_key(cluster.keys, view["publicKey"])
-    findings += check_refused_nodes(event_page["events"], time.time())
+    findings += check_refused_nodes(recent["events"], time.time())
     if not running.reports_issues:
         findings += check_ticket(view["ticketEnds"], time.time())
     if not is_reachable:
@@ -124,10 +122,8 @@ def check_refused_nodes(events: Iterable[dict[str, Any]], now: float) -> Iterato
 
 def is_alone(reachability: dict[str, Any]) -> bool:
     """Return whether the node has seeds but is not connected to any other member."""
-    return reachability["members"] - len(reachability["unreachable"]) == 1 and reachability["seeds"] in (
-        "asking",
-        "silent",
-    )
+    reachable = reachability["members"] - len(reachability["unreachable"])
+    return reachable == 1 and reachability["seeds"] in ("asking", "silent")
 
 
 async def _check_unjoined_seeds(names: Sequence[str], seconds: float) -> list[Finding]:

@@ -9,10 +9,10 @@ from urllib.parse import urlsplit
 from palaver.doctor.check_target import CheckTarget
 from palaver.doctor.finding import Finding, warning
 from palaver.settings import GatewaySettings, HttpSettings
+from palaver.settings.addresses import LOCAL_HOSTS
 
 PROXY_SECONDS: Final = 60
 """Idle timeout of nginx, HAProxy's examples and large cloud load balancers, in seconds."""
-LOOPBACK: Final = ("127.0.0.1", "::1", "localhost")
 
 
 async def check(target: CheckTarget) -> list[Finding]:
@@ -25,14 +25,14 @@ async def check(target: CheckTarget) -> list[Finding]:
 def check_settings(gateway: GatewaySettings, http: HttpSettings | None = None) -> Iterator[Finding]:
     """Report problems in the settings. `http` is included because clients can also connect through the side port."""
     url = urlsplit(gateway.url)
-    is_public = gateway.host not in LOOPBACK or url.hostname not in (None, *LOOPBACK)
+    is_public = gateway.host not in LOCAL_HOSTS or url.hostname not in (None, *LOCAL_HOSTS)
     if not gateway.origins and is_public:
         yield warning(
             "gateway.origins is empty: only pages from the gateway's own address may connect; add your sites, such "
             "as https://app.example.org"
         )
     secure = [origin for origin in gateway.origins if origin.startswith("https://")]
-    if secure and url.scheme == "ws" and url.hostname not in LOOPBACK:
+    if secure and url.scheme == "ws" and url.hostname not in LOCAL_HOSTS:
         yield Finding(
             f"gateway.url is {gateway.url}, but browsers only let a page of {secure[0]} connect to wss://: set "
             "gateway.tls_certificate or terminate TLS in a proxy, and begin gateway.url with wss://"

@@ -22,11 +22,11 @@ async def check(target: CheckTarget) -> list[Finding]:
 def _check_ports(target: CheckTarget) -> list[Finding]:
     findings = []
     lock_holder = locker_of(target.state_dir / LOCK_FILE)
-    for listen_address in listen_addresses(target.settings):
-        error = _try_to_listen(listen_address)
+    for address in listen_addresses(target.settings):
+        error = _try_to_listen(address)
         if error is None:
             continue
-        holder = listener_at(listen_address.port) if error.errno == errno.EADDRINUSE else None
+        holder = listener_at(address.port) if error.errno == errno.EADDRINUSE else None
         if holder and lock_holder and belongs_to(holder.pid, lock_holder.pid):
             return [
                 warning(
@@ -34,29 +34,23 @@ def _check_ports(target: CheckTarget) -> list[Finding]:
                     "check that node"
                 )
             ]
-        if holder and holder.name == "systemd" and listen_address.group == "gateway":
+        if holder and holder.name == "systemd" and address.group == "gateway":
             continue  # systemd listens on behalf of the node (deploy/systemd/palaver.socket)
         findings.append(
-            Finding(
-                explain_bind_error(
-                    listen_address.group, listen_address.host, listen_address.port, error, str(holder or "")
-                )
-            )
+            Finding(explain_bind_error(address.group, address.host, address.port, error, str(holder or "")))
         )
     return findings
 
 
-def _try_to_listen(listen_address: ListenAddress) -> OSError | None:
+def _try_to_listen(address: ListenAddress) -> OSError | None:
     """Bind the address as a node would and release it. Return the error, or None on success."""
     try:
-        addresses = socket.getaddrinfo(
-            listen_address.host, listen_address.port, type=socket.SOCK_STREAM, flags=socket.AI_PASSIVE
-        )
-        for family, address in dict.fromkeys((entry[0], entry[4]) for entry in addresses):
-            open_listener(family, address).close()
-            if listen_address.is_gossip:
+        addresses = socket.getaddrinfo(address.host, address.port, type=socket.SOCK_STREAM, flags=socket.AI_PASSIVE)
+        for family, resolved in dict.fromkeys((entry[0], entry[4]) for entry in addresses):
+            open_listener(family, resolved).close()
+            if address.is_gossip:
                 with socket.socket(family, socket.SOCK_DGRAM) as datagrams:
-                    datagrams.bind(address)
+                    datagrams.bind(resolved)
     except OSError as error:
         return error
     return None

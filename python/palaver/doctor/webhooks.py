@@ -62,11 +62,7 @@ def _addresses(urls: Iterable[str]) -> Iterator[tuple[str, int]]:
 async def _connection_error(host: str, port: int, seconds: float) -> str:
     try:
         async with asyncio.timeout(seconds):  # needed because name resolution has no timeout of its own
-            await run_in_daemon_thread(_connect, host, port, seconds)
+            await run_in_daemon_thread(lambda: socket.create_connection((host, port), seconds).close())
     except OSError as error:  # includes TimeoutError
         return error.strerror or str(error) or f"no answer within {seconds:g} s"
     return ""
-
-
-def _connect(host: str, port: int, seconds: float) -> None:
-    socket.create_connection((host, port), seconds).close()

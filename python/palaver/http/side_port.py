@@ -7,9 +7,10 @@ repeatedly. The server has no state of its own.
 from __future__ import annotations
 
 import logging
+import secrets
 import ssl
 from collections.abc import Callable, Mapping
-from typing import Any, cast
+from typing import Any, Final, cast
 
 import msgspec
 from aiohttp import web
@@ -35,7 +36,6 @@ from palaver.http.pages import (
     translation_for,
     with_preload,
 )
-from palaver.http.short_links import ShortLinks
 from palaver.listening import explain_bind_error
 from palaver.observe import Metric, MetricsExporter
 from palaver.settings.groups import GatewaySettings, HttpSettings
@@ -86,6 +86,31 @@ DEFAULT_HEADERS = {
 
 IMMUTABLE = "public, max-age=31536000, immutable"
 """Cache-Control value for a file whose URL contains its version."""
+
+
+CODE_BYTES: Final = 9
+"""Number of random bytes in a short link. Too many to guess over a network."""
+
+
+class ShortLinks:
+    """In-memory redirects from random short paths to join links. Anybody who knows a short path can use it."""
+
+    ROUTE: Final = "/join/{code}"
+
+    def __init__(self) -> None:
+        self._targets: dict[str, str] = {}
+
+    def add(self, target: str) -> str:
+        """Return a new path that redirects to `target`, which is a path and may have a fragment."""
+        code = secrets.token_urlsafe(CODE_BYTES)
+        self._targets[code] = target
+        return self.ROUTE.format(code=code)
+
+    async def redirect(self, request: web.Request) -> web.StreamResponse:
+        target = self._targets.get(request.match_info["code"])
+        if target is None:
+            raise web.HTTPNotFound
+        return web.Response(status=303, headers={"Location": target, "Cache-Control": "no-store"})
 
 
 class SidePort:

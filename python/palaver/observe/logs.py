@@ -15,10 +15,12 @@ import sys
 import threading
 import time
 from collections import OrderedDict
-from collections.abc import Callable, MutableMapping
+from collections.abc import Callable, Iterator, MutableMapping
+from contextlib import contextmanager
 from typing import Any, Final, TextIO
 
 import structlog
+from structlog.contextvars import bound_contextvars
 from structlog.typing import Processor
 
 from palaver.observe.member_names import add_names
@@ -267,3 +269,22 @@ class _EventCount:
     def __init__(self, since: float) -> None:
         self.since = since
         self.count = 0
+
+
+# Version, trace-id, parent-id and flags (Trace Context § 3.2). Later versions may append more fields.
+_TRACEPARENT: Final = re.compile(
+    r"(?!ff)[0-9a-f]{2}-(?!0{32})[0-9a-f]{32}-(?!0{16})[0-9a-f]{16}-[0-9a-f]{2}(?:-.*)?", re.ASCII
+)
+
+
+@contextmanager
+def trace_context(traceparent: str) -> Iterator[None]:
+    """Add the field `traceparent` to log records of this context, including tasks that start in it.
+
+    An invalid value is ignored, as required by § 3.2.2.
+    """
+    if _TRACEPARENT.fullmatch(traceparent) is None:
+        yield
+        return
+    with bound_contextvars(traceparent=traceparent):
+        yield

@@ -25,7 +25,6 @@ class BrokenRule(NamedTuple):
 ANY_ADDRESS: Final = ("0.0.0.0", "::")  # noqa: S104 - only compared with, never bound
 LOOPBACK: Final = "127.0.0.1"
 LOCAL_HOSTS: Final = (LOOPBACK, "localhost", "::1")
-"""Host names of the local machine."""
 _UNASSIGNED_ADDRESSES: Final = ((socket.AF_INET, "192.0.2.1"), (socket.AF_INET6, "2001:db8::1"))
 """Addresses that are never assigned (RFC 5737, RFC 3849), to look up the route to the internet."""
 

@@ -245,12 +245,12 @@ def dev_keys(state_dir: Path) -> tuple[str, str]:
     try:
         state_dir.mkdir(mode=0o700, parents=True, exist_ok=True)
         try:
-            descriptor = os.open(path, os.O_RDWR | os.O_CREAT | os.O_CLOEXEC, 0o600)
+            descriptor, mode = os.open(path, os.O_RDWR | os.O_CREAT | os.O_CLOEXEC, 0o600), "rb+"
         except OSError:
             if not path.exists():
                 raise
-            descriptor = os.open(path, os.O_RDONLY | os.O_CLOEXEC)  # existing key in a read-only directory
-        with os.fdopen(descriptor, "rb+" if _writable(descriptor) else "rb", buffering=0) as file:
+            descriptor, mode = os.open(path, os.O_RDONLY | os.O_CLOEXEC), "rb"  # existing key in a read-only directory
+        with os.fdopen(descriptor, mode, buffering=0) as file:
             fcntl.flock(descriptor, fcntl.LOCK_EX)
             secret = file.read(4096).decode("ascii").strip()
             if not secret:
@@ -269,7 +269,3 @@ def dev_keys(state_dir: Path) -> tuple[str, str]:
     if len(secret) < MIN_SECRET_BYTES:
         raise SettingsError(f"{path}: the file is not a development key; delete the file, and a new key is created")
     return DEV_KEY_ID, secret
-
-
-def _writable(descriptor: int) -> bool:
-    return fcntl.fcntl(descriptor, fcntl.F_GETFL) & os.O_ACCMODE != os.O_RDONLY

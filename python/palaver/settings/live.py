@@ -84,10 +84,8 @@ def reloaded(old: Settings, new: Settings) -> Reload:
             continue
         live = RELOADABLE.get(setting.group, frozenset())
         switch = PRESENCE_SETTINGS.get(setting.name)
-        is_still_in_use = switch is None or all(
-            getattr(getattr(version, setting.group), switch) for version in (old, new)
-        )
-        if (live is None or setting.name in live) and is_still_in_use:
+        stays_on = switch is None or all(getattr(getattr(tree, setting.group), switch) for tree in (old, new))
+        if (live is None or setting.name in live) and stays_on:
             groups.setdefault(setting.group, {})[setting.name] = value
             changed.append(setting.path)
         else:

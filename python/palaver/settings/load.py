@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-import contextlib
 import difflib
 import json
 import re
@@ -141,7 +140,7 @@ def key_lines(text: str) -> dict[KeyPath, int]:
     The result is only reliable for text that tomllib accepts. Invalid text raises no error.
     """
     scanner = _TomlKeyScanner(text)
-    with contextlib.suppress(_ScanError):  # the lines found so far are still useful
+    with suppress(_ScanError):  # the lines found so far are still useful
         scanner.document()
     return scanner.lines
 
@@ -215,7 +214,7 @@ class _TomlKeyScanner:
         path: KeyPath = ()
         for part in self._key():
             path = (*path, part)
-            self._record_line(path, line)
+            self.lines.setdefault(path, line)
             if path in self._tables:  # [a.b] after [[a]] refers to the last element of a
                 path = (*path, self._tables[path])
         self._expect("]")
@@ -224,7 +223,7 @@ class _TomlKeyScanner:
             bare = path[:-1] if path and isinstance(path[-1], int) else path
             self._tables[bare] = self._tables.get(bare, -1) + 1
             path = (*bare, self._tables[bare])
-            self._record_line(path, line)
+            self.lines.setdefault(path, line)
         return path
 
     def _pair(self, prefix: KeyPath, depth: int) -> None:
@@ -232,7 +231,7 @@ class _TomlKeyScanner:
         path = prefix
         for part in self._key():
             path = (*path, part)
-            self._record_line(path, line)
+            self.lines.setdefault(path, line)
         self._expect("=")
         self._value(path, depth)
 
@@ -265,7 +264,7 @@ class _TomlKeyScanner:
             self._skip_newlines()
             index = 0
             while not self._at("]"):
-                self._record_line((*path, index), self._line)
+                self.lines.setdefault((*path, index), self._line)
                 self._value((*path, index), depth + 1)
                 self._comma("]")
                 index += 1
@@ -283,9 +282,6 @@ class _TomlKeyScanner:
         if not self._at(closing):
             self._expect(",")
             self._skip_newlines()
-
-    def _record_line(self, path: KeyPath, line: int) -> None:
-        self.lines.setdefault(path, line)
 
 
 def _unquote(token: str) -> str:

@@ -14,7 +14,7 @@ from msgspec import UNSET, Raw
 
 from palaver.observe import Histogram
 from palaver.observe.histogram import JOIN_SECONDS, REQUEST_SECONDS
-from palaver.observe.trace_context import trace_context
+from palaver.observe.logs import trace_context
 from palaver.protocol.close_codes import CloseCode
 from palaver.protocol.codec import JSON, MSGPACK, Codec
 from palaver.protocol.errors import ProtocolError

@@ -11,7 +11,7 @@ import pytest
 from msgspec.structs import replace
 
 from palaver.cli.dev import add_short_links, information_text, node_information, own_command
-from palaver.http.short_links import ShortLinks
+from palaver.http.side_port import ShortLinks
 from palaver.settings import AuthSettings, HttpSettings, NodeSettings, Settings
 from palaver.signaling.tokens import TokenVerifier
 
