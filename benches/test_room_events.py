@@ -63,5 +63,5 @@ def test_replay_a_hundred_missed_events(benchmark: BenchmarkFixture) -> None:
         told.notify(EVENT)
     assert session.room is not None and session.participant is not None
     sessions, participant = room.stage.plane.sessions, session.participant
-    missed = benchmark(lambda: sessions._missed(session, told, participant, last))
+    missed = benchmark(lambda: sessions._missed_events(session, told, participant, last))
     assert missed is not None and len(missed) == 100

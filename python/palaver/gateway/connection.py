@@ -415,10 +415,7 @@ class WebSocketConnection(Outbox):
         return True
 
     def admit_frame(self, size: int, droppable: bool) -> bool:
-        """Return whether a frame may be queued although the client lags.
-
-        Drops the frame or closes the connection at the limits.
-        """
+        """Return whether a frame may be queued for a lagging client. At the limits, drop the frame or close the connection."""
         if not self.is_open:
             return False
         table = self._table

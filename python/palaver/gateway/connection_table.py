@@ -20,8 +20,6 @@ from palaver.signaling.ports import Connection
 
 
 class TimerEntry(Protocol):
-    """Object with a deadline in a TimerWheel."""
-
     wheel_slot: int
     """Slot of the wheel that contains the object, or -1. Only the wheel may change it."""
 
@@ -105,7 +103,7 @@ RefusalReporter = Callable[[str, str, str], None]
 
 
 class Socket(TimerEntry, Connection, Protocol):
-    """WebSocket connection, as seen by the ConnectionTable."""
+    """Client connection as the ConnectionTable needs it: a WebSocket, or an in-process client of another protocol."""
 
     @property
     def queued_bytes(self) -> int: ...
@@ -148,7 +146,6 @@ class ConnectionTable:
         may_read: Callable[[], bool] | None = None,
         may_write: Callable[[], bool] | None = None,
     ) -> None:
-        """Create an empty table. For `is_ready`, `may_read` and `may_write`, see `ClientGateway.__init__`."""
         self.settings = settings
         self.handler = handler
         self.deliver = deliver

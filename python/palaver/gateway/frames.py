@@ -20,8 +20,6 @@ _REGISTERED = frozenset({1000, 1001, 1002, 1003, 1007, 1008, 1009, 1010, 1011, 1
 
 
 class CloseFrame(NamedTuple):
-    """Content of a valid CLOSE frame."""
-
     code: int
     reason: str
 

@@ -72,7 +72,7 @@ class HealthProbe(NamedTuple):
 
 
 class Upgrade(NamedTuple):
-    """Accepted upgrade request."""
+    """Accepted WebSocket upgrade request, with the client's token and address."""
 
     key: str
     subprotocol: str | None

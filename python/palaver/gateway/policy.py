@@ -11,8 +11,6 @@ from typing import Final
 from palaver.errors import SettingsError
 from palaver.settings.addresses import ORIGIN_RULE, AllowedOrigins, is_origin_entry, normalize_origin
 
-__all__ = ["HandshakePolicy", "normal_address", "normalize_origin"]
-
 _ADDRESS_WITH_PORT: Final = re.compile(r"\[([^\]]+)\](?::[0-9]{1,5})?|([0-9.]+):[0-9]{1,5}")
 _LOOPBACK: Final = ("localhost", "127.0.0.1", "[::1]")
 

@@ -30,8 +30,7 @@ from palaver.gateway.refusal_log import ONE_PROXY_ADDRESS
 
 _NO_RESPONSE: Final = 0
 DOOR_SECONDS: Final = 20.0
-"""Maximum duration of a WHIP, WHEP or other HTTP request at the gateway's port, in seconds. Longer than a media node may take to
-answer an offer."""
+"""Time limit for a WHIP or other HTTP request at the gateway's port, in seconds. Exceeds the media node's time to answer."""
 
 
 class PendingUpgrade(asyncio.BufferedProtocol):

@@ -74,10 +74,7 @@ class EmbeddedMediaNode(ABC):
     def _new_connection(
         self, handle: TransportHandle, on_state: OnState, on_layers: OnLayersChanged
     ) -> MediaConnection:
-        """Create an engine-specific WebRTC peer connection for a client's transport.
-
-        The connection calls `on_state` when its state changes, and `on_layers` when other simulcast layers are forwarded to it.
-        """
+        """Create the engine's WebRTC peer connection for a transport, with callbacks for state and simulcast layer changes."""
 
     def send_data(  # noqa: B027
         self,
@@ -204,7 +201,7 @@ class EmbeddedMediaNode(ABC):
                 entry.transport.connection.set_layers(entry.mid, entry.layers)
 
     def close_producer(self, room: str, producer: str) -> None:
-        for consumer in list(self._active_consumers(room, producer)):
+        for consumer in list(self._consumers_of(room, producer)):
             self.close_consumer(room, consumer.id)
         entry = self._producers.pop((room, producer), None)
         if entry is not None:
@@ -364,13 +361,13 @@ class EmbeddedMediaNode(ABC):
         for room, name in producers:
             producer = self._producers.get((room, name))
             if producer is not None and producer.source is not None:
-                audience = () if producer.paused else self._active_consumers(room, name)
+                audience = () if producer.paused else self._consumers_of(room, name)
                 downtracks = [c.downtrack for c in audience if c.downtrack is not None and not c.paused]
                 producer.source.forward_to(frozenset(downtracks))
                 if producer.is_voice:
                     self._update_speaker_detection(producer)
 
-    def _active_consumers(self, room: str, producer: str) -> Iterable[Consumer]:
+    def _consumers_of(self, room: str, producer: str) -> Iterable[Consumer]:
         return self._audiences.get((room, producer), {}).values()
 
     async def _trickle(self, transport: Transport) -> None:

@@ -96,7 +96,7 @@ class NativeMediaNode(EmbeddedMediaNode):
 
     @property
     def port(self) -> int:
-        """Port for UDP and TCP."""
+        """Port on which the engine receives the media of all clients, by UDP and TCP."""
         return self._engine.engine.port
 
     def issues(self) -> Sequence[MediaIssue]:
@@ -123,10 +123,7 @@ class NativeMediaNode(EmbeddedMediaNode):
 
 
 class EngineClient:
-    """Asynchronous wrapper of the native engine: matches replies to requests, and dispatches the engine's events.
-
-    Events are processed on the event loop that creates the first peer connection.
-    """
+    """asyncio wrapper of the native engine, which dispatches replies and events on the loop that creates the first peer."""
 
     def __init__(self, addresses: Sequence[str], port: int, advertised: Sequence[str], events: MediaEvents) -> None:
         self.engine = Engine(

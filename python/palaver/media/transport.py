@@ -136,10 +136,8 @@ class Transport:
         streams = {} if self.connection is None else self.connection.streams
         sections = self.sections()
         assign_streams(sections, streams, self._sections_in_use)
-        return Answer(set_stream_ids(sdp, streams), self.bindings(), sections, {**streams})
-
-    def bindings(self) -> dict[str, str]:
-        return {consumer.id: consumer.mid for consumer in self.consumers.values() if consumer.mid is not None}
+        mids = {consumer.id: consumer.mid for consumer in self.consumers.values() if consumer.mid is not None}
+        return Answer(set_stream_ids(sdp, streams), mids, sections, {**streams})
 
     def buffer_candidates(self, candidates: Sequence[Candidate]) -> bool:
         """Buffer trickled ICE candidates up to the limit. Return whether any candidates are pending."""

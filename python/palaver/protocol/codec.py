@@ -197,10 +197,7 @@ class Codec(ABC):
 
     @abstractmethod
     def request(self, message: bytes) -> Request | None:
-        """Decode a single valid request in one pass.
-
-        Return None for a batch or a possibly invalid message; the caller then uses `requests`.
-        """
+        """Decode a single valid request in one pass. Return None for a batch or a doubtful message, which needs `requests`."""
 
     def _request(self, message: bytes, skip_text_check: bool) -> Request | None:
         try:
@@ -453,10 +450,7 @@ _ONE_BYTE: Final = tuple(bytes((byte,)) for byte in range(256))
 
 
 def normalize_text(params: Struct) -> None:
-    """Convert the free-text fields of params to Unicode NFC.
-
-    Raise ProtocolError invalid_params for control characters, or for a name or id that is not in NFC.
-    """
+    """Convert the free-text fields of params to Unicode NFC. Raise ProtocolError invalid_params for any other invalid string."""
     if is_clean(params):
         return
     normalize_fields(params)

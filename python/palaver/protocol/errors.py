@@ -71,7 +71,7 @@ class ProtocolError(PalaverError):
             raise
 
     def body(self) -> dict[str, Any]:
-        """Return the JSON-RPC error object."""
+        """Return the `error` member of a JSON-RPC response."""
         data = {"reason": self.reason, "retry": self.retry, "afterMs": self.after_ms, **self.extra}
         return {"code": self.code, "message": str(self), "data": data}
 

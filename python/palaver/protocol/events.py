@@ -13,8 +13,7 @@ from msgspec import Struct
 from palaver.protocol.types import Candidate, Encoding, Kind, LayerReason, Resolution, Role, Source
 
 LeaseEnd = Literal["released", "expired", "disconnected", "left", "forbidden"]
-"""Reason why a lease ended. "disconnected": the holder lost the connection; "forbidden": the holder lost the right to send
-data."""
+"""Reason why a lease ended. Its holder lost the connection ("disconnected"), or the right to send data ("forbidden")."""
 
 
 class Event(Struct, rename="camel", omit_defaults=True):

@@ -103,10 +103,7 @@ def broken_rule(text: str) -> str | None:
 
 
 def is_clean(value: Any) -> bool:
-    """Return whether all strings in a decoded value are in NFC and free of control characters.
-
-    Dictionary values may contain control characters, such as line breaks.
-    """
+    """Return whether all strings in a decoded value are in NFC and, except for dictionary values, have no control characters."""
     fields = _TEXT_FIELD_GETTERS.get(type(value))
     if fields is not None:
         for field in fields(value):

@@ -21,10 +21,7 @@ if TYPE_CHECKING:
 
 
 class ProducerSubscribers:
-    """Index of the consumers of each producer, for participants who opted out of producer events (`subscribe: "none"`).
-
-    These participants still get the events of the producers that they consume. The index saves a scan of the room per event.
-    """
+    """Index of the consumers of each producer, for participants who only get events about producers that they consume."""
 
     def __init__(self) -> None:
         self._by_producer: dict[str, set[str]] = {}
@@ -37,10 +34,7 @@ class ProducerSubscribers:
             self._by_producer.setdefault(producer, set()).add(participant.peer)
 
     def remove(self, participant: Participant, producer: str, is_lost: bool = False) -> None:
-        """Unregister a participant from a producer after their last consumer of that producer was closed.
-
-        `is_lost` says that the producer itself was closed, so the participant must still receive `producerClosed`.
-        """
+        """Unregister a participant after their last consumer of a producer has closed. `is_lost`: the producer itself closed."""
         peers = self._by_producer.get(producer)
         if peers is None or participant.peer not in peers or producer in participant.consumer_counts:
             return
@@ -102,8 +96,7 @@ class EventDispatcher:
         self._auto_subscribed: dict[str, SignalingSession] = {}
         """Sessions that receive the events of all producers, by peer id."""
         self._ack_heap: list[tuple[int, str]] = []
-        """Min-heap of (acknowledged sequence number, peer id), to find how much of the event log can be dropped. Entries are
-        updated lazily."""
+        """Min-heap of (acknowledged sequence number, peer id), updated lazily, to find how much of the log can be dropped."""
         self.work = 0
         """Running total of the cost of broadcasts. The rate limiter charges each increase to the request that caused it."""
         self._pending: list[LogEntry] = []
@@ -173,7 +166,6 @@ class EventDispatcher:
             self._queued_writes += new_writes
 
     def deliver(self) -> None:
-        """Send the queued events in order."""
         pending, self._pending = self._pending, []
         self._queued_writes = 0
         for entry in pending:

@@ -155,7 +155,7 @@ class Producer(Struct, eq=False):
     older_duplicates: tuple[Producer, ...] = ()
     """Older producers with the same id, which an allow-list hides from this producer's publisher (see ProducerRegistry)."""
     media_id: str = ""
-    """Id of the producer at the media node."""
+    """Id of the producer at the media node, which unlike `id` is unique in the room."""
     first_result: CreateProducerResult | None = None
     """Cached reply to createProducer, returned again if the client repeats the request."""
     paused_by_self: bool = False
@@ -273,15 +273,11 @@ class Consumer(Struct, eq=False):
 
     @property
     def producer(self) -> str:
-        """Id of the consumed producer."""
         return self.source.id
 
     @property
     def rank(self) -> int:
-        """Priority in the SFU's bandwidth allocation.
-
-        Screen shares come before cameras unless the subscriber has set a priority.
-        """
+        """Priority in the SFU's bandwidth allocation: the subscriber's choice, or by default screen shares before cameras."""
         if self.priority is not None:
             return self.priority
         return 192 if self.source.source == "screen" else 128
@@ -331,8 +327,6 @@ class WebRtcTransport(Struct, eq=False):
 
 MAX_DUPLICATE_IDS: Final = 8
 """Maximum number of producers that may reuse an id that allow-lists hide from their publishers."""
-MAX_CLOSED_PRODUCERS: Final = 64
-"""Number of closed producers whose ids a room remembers, so that a repeated closeProducer succeeds."""
 
 
 class ProducerRegistry:
@@ -357,7 +351,6 @@ class ProducerRegistry:
         return iter(self._all)
 
     def __contains__(self, producer: Producer) -> bool:
-        """Return whether the producer is open."""
         return producer in self._all
 
     def find(self, identity: str, id: str) -> Producer | None:
@@ -395,9 +388,7 @@ class ProducerRegistry:
         if not duplicates:
             del self._by_id[producer.id]
         self.closed.pop(producer.id, None)
-        self.closed[producer.id] = None
-        if len(self.closed) > MAX_CLOSED_PRODUCERS:
-            del self.closed[next(iter(self.closed))]
+        _remember(self.closed, producer.id)
 
 
 MAX_REPLIES: Final = 64
@@ -520,8 +511,7 @@ class StatsRing:
         self._bytes = 0
 
     @property
-    def cost(self) -> int:
-        """Memory usage in bytes."""
+    def memory_bytes(self) -> int:
         return self._bytes + SAMPLE_BYTES * len(self._samples)
 
     def add(self, samples: list[dict[str, Any]], now: float) -> None:
@@ -544,10 +534,7 @@ class StatsRing:
 
 
 class ParticipantStats:
-    """WebRTC statistics that one participant has reported.
-
-    Above the memory limit, the largest buffer loses its oldest samples.
-    """
+    """WebRTC statistics that one participant has reported. Above the memory limit, the largest buffer is shortened."""
 
     __slots__ = ("_rings",)
 
@@ -555,9 +542,8 @@ class ParticipantStats:
         self._rings: dict[StatsSubject, StatsRing] = {}
 
     @property
-    def cost(self) -> int:
-        """Memory usage in bytes."""
-        return sum(ring.cost for ring in self._rings.values())
+    def memory_bytes(self) -> int:
+        return sum(ring.memory_bytes for ring in self._rings.values())
 
     def add(self, subject: StatsSubject, samples: list[dict[str, Any]], now: float, budget: int) -> None:
         ring = self._rings.get(subject)
@@ -567,15 +553,15 @@ class ParticipantStats:
             ring = self._rings[subject] = StatsRing()
         ring.add(samples, now)
         ring.drop_before(now - STATS_SECONDS)
-        if self.cost > budget:
+        if self.memory_bytes > budget:
             for other in self._rings.values():
                 other.drop_before(now - STATS_SECONDS)
-            excess = self.cost - budget
+            excess = self.memory_bytes - budget
             while excess > 0:
-                longest = max(self._rings.values(), key=lambda other: other.cost)
-                before = longest.cost
+                longest = max(self._rings.values(), key=lambda other: other.memory_bytes)
+                before = longest.memory_bytes
                 longest.drop_oldest()
-                excess -= before - longest.cost
+                excess -= before - longest.memory_bytes
 
     def read(self, subject: StatsSubject, now: float) -> list[dict[str, Any]]:
         ring = self._rings.get(subject)
@@ -591,7 +577,7 @@ class ParticipantStats:
 
 
 MAX_CLOSED_IDS = 64
-"""Number of closed producers and consumers whose ids a participant remembers, so that a repeated close succeeds."""
+"""Number of closed producers and consumers whose ids a room or participant remembers, so that a repeated close succeeds."""
 
 
 class Participant(Struct, eq=False):

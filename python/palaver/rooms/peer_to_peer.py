@@ -244,11 +244,7 @@ class PeerNegotiation:
         receiver.session.send_offer(sender.peer, connection.key[0], sdp, connection.generation, glare, muted)
 
     def send_answer(self, connection: PeerConnection, sender: Participant, receiver: Participant, sdp: str) -> None:
-        """Forward an answer to the other peer.
-
-        In a renegotiation by the node, the first peer's answer is sent to the second peer as an offer, and the second answer is
-        dropped.
-        """
+        """Forward an answer. If the node renegotiates, the first answer becomes the other peer's offer; the second is dropped."""
         sdp = self._filter_sdp(connection, sender, receiver, sdp)
         if connection.reopening == "asked":
             connection.reopening = "returned"

@@ -220,10 +220,7 @@ class Snapshot(Record, frozen=True):
 
 
 def known_events(events: list[EventRecord]) -> list[EventRecord]:
-    """Return the tail of the event log after the last event type that this release does not know.
-
-    Clients that have missed earlier events get a snapshot instead.
-    """
+    """Return the tail of an event log after the last event whose type this release does not know."""
     unknown = [number for number, event in enumerate(events, 1) if event.kind and event.kind not in EVENTS]
     return events[unknown[-1] :] if unknown else events
 

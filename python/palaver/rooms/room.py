@@ -183,7 +183,6 @@ class LeaseTable(Struct):
     """Highest fencing token issued so far."""
 
     def held_by(self, peer: str) -> list[str]:
-        """Return the names of the leases that a peer holds."""
         return [name for name, lease in self.held.items() if lease.peer == peer]
 
     def end_at(self, name: str, when: float | None) -> None:
@@ -223,8 +222,8 @@ def last_common_seq(one: TermHistory, other: TermHistory) -> int:
     common = one.keys() & other.keys()
     if not common:
         return 0
-    after = [seq for history in (one, other) for takeover_id, seq in _first_diverging(history, common)]
-    return min(after, default=0)
+    diverging = ([seq for id, seq in history.items() if id not in common] for history in (one, other))
+    return min((seqs[0] for seqs in diverging if seqs), default=0)
 
 
 def is_unreplicated(history: TermHistory, seq: int) -> bool:
@@ -238,11 +237,6 @@ def last_repeated(history: TermHistory, seq: int) -> int:
         if last <= seq and last + TAKEOVER_SEQ_GAP <= after:
             seq = max(seq, after)
     return seq
-
-
-def _first_diverging(history: TermHistory, common: set[str]) -> list[tuple[str, int]]:
-    """Return the first takeover in a history whose id is not in `common`, as a list of at most one."""
-    return [entry for entry in history.items() if entry[0] not in common][:1]
 
 
 class RoomLock(Struct, frozen=True):
@@ -367,8 +361,7 @@ class Room:
 
         # Public attributes.
         self.version = 1
-        """Version of the room's public state, incremented by every change. Clients use it for conditional requests
-        (`ifVersion`)."""
+        """Version of the room's public state, incremented by every change, for conditional requests (`ifVersion`)."""
         self.attributes: dict[str, str] = {}
         self.max_peers: int | None = None
         """Maximum number of participants, if lower than the node's limit."""
@@ -576,13 +569,11 @@ class Room:
         self.mark_changed(participant.peer)
         self.bump_version(participant)
         self.observe("role_changed", participant, by=by)
+        actor = self.dispatcher.visible_actor(by)
         if not participant.hidden:
-            self.notify(events.PeerRole(participant.peer, role, self.dispatcher.visible_actor(by)), but=by)
+            self.notify(events.PeerRole(participant.peer, role, actor), but=by)
         if participant.peer != by:
-            self.notify(
-                events.YouRole(role, participant.effective_grants, self.dispatcher.visible_actor(by)),
-                to=participant.peer,
-            )
+            self.notify(events.YouRole(role, participant.effective_grants, actor), to=participant.peer)
         if role == "observer":
             for producer in list(participant.producers.values()):
                 self.media.close_producer(producer, by=by, reason="role")

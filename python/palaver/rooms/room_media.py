@@ -7,7 +7,7 @@ from typing import TYPE_CHECKING
 
 from palaver.protocol import events
 from palaver.protocol.errors import ProtocolError
-from palaver.protocol.types import Encoding, LayerReason, Source, layer_sizes
+from palaver.protocol.types import Encoding, Source, layer_sizes
 from palaver.rooms.participant import (
     LOSSY_CHANNEL,
     Consumer,
@@ -305,9 +305,6 @@ class RoomMedia:
             self.commands.set_layers(
                 self._room.id, consumer.media_id, consumer.spatial, consumer.temporal, consumer.rank
             )
-
-    def announce_layers(self, consumer: Consumer, spatial: int, temporal: int, reason: LayerReason) -> None:
-        self._room.notify(events.ConsumerLayers(consumer.id, spatial, temporal, reason), to=consumer.peer)
 
 
 def _added(producer: Producer) -> events.ProducerAdded:

@@ -16,7 +16,6 @@ from palaver.protocol.events import (
     TransportAnswer,
     TransportIce,
     TransportOffer,
-    TransportRestart,
 )
 from palaver.protocol.types import Candidate, Source
 from palaver.rooms.rights import Claims, JoinDecision
@@ -98,7 +97,7 @@ class RoomLog(LogTail):
     __slots__ = ("old",)
 
     def __init__(self, epoch: int, max_events: int, max_bytes: int, seq: int = 0) -> None:
-        """Create a log whose first event gets the number `seq + 1`."""
+        """Create a log whose first event gets the sequence number `seq + 1`."""
         self.old = seq
         """Sequence number up to which the next call of `drop_old_entries` drops events."""
 
@@ -313,7 +312,6 @@ class SignalingSession(Listener):
         self.token_timers = timers
 
     def on_reconnected(self) -> None:
-        """Resume the session after it has got a new socket."""
         assert self.room is not None and self.participant is not None, "only a joined session can resume"
         self.transition("resume")
         self.room.dispatcher.disconnected.discard(self.participant.peer)
@@ -397,9 +395,6 @@ class SignalingSession(Listener):
         end: bool = False,
     ) -> None:
         self._send_event(TransportIce(from_peer, transport, generation, candidates, end))
-
-    def send_restart(self, from_peer: str, transport: str, generation: int, reason: str) -> None:
-        self._send_event(TransportRestart(from_peer, transport, generation, reason))
 
     def _send_event(self, event: Event) -> None:
         assert self.room is not None and self.participant is not None, "only a joined session receives events"

@@ -513,10 +513,7 @@ class SessionManager:
             self._discard_room(room)
 
     def request_agent(self, room: Room, agent: str, metadata: str = "", restart: bool = True) -> Job:
-        """Create a job for an agent in a room, which the node then offers to a worker of that agent.
-
-        Raise ProtocolError limit.
-        """
+        """Create a job for an agent in a room, which the node then offers to an agent worker. Raise ProtocolError limit."""
         if len(room.jobs) >= MAX_JOBS:
             raise ProtocolError("limit", f"a room can have at most {MAX_JOBS} agents")
         job = Job(f"{agent[:100]}-{self._entropy(6).hex()}", agent, metadata, restart)

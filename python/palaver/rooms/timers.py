@@ -101,10 +101,7 @@ class RoomThrottle:
 
 
 class UpdateThrottle:
-    """Rate limiter that coalesces the `participant_updated` webhook events of all rooms.
-
-    `is_open(room)` returns whether the node still owns a room.
-    """
+    """Rate limiter that coalesces `participant_updated` webhook events. `is_open(room)` says whether the node owns a room."""
 
     def __init__(self, timers: TimerQueue, clock: Callable[[], float], is_open: Callable[[Room], bool]) -> None:
         self._timers = timers

@@ -106,7 +106,7 @@ class _WatchingTaskFactory:
     """Task factory that reports new tasks to `watch_tasks`, and delegates their creation to the previous factory."""
 
     def __init__(self, inner: Any) -> None:
-        self._make = inner or _plain_task
+        self._make = inner or (lambda loop, coro, **options: asyncio.Task(coro, loop=loop, **options))
 
     def __call__(self, loop: asyncio.AbstractEventLoop, coro: TaskSource, **options: Any) -> Task:
         task: Task = self._make(loop, coro, **options)
@@ -114,10 +114,6 @@ class _WatchingTaskFactory:
         if watching is not None and watching[0] is asyncio.current_task(loop):
             watching[1](task)
         return task
-
-
-def _plain_task(loop: asyncio.AbstractEventLoop, coro: TaskSource, **options: Any) -> asyncio.Task[Any]:
-    return asyncio.Task(coro, loop=loop, **options)
 
 
 CLOSE_SECONDS = 5.0

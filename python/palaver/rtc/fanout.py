@@ -67,10 +67,7 @@ _log = logging.getLogger(__name__)
 
 
 class SenderTrack(MediaStreamTrack):
-    """Outgoing track that frames are pushed into.
-
-    Outlives its sources, because an aiortc sender is unusable after its track ends.
-    """
+    """Outgoing track that frames are pushed into. Never ends by itself, because that would make its aiortc sender unusable."""
 
     def __init__(self, kind: str, backlog: int | None = None) -> None:
         super().__init__()

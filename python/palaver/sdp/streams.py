@@ -48,10 +48,7 @@ def join_stream(mid: str, group: str, streams: dict[str, str], taken: Mapping[st
 
 
 def assign_streams(sections: Mapping[str, str], streams: dict[str, str], taken: Mapping[str, str]) -> None:
-    """Give every media section a MediaStream id.
-
-    Free audio and video sections are paired, for later tracks that need lip sync.
-    """
+    """Give every media section a MediaStream id. Free audio and video sections share one, for later tracks in lip sync."""
     for mid, kind in sections.items():
         if mid in streams:
             continue

@@ -35,8 +35,6 @@ class SdpError(ValueError):
 
 
 class ParsedMediaSection(Struct, frozen=True):
-    """Media section of an SDP."""
-
     line: int
     """Number of the section's m= line, starting from 1."""
     kind: str

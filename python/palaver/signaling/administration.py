@@ -111,7 +111,6 @@ class Administration:
 
     @property
     def prepared(self) -> PreparedRooms:
-        """Rooms that the operator has configured before their first join."""
         return self._prepared()
 
     def find_room(self, id: str) -> Room:
@@ -569,10 +568,7 @@ def mute_as(room: Room, actor: Principal, target: Literal["self"] | MuteTarget, 
 
 
 def unmute_as(room: Room, actor: Principal, target: Literal["self"] | MuteTarget) -> MuteResult:
-    """Unmute participants on behalf of a moderator or the operator.
-
-    Raise ProtocolError invalid_params, not_found or forbidden.
-    """
+    """Unmute participants for a moderator or the operator. Raise ProtocolError invalid_params, not_found or forbidden."""
     affected = requests_sent = 0
     room.mark_changed(actor.peer)
     with room.muting(by=actor.peer):
@@ -673,10 +669,7 @@ def _find_producer(room: Room, actor: Principal, id: str) -> Producer | None:
 
 
 def _require_control(actor: Principal, owner: str | None) -> None:
-    """Raise ProtocolError forbidden unless the actor is a moderator, or is the peer `owner` whose tracks are affected.
-
-    `owner` is None for a request that affects everybody.
-    """
+    """Raise ProtocolError forbidden unless the actor is a moderator, or the one peer whose tracks are affected (`owner`)."""
     if owner != actor.peer and not _is_moderator(actor):
         raise ProtocolError("forbidden", need="roomAdmin")
 

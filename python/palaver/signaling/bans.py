@@ -223,10 +223,7 @@ class BanStore:
     # --- changes by other workers and nodes ---
 
     def catch_up(self) -> list[BanRecord]:
-        """Load the changes that other workers have written to the shared database.
-
-        Return new and extended bans and revocations.
-        """
+        """Load the changes that other workers have written to the shared database. Return the new and extended records."""
         changes = self._ledger.read_changes()
         if changes is None:
             stored = {ruling.id: ruling for ruling in chain(self._ledger.load(), self._load_lifted())}
@@ -305,10 +302,7 @@ class BanStore:
                 raise ProtocolError("token_revoked", ruling.reason or None)
 
     def _in_force(self, identity: str, now: float) -> list[BanRecord]:
-        """Return the bans and revocations of an identity.
-
-        For a viewer with a shared token, include those of the token's identity.
-        """
+        """Return the bans and revocations of an identity and, for a viewer with a shared token, of the token's identity."""
         if not self._by_identity:
             return []
         return [

@@ -28,8 +28,7 @@ MAX_PUBLISHED: Final = 128
 
 _NOT_A_KEY_SET: Final = "is not a JSON Web Key Set"
 _JWK_PARSERS: Final = {"RSA": RSAAlgorithm.from_jwk, "EC": ECAlgorithm.from_jwk, "OKP": OKPAlgorithm.from_jwk}
-"""Parsers of JSON Web Keys by `kty` (RFC 7518 § 6, RFC 8037 § 2). Symmetric keys (`oct`) must not be published, so are
-missing."""
+"""Parsers of public JSON Web Keys by `kty` (RFC 7518 § 6, RFC 8037 § 2). Symmetric keys (`oct`) must not be published."""
 _ALGORITHM_ALIASES: Final = {"EdDSA": ("EdDSA", "Ed25519")}
 """Accepted `alg` values of algorithms with several names. RFC 9864 § 2.2 calls EdDSA "Ed25519"."""
 

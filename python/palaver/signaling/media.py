@@ -13,6 +13,7 @@ from typing import Final, Protocol, TypeVar
 
 from palaver.native import first_bad_sdp_line
 from palaver.protocol.errors import ProtocolError
+from palaver.protocol.events import ConsumerLayers
 from palaver.protocol.methods.producer import CreateProducer, CreateProducerResult, OwnProducer
 from palaver.protocol.methods.session import JoinOffer
 from palaver.protocol.methods.transport import SdpOfferResult
@@ -478,9 +479,8 @@ class MediaEventHandler:
         open_room = self._sessions.rooms.get(room)
         peer, _, id = consumer.partition("/")
         participant = open_room.participants.get(peer) if open_room is not None else None
-        subscription = participant.consumers.get(id) if participant is not None else None
-        if open_room is not None and subscription is not None:
-            open_room.media.announce_layers(subscription, spatial, temporal, reason)
+        if open_room is not None and participant is not None and id in participant.consumers:
+            open_room.notify(ConsumerLayers(id, spatial, temporal, reason), to=peer)
             self._sessions.deliver_all()
 
     def data_channel(self, handle: TransportHandle, label: str, is_open: bool) -> None:

@@ -95,10 +95,7 @@ class Connection(Protocol):
         ...
 
     def send_frame(self, frame: bytes, droppable: bool = False) -> bool:
-        """Queue a complete WebSocket frame (RFC 6455 § 5.2).
-
-        Return False if the connection is closing or the frame was dropped.
-        """
+        """Queue a complete WebSocket frame (RFC 6455 § 5.2). Return False if the frame was dropped."""
         ...
 
     def close(self, code: int, reason: str = "") -> None:
@@ -111,10 +108,7 @@ class Span(Protocol):
         """W3C Trace Context header that makes further requests children of this span."""
 
     def end(self, session: str, room: str | None, code: int = 0, reason: str = "") -> None:
-        """End the span, once.
-
-        `session` and `room` identify the caller after the request; `code` and `reason` describe an error.
-        """
+        """End the span. `session` and `room` identify the caller after the request; `code` and `reason` describe an error."""
 
 
 class Tracer(Protocol):
@@ -253,10 +247,7 @@ class JoinPolicy(Protocol):
         """Whether the settings name an application that must authorize joins."""
 
     async def ask(self, question: JoinQuestion) -> JoinReply:
-        """Return the application's decision on a join, or the configured fallback.
-
-        Raise ProtocolError unavailable after a timeout.
-        """
+        """Return the application's decision on a join, or the configured fallback. Raise ProtocolError unavailable."""
         ...
 
 

@@ -76,10 +76,7 @@ class PreparedRooms:
         return (entry.id for entry in self._register.after(ENTRY_KIND, id))
 
     def prepare(self, request: PrepareRoom) -> PreparedRoom:
-        """Store the settings of a future room.
-
-        Raise ProtocolError conflict if they exist, invalid_params, limit, or unavailable.
-        """
+        """Store the settings of a future room. Raise ProtocolError conflict, invalid_params, limit or unavailable."""
         if self.get(request.id) is not None:
             raise ProtocolError("conflict", "this room is prepared already: change it, or close it first")
         check_attributes(request.attributes)

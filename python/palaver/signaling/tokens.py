@@ -446,10 +446,7 @@ class TokenVerifier:
         return viewer_claims(claims, viewer_id) if viewer_id else claims
 
     def verify_server(self, token: str) -> Claims:
-        """Return the claims of a valid token of an application's server, which may lack an identity.
-
-        Raise what `verify` raises.
-        """
+        """Return the claims of a valid token of an application's server, which may lack an identity. Raise like `verify`."""
         return self._check_time(*self._verify_uncached(_strip_bounded(token).encode(), ServerPayload))
 
     def _check_time(self, claims: Claims, not_before: float) -> Claims:

@@ -108,7 +108,7 @@ def test_statistics_of_a_participant_stay_within_their_budget(sample: dict[str, 
     for number in range(64):
         for _ in range(4):
             alice.call("videoStats", producer=f"p{number}", samples=[sample] * 8)
-            assert statistics.cost <= budget
+            assert statistics.memory_bytes <= budget
     assert len(alice.call("videoStats", producer="p63")["stats"]) >= 1
 
 

@@ -44,10 +44,7 @@ class CandidateInit(Struct, frozen=True):
 
 
 def normalize_candidates(candidates: Sequence[Candidate | CandidateInit | str | None] | None) -> list[Candidate | str]:
-    """Convert candidates to the form that is forwarded to peers and media nodes.
-
-    An empty string, or null in the input, means end-of-candidates.
-    """
+    """Convert ICE candidates to the form for peers and media nodes. Null or an empty string means end-of-candidates."""
     return [_END] if candidates is None else [_normalize_candidate(candidate) for candidate in candidates]
 
 

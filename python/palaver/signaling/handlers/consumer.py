@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 from collections.abc import Mapping
+from functools import partial
 from typing import Any
 
 from palaver.protocol.errors import ProtocolError
@@ -45,8 +46,8 @@ class ConsumerHandler:
         return {
             "createConsumer": self.create,
             "closeConsumer": self.close,
-            "pauseConsumer": self.pause,
-            "resumeConsumer": self.resume,
+            "pauseConsumer": partial(self._set_paused, paused=True),
+            "resumeConsumer": partial(self._set_paused, paused=False),
             "preferredLayers": self.prefer,
         }
 
@@ -83,11 +84,9 @@ class ConsumerHandler:
             if first.producer != item.producer or first.first_result is None:
                 raise ProtocolError("conflict", "this id is already in use", path="$.id")
             return first.first_result
-        if len(participant.consumers) >= self._settings.limits.consumers_per_peer:
-            raise ProtocolError(
-                "limit",
-                f"a participant can have at most {self._settings.limits.consumers_per_peer} consumers",
-            )
+        limit = self._settings.limits.consumers_per_peer
+        if len(participant.consumers) >= limit:
+            raise ProtocolError("limit", f"a participant can have at most {limit} consumers")
         self._publishing.transport(room, participant, item.transport).is_referenced = True
         consumer = Consumer(
             id=item.id or self._sessions.new_id("c"),
@@ -126,12 +125,6 @@ class ConsumerHandler:
             room.media.close_consumer(participant, consumer)
             changed = True
         return Changed(changed)
-
-    def pause(self, message: Message, params: ByIds) -> Changed:
-        return self._set_paused(message, params, True)
-
-    def resume(self, message: Message, params: ByIds) -> Changed:
-        return self._set_paused(message, params, False)
 
     def prefer(self, message: Message, params: PreferredLayers) -> PreferredLayersResult:
         """Set the preferred simulcast layers. Return the effective ones, limited to what the producer offers."""

@@ -130,11 +130,10 @@ class DiagnosticsHandler:
         for session in self._sessions.get_active_sessions():
             if not fault.applies_to(session) or session.room is None or session.participant is None:
                 continue
-            if fault.kind == "mediaFail" and session.room.media.commands is not None:
+            media = session.room.media
+            if fault.kind == "mediaFail" and media.commands is not None:
                 for transport in session.participant.transports.values():
-                    session.room.media.commands.close_transport(
-                        session.room.media.handle(session.participant, transport.id)
-                    )
+                    media.commands.close_transport(media.handle(session.participant, transport.id))
             elif code is not None and session is message.session:
                 message.close_after_reply = (code, f"chaos: {fault.kind}")
             elif code is not None and session.sink is not None:

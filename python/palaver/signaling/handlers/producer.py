@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 from collections.abc import Mapping
+from functools import partial
 
 from palaver.protocol.errors import ProtocolError
 from palaver.protocol.methods.producer import (
@@ -32,8 +33,8 @@ class ProducerHandler:
         return {
             "createProducer": self.create,
             "closeProducer": self.close,
-            "pauseProducer": self.pause,
-            "resumeProducer": self.resume,
+            "pauseProducer": partial(self._set_paused, paused=True),
+            "resumeProducer": partial(self._set_paused, paused=False),
             "replaceTrack": self.replace_track,
             "changeEncoding": self.change_encoding,
         }
@@ -52,12 +53,6 @@ class ProducerHandler:
             raise ProtocolError("forbidden", "only its owner or a moderator can close a producer", need="roomAdmin")
         room.media.close_producer(producer, by=participant.peer, reason=params.reason or "closed")
         return Changed(True)
-
-    def pause(self, message: Message, params: ById) -> PauseProducerResult:
-        return self._set_paused(message, params.id, True)
-
-    def resume(self, message: Message, params: ById) -> PauseProducerResult:
-        return self._set_paused(message, params.id, False)
 
     def replace_track(self, message: Message, params: ReplaceTrack) -> Changed:
         """Replace the track of a producer. Its consumers stay."""
@@ -100,10 +95,10 @@ class ProducerHandler:
             raise ProtocolError("forbidden", "only its owner can change a producer")
         return producer
 
-    def _set_paused(self, message: Message, id: str, paused: bool) -> PauseProducerResult:
+    def _set_paused(self, message: Message, params: ById, paused: bool) -> PauseProducerResult:
         """Pause or resume a producer. Its owner and the moderators have separate flags, and neither can clear the other's."""
         room, participant = message.room_and_participant
-        producer = self._find(room, participant, id)
+        producer = self._find(room, participant, params.id)
         before = producer.pause_bits
         if producer.peer == participant.peer:
             room.media.set_paused(producer, by=participant.peer, self_bit=paused)

@@ -353,10 +353,7 @@ class SessionHandler:
     async def _negotiate_and_join(
         self, message: Message, request: JoinRequest, params: Join, offer: JoinOffer
     ) -> JoinResult:
-        """Get the answer to the join's SDP offer, then join.
-
-        Retry if the media node is lost or the room has chosen another one.
-        """
+        """Get the answer to the join's SDP offer, then join. Retry if the media node is lost or the room uses another one."""
         is_settled = False
         while not is_settled:
             media = self._streams.choose_node(request.room, message.caller.connection)
@@ -382,10 +379,7 @@ class SessionHandler:
         return result
 
     def _resume_session(self, message: Message, claims: Claims, room: str, resume: Resume) -> list[bytes] | None:
-        """Resume the session of a ticket.
-
-        Return the encoded events that the client has missed, or None if it needs a snapshot.
-        """
+        """Resume the session of a ticket. Return the encoded missed events, or None if the client needs a snapshot."""
         try:
             session, missed = self._sessions.resume(
                 message.session, claims.identity, room, resume.ticket, resume.last_seq, resume.epoch

@@ -6,6 +6,7 @@ from collections.abc import Awaitable, Callable, Coroutine, Mapping
 from typing import Any, Final
 
 from palaver.protocol.errors import ProtocolError, stale_generation
+from palaver.protocol.events import TransportRestart
 from palaver.protocol.methods.session import EMPTY, Empty
 from palaver.protocol.methods.transport import (
     DELIVERED,
@@ -179,15 +180,11 @@ class TransportHandler:
         if participant.transports.get(transport.id) is not transport or participant.session.room is not room:
             media.close_transport(handle)
             raise ProtocolError("wrong_state", "the session has ended in the meantime")
+        result = self._negotiation.result(answer, generation, participant.identity)
+        result.consumers = {}
         for consumer in participant.consumers.values():
             if consumer.media_id in answer.consumers:
-                consumer.mid = answer.consumers[consumer.media_id]
-        result = self._negotiation.result(answer, generation, participant.identity)
-        result.consumers = {
-            consumer.id: answer.consumers[consumer.media_id]
-            for consumer in participant.consumers.values()
-            if consumer.media_id in answer.consumers
-        }
+                consumer.mid = result.consumers[consumer.id] = answer.consumers[consumer.media_id]
         transport.generation, transport.answer, transport.fingerprints = generation, result, None
         transport.awaits_answer = False
         for candidates, end in transport.early_candidates.take(generation):
@@ -283,7 +280,7 @@ class TransportHandler:
             self._limit_restarts(connection.restarts, message.now)
             connection.mark_changed()
             generation = connection.generation + 1
-            other.session.send_restart(participant.peer, params.transport, generation, params.reason)
+            room.notify(TransportRestart(participant.peer, params.transport, generation, params.reason), to=other.peer)
         else:
             transport = _existing_transport(participant, params.transport)
             self._limit_restarts(transport.restarts, message.now)
@@ -322,12 +319,9 @@ class TransportHandler:
         """Return the peer-to-peer connection with another participant, creating it if needed. Raise ProtocolError limit."""
         connection = room.negotiation.connections.find(transport, participant.peer, other.peer)
         if connection is None:
-            if participant.peer_connections_opened >= self._settings.limits.transports_per_peer:
-                raise ProtocolError(
-                    "limit",
-                    f"a participant can have at most {self._settings.limits.transports_per_peer} peer-to-peer "
-                    "connections",
-                )
+            limit = self._settings.limits.transports_per_peer
+            if participant.peer_connections_opened >= limit:
+                raise ProtocolError("limit", f"a participant can have at most {limit} peer-to-peer connections")
             connection = room.negotiation.connect(transport, participant, other)
         return connection
 
