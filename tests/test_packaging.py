@@ -133,14 +133,14 @@ def test_a_media_engine_older_than_its_source_goes_with_the_next_core(
 ) -> None:
     monkeypatch.setattr(install, "ROOT", tmp_path)
     monkeypatch.setattr(install, "ENGINE", tmp_path / "_engine.abi3.so")
-    for place in ("Cargo.lock", "rust/sfu/src/unit.rs", "rust/media/Cargo.toml"):
+    for place in ("Cargo.lock", "rust/sfu/src/sfu.rs", "rust/media/Cargo.toml"):
         (tmp_path / place).parent.mkdir(parents=True, exist_ok=True)
         (tmp_path / place).touch()
     assert not install.engine_is_old(), "there is none"
     install.ENGINE.touch()
     assert not install.engine_is_old()
     later = install.ENGINE.stat().st_mtime + 1
-    os.utime(tmp_path / "rust/sfu/src/unit.rs", (later, later))
+    os.utime(tmp_path / "rust/sfu/src/sfu.rs", (later, later))
     assert install.engine_is_old()
 
 

@@ -9,22 +9,25 @@ use std::thread::{Builder, JoinHandle};
 use std::time::Instant;
 
 use mio::{Poll, Waker};
-use palaver_sfu::{Data, Event, MediaKind, Mid, PeerId, Reason, Refused, Section, Sfu, Share, State, Wish};
+use palaver_sfu::{
+    Data, Event, LayerPreference, LayerReason, LayerStatus, MediaKind, Mid, NegotiationError, PeerId, Section, Sfu,
+    State,
+};
 use pyo3::IntoPyObjectExt;
 use pyo3::exceptions::{PyOSError, PyValueError};
 use pyo3::prelude::*;
 use pyo3::types::PyBytes;
 
-use crate::doors;
-use crate::notices::{Notice, Notices};
+use crate::events::{EngineEvent, EventQueue};
 use crate::reactor::{Counts, Job, Reactor, WAKER};
+use crate::sockets;
 
 /// Native media engine. Its thread forwards media between all peers, which share one UDP and TCP port.
 #[pyclass(frozen, module = "palaver.media._engine")]
 pub(crate) struct Engine {
     jobs: Mutex<Sender<Job>>,
     waker: Waker,
-    notices: Arc<Notices>,
+    event_queue: Arc<EventQueue>,
     counts: Arc<Counts>,
     thread: Mutex<Option<JoinHandle<()>>>,
     port: u16,
@@ -38,16 +41,16 @@ impl Engine {
         if addresses.is_empty() && advertised.is_empty() {
             return Err(PyValueError::new_err("addresses must not be empty"));
         }
-        let doors = doors::open(&addresses, &advertised, port).map_err(numbered)?;
-        let port = doors[0].shown[0].port();
-        let unit =
-            Sfu::new(doors::candidates(&doors)).ok_or_else(|| PyOSError::new_err("no certificate can be made"))?;
-        let (poll, notices, counts) = (Poll::new()?, Arc::new(Notices::new()?), Arc::new(Counts::default()));
+        let sockets = sockets::open(&addresses, &advertised, port).map_err(with_errno)?;
+        let port = sockets[0].advertised[0].port();
+        let sfu =
+            Sfu::new(sockets::candidates(&sockets)).ok_or_else(|| PyOSError::new_err("no certificate can be made"))?;
+        let (poll, event_queue, counts) = (Poll::new()?, Arc::new(EventQueue::new()?), Arc::new(Counts::default()));
         let waker = Waker::new(poll.registry(), WAKER)?;
         let (jobs, inbox) = channel();
-        let reactor = Reactor::new(unit, notices.clone(), poll, doors, inbox, counts.clone())?;
+        let reactor = Reactor::new(sfu, event_queue.clone(), poll, sockets, inbox, counts.clone())?;
         let thread = Builder::new().name("palaver-media".into()).spawn(|| reactor.run())?;
-        Ok(Self { jobs: Mutex::new(jobs), waker, notices, counts, thread: Mutex::new(Some(thread)), port })
+        Ok(Self { jobs: Mutex::new(jobs), waker, event_queue, counts, thread: Mutex::new(Some(thread)), port })
     }
 
     #[getter]
@@ -66,45 +69,45 @@ impl Engine {
     }
 
     fn fileno(&self) -> i32 {
-        self.notices.descriptor()
+        self.event_queue.descriptor()
     }
 
     fn answer(&self, request: u64, peer: PeerId, offer: String) -> PyResult<()> {
-        self.ask(request, move |unit, now| unit.answer(peer, &offer, now))
+        self.request_reply(request, move |sfu, now| sfu.answer(peer, &offer, now))
     }
 
     #[pyo3(signature = (request, peer, kinds, restarts_ice = false))]
     fn offer(&self, request: u64, peer: PeerId, kinds: Vec<String>, restarts_ice: bool) -> PyResult<()> {
         let kinds: Vec<MediaKind> =
             kinds.iter().map(|kind| if kind == "video" { MediaKind::Video } else { MediaKind::Audio }).collect();
-        self.ask(request, move |unit, now| unit.offer(peer, &kinds, restarts_ice, now))
+        self.request_reply(request, move |sfu, now| sfu.offer(peer, &kinds, restarts_ice, now))
     }
 
     fn accept(&self, request: u64, peer: PeerId, answer: String) -> PyResult<()> {
-        self.ask(request, move |unit, now| unit.accept(peer, &answer, now).map(|()| String::new()))
+        self.request_reply(request, move |sfu, now| sfu.accept(peer, &answer, now).map(|()| String::new()))
     }
 
     fn plug(&self, peer: PeerId, mid: &str, outlets: Vec<(PeerId, String)>) -> PyResult<()> {
         let source = Section { peer, mid: Mid::from(mid) };
         let outlets: Vec<Section> =
             outlets.iter().map(|(peer, mid)| Section { peer: *peer, mid: Mid::from(mid.as_str()) }).collect();
-        self.job(move |reactor| reactor.unit.plug(source, &outlets, Instant::now()))
+        self.job(move |reactor| reactor.sfu.subscribe(source, &outlets, Instant::now()))
     }
 
     fn listen(&self, peer: PeerId, mid: &str, room: String, speaker: String) -> PyResult<()> {
         let section = Section { peer, mid: Mid::from(mid) };
-        self.job(move |reactor| reactor.unit.listen(section, &room, &speaker, Instant::now()))
+        self.job(move |reactor| reactor.sfu.add_microphone(section, &room, &speaker, Instant::now()))
     }
 
     fn ignore(&self, peer: PeerId, mid: &str) -> PyResult<()> {
         let section = Section { peer, mid: Mid::from(mid) };
-        self.job(move |reactor| reactor.unit.ignore(section))
+        self.job(move |reactor| reactor.sfu.remove_microphone(section))
     }
 
     fn prefer(&self, peer: PeerId, mid: &str, spatial: u8, temporal: u8, priority: u8) -> PyResult<()> {
         let outlet = Section { peer, mid: Mid::from(mid) };
-        let wish = Wish { spatial, temporal, priority };
-        self.job(move |reactor| reactor.unit.wish(outlet, wish, Instant::now()))
+        let wish = LayerPreference { spatial, temporal, priority };
+        self.job(move |reactor| reactor.sfu.set_preference(outlet, wish, Instant::now()))
     }
 
     #[pyo3(signature = (to, label, data, is_text, sender = None))]
@@ -117,11 +120,11 @@ impl Engine {
         sender: Option<PeerId>,
     ) -> PyResult<()> {
         let data = Data { is_text, bytes: data };
-        self.job(move |reactor| reactor.unit.send(sender, &to, &label, data, Instant::now()))
+        self.job(move |reactor| reactor.sfu.send(sender, &to, &label, data, Instant::now()))
     }
 
     fn end(&self, peer: PeerId) -> PyResult<()> {
-        self.job(move |reactor| reactor.unit.close(peer))
+        self.job(move |reactor| reactor.sfu.close(peer))
     }
 
     fn fail(&self, why: String) -> PyResult<()> {
@@ -129,27 +132,27 @@ impl Engine {
     }
 
     fn events(&self, python: Python<'_>) -> PyResult<Vec<Py<PyAny>>> {
-        self.notices
+        self.event_queue
             .take()
             .into_iter()
-            .map(|notice| match notice {
-                Notice::Done(request, text) => ("done", request, text).into_py_any(python),
-                Notice::Refused(request, why) => ("refused", request, why).into_py_any(python),
-                Notice::Fault(why) => ("fault", why).into_py_any(python),
-                Notice::Event(event) => told(python, event),
+            .map(|event| match event {
+                EngineEvent::Done(request, text) => ("done", request, text).into_py_any(python),
+                EngineEvent::Refused(request, why) => ("refused", request, why).into_py_any(python),
+                EngineEvent::Fault(why) => ("fault", why).into_py_any(python),
+                EngineEvent::Sfu(event) => event_to_python(python, event),
             })
             .collect()
     }
 
     fn close(&self, python: Python<'_>) -> PyResult<()> {
-        self.job(|reactor| reactor.is_over = true)?;
+        self.job(|reactor| reactor.is_closed = true)?;
         let thread = self.thread.lock().unwrap_or_else(PoisonError::into_inner).take();
         python.detach(|| thread.map(JoinHandle::join));
         Ok(())
     }
 }
 
-fn told(python: Python<'_>, event: Event) -> PyResult<Py<PyAny>> {
+fn event_to_python(python: Python<'_>, event: Event) -> PyResult<Py<PyAny>> {
     match event {
         Event::State(peer, state) => {
             let name = match state {
@@ -160,12 +163,12 @@ fn told(python: Python<'_>, event: Event) -> PyResult<Py<PyAny>> {
             };
             ("state", peer, name).into_py_any(python)
         }
-        Event::Share(Section { peer, mid }, Share { spatial, temporal, reason }) => {
+        Event::Layer(Section { peer, mid }, LayerStatus { spatial, temporal, reason }) => {
             let why = match reason {
-                Reason::Asked => "asked",
-                Reason::Publisher => "publisher",
-                Reason::Line => "line",
-                Reason::Codec => "codec",
+                LayerReason::Requested => "asked",
+                LayerReason::Publisher => "publisher",
+                LayerReason::Bandwidth => "line",
+                LayerReason::Codec => "codec",
             };
             ("share", peer, (mid.to_string(), spatial, temporal, why)).into_py_any(python)
         }
@@ -180,7 +183,7 @@ fn told(python: Python<'_>, event: Event) -> PyResult<Py<PyAny>> {
 }
 
 /// Convert an error so that Python can derive the subclass of OSError from its errno.
-fn numbered(error: io::Error) -> PyErr {
+fn with_errno(error: io::Error) -> PyErr {
     match error.raw_os_error() {
         Some(code) => PyOSError::new_err((code, error.to_string())),
         None => error.into(),
@@ -194,18 +197,18 @@ impl Engine {
         Ok(self.waker.wake()?)
     }
 
-    fn ask(
+    fn request_reply(
         &self,
         request: u64,
-        work: impl FnOnce(&mut Sfu, Instant) -> Result<String, Refused> + Send + 'static,
+        work: impl FnOnce(&mut Sfu, Instant) -> Result<String, NegotiationError> + Send + 'static,
     ) -> PyResult<()> {
         self.job(move |reactor| {
-            let notice = match work(&mut reactor.unit, Instant::now()) {
-                Ok(text) => Notice::Done(request, text),
-                Err(Refused::Description(why)) => Notice::Refused(request, why),
-                Err(Refused::Nothing) => Notice::Refused(request, String::new()),
+            let event = match work(&mut reactor.sfu, Instant::now()) {
+                Ok(text) => EngineEvent::Done(request, text),
+                Err(NegotiationError::Description(why)) => EngineEvent::Refused(request, why),
+                Err(NegotiationError::NothingToNegotiate) => EngineEvent::Refused(request, String::new()),
             };
-            reactor.notices.push(notice);
+            reactor.event_queue.push(event);
         })
     }
 }

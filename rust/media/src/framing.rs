@@ -3,18 +3,18 @@
 /// Maximum size of a packet in bytes. Those of WebRTC are smaller, so a larger one means another protocol.
 const PACKET: usize = 2048;
 
-/// Call `take` for each complete packet, and leave the rest in `come`. Return false if the data is not WebRTC.
-pub(crate) fn take_packets(come: &mut Vec<u8>, mut take: impl FnMut(&[u8])) -> bool {
+/// Call `take` for each complete packet, and leave the rest in `received`. Return false if the data is not WebRTC.
+pub(crate) fn take_packets(received: &mut Vec<u8>, mut take: impl FnMut(&[u8])) -> bool {
     let mut at = 0;
-    while let Some(&[high, low]) = come.get(at..at + 2) {
+    while let Some(&[high, low]) = received.get(at..at + 2) {
         let length = usize::from(u16::from_be_bytes([high, low]));
         if length > PACKET {
             return false;
         }
-        let Some(packet) = come.get(at + 2..at + 2 + length) else { break };
+        let Some(packet) = received.get(at + 2..at + 2 + length) else { break };
         take(packet);
         at += 2 + length;
     }
-    come.drain(..at);
+    received.drain(..at);
     true
 }

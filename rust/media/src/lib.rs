@@ -1,13 +1,13 @@
 //! The Python module `palaver.media._engine`, which runs the forwarding unit on its own thread. `_engine.pyi` documents it.
 
-mod crew;
-mod doors;
+mod batch_send;
 mod engine;
+mod events;
 mod framing;
-mod mail;
-mod notices;
 mod reactor;
-mod streams;
+mod send_pool;
+mod sockets;
+mod tcp;
 
 use pyo3::prelude::*;
 

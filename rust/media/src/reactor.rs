@@ -1,4 +1,4 @@
-//! The event loop of the media thread. It passes input from the network and from Python to the unit, and restarts the unit after a panic.
+//! The event loop of the media thread. It passes input from the network and from Python to the SFU, and restarts the SFU after a panic.
 
 use std::any::Any;
 use std::io;
@@ -13,15 +13,15 @@ use mio::{Events, Interest, Poll, Token};
 use palaver_datagrams::Received;
 use palaver_sfu::{Datagram, Protocol, Sfu};
 
-use crate::crew::Crew;
-use crate::doors::Door;
-use crate::mail;
-use crate::notices::{Notice, Notices};
-use crate::streams::Streams;
+use crate::batch_send;
+use crate::events::{EngineEvent, EventQueue};
+use crate::send_pool::SendPool;
+use crate::sockets::AddressSockets;
+use crate::tcp::TcpConnections;
 
 pub(crate) const WAKER: Token = Token(0);
 /// Token of the first UDP socket. Each local address has two tokens: UDP, then TCP.
-const FIRST_DOOR: usize = 1;
+const FIRST_SOCKET: usize = 1;
 /// Maximum number of datagrams read from a socket before timers and requests get their turn.
 const BURST: usize = 64;
 /// Maximum number of full outboxes sent before more input is read.
@@ -47,43 +47,43 @@ pub(crate) struct Counts {
 pub(crate) type Job = Box<dyn FnOnce(&mut Reactor) + Send>;
 
 pub(crate) struct Reactor {
-    pub(crate) unit: Sfu,
-    pub(crate) notices: Arc<Notices>,
-    pub(crate) is_over: bool,
+    pub(crate) sfu: Sfu,
+    pub(crate) event_queue: Arc<EventQueue>,
+    pub(crate) is_closed: bool,
     poll: Poll,
-    doors: Vec<Door>,
-    streams: Streams,
-    crew: Crew,
+    sockets: Vec<AddressSockets>,
+    connections: TcpConnections,
+    send_pool: SendPool,
     jobs: Receiver<Job>,
     counts: Arc<Counts>,
 }
 
 impl Reactor {
     pub(crate) fn new(
-        unit: Sfu,
-        notices: Arc<Notices>,
+        sfu: Sfu,
+        event_queue: Arc<EventQueue>,
         poll: Poll,
-        mut doors: Vec<Door>,
+        mut sockets: Vec<AddressSockets>,
         jobs: Receiver<Job>,
         counts: Arc<Counts>,
     ) -> io::Result<Self> {
-        for (index, door) in doors.iter_mut().enumerate() {
-            let token = FIRST_DOOR + 2 * index;
-            poll.registry().register(&mut door.udp.socket, Token(token), Interest::READABLE)?;
-            poll.registry().register(&mut door.tcp, Token(token + 1), Interest::READABLE)?;
+        for (index, pair) in sockets.iter_mut().enumerate() {
+            let token = FIRST_SOCKET + 2 * index;
+            poll.registry().register(&mut pair.udp.socket, Token(token), Interest::READABLE)?;
+            poll.registry().register(&mut pair.tcp, Token(token + 1), Interest::READABLE)?;
         }
-        let streams = Streams::new(FIRST_DOOR + 2 * doors.len());
-        let crew = Crew::new(&doors)?;
-        Ok(Self { unit, notices, is_over: false, poll, doors, streams, crew, jobs, counts })
+        let connections = TcpConnections::new(FIRST_SOCKET + 2 * sockets.len());
+        let send_pool = SendPool::new(&sockets)?;
+        Ok(Self { sfu, event_queue, is_closed: false, poll, sockets, connections, send_pool, jobs, counts })
     }
 
-    /// Run until a job sets `is_over`. A panic not caused by a single peer ends all connections, and the unit restarts at the same port.
+    /// Run until a job sets `is_closed`. A panic not caused by a single peer ends all connections, and the SFU restarts at the same port.
     pub(crate) fn run(mut self) {
-        while !self.is_over {
+        while !self.is_closed {
             if let Err(fault) = catch_unwind(AssertUnwindSafe(|| self.work())) {
-                self.unit.begin_anew();
+                self.sfu.reset();
                 self.send();
-                self.notices.push(Notice::Fault(words_of(fault.as_ref())));
+                self.event_queue.push(EngineEvent::Fault(panic_message(fault.as_ref())));
                 std::thread::sleep(AFTER_FAULT);
             }
         }
@@ -92,12 +92,12 @@ impl Reactor {
     fn work(&mut self) {
         let mut events = Events::with_capacity(256);
         let mut swept = Instant::now();
-        let mut waiting = vec![true; self.doors.len()]; // true at first, because sockets may have unread datagrams after a panic, and epoll reports them only once
-        while !self.is_over {
+        let mut waiting = vec![true; self.sockets.len()]; // true at first, because sockets may have unread datagrams after a panic, and epoll reports them only once
+        while !self.is_closed {
             let now = Instant::now();
-            let due = self.unit.deadline().map_or(SWEEP, |due| due.saturating_duration_since(now)).min(SWEEP);
-            let patience = if waiting.contains(&true) { Duration::ZERO } else { due };
-            if let Err(error) = self.poll.poll(&mut events, Some(patience))
+            let due = self.sfu.deadline().map_or(SWEEP, |due| due.saturating_duration_since(now)).min(SWEEP);
+            let timeout = if waiting.contains(&true) { Duration::ZERO } else { due };
+            if let Err(error) = self.poll.poll(&mut events, Some(timeout))
                 && error.kind() != io::ErrorKind::Interrupted
             {
                 panic!("the kernel does not say what has come: {error}");
@@ -105,11 +105,16 @@ impl Reactor {
             for event in &events {
                 match event.token() {
                     WAKER => {}
-                    Token(token) if token < FIRST_DOOR + 2 * self.doors.len() => {
-                        let (index, is_tcp) = ((token - FIRST_DOOR) / 2, (token - FIRST_DOOR) % 2 == 1);
+                    Token(token) if token < FIRST_SOCKET + 2 * self.sockets.len() => {
+                        let (index, is_tcp) = ((token - FIRST_SOCKET) / 2, (token - FIRST_SOCKET) % 2 == 1);
                         if is_tcp {
-                            let door = &self.doors[index];
-                            self.streams.accept(&door.tcp, door.shown[0], self.poll.registry(), Instant::now());
+                            let pair = &self.sockets[index];
+                            self.connections.accept(
+                                &pair.tcp,
+                                pair.advertised[0],
+                                self.poll.registry(),
+                                Instant::now(),
+                            );
                         } else {
                             waiting[index] = true;
                         }
@@ -117,7 +122,7 @@ impl Reactor {
                     token => self.stream_ready(token),
                 }
             }
-            self.unit.set_unhandled_data(self.notices.data_bytes());
+            self.sfu.set_unhandled_data(self.event_queue.data_bytes());
             for (index, waits) in waiting.iter_mut().enumerate() {
                 if *waits {
                     *waits = self.receive(index);
@@ -129,17 +134,17 @@ impl Reactor {
             self.send();
             let mut now = Instant::now();
             for _ in 0..OUTBOXES {
-                if self.unit.deadline().is_none_or(|due| due > now) {
+                if self.sfu.deadline().is_none_or(|due| due > now) {
                     break;
                 }
-                self.crew.serve(&mut self.unit, now);
-                self.unit.wake(now);
+                self.send_pool.serve(&mut self.sfu, now);
+                self.sfu.wake(now);
                 self.send();
                 now = Instant::now();
             }
             if now.duration_since(swept) > SWEEP {
                 swept = now;
-                self.streams.sweep(now);
+                self.connections.sweep(now);
             }
         }
     }
@@ -148,7 +153,7 @@ impl Reactor {
     fn receive(&mut self, index: usize) -> bool {
         let mut scratch = [0; DATAGRAM];
         for _ in 0..BURST {
-            let socket = &self.doors[index].udp;
+            let socket = &self.sockets[index].udp;
             match socket.receive(&mut scratch) {
                 Ok(Received { length, from, to }) => {
                     self.counts.datagrams.fetch_add(1, Relaxed);
@@ -158,7 +163,7 @@ impl Reactor {
                         to: SocketAddr::new(to, socket.bound().port()),
                         bytes: &scratch[..length],
                     };
-                    self.unit.receive(&datagram, Instant::now());
+                    self.sfu.receive(&datagram, Instant::now());
                 }
                 Err(error) if error.kind() == io::ErrorKind::WouldBlock => return false,
                 Err(_) => {} // an ICMP error about an earlier datagram
@@ -168,33 +173,33 @@ impl Reactor {
     }
 
     fn stream_ready(&mut self, token: Token) {
-        let (unit, counts, now) = (&mut self.unit, &self.counts, Instant::now());
-        self.streams.ready(token, now, |from, to, bytes| {
+        let (sfu, counts, now) = (&mut self.sfu, &self.counts, Instant::now());
+        self.connections.ready(token, now, |from, to, bytes| {
             counts.packets.fetch_add(1, Relaxed);
-            unit.receive(&Datagram { protocol: Protocol::Tcp, from, to, bytes }, now);
+            sfu.receive(&Datagram { protocol: Protocol::Tcp, from, to, bytes }, now);
         });
     }
 
-    /// Send the unit's outgoing datagrams, and queue its events for Python. Datagrams that do not fit into the socket buffers are lost.
+    /// Send the SFU's outgoing datagrams, and queue its events for Python. Datagrams that do not fit into the socket buffers are lost.
     fn send(&mut self) {
-        if !self.unit.outbox.is_empty() {
-            for door in &self.doors {
-                mail::send(&door.udp, &self.unit.outbox);
+        if !self.sfu.outbox.is_empty() {
+            for pair in &self.sockets {
+                batch_send::send(&pair.udp, &self.sfu.outbox);
             }
-            for (way, bytes) in self.unit.outbox.iter().filter(|(way, _)| way.protocol != Protocol::Udp) {
-                self.streams.send(way.to, bytes);
+            for (route, bytes) in self.sfu.outbox.iter().filter(|(route, _)| route.protocol != Protocol::Udp) {
+                self.connections.send(route.to, bytes);
             }
-            self.unit.outbox.clear();
+            self.sfu.outbox.clear();
         }
-        for event in self.unit.events.drain(..) {
-            self.notices.push(Notice::Event(event));
+        for event in self.sfu.events.drain(..) {
+            self.event_queue.push(EngineEvent::Sfu(event));
         }
-        self.counts.forwarded.store(self.unit.forwarded(), Relaxed);
+        self.counts.forwarded.store(self.sfu.forwarded(), Relaxed);
     }
 }
 
 /// Return the message of a panic.
-fn words_of(fault: &(dyn Any + Send)) -> String {
-    let words = fault.downcast_ref::<&str>().map(|words| (*words).to_owned());
-    words.or_else(|| fault.downcast_ref::<String>().cloned()).unwrap_or_else(|| "a panic".to_owned())
+fn panic_message(fault: &(dyn Any + Send)) -> String {
+    let message = fault.downcast_ref::<&str>().map(|message| (*message).to_owned());
+    message.or_else(|| fault.downcast_ref::<String>().cloned()).unwrap_or_else(|| "a panic".to_owned())
 }

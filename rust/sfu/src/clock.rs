@@ -25,7 +25,7 @@ impl PublisherClock {
         &mut self,
         time: u32,
         clock_rate: u32,
-        came: Instant,
+        arrived: Instant,
         report: Option<SenderInfo>,
     ) -> Instant {
         let captured = report.and_then(|report| {
@@ -36,14 +36,15 @@ impl PublisherClock {
             } else {
                 report.ntp_time.checked_add(distance)
             }?;
-            let (anchor_date, anchor) = *self.anchor.get_or_insert((date, came));
+            let (anchor_date, anchor) = *self.anchor.get_or_insert((date, arrived));
             match date.duration_since(anchor_date) {
                 Ok(later) => anchor.checked_add(later),
                 Err(earlier) => anchor.checked_sub(earlier.duration()),
             }
         });
-        let is_close =
-            |captured: &Instant| captured.max(&came).saturating_duration_since(*captured.min(&came)) < LONGEST_WAY;
-        captured.filter(is_close).unwrap_or(came)
+        let is_close = |captured: &Instant| {
+            captured.max(&arrived).saturating_duration_since(*captured.min(&arrived)) < LONGEST_WAY
+        };
+        captured.filter(is_close).unwrap_or(arrived)
     }
 }

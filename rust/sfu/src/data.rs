@@ -2,7 +2,7 @@
 //! label.
 //!
 //! Reliable channels lose no message. Towards a peer that reads slowly, messages wait in `SendQueues`. A peer that sends too fast is slowed
-//! down: the unit ignores its datagrams, and SCTP sends them again at a lower rate.
+//! down: the SFU ignores its datagrams, and SCTP sends them again at a lower rate.
 
 use std::collections::{HashMap, VecDeque};
 use std::sync::Arc;
@@ -12,23 +12,23 @@ use str0m::channel::{ChannelData, ChannelId};
 
 use crate::peer::PeerId;
 use crate::peers::Peers;
-use crate::unit::Event;
+use crate::sfu::Event;
 
 /// Maximum size of a message in either direction, in bytes.
-pub(crate) const LARGEST: u32 = 64 << 10;
+pub(crate) const MAX_MESSAGE_BYTES: u32 = 64 << 10;
 /// Maximum number of channels of one peer. Messages on further channels are dropped.
-pub(crate) const CHANNELS: usize = 8;
+pub(crate) const MAX_CHANNELS: usize = 8;
 /// Maximum rate at which the application accepts messages of one peer, in bytes per second: a file at 32 Mbit/s, or 4,000 small messages.
 const RATE: u64 = 4 << 20;
 /// Size added to each message for the rate, in bytes, because the application needs about the same time for a short message as for 1 KiB.
 const MESSAGE_COST: u64 = 1 << 10;
 /// Time for which a peer may exceed the rate after a pause.
 const BURST: Duration = Duration::from_secs(1);
-/// Total size of messages, in bytes, that the application may leave unhandled before the unit accepts no more.
+/// Total size of messages, in bytes, that the application may leave unhandled before the SFU accepts no more.
 const UNHANDLED: usize = 4 << 20;
 
 /// Maximum number of bytes that SCTP buffers in a channel for a slow peer.
-pub(crate) const WAITING: usize = 64 << 10;
+pub(crate) const MAX_BUFFERED_BYTES: usize = 64 << 10;
 /// Maximum size of the messages queued for the reliable channels of one slow peer, in bytes: several seconds of a file that another peer
 /// sends at the maximum rate. The peer's slowest channel is closed beyond this, because it would never catch up.
 const QUEUED: usize = 8 << 20;
@@ -122,7 +122,7 @@ pub(crate) struct DataChannels {
 impl DataChannels {
     pub(crate) fn opened(&mut self, peer: PeerId, id: ChannelId, label: String, is_reliable: bool) -> Option<Event> {
         let open = &mut self.by_peer.entry(peer).or_default().open;
-        if open.len() >= CHANNELS {
+        if open.len() >= MAX_CHANNELS {
             return None;
         }
         let is_news = open.iter().all(|other| other.label != label);
@@ -181,7 +181,7 @@ impl DataChannels {
                 } else {
                     peer.write(channel.id, data);
                 }
-                peers.touch(id);
+                peers.mark_for_poll(id);
             }
         }
         if let Some(sender) = from.and_then(|from| self.by_peer.get_mut(&from)) {

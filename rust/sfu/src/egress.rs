@@ -11,49 +11,49 @@ use std::time::{Duration, Instant};
 
 use str0m::media::Mid;
 
-use crate::allocate::{self, Demand};
-use crate::keys::Slot;
-use crate::line::Line;
+use crate::bandwidth::BandwidthEstimator;
+use crate::bitrate_allocator::{self, VideoDemand};
+use crate::downtrack::Action;
+use crate::keys::KeySlot;
 use crate::loss_control::LossControl;
-use crate::outbox::{Outbox, Way};
-use crate::outlet::Step;
+use crate::outbox::{Outbox, Route};
 use crate::packet::Packet;
 use crate::rtcp::{self, Report};
-use crate::seal::{Opener, Sealer, ciphers};
-use crate::stream::{Left, Stream};
+use crate::srtp::{SrtcpDecryptor, SrtpEncryptor, ciphers};
+use crate::stream::{Stream, WrittenPacket};
 
 /// Maximum number of pending retransmissions. A receiver that has lost more is better off with a key frame.
-const RESENDS: usize = 256;
-/// Maximum time in the queue. Older video is dropped.
-const STALE: Duration = Duration::from_secs(1);
+const MAX_RETRANSMISSIONS: usize = 256;
+/// Maximum time that video waits for the pacer. Older video is dropped.
+const MAX_VIDEO_AGE: Duration = Duration::from_secs(1);
 /// Time allowed for sending the packets queued behind a large key frame. Another key frame would take just as long.
-const CATCHING_UP: Duration = Duration::from_secs(4);
+const CATCH_UP_TIME: Duration = Duration::from_secs(4);
 /// Maximum time in the queue under any circumstances, which bounds the size of the queue.
-const HOPELESS: Duration = Duration::from_secs(8);
+const MAX_QUEUE_TIME: Duration = Duration::from_secs(8);
 /// Time after a key frame during which further requests are ignored: receivers repeat them until the key frame has arrived.
-const ARRIVING: Duration = Duration::from_millis(300);
+const KEYFRAME_TRANSIT: Duration = Duration::from_millis(300);
 
 pub(crate) struct Egress {
     /// Route to the peer, or None until ICE has found one.
-    pub(crate) way: Option<Way>,
+    pub(crate) route: Option<Route>,
     pub(crate) streams: HashMap<Mid, Stream>,
-    keys: Slot,
-    ciphers: Option<(Sealer, Opener)>,
-    voices: VecDeque<Waiting>,
-    pictures: VideoQueue,
-    missed: VecDeque<(Mid, u64)>,
-    line: Line,
-    /// Replacement for the estimate of `line` if the receiver does not report when each packet arrives.
+    keys: KeySlot,
+    ciphers: Option<(SrtpEncryptor, SrtcpDecryptor)>,
+    audio_queue: VecDeque<QueuedPacket>,
+    video_queue: VideoQueue,
+    retransmissions: VecDeque<(Mid, u64)>,
+    estimator: BandwidthEstimator,
+    /// Congestion control for a receiver that sends no transport-wide feedback.
     loss_control: LossControl,
     /// Large recent packet that is repeated as padding for bandwidth probes.
-    filling: Option<Filling>,
+    probe_padding: Option<ProbePadding>,
     scratch: Vec<u8>,
 }
 
-struct Waiting {
+struct QueuedPacket {
     mid: Mid,
     packet: Arc<Packet>,
-    step: Step,
+    action: Action,
 }
 
 /// Video packets that wait for the pacer. The sections take turns, so a large key frame of a screen share does not hold up a camera.
@@ -68,45 +68,45 @@ struct VideoQueue {
 
 struct SectionQueue {
     mid: Mid,
-    packets: VecDeque<Waiting>,
+    packets: VecDeque<QueuedPacket>,
     /// RTP time of the latest key frame, and the time at which the latest of its packets was sent.
     keyframe: Option<u32>,
-    keyframe_left: Option<Instant>,
+    keyframe_sent: Option<Instant>,
 }
 
 #[derive(Clone, Copy)]
-struct Filling {
+struct ProbePadding {
     mid: Mid,
     number: u64,
     size: usize,
 }
 
-/// Requests and news in an RTCP packet of the peer.
+/// Actions that an RTCP packet of the peer calls for.
 #[derive(Default)]
-pub(crate) struct Heard {
+pub(crate) struct Feedback {
     /// Sections that need a key frame.
     pub(crate) keyframes: Vec<Mid>,
     /// Whether packets are pending for retransmission.
-    pub(crate) has_missed: bool,
+    pub(crate) has_retransmissions: bool,
     /// Whether the bandwidth estimate may have changed.
-    pub(crate) has_news: bool,
+    pub(crate) has_new_estimate: bool,
     /// Whether the packet also contains reports about what the peer sends, which str0m has to process.
-    pub(crate) is_of_sender: bool,
+    pub(crate) has_sender_report: bool,
 }
 
 impl Egress {
-    pub(crate) fn new(keys: Slot, now: Instant) -> Self {
+    pub(crate) fn new(keys: KeySlot, now: Instant) -> Self {
         Self {
-            way: None,
+            route: None,
             streams: HashMap::new(),
             keys,
             ciphers: None,
-            voices: VecDeque::new(),
-            pictures: VideoQueue::default(),
-            missed: VecDeque::new(),
-            line: Line::new(now),
+            audio_queue: VecDeque::new(),
+            video_queue: VideoQueue::default(),
+            retransmissions: VecDeque::new(),
+            estimator: BandwidthEstimator::new(now),
             loss_control: LossControl::new(),
-            filling: None,
+            probe_padding: None,
             scratch: Vec::new(),
         }
     }
@@ -122,45 +122,47 @@ impl Egress {
 
     // --- sending ---
 
-    pub(crate) fn push(&mut self, mid: Mid, packet: Arc<Packet>, step: Step) {
-        if packet.is_sound() {
-            self.voices.push_back(Waiting { mid, packet, step });
+    pub(crate) fn push(&mut self, mid: Mid, packet: Arc<Packet>, action: Action) {
+        if packet.is_audio() {
+            self.audio_queue.push_back(QueuedPacket { mid, packet, action });
             return;
         }
-        if step == Step::Begin {
+        if action == Action::Start {
             // The rest of the previous layer is useless now, and so are its retransmissions.
-            self.pictures.clear(mid);
-            self.missed.retain(|missed| missed.0 != mid);
+            self.video_queue.clear(mid);
+            self.retransmissions.retain(|&(other, _)| other != mid);
             self.streams.get_mut(&mid).into_iter().for_each(Stream::forget);
         }
-        self.pictures.push(Waiting { mid, packet, step });
+        self.video_queue.push(QueuedPacket { mid, packet, action });
     }
 
     /// Drop the queued packets of all sections whose video is too old. Return these sections, which need a key frame.
     pub(crate) fn drop_stale(&mut self, now: Instant) -> Vec<Mid> {
-        if self.pictures.len == 0 {
+        if self.video_queue.len == 0 {
             return Vec::new();
         }
-        let late = self.pictures.sections.iter().filter(|section| section.is_late(now));
+        let late = self.video_queue.sections.iter().filter(|section| section.is_late(now));
         let mids: Vec<Mid> = late.map(|section| section.mid).collect();
-        mids.iter().for_each(|&mid| self.pictures.clear(mid));
+        mids.iter().for_each(|&mid| self.video_queue.clear(mid));
         mids
     }
 
     /// Write the packets that the pacer allows to the outbox. Return whether more are queued.
-    pub(crate) fn pump(&mut self, now: Instant, outbox: &mut Outbox) -> bool {
-        let (Some(way), true) = (self.way, self.is_open()) else { return false };
-        while let Some(waiting) = self.voices.pop_front() {
-            self.send(&waiting, way, now, outbox);
+    pub(crate) fn write_packets(&mut self, now: Instant, outbox: &mut Outbox) -> bool {
+        let (Some(route), true) = (self.route, self.is_open()) else { return false };
+        while let Some(queued) = self.audio_queue.pop_front() {
+            self.send(&queued, route, now, outbox);
         }
-        while self.line.is_free(now) {
-            if let Some((mid, number)) = self.missed.pop_front() {
-                self.resend(mid, number, way, now, outbox);
-            } else if let Some(waiting) = self.pictures.pop(now) {
-                self.send(&waiting, way, now, outbox);
-            } else if let (true, Some(Filling { mid, number, .. })) = (self.line.is_trying(now), self.filling) {
-                if self.resend(mid, number, way, now, outbox).is_none() {
-                    self.filling = None;
+        while self.estimator.is_free(now) {
+            if let Some((mid, number)) = self.retransmissions.pop_front() {
+                self.resend(mid, number, route, now, outbox);
+            } else if let Some(queued) = self.video_queue.pop(now) {
+                self.send(&queued, route, now, outbox);
+            } else if let (true, Some(ProbePadding { mid, number, .. })) =
+                (self.estimator.is_probing(now), self.probe_padding)
+            {
+                if self.resend(mid, number, route, now, outbox).is_none() {
+                    self.probe_padding = None;
                 }
             } else {
                 break;
@@ -171,133 +173,135 @@ impl Egress {
 
     /// Return the approximate number of queued packets that the pacer allows at once.
     pub(crate) fn ready(&self, now: Instant) -> usize {
-        self.line.room(now).min(self.pictures.len + self.missed.len())
+        self.estimator.room(now).min(self.video_queue.len + self.retransmissions.len())
     }
 
     pub(crate) fn is_busy(&mut self, now: Instant) -> bool {
-        self.pictures.len > 0 || !self.missed.is_empty() || self.line.is_trying(now)
+        self.video_queue.len > 0 || !self.retransmissions.is_empty() || self.estimator.is_probing(now)
     }
 
-    fn send(&mut self, waiting: &Waiting, way: Way, now: Instant, outbox: &mut Outbox) -> Option<()> {
-        let Waiting { mid, packet, step } = waiting;
-        let (sealer, _) = self.ciphers.as_mut()?;
+    fn send(&mut self, queued: &QueuedPacket, route: Route, now: Instant, outbox: &mut Outbox) -> Option<()> {
+        let QueuedPacket { mid, packet, action } = queued;
+        let (encryptor, _) = self.ciphers.as_mut()?;
         let stream = self.streams.get_mut(mid)?;
-        let stamp = self.line.stamp(now);
-        let left = outbox.write(way, |out| stream.send(packet, *step, stamp, sealer, &mut self.scratch, out))?;
-        self.line.left(left.size, stream.is_counted(), now);
-        outbox.write(way, |out| stream.report(now).map(|report| sealer.report(&report, out)));
-        self.remember(*mid, &left);
+        let stamp = self.estimator.stamp(now);
+        let written =
+            outbox.write(route, |out| stream.send(packet, *action, stamp, encryptor, &mut self.scratch, out))?;
+        self.estimator.record_sent(written.size, stream.has_transport_feedback(), now);
+        outbox.write(route, |out| stream.report(now).map(|report| encryptor.report(&report, out)));
+        self.keep_for_probes(*mid, &written);
         Some(())
     }
 
-    fn resend(&mut self, mid: Mid, number: u64, way: Way, now: Instant, outbox: &mut Outbox) -> Option<()> {
-        let (sealer, _) = self.ciphers.as_mut()?;
+    fn resend(&mut self, mid: Mid, number: u64, route: Route, now: Instant, outbox: &mut Outbox) -> Option<()> {
+        let (encryptor, _) = self.ciphers.as_mut()?;
         let stream = self.streams.get_mut(&mid)?;
-        let stamp = self.line.stamp(now);
-        let size = outbox.write(way, |out| stream.resend(number, stamp, sealer, &mut self.scratch, out))?;
-        self.line.left(size, stream.is_counted(), now);
+        let stamp = self.estimator.stamp(now);
+        let size = outbox.write(route, |out| stream.resend(number, stamp, encryptor, &mut self.scratch, out))?;
+        self.estimator.record_sent(size, stream.has_transport_feedback(), now);
         Some(())
     }
 
     /// Keep a large recent packet as padding for bandwidth probes, which then need fewer packets.
-    fn remember(&mut self, mid: Mid, left: &Left) {
-        let Some(number) = left.kept else { return };
-        let is_old = |filling: Filling| filling.mid == mid && filling.number + Stream::FRESH < number;
-        if self.filling.is_none_or(|filling| left.size >= filling.size || is_old(filling)) {
-            self.filling = Some(Filling { mid, number, size: left.size });
+    fn keep_for_probes(&mut self, mid: Mid, written: &WrittenPacket) {
+        let Some(number) = written.kept else { return };
+        let is_old = |padding: ProbePadding| padding.mid == mid && padding.number + Stream::FRESH < number;
+        if self.probe_padding.is_none_or(|padding| written.size >= padding.size || is_old(padding)) {
+            self.probe_padding = Some(ProbePadding { mid, number, size: written.size });
         }
     }
 
-    /// Return how many steps of each video to send. Audio takes `sound` and video takes `needed` bits per second at present.
-    pub(crate) fn share(&mut self, sound: f64, needed: f64, demands: &[Demand], now: Instant) -> Vec<usize> {
-        if !self.streams.values().any(Stream::is_counted) {
-            let mut budget = self.loss_control.budget(sound + needed, now);
-            self.line.ignore(sound + needed, self.loss_control.pace());
-            budget.rate -= sound;
-            let plan = allocate::share(budget, demands);
-            if let Some(next) = plan.next {
-                self.loss_control.reach_for(sound + next, now);
+    /// Choose the quality of each video, as its number of `VideoDemand::steps`. `audio` and `needed` are the present bitrates of all
+    /// audio and all video, in bits per second.
+    pub(crate) fn allocate(&mut self, audio: f64, needed: f64, demands: &[VideoDemand], now: Instant) -> Vec<usize> {
+        if !self.streams.values().any(Stream::has_transport_feedback) {
+            let mut budget = self.loss_control.budget(audio + needed, now);
+            self.estimator.set_fixed_pace(audio + needed, self.loss_control.pace());
+            budget.rate -= audio;
+            let allocation = bitrate_allocator::allocate(budget, demands);
+            if let Some(next) = allocation.next {
+                self.loss_control.probe_for(audio + next, now);
             }
-            return plan.counts;
+            return allocation.counts;
         }
-        let mut budget = self.line.budget(sound + needed, now);
-        budget.rate -= sound;
-        let plan = allocate::share(budget, demands);
-        if let Some(next) = plan.next {
-            self.line.reach_for(sound + next, self.filling.is_some(), now);
+        let mut budget = self.estimator.budget(audio + needed, now);
+        budget.rate -= audio;
+        let allocation = bitrate_allocator::allocate(budget, demands);
+        if let Some(next) = allocation.next {
+            self.estimator.probe_for(audio + next, self.probe_padding.is_some(), now);
         }
-        plan.counts
+        allocation.counts
     }
 
     // --- feedback ---
 
     /// Process an encrypted RTCP packet. Return None if the peer has not sent it, or while there are no keys.
-    pub(crate) fn hear(&mut self, sealed: &[u8], now: Instant) -> Option<Heard> {
-        let (_, opener) = self.ciphers.as_mut()?;
-        let bytes = opener.report(sealed)?;
-        let mut heard = Heard::default();
+    pub(crate) fn receive_rtcp(&mut self, encrypted: &[u8], now: Instant) -> Option<Feedback> {
+        let (_, decryptor) = self.ciphers.as_mut()?;
+        let bytes = decryptor.report(encrypted)?;
+        let mut feedback = Feedback::default();
         let streams = &mut self.streams;
         rtcp::read(&bytes, |report| match report {
             Report::Lost(ssrc, numbers) => {
                 let Some((mid, stream)) = by_ssrc(streams, ssrc) else { return };
-                for number in numbers.into_iter().take(RESENDS.saturating_sub(self.missed.len())) {
-                    self.missed.extend(stream.missed(number, now).map(|number| (mid, number)));
+                for number in numbers.into_iter().take(MAX_RETRANSMISSIONS.saturating_sub(self.retransmissions.len())) {
+                    self.retransmissions.extend(stream.find_lost(number, now).map(|number| (mid, number)));
                 }
             }
             Report::NeedsKeyframe(ssrc) => {
-                heard.keyframes.extend(by_ssrc(streams, ssrc).map(|(mid, _)| mid));
+                feedback.keyframes.extend(by_ssrc(streams, ssrc).map(|(mid, _)| mid));
             }
             Report::Received(reception) => {
                 if let Some((_, stream)) = by_ssrc(streams, reception.ssrc) {
                     stream.is_known = true;
                     self.loss_control.note_reception(&reception, now);
-                    heard.has_news = true;
+                    feedback.has_new_estimate = true;
                 }
             }
             Report::Estimate(rate) => {
                 self.loss_control.note_estimate(rate, now);
-                heard.has_news = true;
+                feedback.has_new_estimate = true;
             }
-            Report::Sends => heard.is_of_sender = true,
+            Report::Sends => feedback.has_sender_report = true,
             Report::Arrivals(first, arrivals) => {
-                self.line.hear(first, &arrivals, now);
-                heard.has_news = true;
+                self.estimator.record_feedback(first, &arrivals, now);
+                feedback.has_new_estimate = true;
             }
         });
-        heard.keyframes.retain(|&mid| !self.pictures.has_keyframe_under_way(mid, now));
-        heard.has_missed = !self.missed.is_empty();
-        Some(heard)
+        feedback.keyframes.retain(|&mid| !self.video_queue.has_keyframe_under_way(mid, now));
+        feedback.has_retransmissions = !self.retransmissions.is_empty();
+        Some(feedback)
     }
 }
 
 impl VideoQueue {
-    fn push(&mut self, waiting: Waiting) {
-        let place = self.sections.iter().position(|section| section.mid == waiting.mid);
+    fn push(&mut self, queued: QueuedPacket) {
+        let place = self.sections.iter().position(|section| section.mid == queued.mid);
         let place = place.unwrap_or_else(|| {
-            let (mid, packets) = (waiting.mid, VecDeque::new());
-            self.sections.push(SectionQueue { mid, packets, keyframe: None, keyframe_left: None });
+            let (mid, packets) = (queued.mid, VecDeque::new());
+            self.sections.push(SectionQueue { mid, packets, keyframe: None, keyframe_sent: None });
             self.sections.len() - 1
         });
         let section = &mut self.sections[place];
-        if waiting.packet.begins {
-            (section.keyframe, section.keyframe_left) = (Some(waiting.packet.time), None);
+        if queued.packet.starts_keyframe {
+            (section.keyframe, section.keyframe_sent) = (Some(queued.packet.time), None);
         }
-        section.packets.push_back(waiting);
+        section.packets.push_back(queued);
         self.len += 1;
     }
 
     /// Return the next packet to send, and remove it.
-    fn pop(&mut self, now: Instant) -> Option<Waiting> {
+    fn pop(&mut self, now: Instant) -> Option<QueuedPacket> {
         let count = self.sections.len();
-        let mut turns = (1..=count).map(|step| (self.turn + step) % count);
+        let mut turns = (1..=count).map(|offset| (self.turn + offset) % count);
         self.turn = turns.find(|&turn| !self.sections[turn].packets.is_empty())?;
         let section = &mut self.sections[self.turn];
-        let waiting = section.packets.pop_front()?;
-        if section.keyframe == Some(waiting.packet.time) {
-            section.keyframe_left = Some(now);
+        let queued = section.packets.pop_front()?;
+        if section.keyframe == Some(queued.packet.time) {
+            section.keyframe_sent = Some(now);
         }
         self.len -= 1;
-        Some(waiting)
+        Some(queued)
     }
 
     /// Drop all packets of a section.
@@ -309,24 +313,25 @@ impl VideoQueue {
     }
 
     fn has_keyframe_under_way(&self, mid: Mid, now: Instant) -> bool {
-        self.sections.iter().any(|section| section.mid == mid && section.has_keyframe_within(ARRIVING, now))
+        self.sections.iter().any(|section| section.mid == mid && section.has_keyframe_within(KEYFRAME_TRANSIT, now))
     }
 }
 
 impl SectionQueue {
     /// Return whether the oldest packet has waited for too long, unless a key frame is the reason.
     fn is_late(&self, now: Instant) -> bool {
-        let Some(oldest) = self.packets.front().map(|waiting| waiting.packet.came) else { return false };
-        now >= oldest + HOPELESS || (now >= oldest + STALE && !self.has_keyframe_within(CATCHING_UP, now))
+        let Some(oldest) = self.packets.front().map(|queued| queued.packet.arrived) else { return false };
+        now >= oldest + MAX_QUEUE_TIME
+            || (now >= oldest + MAX_VIDEO_AGE && !self.has_keyframe_within(CATCH_UP_TIME, now))
     }
 
     /// Return whether packets of the latest key frame are still queued, or have been sent within this time.
     fn has_keyframe_within(&self, time: Duration, now: Instant) -> bool {
-        self.keyframe_left.is_some_and(|left| now < left + time)
-            || self.packets.iter().any(|waiting| self.keyframe == Some(waiting.packet.time))
+        self.keyframe_sent.is_some_and(|sent| now < sent + time)
+            || self.packets.iter().any(|queued| self.keyframe == Some(queued.packet.time))
     }
 }
 
 fn by_ssrc(streams: &mut HashMap<Mid, Stream>, ssrc: u32) -> Option<(Mid, &mut Stream)> {
-    streams.iter_mut().find(|(_, stream)| stream.names.ssrc == ssrc).map(|(mid, stream)| (*mid, stream))
+    streams.iter_mut().find(|(_, stream)| stream.ssrcs.ssrc == ssrc).map(|(mid, stream)| (*mid, stream))
 }

@@ -12,8 +12,8 @@ pub(crate) fn begins_keyframe(payload: &[u8]) -> bool {
         SPS | IDR => true,
         STAP_A => {
             let mut rest = &payload[1..];
-            while let [high, low, unit, ..] = *rest {
-                if matches!(unit & 0x1f, SPS | IDR) {
+            while let [high, low, sfu, ..] = *rest {
+                if matches!(sfu & 0x1f, SPS | IDR) {
                     return true;
                 }
                 let size = usize::from(u16::from_be_bytes([high, low]));
@@ -32,12 +32,17 @@ mod tests {
 
     #[test]
     fn a_key_frame_of_h264_begins_with_its_parameters_or_itself() {
-        let begins = begins_keyframe;
-        assert!(begins(&[0x67, 1]) && begins(&[0x65, 1]));
-        assert!(begins(&[0x78, 0, 2, 0x67, 1, 0, 2, 0x68, 1]), "together with others");
-        assert!(begins(&[0x78, 0, 1, 0x09, 0, 2, 0x67, 1]), "behind a delimiter");
-        assert!(begins(&[0x7c, 0x85, 1]), "the first part of one");
-        assert!(!begins(&[0x7c, 0x05, 1]), "a later part");
-        assert!(!begins(&[0x61, 1]) && !begins(&[]) && !begins(&[0x78]) && !begins(&[0x78, 0xff, 0xff, 1]));
+        let starts_keyframe = begins_keyframe;
+        assert!(starts_keyframe(&[0x67, 1]) && starts_keyframe(&[0x65, 1]));
+        assert!(starts_keyframe(&[0x78, 0, 2, 0x67, 1, 0, 2, 0x68, 1]), "together with others");
+        assert!(starts_keyframe(&[0x78, 0, 1, 0x09, 0, 2, 0x67, 1]), "behind a delimiter");
+        assert!(starts_keyframe(&[0x7c, 0x85, 1]), "the first part of one");
+        assert!(!starts_keyframe(&[0x7c, 0x05, 1]), "a later part");
+        assert!(
+            !starts_keyframe(&[0x61, 1])
+                && !starts_keyframe(&[])
+                && !starts_keyframe(&[0x78])
+                && !starts_keyframe(&[0x78, 0xff, 0xff, 1])
+        );
     }
 }

@@ -13,21 +13,21 @@ pub(crate) fn begins_keyframe(payload: &[u8]) -> bool {
     match unit_type(*head) {
         AGGREGATE => {
             let mut rest = rest;
-            while let [high, low, unit, ..] = *rest {
-                if begins(unit_type(unit)) {
+            while let [high, low, sfu, ..] = *rest {
+                if starts_keyframe(unit_type(sfu)) {
                     return true;
                 }
                 rest = rest.get(2 + usize::from(u16::from_be_bytes([high, low]))..).unwrap_or_default();
             }
             false
         }
-        FRAGMENT => rest.first().is_some_and(|part| part & 0x80 != 0 && begins(part & 0x3f)),
-        single => begins(single),
+        FRAGMENT => rest.first().is_some_and(|part| part & 0x80 != 0 && starts_keyframe(part & 0x3f)),
+        single => starts_keyframe(single),
     }
 }
 
-fn begins(unit: u8) -> bool {
-    matches!(unit, VPS | SPS) || RANDOM_ACCESS.contains(&unit)
+fn starts_keyframe(sfu: u8) -> bool {
+    matches!(sfu, VPS | SPS) || RANDOM_ACCESS.contains(&sfu)
 }
 
 fn unit_type(head: u8) -> u8 {

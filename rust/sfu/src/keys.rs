@@ -19,34 +19,34 @@ pub(crate) struct Keys {
     pub(crate) is_client: bool,
 }
 
-/// Place for the keys of one connection. Empty until the DTLS handshake is complete.
-pub(crate) type Slot = Arc<OnceLock<Keys>>;
+/// Shared cell for the SRTP keys of one connection. The cell is empty until the DTLS handshake is complete.
+pub(crate) type KeySlot = Arc<OnceLock<Keys>>;
 
-/// Crypto provider that exposes the SRTP keys of connections built with `watched`.
+/// Crypto provider that exposes the SRTP keys of connections built with `with_key_slot`.
 pub(crate) static CRYPTO: LazyLock<Arc<CryptoProvider>> =
-    LazyLock::new(|| Arc::new(CryptoProvider { dtls_provider: &Watch, ..from_feature_flags() }));
+    LazyLock::new(|| Arc::new(CryptoProvider { dtls_provider: &KeyExportingProvider, ..from_feature_flags() }));
 
 thread_local! {
     /// Slot of the connection that this thread has created last.
-    static NEWEST: RefCell<Slot> = RefCell::default();
+    static NEWEST: RefCell<KeySlot> = RefCell::default();
 }
 
 /// Build a connection, and return it with the slot that will contain its keys.
-pub(crate) fn watched<T>(build: impl FnOnce() -> T) -> (T, Slot) {
+pub(crate) fn with_key_slot<T>(build: impl FnOnce() -> T) -> (T, KeySlot) {
     let built = build();
     (built, NEWEST.take())
 }
 
 #[derive(Debug)]
-struct Watch;
+struct KeyExportingProvider;
 
 #[derive(Debug)]
-struct Watched {
+struct KeyExportingDtls {
     dtls: Box<dyn DtlsInstance>,
-    keys: Slot,
+    keys: KeySlot,
 }
 
-impl DtlsProvider for Watch {
+impl DtlsProvider for KeyExportingProvider {
     fn generate_certificate(&self) -> Option<DtlsCert> {
         from_feature_flags().dtls_provider.generate_certificate()
     }
@@ -59,13 +59,13 @@ impl DtlsProvider for Watch {
         mtu: Option<usize>,
     ) -> Result<Box<dyn DtlsInstance>, CryptoError> {
         let dtls = from_feature_flags().dtls_provider.new_dtls(certificate, now, version, mtu)?;
-        let keys = Slot::default();
+        let keys = KeySlot::default();
         NEWEST.set(keys.clone());
-        Ok(Box::new(Watched { dtls, keys }))
+        Ok(Box::new(KeyExportingDtls { dtls, keys }))
     }
 }
 
-impl DtlsInstance for Watched {
+impl DtlsInstance for KeyExportingDtls {
     fn poll_output<'a>(&mut self, buffer: &'a mut [u8]) -> DtlsOutput<'a> {
         let is_client = self.dtls.is_active();
         let output = self.dtls.poll_output(buffer);

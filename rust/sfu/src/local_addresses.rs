@@ -1,4 +1,4 @@
-//! Local addresses at which a peer reaches the unit: the advertised candidates, and the addresses that a NAT translates them to.
+//! Local addresses at which a peer reaches the SFU: the advertised candidates, and the addresses that a NAT translates them to.
 //!
 //! str0m answers only requests to its own candidates, and sends the answers from there. So an address behind NAT becomes a candidate with
 //! the first datagram that arrives there. Offers and answers do not contain such addresses, because nobody outside can use them.

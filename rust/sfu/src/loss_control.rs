@@ -6,19 +6,19 @@
 use std::collections::HashMap;
 use std::time::{Duration, Instant};
 
-use crate::line::Budget;
+use crate::bandwidth::Budget;
 use crate::rtcp::Reception;
 
 /// Maximum rate in bits per second. A new receiver starts with all layers.
 const HIGHEST: f64 = 10e6;
 const LOWEST: f64 = 50e3;
 /// Share of lost packets that means congestion (draft-ietf-rmcat-gcc-02 § 6).
-const MUCH_LOST: f64 = 0.1;
+const CONGESTED_LOSS: f64 = 0.1;
 /// Minimum number of packets for a meaningful loss rate.
 const ENOUGH: u32 = 20;
 /// Approximate interval between reports. A report within this time after a reduction describes the time before it.
 const REPORTED: Duration = Duration::from_millis(1_000);
-/// A REMB below this share of the sent bitrate means congestion. Otherwise the receiver's estimate just follows the sent bitrate.
+/// Threshold for receiver estimates: a REMB below this share of the sent bitrate means congestion. Otherwise the receiver's estimate just follows the sent bitrate.
 const BELOW: f64 = 0.9;
 /// Factor of spare bandwidth for the next layer, whose bitrate varies.
 const MARGIN: f64 = 1.2;
@@ -40,7 +40,7 @@ pub(crate) struct LossControl {
     lowered: Option<Instant>,
     /// Time of the latest rise, and the rate before it, which had caused no congestion.
     raised: Option<(Instant, f64)>,
-    next_try: Option<Instant>,
+    next_probe: Option<Instant>,
     pause: Duration,
 }
 
@@ -54,7 +54,7 @@ impl LossControl {
             lost: 0.0,
             lowered: None,
             raised: None,
-            next_try: None,
+            next_probe: None,
             pause: FIRST_PAUSE,
         }
     }
@@ -73,7 +73,7 @@ impl LossControl {
         }
         let loss = self.lost / f64::from(self.expected);
         (self.expected, self.lost) = (0, 0.0);
-        if loss > MUCH_LOST {
+        if loss > CONGESTED_LOSS {
             self.lower(self.needed * (1.0 - loss), now);
         }
     }
@@ -99,19 +99,19 @@ impl LossControl {
             _ => {}
         }
         self.rate = rate;
-        (self.lowered, self.next_try) = (Some(now), Some(now + self.pause));
+        (self.lowered, self.next_probe) = (Some(now), Some(now + self.pause));
     }
 
     /// Return the budget for all streams, which take `needed` bits per second at present.
     pub(crate) fn budget(&mut self, needed: f64, now: Instant) -> Budget {
         self.needed = needed;
-        Budget { rate: self.rate, may_rise: self.next_try.is_none_or(|at| now >= at) }
+        Budget { rate: self.rate, may_rise: self.next_probe.is_none_or(|at| now >= at) }
     }
 
     /// Raise the rate so that all streams can take `wanted` bits per second, if an attempt is due.
-    pub(crate) fn reach_for(&mut self, wanted: f64, now: Instant) {
-        if self.next_try.is_none_or(|at| now >= at) {
-            (self.raised, self.next_try) = (Some((now, self.rate)), Some(now + FIRST_PAUSE));
+    pub(crate) fn probe_for(&mut self, wanted: f64, now: Instant) {
+        if self.next_probe.is_none_or(|at| now >= at) {
+            (self.raised, self.next_probe) = (Some((now, self.rate)), Some(now + FIRST_PAUSE));
             self.rate = self.rate.max(MARGIN * wanted).min(HIGHEST);
         }
     }

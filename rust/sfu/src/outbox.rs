@@ -6,7 +6,7 @@ use str0m::net::{Protocol, Transmit};
 
 /// A transport address of a peer with the local address that reaches it.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub struct Way {
+pub struct Route {
     /// Transport protocol.
     pub protocol: Protocol,
     /// Local candidate that the datagrams are sent from.
@@ -20,14 +20,14 @@ pub struct Way {
 pub struct Outbox {
     bytes: Vec<u8>,
     /// Route of each datagram and the end of its bytes in `bytes`.
-    datagrams: Vec<(Way, usize)>,
+    datagrams: Vec<(Route, usize)>,
 }
 
 impl Outbox {
     /// Iterate over all datagrams with their routes.
-    pub fn iter(&self) -> impl Iterator<Item = (Way, &[u8])> {
+    pub fn iter(&self) -> impl Iterator<Item = (Route, &[u8])> {
         let mut start = 0;
-        self.datagrams.iter().map(move |&(way, end)| (way, &self.bytes[std::mem::replace(&mut start, end)..end]))
+        self.datagrams.iter().map(move |&(route, end)| (route, &self.bytes[std::mem::replace(&mut start, end)..end]))
     }
 
     /// Return the number of datagrams.
@@ -47,15 +47,15 @@ impl Outbox {
     }
 
     pub(crate) fn push(&mut self, transmit: &Transmit) {
-        let way = Way { protocol: transmit.proto, from: transmit.source, to: transmit.destination };
+        let route = Route { protocol: transmit.proto, from: transmit.source, to: transmit.destination };
         self.bytes.extend_from_slice(&transmit.contents);
-        self.datagrams.push((way, self.bytes.len()));
+        self.datagrams.push((route, self.bytes.len()));
     }
 
     /// Add one datagram that `write` appends to the buffer. `write` returns None if it has appended nothing.
-    pub(crate) fn write<T>(&mut self, way: Way, write: impl FnOnce(&mut Vec<u8>) -> Option<T>) -> Option<T> {
+    pub(crate) fn write<T>(&mut self, route: Route, write: impl FnOnce(&mut Vec<u8>) -> Option<T>) -> Option<T> {
         let written = write(&mut self.bytes)?;
-        self.datagrams.push((way, self.bytes.len()));
+        self.datagrams.push((route, self.bytes.len()));
         Some(written)
     }
 }

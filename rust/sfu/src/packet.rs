@@ -27,14 +27,14 @@ pub(crate) struct Packet {
     /// Codec and payload type, as negotiated with the publisher.
     pub(crate) format: PayloadParams,
     /// Whether the packet starts a key frame. True for all audio packets.
-    pub(crate) begins: bool,
+    pub(crate) starts_keyframe: bool,
     /// VP8 or VP9 payload descriptor. None for other codecs.
     pub(crate) descriptor: Option<Descriptor>,
     pub(crate) extensions: ExtensionValues,
     /// Offset of the primary payload behind redundant copies (RED), or None for packets without RED.
-    pub(crate) behind_copies: Option<usize>,
+    pub(crate) primary_offset: Option<usize>,
     pub(crate) payload: Arc<[u8]>,
-    pub(crate) came: Instant,
+    pub(crate) arrived: Instant,
     /// Time of capture by the node's clock.
     pub(crate) captured: Instant,
 }
@@ -43,7 +43,7 @@ impl Packet {
     /// Parse a packet. Return None if it is malformed.
     pub(crate) fn read(packet: RtpPacket, source: Section, layer: u8, format: PayloadParams) -> Option<Self> {
         let codec = format.spec().codec;
-        let behind_copies = if format.red() == Some(packet.header.payload_type) {
+        let primary_offset = if format.red() == Some(packet.header.payload_type) {
             Some(red::primary(&packet.payload, *format.pt())?)
         } else {
             None
@@ -60,7 +60,7 @@ impl Packet {
             time: packet.header.timestamp,
             marker: packet.header.marker,
             format,
-            begins: match codec {
+            starts_keyframe: match codec {
                 Codec::Vp8 | Codec::Vp9 => descriptor.is_some_and(|found| found.begins_keyframe),
                 Codec::H264 => h264::begins_keyframe(&packet.payload),
                 Codec::H265 => h265::begins_keyframe(&packet.payload),
@@ -72,14 +72,14 @@ impl Packet {
             },
             descriptor,
             extensions: passed_on(packet.header.ext_vals),
-            behind_copies,
+            primary_offset,
             payload: packet.payload,
-            came: packet.timestamp,
+            arrived: packet.timestamp,
             captured: packet.timestamp,
         })
     }
 
-    pub(crate) fn is_sound(&self) -> bool {
+    pub(crate) fn is_audio(&self) -> bool {
         self.format.spec().codec.is_audio()
     }
 
@@ -90,7 +90,7 @@ impl Packet {
 
     /// Return whether the packet completes a frame.
     pub(crate) fn ends_frame(&self) -> bool {
-        self.marker || self.is_sound()
+        self.marker || self.is_audio()
     }
 }
 

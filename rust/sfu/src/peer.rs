@@ -16,15 +16,15 @@ use str0m::rtp::Ssrc;
 use str0m::{Candidate, Input, Output, Rtc, RtcError};
 
 use crate::capabilities::negotiable;
-use crate::data::{CHANNELS, Data, LARGEST, SendQueues, WAITING};
+use crate::data::{Data, MAX_BUFFERED_BYTES, MAX_CHANNELS, MAX_MESSAGE_BYTES, SendQueues};
 use crate::egress::Egress;
-use crate::keys::{CRYPTO, watched};
+use crate::keys::{CRYPTO, with_key_slot};
 use crate::local_addresses::LocalAddresses;
 use crate::packet::Packet;
-use crate::stream::{Names, Stream};
+use crate::stream::{Ssrcs, Stream};
 
 /// SSRC that no stream has, for feedback that only reveals where str0m sends to.
-const NOBODY: u32 = 0;
+const UNUSED_SSRC: u32 = 0;
 
 /// Maximum number of addresses remembered for one peer until data arrives from one of them.
 const CHECKS: usize = 32;
@@ -60,11 +60,11 @@ pub(crate) struct Peer {
     /// Time of the next call that str0m has asked for.
     pub(crate) due: Option<Instant>,
     /// Whether str0m may have output to poll.
-    pub(crate) is_touched: bool,
+    pub(crate) needs_poll: bool,
     /// Whether the egress has queued packets.
-    pub(crate) is_stirred: bool,
+    pub(crate) is_scheduled: bool,
     /// Whether queued packets wait for the pacer.
-    pub(crate) is_resting: bool,
+    pub(crate) is_paced: bool,
     /// Whether the node sends connectivity checks to the peer's candidates. A lite agent only answers checks.
     pub(crate) is_full_agent: bool,
     /// Latest connectivity check from each address since ICE started or restarted. None once data has arrived.
@@ -89,11 +89,11 @@ impl Peer {
             .set_rtp_mode(true)
             .set_ice_lite(!is_full_agent)
             .set_dtls_cert(certificate.clone())
-            .set_sctp_max_message_size(LARGEST)
-            .set_sctp_max_buffered_amount(CHANNELS * (WAITING + LARGEST as usize)); // so that no channel waits for another one
-        let (mut rtc, keys) = watched(|| negotiable(builder).build(now));
-        for each in candidates {
-            rtc.add_local_candidate(each.clone());
+            .set_sctp_max_message_size(MAX_MESSAGE_BYTES)
+            .set_sctp_max_buffered_amount(MAX_CHANNELS * (MAX_BUFFERED_BYTES + MAX_MESSAGE_BYTES as usize)); // so that no channel waits for another one
+        let (mut rtc, keys) = with_key_slot(|| negotiable(builder).build(now));
+        for candidate in candidates {
+            rtc.add_local_candidate(candidate.clone());
         }
         let egress = Egress::new(keys, now);
         Self {
@@ -103,9 +103,9 @@ impl Peer {
             pending: None,
             state: None,
             due: None,
-            is_touched: false,
-            is_stirred: false,
-            is_resting: false,
+            needs_poll: false,
+            is_scheduled: false,
+            is_paced: false,
             is_full_agent,
             checks: (!is_full_agent).then(Vec::new),
             unsent: SendQueues::default(),
@@ -114,17 +114,17 @@ impl Peer {
     }
 
     /// Return the local ICE username fragment, by which the peer addresses the node in its STUN requests.
-    pub(crate) fn name(&mut self) -> String {
+    pub(crate) fn ufrag(&mut self) -> String {
         self.rtc.direct_api().local_ice_credentials().ufrag
     }
 
     pub(crate) fn answer(&mut self, offer: SdpOffer) -> Result<String, RtcError> {
         self.pending = None;
-        let name = self.name();
+        let ufrag = self.ufrag();
         self.lend_streams();
         let answer = guarded(|| self.rtc.sdp_api().accept_offer(offer)).map(|answer| answer.to_sdp_string());
         self.take_streams(answer.as_deref().unwrap_or_default());
-        self.forget_checks_unless(&name);
+        self.forget_checks_unless(&ufrag);
         answer.map(|answer| self.addresses.hide_translated(answer))
     }
 
@@ -162,17 +162,17 @@ impl Peer {
 
     pub(crate) fn accept(&mut self, answer: SdpAnswer) -> Result<(), RtcError> {
         let (pending, offer) = self.pending.take().ok_or(RtcError::ChangesOutOfOrder)?;
-        let name = self.name();
+        let ufrag = self.ufrag();
         self.lend_streams();
         let accepted = guarded(|| self.rtc.sdp_api().accept_answer(pending, answer));
         self.take_streams(&offer);
-        self.forget_checks_unless(&name);
+        self.forget_checks_unless(&ufrag);
         accepted
     }
 
     /// Forget the connectivity checks so far if ICE was restarted, which changes the node's username fragment.
-    fn forget_checks_unless(&mut self, name: &str) {
-        if self.name() != name {
+    fn forget_checks_unless(&mut self, ufrag: &str) {
+        if self.ufrag() != ufrag {
             self.checks = (!self.is_full_agent).then(Vec::new);
         }
     }
@@ -187,8 +187,8 @@ impl Peer {
     fn lend_streams(&mut self) {
         for (&mid, stream) in &self.egress.streams {
             if self.rtc.media(mid).is_some() {
-                let Names { ssrc, again } = stream.names;
-                self.rtc.direct_api().declare_stream_tx(ssrc.into(), again.map(Ssrc::from), mid, None);
+                let Ssrcs { ssrc, rtx } = stream.ssrcs;
+                self.rtc.direct_api().declare_stream_tx(ssrc.into(), rtx.map(Ssrc::from), mid, None);
             }
         }
     }
@@ -199,14 +199,14 @@ impl Peer {
         let mids: HashSet<Mid> = new.chain(self.egress.streams.keys().copied()).collect();
         for mid in mids {
             let mut api = self.rtc.direct_api();
-            let names = api.stream_tx_by_mid(mid, None).map(|stream| (stream.ssrc(), stream.rtx()));
-            let (Some((ssrc, again)), Some(media)) = (names, self.rtc.media(mid)) else {
+            let ssrcs = api.stream_tx_by_mid(mid, None).map(|stream| (stream.ssrc(), stream.rtx()));
+            let (Some((ssrc, rtx)), Some(media)) = (ssrcs, self.rtc.media(mid)) else {
                 self.egress.streams.remove(&mid);
                 continue;
             };
-            let names = Names { ssrc: *ssrc, again: again.map(|ssrc| *ssrc) };
-            let stream = self.egress.streams.entry(mid).or_insert_with(|| Stream::new(mid, names));
-            stream.settle(media);
+            let ssrcs = Ssrcs { ssrc: *ssrc, rtx: rtx.map(|ssrc| *ssrc) };
+            let stream = self.egress.streams.entry(mid).or_insert_with(|| Stream::new(mid, ssrcs));
+            stream.apply_negotiation(media);
             self.rtc.direct_api().remove_stream_tx(ssrc);
         }
     }
@@ -224,8 +224,8 @@ impl Peer {
     }
 
     /// Make str0m send a datagram that is not STUN, which reveals the nominated address pair.
-    pub(crate) fn ask_for_way(&mut self) {
-        self.rtc.direct_api().send_pli_feedback(NOBODY.into(), NOBODY.into());
+    pub(crate) fn discover_route(&mut self) {
+        self.rtc.direct_api().send_pli_feedback(UNUSED_SSRC.into(), UNUSED_SSRC.into());
     }
 
     /// Remember the address of a connectivity check that the peer has sent.
@@ -233,10 +233,10 @@ impl Peer {
         if self.checks.is_none() {
             return;
         }
-        let name = self.name();
+        let ufrag = self.ufrag();
         let Some(checks) = &mut self.checks else { return };
         let Ok(check) = StunMessage::parse(bytes) else { return };
-        let Some(user) = check.username().filter(|user| user.split(':').next() == Some(&name)) else {
+        let Some(user) = check.username().filter(|user| user.split(':').next() == Some(&ufrag)) else {
             return;
         };
         let user = user.to_owned();
@@ -253,8 +253,8 @@ impl Peer {
     /// checked this address since ICE began or was restarted. str0m receives that check once more with USE-CANDIDATE, and the peer ignores
     /// the second response (RFC 8489 § 6.3.3).
     pub(crate) fn nominate_early(&mut self, protocol: Protocol, from: SocketAddr, to: SocketAddr, now: Instant) {
-        let is_from_there = |check: &&Check| (check.protocol, check.from) == (protocol, from);
-        let Some(user) = self.checks.iter().flatten().find(is_from_there).map(|check| check.user.clone()) else {
+        let is_known_source = |check: &&Check| (check.protocol, check.from) == (protocol, from);
+        let Some(user) = self.checks.iter().flatten().find(is_known_source).map(|check| check.user.clone()) else {
             return;
         };
         self.checks = None;
@@ -286,16 +286,16 @@ impl Peer {
         guarded(|| self.rtc.poll_output())
     }
 
-    pub(crate) fn say_goodbye(&mut self) {
+    pub(crate) fn send_close(&mut self) {
         let _ = guarded(|| self.rtc.close()); // the peer is removed in any case
     }
 
     /// Return whether the section sends video, or may do so later.
-    pub(crate) fn has_pictures(&self, mid: Mid) -> bool {
+    pub(crate) fn may_send_video(&self, mid: Mid) -> bool {
         self.rtc.media(mid).is_none_or(|media| media.kind().is_video())
     }
 
-    pub(crate) fn ask_for_keyframe(&mut self, sender: Ssrc) {
+    pub(crate) fn request_keyframe(&mut self, sender: Ssrc) {
         if let Some(stream) = self.rtc.direct_api().stream_rx(&sender) {
             stream.request_keyframe(KeyframeRequestKind::Pli);
         }
@@ -312,7 +312,7 @@ impl Peer {
     pub(crate) fn write(&mut self, id: ChannelId, data: &Data) {
         let _ = guarded(|| {
             let Some(mut channel) = self.rtc.channel(id) else { return Ok(false) };
-            Ok(channel.buffered_amount() <= WAITING && channel.write(!data.is_text, &data.bytes)?)
+            Ok(channel.buffered_amount() <= MAX_BUFFERED_BYTES && channel.write(!data.is_text, &data.bytes)?)
         });
     }
 
@@ -332,9 +332,9 @@ impl Peer {
         let (rtc, unsent) = (&mut self.rtc, &mut self.unsent);
         let written = guarded(|| {
             let Some(mut channel) = rtc.channel(id) else { return Ok(()) };
-            channel.set_buffered_amount_low_threshold(WAITING / 2); // reported by ChannelBufferedAmountLow
+            channel.set_buffered_amount_low_threshold(MAX_BUFFERED_BYTES / 2); // reported by ChannelBufferedAmountLow
             while let Some(data) = unsent.first(id)
-                && channel.buffered_amount() <= WAITING
+                && channel.buffered_amount() <= MAX_BUFFERED_BYTES
                 && channel.write(!data.is_text, &data.bytes)?
             {
                 unsent.remove_first(id);

@@ -1,4 +1,4 @@
-//! All peers, with the queues of those that need attention.
+//! The table of peers, and the scheduling of their timers, polls and outgoing packets.
 
 use std::cmp::Reverse;
 use std::collections::{BinaryHeap, HashMap, VecDeque};
@@ -13,15 +13,15 @@ const TICK: Duration = Duration::from_millis(4);
 pub(crate) struct Peers {
     /// Peers by id. Boxed because they move to other threads and back.
     by_id: HashMap<PeerId, Box<Peer>>,
-    alarms: BinaryHeap<Reverse<(Instant, PeerId)>>,
-    touched: Vec<PeerId>,
+    timers: BinaryHeap<Reverse<(Instant, PeerId)>>,
+    to_poll: Vec<PeerId>,
     /// Peers whose egress has queued packets, and since when the first one waits.
-    stirred: VecDeque<PeerId>,
-    pub(crate) stirred_at: Option<Instant>,
+    scheduled: VecDeque<PeerId>,
+    pub(crate) scheduled_at: Option<Instant>,
     /// Approximate number of queued packets.
     pub(crate) packets: usize,
     /// Peers whose pacer is busy, and the time of the next attempt.
-    resting: Vec<PeerId>,
+    paced: Vec<PeerId>,
     pub(crate) next_tick: Option<Instant>,
 }
 
@@ -43,93 +43,93 @@ impl Peers {
     }
 
     /// Mark a peer whose str0m connection may have output.
-    pub(crate) fn touch(&mut self, id: PeerId) {
+    pub(crate) fn mark_for_poll(&mut self, id: PeerId) {
         if let Some(peer) = self.by_id.get_mut(&id)
-            && !std::mem::replace(&mut peer.is_touched, true)
+            && !std::mem::replace(&mut peer.needs_poll, true)
         {
-            self.touched.push(id);
+            self.to_poll.push(id);
         }
     }
 
-    pub(crate) fn touch_all(&mut self) {
-        self.touched = self.by_id.keys().copied().collect();
+    pub(crate) fn mark_all_for_poll(&mut self) {
+        self.to_poll = self.by_id.keys().copied().collect();
         for peer in self.by_id.values_mut() {
-            peer.is_touched = true;
+            peer.needs_poll = true;
         }
     }
 
     /// Return the next peer whose str0m connection may have output, and unmark it.
-    pub(crate) fn next_touched(&mut self) -> Option<PeerId> {
-        let id = self.touched.pop()?;
+    pub(crate) fn next_to_poll(&mut self) -> Option<PeerId> {
+        let id = self.to_poll.pop()?;
         if let Some(peer) = self.by_id.get_mut(&id) {
-            peer.is_touched = false;
+            peer.needs_poll = false;
         }
         Some(id)
     }
 
     /// Mark a peer whose egress has a new packet.
-    pub(crate) fn stir(&mut self, id: PeerId, now: Instant) {
+    pub(crate) fn schedule(&mut self, id: PeerId, now: Instant) {
         self.packets += 1;
         if let Some(peer) = self.by_id.get_mut(&id)
-            && !std::mem::replace(&mut peer.is_stirred, true)
+            && !std::mem::replace(&mut peer.is_scheduled, true)
         {
-            self.stirred.push_back(id);
-            self.stirred_at.get_or_insert(now);
+            self.scheduled.push_back(id);
+            self.scheduled_at.get_or_insert(now);
         }
     }
 
     /// Return the peer whose packets have waited longest, and unmark it.
-    pub(crate) fn next_stirred(&mut self) -> Option<PeerId> {
-        let next = self.stirred.pop_front();
+    pub(crate) fn next_scheduled(&mut self) -> Option<PeerId> {
+        let next = self.scheduled.pop_front();
         match next.and_then(|id| self.by_id.get_mut(&id)) {
-            Some(peer) => peer.is_stirred = false,
-            None if next.is_none() => (self.stirred_at, self.packets) = (None, 0),
+            Some(peer) => peer.is_scheduled = false,
+            None if next.is_none() => (self.scheduled_at, self.packets) = (None, 0),
             None => {}
         }
         next
     }
 
     /// Retry a peer at the next tick, because its pacer allows no more packets now.
-    pub(crate) fn rest(&mut self, id: PeerId, now: Instant) {
+    pub(crate) fn retry_at_tick(&mut self, id: PeerId, now: Instant) {
         if let Some(peer) = self.by_id.get_mut(&id)
-            && !std::mem::replace(&mut peer.is_resting, true)
+            && !std::mem::replace(&mut peer.is_paced, true)
         {
-            self.resting.push(id);
+            self.paced.push(id);
             self.next_tick.get_or_insert(now + TICK);
         }
     }
 
     /// Replace the time at which str0m wants to be called for a peer.
-    pub(crate) fn set_alarm(&mut self, id: PeerId, due: Instant) {
+    pub(crate) fn set_timer(&mut self, id: PeerId, due: Instant) {
         if let Some(peer) = self.by_id.get_mut(&id).filter(|peer| peer.due != Some(due)) {
             peer.due = Some(due);
-            self.alarms.push(Reverse((due, id)));
+            self.timers.push(Reverse((due, id)));
         }
     }
 
-    pub(crate) fn next_alarm(&self) -> Option<Instant> {
-        self.alarms.peek().map(|Reverse((due, _))| *due)
+    pub(crate) fn next_timer(&self) -> Option<Instant> {
+        self.timers.peek().map(|Reverse((due, _))| *due)
     }
 
     /// Mark the peers whose timer or pacing interval has expired.
     pub(crate) fn wake(&mut self, now: Instant) {
         if self.next_tick.is_some_and(|due| due <= now) {
             self.next_tick = None;
-            for id in std::mem::take(&mut self.resting) {
+            for id in std::mem::take(&mut self.paced) {
                 if let Some(peer) = self.by_id.get_mut(&id) {
-                    peer.is_resting = false;
+                    peer.is_paced = false;
                     self.packets += peer.egress.ready(now);
-                    self.stir(id, now);
+                    self.schedule(id, now);
                 }
             }
         }
-        while let Some(&Reverse((due, id))) = self.alarms.peek()
+        while let Some(&Reverse((due, id))) = self.timers.peek()
             && due <= now
         {
-            self.alarms.pop();
+            self.timers.pop();
             if let Some(peer) = self.by_id.get_mut(&id).filter(|peer| peer.due == Some(due)) {
                 peer.due = None;
-                self.touch(id);
+                self.mark_for_poll(id);
             }
         }
     }

@@ -11,8 +11,8 @@ pub(crate) fn primary(payload: &[u8], codec: u8) -> Option<usize> {
             return None;
         }
         if first & 0x80 == 0 {
-            let begins = at + 1 + copies;
-            return (begins <= payload.len()).then_some(begins);
+            let starts_keyframe = at + 1 + copies;
+            return (starts_keyframe <= payload.len()).then_some(starts_keyframe);
         }
         let &[_, high, low, ..] = rest else { return None };
         copies += usize::from(u16::from_be_bytes([high, low]) & 0x3ff);

@@ -9,81 +9,81 @@ use str0m::net::Protocol;
 use crate::peer::PeerId;
 
 /// Maximum number of source addresses of one peer, which may try several and change networks. A new address replaces the oldest.
-const ADDRESSES: usize = 32;
+const MAX_ADDRESSES: usize = 32;
 
 /// Protocol and source address of a datagram.
-type Way = (Protocol, SocketAddr);
+type SourceAddress = (Protocol, SocketAddr);
 
 /// Peers by local ICE username fragment and by remote address.
 #[derive(Default)]
 pub(crate) struct Routes {
-    names: HashMap<String, PeerId>,
-    ways: HashMap<Way, PeerId>,
-    of_peer: HashMap<PeerId, Known>,
+    by_ufrag: HashMap<String, PeerId>,
+    addresses: HashMap<SourceAddress, PeerId>,
+    of_peer: HashMap<PeerId, PeerAddresses>,
 }
 
 #[derive(Default)]
-struct Known {
+struct PeerAddresses {
     name: String,
-    ways: VecDeque<Way>,
+    addresses: VecDeque<SourceAddress>,
 }
 
 impl Routes {
     /// Set the ICE username fragment that a peer addresses the node by. An ICE restart changes it.
-    pub(crate) fn name(&mut self, name: String, id: PeerId) {
+    pub(crate) fn set_ufrag(&mut self, name: String, id: PeerId) {
         let known = self.of_peer.entry(id).or_default();
         if known.name != name {
-            self.names.remove(&known.name);
+            self.by_ufrag.remove(&known.name);
             known.name.clone_from(&name);
-            self.names.insert(name, id);
+            self.by_ufrag.insert(name, id);
         }
     }
 
     /// Return the peer that a datagram claims to be from, and whether this peer is known to use the address. If not, the datagram must pass
     /// authentication before `admit`. For a STUN request the user name counts, not the address, because NATs reassign ports.
     pub(crate) fn find(&self, protocol: Protocol, from: SocketAddr, bytes: &[u8]) -> Option<(PeerId, bool)> {
-        let known = self.ways.get(&(protocol, from)).copied();
-        let id = self.named_in(bytes).or(known)?;
+        let known = self.addresses.get(&(protocol, from)).copied();
+        let id = self.find_by_ufrag(bytes).or(known)?;
         Some((id, known == Some(id)))
     }
 
-    fn named_in(&self, bytes: &[u8]) -> Option<PeerId> {
+    fn find_by_ufrag(&self, bytes: &[u8]) -> Option<PeerId> {
         if bytes.first().is_none_or(|&first| first > 3) {
             return None;
         }
         let message = StunMessage::parse(bytes).ok()?;
-        self.names.get(message.split_username()?.0).copied()
+        self.by_ufrag.get(message.split_username()?.0).copied()
     }
 
     /// Add a source address of a peer, after the peer has authenticated there.
     pub(crate) fn admit(&mut self, protocol: Protocol, from: SocketAddr, id: PeerId) {
-        let way = (protocol, from);
-        if let Some(before) = self.ways.insert(way, id)
+        let address = (protocol, from);
+        if let Some(before) = self.addresses.insert(address, id)
             && let Some(known) = self.of_peer.get_mut(&before)
         {
-            known.ways.retain(|each| *each != way);
+            known.addresses.retain(|other| *other != address);
         }
         let known = self.of_peer.entry(id).or_default();
-        known.ways.push_back(way);
-        if known.ways.len() > ADDRESSES
-            && let Some(oldest) = known.ways.pop_front()
+        known.addresses.push_back(address);
+        if known.addresses.len() > MAX_ADDRESSES
+            && let Some(oldest) = known.addresses.pop_front()
         {
-            self.ways.remove(&oldest);
+            self.addresses.remove(&oldest);
         }
     }
 
     /// Accept responses from an address that the node itself checks. An address that another peer already uses stays with that peer.
     pub(crate) fn expect(&mut self, protocol: Protocol, from: SocketAddr, id: PeerId) {
-        if !self.ways.contains_key(&(protocol, from)) {
+        if !self.addresses.contains_key(&(protocol, from)) {
             self.admit(protocol, from, id);
         }
     }
 
     pub(crate) fn forget(&mut self, id: PeerId) {
         let Some(known) = self.of_peer.remove(&id) else { return };
-        self.names.remove(&known.name);
-        for way in known.ways {
-            self.ways.remove(&way);
+        self.by_ufrag.remove(&known.name);
+        for address in known.addresses {
+            self.addresses.remove(&address);
         }
     }
 }
@@ -109,7 +109,7 @@ mod tests {
             routes.admit(Protocol::Udp, at(port), 7);
         }
         assert_eq!((found(&routes, 68), found(&routes, 69), found(&routes, 100)), (None, Some(7), Some(7)));
-        assert_eq!(routes.ways.len(), ADDRESSES);
+        assert_eq!(routes.addresses.len(), MAX_ADDRESSES);
     }
 
     #[test]
@@ -120,17 +120,17 @@ mod tests {
         routes.forget(7);
         assert_eq!(found(&routes, 1), Some(8));
         routes.forget(8);
-        assert!(routes.ways.is_empty() && routes.of_peer.is_empty());
+        assert!(routes.addresses.is_empty() && routes.of_peer.is_empty());
     }
 
     #[test]
     fn a_peer_has_one_name() {
         let mut routes = Routes::default();
         for name in ["first", "first", "second"] {
-            routes.name(name.to_owned(), 7);
+            routes.set_ufrag(name.to_owned(), 7);
         }
-        assert_eq!(routes.names.keys().collect::<Vec<_>>(), ["second"]);
+        assert_eq!(routes.by_ufrag.keys().collect::<Vec<_>>(), ["second"]);
         routes.forget(7);
-        assert!(routes.names.is_empty());
+        assert!(routes.by_ufrag.is_empty());
     }
 }

@@ -17,9 +17,9 @@ use crate::{Event, PeerId, Section};
 const SLOT: Duration = Duration::from_millis(50);
 /// Minimum level of speech in dBov, the unit of all levels here: 0 is the maximum, -127 is silence. A quiet room is below this level.
 const SPEECH: i8 = -40;
-/// Number of loud slots among the last eight (`LATELY`) with which a participant starts to speak.
-const BEGINS: u32 = 4;
-const LATELY: u32 = 0xff;
+/// Number of loud slots among the last eight (`RECENT_SLOTS`) with which a participant starts to speak.
+const MIN_LOUD_SLOTS: u32 = 4;
+const RECENT_SLOTS: u32 = 0xff;
 /// Mask of the slots of the last second.
 const SECOND: u32 = (1 << 20) - 1;
 /// Decrease of a track's loudness per second since its latest packet, in dB.
@@ -27,27 +27,27 @@ const FADING: f32 = 10.0;
 /// Difference in dB from which a track counts as louder than another, so that two similar ones do not keep changing places.
 const LOUDER: f32 = 6.0;
 /// Maximum number of audio tracks that are forwarded in a room. With more, listeners understand nobody.
-const STAGE: usize = 5;
+const MAX_FORWARDED: usize = 5;
 /// Age up to which earlier packets of a track are forwarded when it becomes active, because words start softly.
-const EARLY: Duration = Duration::from_millis(100);
-const EARLY_PACKETS: usize = 5;
+const MAX_BUFFERED_AGE: Duration = Duration::from_millis(100);
+const MAX_BUFFERED_PACKETS: usize = 5;
 /// Maximum number of active speakers reported for a room.
-const NAMED: usize = 16;
+const MAX_REPORTED: usize = 16;
 /// Minimum interval between reports of the active speakers of a room.
-const TELL_EVERY: Duration = Duration::from_millis(200);
+const REPORT_INTERVAL: Duration = Duration::from_millis(200);
 
 /// Decision about an audio packet.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) enum Place {
+pub(crate) enum AudioDecision {
     /// Forward the packet.
-    OnStage,
-    /// Forward the packet after the track's earlier packets, which `take_early` returns.
-    Enters,
-    /// Keep the packet with `keep`. It is only forwarded if the track becomes active within a moment.
-    Waits,
+    Forward,
+    /// Forward the packet after the track's earlier packets, which `take_buffered` returns.
+    Activate,
+    /// Keep the packet with `buffer`. It is only forwarded if the track becomes active within a moment.
+    Buffer,
 }
 
-struct Voice {
+struct Microphone {
     room: Arc<str>,
     speaker: Arc<str>,
     /// Loud slots as bits. The lowest bit is the newest slot.
@@ -57,37 +57,41 @@ struct Voice {
     peak: f32,
     peaked: Instant,
     speaks: bool,
-    early: VecDeque<Packet>,
+    buffered: VecDeque<Packet>,
 }
 
 #[derive(Default)]
 struct Room {
-    voices: usize,
-    stage: Vec<Section>,
+    microphones: usize,
+    forwarded: Vec<Section>,
     /// Tracks that were loud within the last second. Those of active speakers are in the order of reports.
-    stirring: Vec<Section>,
-    told: Vec<Arc<str>>,
-    told_at: Option<Instant>,
+    recently_loud: Vec<Section>,
+    reported: Vec<Arc<str>>,
+    reported_at: Option<Instant>,
 }
 
 #[derive(Default)]
 pub(crate) struct Speakers {
-    voices: HashMap<Section, Voice>,
+    microphones: HashMap<Section, Microphone>,
     rooms: HashMap<Arc<str>, Room>,
-    /// Latest time for the next call of `turn`. None while nobody is loud or reported as a speaker.
-    pub(crate) next_turn: Option<Instant>,
+    /// Latest time for the next call of `update`. None while nobody is loud or reported as a speaker.
+    pub(crate) next_update: Option<Instant>,
 }
 
 impl Speakers {
     /// Register a section as the microphone of a speaker in a room.
-    pub(crate) fn listen(&mut self, section: Section, room: &str, speaker: &str, now: Instant) {
-        if self.voices.get(&section).is_some_and(|voice| *voice.room == *room && *voice.speaker == *speaker) {
+    pub(crate) fn add_microphone(&mut self, section: Section, room: &str, speaker: &str, now: Instant) {
+        if self
+            .microphones
+            .get(&section)
+            .is_some_and(|microphone| *microphone.room == *room && *microphone.speaker == *speaker)
+        {
             return;
         }
-        self.ignore(section);
+        self.remove_microphone(section);
         let room: Arc<str> = room.into();
-        self.rooms.entry(room.clone()).or_default().voices += 1;
-        let voice = Voice {
+        self.rooms.entry(room.clone()).or_default().microphones += 1;
+        let microphone = Microphone {
             room,
             speaker: speaker.into(),
             slots: 0,
@@ -95,144 +99,147 @@ impl Speakers {
             peak: f32::from(i8::MIN),
             peaked: now,
             speaks: false,
-            early: VecDeque::new(),
+            buffered: VecDeque::new(),
         };
-        self.voices.insert(section, voice);
+        self.microphones.insert(section, microphone);
     }
 
     /// Remove a section, because its microphone was closed or muted.
-    pub(crate) fn ignore(&mut self, section: Section) {
-        let Some(voice) = self.voices.remove(&section) else { return };
-        let Some(room) = self.rooms.get_mut(&voice.room) else { return };
-        room.voices -= 1;
-        room.stage.retain(|each| *each != section);
-        room.stirring.retain(|each| *each != section);
-        if room.voices == 0 && room.told.is_empty() {
-            self.rooms.remove(&voice.room);
+    pub(crate) fn remove_microphone(&mut self, section: Section) {
+        let Some(microphone) = self.microphones.remove(&section) else { return };
+        let Some(room) = self.rooms.get_mut(&microphone.room) else { return };
+        room.microphones -= 1;
+        room.forwarded.retain(|other| *other != section);
+        room.recently_loud.retain(|other| *other != section);
+        if room.microphones == 0 && room.reported.is_empty() {
+            self.rooms.remove(&microphone.room);
         }
     }
 
     /// Remove all sections of a peer.
     pub(crate) fn forget(&mut self, peer: PeerId) {
-        let gone: Vec<Section> = self.voices.keys().filter(|section| section.peer == peer).copied().collect();
-        for section in gone {
-            self.ignore(section);
+        let sections: Vec<Section> = self.microphones.keys().filter(|section| section.peer == peer).copied().collect();
+        for section in sections {
+            self.remove_microphone(section);
         }
     }
 
     /// Process the level of an audio packet, and decide whether to forward it. Packets without a level are always forwarded, and their
     /// sender is never reported as a speaker.
-    pub(crate) fn hear(&mut self, section: Section, level: Option<i8>, now: Instant) -> Place {
-        let Some(level) = level else { return Place::OnStage };
-        let Some(voice) = self.voices.get_mut(&section) else { return Place::OnStage };
-        let Some(room) = self.rooms.get_mut(&voice.room) else { return Place::OnStage };
+    pub(crate) fn record_level(&mut self, section: Section, level: Option<i8>, now: Instant) -> AudioDecision {
+        let Some(level) = level else { return AudioDecision::Forward };
+        let Some(microphone) = self.microphones.get_mut(&section) else { return AudioDecision::Forward };
+        let Some(room) = self.rooms.get_mut(&microphone.room) else { return AudioDecision::Forward };
         if level >= SPEECH {
-            voice.advance(now);
-            voice.slots |= 1;
-            if !room.stirring.contains(&section) {
-                room.stirring.push(section);
-                self.next_turn.get_or_insert(now + SLOT);
+            microphone.advance(now);
+            microphone.slots |= 1;
+            if !room.recently_loud.contains(&section) {
+                room.recently_loud.push(section);
+                self.next_update.get_or_insert(now + SLOT);
             }
         }
-        voice.peak = voice.loudness(now).max(f32::from(level));
-        voice.peaked = now;
-        let loudness = voice.peak;
-        if room.stage.contains(&section) {
-            return Place::OnStage;
+        microphone.peak = microphone.loudness(now).max(f32::from(level));
+        microphone.peaked = now;
+        let loudness = microphone.peak;
+        if room.forwarded.contains(&section) {
+            return AudioDecision::Forward;
         }
-        if room.stage.len() < STAGE {
-            room.stage.push(section);
-            return Place::Enters;
+        if room.forwarded.len() < MAX_FORWARDED {
+            room.forwarded.push(section);
+            return AudioDecision::Activate;
         }
-        let loudness_of = |section: &Section| self.voices[section].loudness(now);
-        let softest = room.stage.iter_mut().min_by(|a, b| loudness_of(a).total_cmp(&loudness_of(b)));
+        let loudness_of = |section: &Section| self.microphones[section].loudness(now);
+        let softest = room.forwarded.iter_mut().min_by(|a, b| loudness_of(a).total_cmp(&loudness_of(b)));
         match softest {
             Some(place) if loudness > loudness_of(place) + LOUDER => {
                 *place = section;
-                Place::Enters
+                AudioDecision::Activate
             }
-            _ => Place::Waits,
+            _ => AudioDecision::Buffer,
         }
     }
 
-    /// Keep a packet for which `hear` has returned `Waits`.
-    pub(crate) fn keep(&mut self, section: Section, packet: Packet) {
-        if let Some(voice) = self.voices.get_mut(&section) {
-            voice.early.truncate(EARLY_PACKETS - 1);
-            voice.early.push_front(packet);
+    /// Keep a packet for which `record_level` has returned `Buffer`.
+    pub(crate) fn buffer(&mut self, section: Section, packet: Packet) {
+        if let Some(microphone) = self.microphones.get_mut(&section) {
+            microphone.buffered.truncate(MAX_BUFFERED_PACKETS - 1);
+            microphone.buffered.push_front(packet);
         }
     }
 
-    /// Return the packets to forward before the one for which `hear` has returned `Enters`, oldest first.
-    pub(crate) fn take_early(&mut self, section: Section, now: Instant) -> impl Iterator<Item = Packet> {
-        let early = self.voices.get_mut(&section).map(|voice| std::mem::take(&mut voice.early));
-        let is_new = move |packet: &Packet| now.saturating_duration_since(packet.came) <= EARLY;
-        early.unwrap_or_default().into_iter().rev().filter(is_new)
+    /// Return the packets to forward before the one for which `record_level` has returned `Activate`, oldest first.
+    pub(crate) fn take_buffered(&mut self, section: Section, now: Instant) -> impl Iterator<Item = Packet> {
+        let buffered = self.microphones.get_mut(&section).map(|microphone| std::mem::take(&mut microphone.buffered));
+        let is_new = move |packet: &Packet| now.saturating_duration_since(packet.arrived) <= MAX_BUFFERED_AGE;
+        buffered.unwrap_or_default().into_iter().rev().filter(is_new)
     }
 
     /// Return all active speakers of all rooms.
     pub(crate) fn speaking(&self) -> HashSet<PeerId> {
-        self.voices.iter().filter(|(_, voice)| voice.speaks).map(|(section, _)| section.peer).collect()
+        self.microphones.iter().filter(|(_, microphone)| microphone.speaks).map(|(section, _)| section.peer).collect()
     }
 
     /// Update who speaks. Return an event for each room whose speakers have changed.
-    pub(crate) fn turn(&mut self, now: Instant) -> Vec<Event> {
-        let mut news = Vec::new();
-        let mut is_stirred = false;
+    pub(crate) fn update(&mut self, now: Instant) -> Vec<Event> {
+        let mut events = Vec::new();
+        let mut is_active = false;
         self.rooms.retain(|name, room| {
-            if room.stirring.is_empty() && room.told.is_empty() {
-                return room.voices > 0;
+            if room.recently_loud.is_empty() && room.reported.is_empty() {
+                return room.microphones > 0;
             }
-            room.settle(&mut self.voices, now);
-            let speakers = room.speakers(&self.voices);
-            if speakers != room.told && room.told_at.is_none_or(|at| now >= at + TELL_EVERY) {
-                let shown = speakers.iter().map(|each| each.to_string()).collect();
-                news.push(Event::Speakers(name.to_string(), shown));
-                (room.told, room.told_at) = (speakers, Some(now));
+            room.update_speakers(&mut self.microphones, now);
+            let speakers = room.speakers(&self.microphones);
+            if speakers != room.reported && room.reported_at.is_none_or(|at| now >= at + REPORT_INTERVAL) {
+                let shown = speakers.iter().map(|other| other.to_string()).collect();
+                events.push(Event::Speakers(name.to_string(), shown));
+                (room.reported, room.reported_at) = (speakers, Some(now));
             }
-            is_stirred |= !room.stirring.is_empty() || !room.told.is_empty();
-            room.voices > 0 || !room.told.is_empty()
+            is_active |= !room.recently_loud.is_empty() || !room.reported.is_empty();
+            room.microphones > 0 || !room.reported.is_empty()
         });
-        self.next_turn = is_stirred.then(|| now + SLOT);
-        news
+        self.next_update = is_active.then(|| now + SLOT);
+        events
     }
 }
 
 impl Room {
-    fn settle(&mut self, voices: &mut HashMap<Section, Voice>, now: Instant) {
-        self.stirring.retain(|section| {
-            let Some(voice) = voices.get_mut(section) else { return false };
-            voice.advance(now);
-            voice.speaks = voice.slots & SECOND != 0 && (voice.speaks || (voice.slots & LATELY).count_ones() >= BEGINS);
-            voice.slots & SECOND != 0
+    fn update_speakers(&mut self, microphones: &mut HashMap<Section, Microphone>, now: Instant) {
+        self.recently_loud.retain(|section| {
+            let Some(microphone) = microphones.get_mut(section) else { return false };
+            microphone.advance(now);
+            microphone.speaks = microphone.slots & SECOND != 0
+                && (microphone.speaks || (microphone.slots & RECENT_SLOTS).count_ones() >= MIN_LOUD_SLOTS);
+            microphone.slots & SECOND != 0
         });
-        let loudness = |section: &Section| voices[section].loudness(now);
-        for index in 1..self.stirring.len() {
+        let loudness = |section: &Section| microphones[section].loudness(now);
+        for index in 1..self.recently_loud.len() {
             let mut at = index;
-            while at > 0 && loudness(&self.stirring[at]) > loudness(&self.stirring[at - 1]) + LOUDER {
-                self.stirring.swap(at, at - 1);
+            while at > 0 && loudness(&self.recently_loud[at]) > loudness(&self.recently_loud[at - 1]) + LOUDER {
+                self.recently_loud.swap(at, at - 1);
                 at -= 1;
             }
         }
     }
 
-    fn speakers(&self, voices: &HashMap<Section, Voice>) -> Vec<Arc<str>> {
+    fn speakers(&self, microphones: &HashMap<Section, Microphone>) -> Vec<Arc<str>> {
         let mut speakers: Vec<Arc<str>> = Vec::new();
-        for voice in self.stirring.iter().map(|section| &voices[section]).filter(|voice| voice.speaks) {
-            if speakers.len() < NAMED && !speakers.contains(&voice.speaker) {
-                speakers.push(voice.speaker.clone());
+        for microphone in
+            self.recently_loud.iter().map(|section| &microphones[section]).filter(|microphone| microphone.speaks)
+        {
+            if speakers.len() < MAX_REPORTED && !speakers.contains(&microphone.speaker) {
+                speakers.push(microphone.speaker.clone());
             }
         }
         speakers
     }
 }
 
-impl Voice {
+impl Microphone {
     fn advance(&mut self, now: Instant) {
-        let gone = now.saturating_duration_since(self.newest).as_millis() / SLOT.as_millis();
-        let gone = u32::try_from(gone).unwrap_or(u32::MAX);
-        self.slots = self.slots.checked_shl(gone).unwrap_or(0);
-        self.newest += SLOT * gone;
+        let passed_slots = now.saturating_duration_since(self.newest).as_millis() / SLOT.as_millis();
+        let passed_slots = u32::try_from(passed_slots).unwrap_or(u32::MAX);
+        self.slots = self.slots.checked_shl(passed_slots).unwrap_or(0);
+        self.newest += SLOT * passed_slots;
     }
 
     fn loudness(&self, now: Instant) -> f32 {
@@ -251,18 +258,18 @@ mod tests {
     struct Talk {
         speakers: Speakers,
         now: Instant,
-        told: Vec<Vec<String>>,
+        reported: Vec<Vec<String>>,
         /// Decisions about the packets of each track.
-        places: HashMap<u64, Vec<Place>>,
+        places: HashMap<u64, Vec<AudioDecision>>,
     }
 
     impl Talk {
         /// Create a room with this number of microphones.
         fn new(people: u64) -> Self {
             let now = Instant::now();
-            let mut talk = Self { speakers: Speakers::default(), now, told: Vec::new(), places: HashMap::new() };
-            for each in 0..people {
-                talk.speakers.listen(section(each), "garden", &each.to_string(), now);
+            let mut talk = Self { speakers: Speakers::default(), now, reported: Vec::new(), places: HashMap::new() };
+            for other in 0..people {
+                talk.speakers.add_microphone(section(other), "garden", &other.to_string(), now);
             }
             talk
         }
@@ -272,26 +279,26 @@ mod tests {
             let until = self.now + Duration::from_millis(millis);
             while self.now < until {
                 self.now += PACKET;
-                let people: Vec<Section> = self.speakers.voices.keys().copied().collect();
+                let people: Vec<Section> = self.speakers.microphones.keys().copied().collect();
                 for section in people {
-                    let level = levels.iter().find(|(id, _)| *id == section.peer).map_or(SILENCE, |each| each.1);
-                    let place = self.speakers.hear(section, Some(level), self.now);
+                    let level = levels.iter().find(|(id, _)| *id == section.peer).map_or(SILENCE, |other| other.1);
+                    let place = self.speakers.record_level(section, Some(level), self.now);
                     self.places.entry(section.peer).or_default().push(place);
                 }
-                self.turn();
+                self.update();
             }
         }
 
-        fn turn(&mut self) {
-            if self.speakers.next_turn.is_some_and(|due| due <= self.now) {
-                self.told.extend(self.speakers.turn(self.now).into_iter().map(|event| match event {
+        fn update(&mut self) {
+            if self.speakers.next_update.is_some_and(|due| due <= self.now) {
+                self.reported.extend(self.speakers.update(self.now).into_iter().map(|event| match event {
                     Event::Speakers(_, speakers) => speakers,
                     other => panic!("{other:?}"),
                 }));
             }
         }
 
-        fn places(&mut self, of: u64) -> Vec<Place> {
+        fn places(&mut self, of: u64) -> Vec<AudioDecision> {
             self.places.remove(&of).unwrap_or_default()
         }
     }
@@ -306,10 +313,10 @@ mod tests {
         talk.go_on(2000, &[(1, -25)]);
         talk.go_on(700, &[]);
         talk.go_on(1000, &[(1, -30)]);
-        assert_eq!(talk.told, [["1"]], "a breath ends nothing");
+        assert_eq!(talk.reported, [["1"]], "a breath ends nothing");
         talk.go_on(1100, &[]);
-        assert_eq!(talk.told[1..], [[""; 0]]);
-        assert_eq!(talk.speakers.next_turn, None, "in silence there is nothing to do");
+        assert_eq!(talk.reported[1..], [[""; 0]]);
+        assert_eq!(talk.speakers.next_update, None, "in silence there is nothing to do");
     }
 
     #[test]
@@ -319,7 +326,7 @@ mod tests {
             talk.go_on(80, &[(1, -10)]);
             talk.go_on(1000, &[]);
         }
-        assert!(talk.told.is_empty());
+        assert!(talk.reported.is_empty());
     }
 
     #[test]
@@ -327,32 +334,32 @@ mod tests {
         let mut talk = Talk::new(3);
         talk.go_on(1000, &[(0, -30)]);
         talk.go_on(1000, &[(0, -30), (1, -15)]);
-        assert_eq!(talk.told.last().map(|told| told.join(" ")).as_deref(), Some("1 0"));
-        let before = talk.told.len();
+        assert_eq!(talk.reported.last().map(|reported| reported.join(" ")).as_deref(), Some("1 0"));
+        let before = talk.reported.len();
         for step in 0..50 {
             talk.go_on(100, &[(0, -20 + step % 5), (1, -18 - step % 5)]);
         }
-        assert_eq!(talk.told.len(), before);
+        assert_eq!(talk.reported.len(), before);
     }
 
     #[test]
     fn a_muted_speaker_is_named_no_more() {
         let mut talk = Talk::new(2);
         talk.go_on(1000, &[(0, -30)]);
-        talk.speakers.ignore(section(0));
+        talk.speakers.remove_microphone(section(0));
         talk.go_on(100, &[]);
-        assert_eq!(talk.told, [vec!["0".to_owned()], vec![]]);
+        assert_eq!(talk.reported, [vec!["0".to_owned()], vec![]]);
         talk.speakers.forget(1);
-        talk.speakers.turn(talk.now);
+        talk.speakers.update(talk.now);
         assert!(talk.speakers.rooms.is_empty(), "an empty room is forgotten");
     }
 
     #[test]
     fn all_voices_of_a_small_room_are_passed_on() {
-        let mut talk = Talk::new(STAGE as u64);
+        let mut talk = Talk::new(MAX_FORWARDED as u64);
         talk.go_on(1000, &[(0, -30)]);
-        for each in 0..STAGE as u64 {
-            assert!(!talk.places(each).contains(&Place::Waits));
+        for other in 0..MAX_FORWARDED as u64 {
+            assert!(!talk.places(other).contains(&AudioDecision::Buffer));
         }
     }
 
@@ -365,10 +372,10 @@ mod tests {
         talk.go_on(40, &[(9, -50), (0, -20)]); // a soft consonant
         talk.go_on(500, &[(9, -22), (0, -20)]);
         let places = talk.places(9);
-        let begins = places.iter().position(|place| *place == Place::Enters);
-        assert!(begins.is_some_and(|at| at <= 2), "{places:?}");
-        assert!(places[begins.unwrap_or(0) + 1..].iter().all(|place| *place == Place::OnStage));
-        assert!(!talk.places(0).contains(&Place::Waits));
+        let starts_keyframe = places.iter().position(|place| *place == AudioDecision::Activate);
+        assert!(starts_keyframe.is_some_and(|at| at <= 2), "{places:?}");
+        assert!(places[starts_keyframe.unwrap_or(0) + 1..].iter().all(|place| *place == AudioDecision::Forward));
+        assert!(!talk.places(0).contains(&AudioDecision::Buffer));
     }
 
     #[test]
@@ -380,8 +387,8 @@ mod tests {
             let noise: Vec<(u64, i8)> = (0..30).map(|id| (id, -55 + ((step + id) % 5) as i8)).collect();
             talk.go_on(20, &noise);
         }
-        let changes: usize = talk.places.values().flatten().filter(|place| **place == Place::Enters).count();
-        assert!(changes <= STAGE, "{changes}");
-        assert!(talk.told.is_empty());
+        let changes: usize = talk.places.values().flatten().filter(|place| **place == AudioDecision::Activate).count();
+        assert!(changes <= MAX_FORWARDED, "{changes}");
+        assert!(talk.reported.is_empty());
     }
 }

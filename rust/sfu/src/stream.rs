@@ -7,21 +7,21 @@ use str0m::format::PayloadParams;
 use str0m::media::{Media, Mid, Pt};
 use str0m::rtp::{Extension, ExtensionMap};
 
+use crate::bandwidth::SendStamp;
 use crate::descriptor::Patch;
-use crate::line::Stamp;
-use crate::numbers::Numbers;
-use crate::outlet::Step;
+use crate::downtrack::Action;
 use crate::packet::Packet;
 use crate::rtcp;
-use crate::seal::Sealer;
+use crate::rtp_rewriter::RtpRewriter;
+use crate::srtp::SrtpEncryptor;
 use crate::tracks::Section;
 
 /// Number of packets kept for retransmission: 1.5 s of video at 3 Mbit/s.
-const KEPT: usize = 512;
+const HISTORY: usize = 512;
 /// Minimum time between two retransmissions of a packet. A repeated NACK within this time was sent before the retransmission could arrive.
-const AGAIN: Duration = Duration::from_millis(20);
+const RESEND_INTERVAL: Duration = Duration::from_millis(20);
 /// Interval between sender reports.
-const REPORT_EVERY: Duration = Duration::from_secs(1);
+const REPORT_INTERVAL: Duration = Duration::from_secs(1);
 /// Size of the RTP header without extensions, and of the word before the extensions, in bytes.
 const FIXED: usize = 12;
 const PREFIX: usize = 4;
@@ -34,22 +34,22 @@ const LAST_ID: u8 = 14;
 
 /// SSRCs of a stream, as in the session description.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) struct Names {
+pub(crate) struct Ssrcs {
     pub(crate) ssrc: u32,
     /// SSRC of retransmissions.
-    pub(crate) again: Option<u32>,
+    pub(crate) rtx: Option<u32>,
 }
 
 pub(crate) struct Stream {
-    pub(crate) names: Names,
+    pub(crate) ssrcs: Ssrcs,
     mid: Mid,
     extensions: Extensions,
     /// The subscriber's payload types for the format of a source. The `Format` is None if the subscriber has not negotiated the codec.
     format: Option<(Section, Pt, Option<Format>)>,
-    numbers: Numbers,
-    /// Sent packets for retransmission, at the index sequence number modulo `KEPT`. Empty for audio.
+    rewriter: RtpRewriter,
+    /// Sent packets for retransmission, at the index sequence number modulo `HISTORY`. Empty for audio.
     sent: Vec<Option<Sent>>,
-    /// Number of retransmissions, which is their latest sequence number.
+    /// Latest sequence number of the RTX stream.
     resent: u64,
     packets: u32,
     octets: u32,
@@ -61,9 +61,9 @@ pub(crate) struct Stream {
 #[derive(Clone, Copy)]
 struct Format {
     pt: u8,
-    again: Option<u8>,
+    rtx: Option<u8>,
     /// Payload type of packets with redundant copies (RED).
-    with_copies: Option<u8>,
+    red: Option<u8>,
 }
 
 /// Extension ids that the receiver has negotiated; 0 stands for none.
@@ -80,11 +80,11 @@ struct Sent {
     time: u32,
     patch: Patch,
     packet: Arc<Packet>,
-    again: Option<Instant>,
+    resent_at: Option<Instant>,
 }
 
 /// A packet that has been written to the outbox.
-pub(crate) struct Left {
+pub(crate) struct WrittenPacket {
     /// Size in bytes, without the UDP and IP headers.
     pub(crate) size: usize,
     /// Sequence number, if the packet can be retransmitted.
@@ -92,16 +92,16 @@ pub(crate) struct Left {
 }
 
 impl Stream {
-    /// Number of later packets for which a sent packet remains available for retransmission, at least.
-    pub(crate) const FRESH: u64 = KEPT as u64 / 2;
+    /// Age, in packets, up to which a sent packet is certain to be in the retransmission history.
+    pub(crate) const FRESH: u64 = HISTORY as u64 / 2;
 
-    pub(crate) fn new(mid: Mid, names: Names) -> Self {
+    pub(crate) fn new(mid: Mid, ssrcs: Ssrcs) -> Self {
         Self {
-            names,
+            ssrcs,
             mid,
             extensions: Extensions::default(),
             format: None,
-            numbers: Numbers::default(),
+            rewriter: RtpRewriter::default(),
             sent: Vec::new(),
             resent: 0,
             packets: 0,
@@ -112,7 +112,7 @@ impl Stream {
     }
 
     /// Apply the result of a negotiation with the receiver.
-    pub(crate) fn settle(&mut self, media: &Media) {
+    pub(crate) fn apply_negotiation(&mut self, media: &Media) {
         let map: &ExtensionMap = media.remote_extmap();
         let id = |extension| map.id_of(extension).filter(|&id| id <= LAST_ID).unwrap_or(0);
         self.extensions = Extensions {
@@ -125,7 +125,7 @@ impl Stream {
     }
 
     /// Return whether packets carry a transport-wide sequence number, so that the receiver reports their arrival times.
-    pub(crate) fn is_counted(&self) -> bool {
+    pub(crate) fn has_transport_feedback(&self) -> bool {
         self.extensions.count > 0
     }
 
@@ -135,9 +135,9 @@ impl Stream {
         if !matches!(self.format, Some((source, pt, _)) if source == packet.source && pt == sent) {
             let format = find().map(|found| Format {
                 pt: *found.pt(),
-                again: found.resend().map(|pt| *pt),
+                rtx: found.resend().map(|pt| *pt),
                 // Redundant copies contain the payload type of their format, so it must be the same on both sides.
-                with_copies: found.red().filter(|_| found.pt() == sent).map(|pt| *pt),
+                red: found.red().filter(|_| found.pt() == sent).map(|pt| *pt),
             });
             self.format = Some((packet.source, sent, format));
         }
@@ -148,49 +148,49 @@ impl Stream {
     pub(crate) fn send(
         &mut self,
         packet: &Arc<Packet>,
-        step: Step,
-        stamp: Stamp,
-        sealer: &mut Sealer,
+        action: Action,
+        stamp: SendStamp,
+        encryptor: &mut SrtpEncryptor,
         scratch: &mut Vec<u8>,
         out: &mut Vec<u8>,
-    ) -> Option<Left> {
-        match step {
-            Step::Skip => {
-                self.numbers.leave_out(packet);
+    ) -> Option<WrittenPacket> {
+        match action {
+            Action::Skip => {
+                self.rewriter.skip(packet);
                 return None;
             }
-            Step::Begin => self.numbers.begin_anew(),
-            Step::GoOn => {}
+            Action::Start => self.rewriter.reset(),
+            Action::Forward => {}
         }
         let format = self.format.and_then(|(_, _, format)| format)?;
-        let numbered = self.numbers.next(packet)?;
+        let rewritten = self.rewriter.next(packet)?;
         let start = out.len();
-        let (pt, payload) = match (packet.behind_copies, format.with_copies) {
+        let (pt, payload) = match (packet.primary_offset, format.red) {
             (Some(_), Some(pt)) => (pt, &packet.payload[..]),
-            (begins, _) => (format.pt, &packet.payload[begins.unwrap_or(0)..]),
+            (offset, _) => (format.pt, &packet.payload[offset.unwrap_or(0)..]),
         };
-        let fixed = Fixed { pt, number: numbered.seq as u16, time: numbered.time, ssrc: self.names.ssrc };
+        let fixed = FixedHeader { pt, number: rewritten.seq as u16, time: rewritten.time, ssrc: self.ssrcs.ssrc };
         let (header, length) = self.header(&fixed, packet, stamp, !self.is_known);
         scratch.clear();
         scratch.extend_from_slice(payload);
-        numbered.patch.apply(scratch);
-        sealer.packet(&header[..length], self.names.ssrc, numbered.seq, scratch, out);
+        rewritten.patch.apply(scratch);
+        encryptor.packet(&header[..length], self.ssrcs.ssrc, rewritten.seq, scratch, out);
         self.packets = self.packets.wrapping_add(1);
         self.octets = self.octets.wrapping_add(payload.len() as u32);
-        let kept = (format.again.is_some() && self.names.again.is_some()).then_some(numbered.seq);
+        let kept = (format.rtx.is_some() && self.ssrcs.rtx.is_some()).then_some(rewritten.seq);
         if kept.is_some() {
             if self.sent.is_empty() {
-                self.sent.resize_with(KEPT, || None);
+                self.sent.resize_with(HISTORY, || None);
             }
-            self.sent[numbered.seq as usize % KEPT] = Some(Sent {
-                number: numbered.seq,
-                time: numbered.time,
-                patch: numbered.patch,
+            self.sent[rewritten.seq as usize % HISTORY] = Some(Sent {
+                number: rewritten.seq,
+                time: rewritten.time,
+                patch: rewritten.patch,
                 packet: packet.clone(),
-                again: None,
+                resent_at: None,
             });
         }
-        Some(Left { size: out.len() - start, kept })
+        Some(WrittenPacket { size: out.len() - start, kept })
     }
 
     /// Drop all packets kept for retransmission.
@@ -199,12 +199,12 @@ impl Stream {
     }
 
     /// Return the extended sequence number of a packet that the receiver has reported as lost, if it can be retransmitted now.
-    pub(crate) fn missed(&mut self, number: u16, now: Instant) -> Option<u64> {
-        let sent = self.sent.get_mut(usize::from(number) % KEPT)?.as_mut()?;
-        if sent.number as u16 != number || sent.again.is_some_and(|at| now < at + AGAIN) {
+    pub(crate) fn find_lost(&mut self, number: u16, now: Instant) -> Option<u64> {
+        let sent = self.sent.get_mut(usize::from(number) % HISTORY)?.as_mut()?;
+        if sent.number as u16 != number || sent.resent_at.is_some_and(|at| now < at + RESEND_INTERVAL) {
             return None;
         }
-        sent.again = Some(now);
+        sent.resent_at = Some(now);
         Some(sent.number)
     }
 
@@ -212,37 +212,37 @@ impl Stream {
     pub(crate) fn resend(
         &mut self,
         number: u64,
-        stamp: Stamp,
-        sealer: &mut Sealer,
+        stamp: SendStamp,
+        encryptor: &mut SrtpEncryptor,
         scratch: &mut Vec<u8>,
         out: &mut Vec<u8>,
     ) -> Option<usize> {
-        let ssrc = self.names.again?;
-        let pt = self.format.and_then(|(_, _, format)| format)?.again?;
-        let sent = self.sent.get(number as usize % KEPT)?.as_ref().filter(|sent| sent.number == number)?;
+        let ssrc = self.ssrcs.rtx?;
+        let pt = self.format.and_then(|(_, _, format)| format)?.rtx?;
+        let sent = self.sent.get(number as usize % HISTORY)?.as_ref().filter(|sent| sent.number == number)?;
         let start = out.len();
         self.resent += 1;
-        let fixed = Fixed { pt, number: self.resent as u16, time: sent.time, ssrc };
+        let fixed = FixedHeader { pt, number: self.resent as u16, time: sent.time, ssrc };
         let (header, length) = self.header(&fixed, &sent.packet, stamp, true);
         scratch.clear();
         scratch.extend_from_slice(&(number as u16).to_be_bytes());
         scratch.extend_from_slice(&sent.packet.payload);
         sent.patch.apply(&mut scratch[2..]);
-        sealer.packet(&header[..length], ssrc, self.resent, scratch, out);
+        encryptor.packet(&header[..length], ssrc, self.resent, scratch, out);
         Some(out.len() - start)
     }
 
     /// Return a sender report if one is due.
     pub(crate) fn report(&mut self, now: Instant) -> Option<[u8; 28]> {
-        if self.reported.is_some_and(|at| now < at + REPORT_EVERY) {
+        if self.reported.is_some_and(|at| now < at + REPORT_INTERVAL) {
             return None;
         }
-        let time = self.numbers.time_at(now)?;
+        let time = self.rewriter.time_at(now)?;
         self.reported = Some(now);
-        Some(rtcp::sender_report(self.names.ssrc, time, now, self.packets, self.octets))
+        Some(rtcp::sender_report(self.ssrcs.ssrc, time, now, self.packets, self.octets))
     }
 
-    fn header(&self, fixed: &Fixed, packet: &Packet, stamp: Stamp, names_section: bool) -> ([u8; HEADER], usize) {
+    fn header(&self, fixed: &FixedHeader, packet: &Packet, stamp: SendStamp, with_mid: bool) -> ([u8; HEADER], usize) {
         let mut header = [0; HEADER];
         header[0] = 0x90; // version 2, with extensions
         header[1] = fixed.pt | u8::from(packet.marker) << 7;
@@ -259,7 +259,7 @@ impl Stream {
             }
         };
         put(self.extensions.count, &stamp.count.to_be_bytes());
-        if !self.is_counted() {
+        if !self.has_transport_feedback() {
             put(self.extensions.time, &stamp.time.to_be_bytes()[1..]); // the receiver estimates its bandwidth itself (REMB)
         }
         let values = &packet.extensions;
@@ -267,7 +267,7 @@ impl Stream {
             let speaks = values.voice_activity.unwrap_or(false);
             put(self.extensions.level, &[u8::from(speaks) << 7 | level.unsigned_abs() & 0x7f]);
         }
-        if names_section {
+        if with_mid {
             put(self.extensions.mid, self.mid.as_bytes());
         }
         let words = (at - FIXED - PREFIX).div_ceil(4);
@@ -276,7 +276,7 @@ impl Stream {
     }
 }
 
-struct Fixed {
+struct FixedHeader {
     pt: u8,
     number: u16,
     time: u32,

@@ -8,33 +8,34 @@ use str0m::format::Codec;
 use str0m::media::{Mid, Rid, Rids};
 use str0m::rtp::{RtpPacket, Ssrc};
 
-use crate::allocate::Demand;
+use crate::bitrate_allocator::VideoDemand;
+use crate::bitrate_meter::BitrateMeter;
 use crate::clock::PublisherClock;
-use crate::meter::Meter;
-use crate::outlet::{Outlet, Reason, Share, Step, Wish};
+use crate::downtrack::{Action, Downtrack, LayerPreference, LayerReason, LayerStatus};
 use crate::packet::Packet;
 use crate::peer::PeerId;
 use crate::peers::Peers;
 
 /// Minimum interval between key frame requests for one layer, however many subscribers wait for one.
-const ASK_EVERY: Duration = Duration::from_millis(500);
+const REQUEST_INTERVAL: Duration = Duration::from_millis(500);
 /// Minimum interval while all waiting subscribers still see another layer. Browsers drop frames to make up for the size of key frames: with
 /// a key frame every 0.5 s, a small layer freezes for 0.4 s each time.
-const CHANGE_EVERY: Duration = Duration::from_millis(1_000);
+const SWITCH_INTERVAL: Duration = Duration::from_millis(1_000);
 /// Interval at which the layers of a track are checked for activity.
-const REVIEW_EVERY: Duration = Duration::from_millis(250);
-/// A layer is inactive after this time without a packet, if the other layers have also sent `SILENT_PICTURES` frames since.
+const REVIEW_INTERVAL: Duration = Duration::from_millis(250);
+/// A layer is inactive after this time without a packet, if the other layers have also sent `SILENT_FRAMES` frames since.
 const SILENT: Duration = Duration::from_millis(500);
-const SILENT_PICTURES: u64 = 8;
+const SILENT_FRAMES: u64 = 8;
 /// Length of a gap after which a publisher no longer retransmits lost packets, so that receivers need a key frame.
-const CUT: Duration = Duration::from_millis(500);
-/// Bitrate assumed for the lowest layer until it has been measured, in bits per second, and the factor from each layer to the next.
-const GUESS: f64 = 150e3;
-const STEP: f64 = 3.3;
+const MAX_GAP: Duration = Duration::from_millis(500);
+/// Bitrate assumed for the lowest layer until the bitrate has been measured, in bits per second.
+const ASSUMED_BITRATE: f64 = 150e3;
+/// Assumed ratio between the bitrates of adjacent simulcast layers.
+const LAYER_FACTOR: f64 = 3.3;
 /// Maximum number of simulcast layers of one section.
-const LAYERS: usize = 8;
+const MAX_LAYERS: usize = 8;
 /// Maximum time between the first packets of key frames that show the same picture, so that their sizes can be compared.
-const SAME_PICTURE: Duration = Duration::from_millis(200);
+const SAME_FRAME: Duration = Duration::from_millis(200);
 
 /// One media section of a peer's session description. It sends or receives one track.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
@@ -50,10 +51,10 @@ pub struct Section {
 struct Track {
     /// Simulcast layers in ascending order. A layer that has not sent anything yet has no `sender`.
     layers: Vec<Layer>,
-    is_sound: bool,
+    is_audio: bool,
     /// Number of frames received in all layers.
-    pictures: u64,
-    outlets: Vec<Section>,
+    frames: u64,
+    downtracks: Vec<Section>,
     /// Index of the subscriber that received the latest packet first.
     first: usize,
     reviewed: Option<Instant>,
@@ -62,13 +63,14 @@ struct Track {
 /// One simulcast layer of a video, or an audio track.
 #[derive(Default)]
 struct Layer {
-    /// Position in the publisher's session description.
+    /// Position of the layer in the publisher's session description.
     index: usize,
     /// SSRC that the layer is sent with. str0m may know several for one layer, and a key frame request must reach the active one.
     sender: Option<Ssrc>,
+    /// Highest extended sequence number received.
     newest: u64,
     /// Bitrate without key frames.
-    meter: Meter,
+    meter: BitrateMeter,
     /// RTP time of the latest key frame, and the bytes received of it.
     keyframe: Option<u32>,
     keyframe_bytes: usize,
@@ -76,11 +78,11 @@ struct Layer {
     pixels: Option<usize>,
     /// Whether the latest key frame has been received completely.
     is_keyframe_whole: bool,
-    heard: Option<Instant>,
-    /// Value of `Track::pictures` at the time of the latest packet.
-    heard_at: u64,
+    last_packet: Option<Instant>,
+    /// Value of `Track::frames` at the time of the latest packet.
+    frames_at_last_packet: u64,
     /// Time of the latest key frame request.
-    asked: Option<Instant>,
+    requested: Option<Instant>,
     /// Arrival time of the latest key frame. Browsers send key frames for all layers, whichever was requested.
     began: Option<Instant>,
     /// Whether a receiver cannot decode the layer without a new key frame.
@@ -96,127 +98,135 @@ struct VideoStep {
     rate: f64,
 }
 
+/// All published tracks and their downtracks.
 #[derive(Default)]
 pub(crate) struct Tracks {
     /// Number of forwarded frames, counted once for each receiver.
     pub(crate) forwarded: u64,
-    /// Time of the next call of `ask_for_keyframes`.
-    pub(crate) next_ask: Option<Instant>,
-    /// Subscribers' sections whose layer has changed, until the unit reports them.
-    pub(crate) shares: Vec<(Section, Share)>,
+    /// Time of the next call of `request_keyframes`.
+    pub(crate) next_request: Option<Instant>,
+    /// Subscribers' sections whose layer has changed, until the SFU reports them.
+    pub(crate) layer_changes: Vec<(Section, LayerStatus)>,
     /// Peers that speak at the moment.
     pub(crate) speaking: HashSet<PeerId>,
     by_source: HashMap<Section, Track>,
-    outlets: HashMap<Section, Outlet>,
+    downtracks: HashMap<Section, Downtrack>,
     senders: HashMap<(PeerId, Ssrc), (Mid, u8)>,
     clocks: HashMap<PeerId, PublisherClock>,
 }
 
 impl Tracks {
     /// Set the sections that receive a source, in place of the previous ones.
-    pub(crate) fn plug(&mut self, source: Section, outlets: &[Section], peers: &mut Peers, now: Instant) {
+    pub(crate) fn subscribe(&mut self, source: Section, downtracks: &[Section], peers: &mut Peers, now: Instant) {
         let track = self.by_source.entry(source).or_default();
-        for gone in track.outlets.iter().filter(|each| !outlets.contains(each)) {
+        for removed in track.downtracks.iter().filter(|section| !downtracks.contains(section)) {
             // The section may have another source by now, whose numbering must not be interrupted.
-            if let Some(outlet) = self.outlets.get_mut(gone).filter(|outlet| outlet.source == source) {
-                (outlet.has_begun, outlet.is_plugged) = (false, false);
+            if let Some(downtrack) = self.downtracks.get_mut(removed).filter(|downtrack| downtrack.source == source) {
+                (downtrack.is_started, downtrack.is_subscribed) = (false, false);
             }
         }
-        for each in outlets.iter().filter(|each| !track.outlets.contains(each)) {
-            let outlet = self.outlets.entry(*each).or_insert_with(|| Outlet::new(source));
-            (outlet.source, outlet.is_plugged) = (source, true);
-            (outlet.has_begun, outlet.aim, outlet.told, outlet.lacks_codec) = (false, None, None, false);
+        for section in downtracks.iter().filter(|section| !track.downtracks.contains(section)) {
+            let downtrack = self.downtracks.entry(*section).or_insert_with(|| Downtrack::new(source));
+            (downtrack.source, downtrack.is_subscribed) = (source, true);
+            (downtrack.is_started, downtrack.target, downtrack.reported, downtrack.lacks_codec) =
+                (false, None, None, false);
         }
-        track.outlets = outlets.to_vec();
+        track.downtracks = downtracks.to_vec();
         self.review(source, peers, now);
-        self.ask_for_keyframes(peers, now);
+        self.request_keyframes(peers, now);
     }
 
     /// Set what a subscriber wants from its source.
-    pub(crate) fn wish(&mut self, outlet: Section, wish: Wish, peers: &mut Peers, now: Instant) {
-        let Some(found) = self.outlets.get_mut(&outlet) else { return };
-        found.wish = wish;
-        self.share_line(outlet.peer, peers, now);
-        self.ask_for_keyframes(peers, now);
+    pub(crate) fn set_preference(
+        &mut self,
+        downtrack: Section,
+        preference: LayerPreference,
+        peers: &mut Peers,
+        now: Instant,
+    ) {
+        let Some(found) = self.downtracks.get_mut(&downtrack) else { return };
+        found.preference = preference;
+        self.allocate_bandwidth(downtrack.peer, peers, now);
+        self.request_keyframes(peers, now);
     }
 
     /// Choose the layer of every subscriber of a track.
     fn review(&mut self, source: Section, peers: &mut Peers, now: Instant) {
         let Some(track) = self.by_source.get_mut(&source) else { return };
         track.reviewed = Some(now);
-        let receivers: Vec<PeerId> = track.outlets.iter().map(|outlet| outlet.peer).collect();
+        let receivers: Vec<PeerId> = track.downtracks.iter().map(|downtrack| downtrack.peer).collect();
         for id in receivers {
-            self.share_line(id, peers, now);
+            self.allocate_bandwidth(id, peers, now);
         }
     }
 
     /// Divide a subscriber's bandwidth among its videos. Return whether it now waits for a key frame of another layer.
-    pub(crate) fn share_line(&mut self, id: PeerId, peers: &mut Peers, now: Instant) -> bool {
+    pub(crate) fn allocate_bandwidth(&mut self, id: PeerId, peers: &mut Peers, now: Instant) -> bool {
         let Some(peer) = peers.get(id) else { return false };
-        let (mut sound, mut needed) = (0.0, 0.0);
-        let (mut voices, mut sections, mut demands) = (Vec::new(), Vec::new(), Vec::new());
+        let (mut audio, mut needed) = (0.0, 0.0);
+        let (mut audio_sections, mut sections, mut demands) = (Vec::new(), Vec::new(), Vec::new());
         for &mid in peer.egress.streams.keys() {
             let section = Section { peer: id, mid };
-            let Some(outlet) = self.outlets.get(&section).filter(|outlet| outlet.gets_media()) else {
+            let Some(downtrack) = self.downtracks.get(&section).filter(|downtrack| downtrack.gets_media()) else {
                 continue;
             };
-            let Some(track) = self.by_source.get(&outlet.source) else { continue };
-            let steps = track.steps(outlet.wish, now);
+            let Some(track) = self.by_source.get(&downtrack.source) else { continue };
+            let steps = track.steps(downtrack.preference, now);
             let Some(&first) = steps.first() else { continue };
-            if track.is_sound {
-                sound += first.rate;
-                voices.push(section);
+            if track.is_audio {
+                audio += first.rate;
+                audio_sections.push(section);
                 continue;
             }
             // For a new subscriber, the bitrate of the lowest layer is assumed.
-            let present = match (outlet.aim, outlet.told) {
+            let present = match (downtrack.target, downtrack.reported) {
                 (None, Some(_)) => 0,
-                (aim, _) => {
-                    let has = (aim.unwrap_or(first.layer), outlet.temporal_limit);
+                (target, _) => {
+                    let has = (target.unwrap_or(first.layer), downtrack.temporal_limit);
                     steps.partition_point(|step| (step.layer, step.temporal) <= has).max(1)
                 }
             };
             needed += present.checked_sub(1).map_or(0.0, |top| steps[top].rate);
-            let speaks = self.speaking.contains(&outlet.source.peer);
-            let rank = 2 * u16::from(outlet.wish.priority) + u16::from(speaks);
-            demands.push(Demand {
+            let speaks = self.speaking.contains(&downtrack.source.peer);
+            let rank = 2 * u16::from(downtrack.preference.priority) + u16::from(speaks);
+            demands.push(VideoDemand {
                 rank,
                 steps: steps.iter().map(|step| step.rate).collect(),
-                frame_steps: steps.partition_point(|step| step.layer == first.layer),
+                lowest_layer_steps: steps.partition_point(|step| step.layer == first.layer),
                 present,
             });
             sections.push((section, steps));
         }
-        let counts = peer.egress.share(sound, needed, &demands, now);
+        let counts = peer.egress.allocate(audio, needed, &demands, now);
         if peer.egress.is_busy(now) {
-            peers.stir(id, now);
+            peers.schedule(id, now);
         }
-        for section in voices {
-            if let Some(outlet) = self.outlets.get_mut(&section) {
-                outlet.aim = Some(0);
+        for section in audio_sections {
+            if let Some(downtrack) = self.downtracks.get_mut(&section) {
+                downtrack.target = Some(0);
             }
         }
         let mut waits = false;
         for ((section, steps), count) in sections.into_iter().zip(counts) {
-            let Some(outlet) = self.outlets.get_mut(&section) else { continue };
-            let top = self.by_source.get(&outlet.source).map_or(0, |track| track.layers.len().saturating_sub(1));
+            let Some(downtrack) = self.downtracks.get_mut(&section) else { continue };
+            let top = self.by_source.get(&downtrack.source).map_or(0, |track| track.layers.len().saturating_sub(1));
             let step = count.checked_sub(1).map(|top| steps[top]);
-            let aim = step.map(|step| step.layer);
-            waits |= aim.is_some() && aim != outlet.aim;
-            outlet.aim = aim;
-            outlet.has_begun &= aim.is_some();
-            outlet.temporal_limit = step.map_or(u8::MAX, |step| step.temporal);
-            let wanted = outlet.wish.spatial.min(top as u8);
-            let reason = match aim {
-                _ if count < steps.len() => Reason::Line,
-                Some(layer) if layer == wanted => Reason::Asked,
-                _ => Reason::Publisher,
+            let target = step.map(|step| step.layer);
+            waits |= target.is_some() && target != downtrack.target;
+            downtrack.target = target;
+            downtrack.is_started &= target.is_some();
+            downtrack.temporal_limit = step.map_or(u8::MAX, |step| step.temporal);
+            let wanted = downtrack.preference.spatial.min(top as u8);
+            let reason = match target {
+                _ if count < steps.len() => LayerReason::Bandwidth,
+                Some(layer) if layer == wanted => LayerReason::Requested,
+                _ => LayerReason::Publisher,
             };
-            if !outlet.waits() && (top > 0 || outlet.told.is_some() || reason == Reason::Line) {
-                let spatial = aim.map_or(-1, |layer| layer as i8);
-                let share = Share { spatial, temporal: outlet.highest_temporal(), reason };
-                if outlet.told.replace(share) != Some(share) {
-                    self.shares.push((section, share));
+            if !downtrack.waits() && (top > 0 || downtrack.reported.is_some() || reason == LayerReason::Bandwidth) {
+                let spatial = target.map_or(-1, |layer| layer as i8);
+                let status = LayerStatus { spatial, temporal: downtrack.highest_temporal(), reason };
+                if downtrack.reported.replace(status) != Some(status) {
+                    self.layer_changes.push((section, status));
                 }
             }
         }
@@ -224,43 +234,43 @@ impl Tracks {
     }
 
     /// Request key frames from publishers for all layers that subscribers wait for, subject to the minimum intervals.
-    pub(crate) fn ask_for_keyframes(&mut self, peers: &mut Peers, now: Instant) {
-        self.next_ask = None;
+    pub(crate) fn request_keyframes(&mut self, peers: &mut Peers, now: Instant) {
+        self.next_request = None;
         for (source, track) in &mut self.by_source {
-            if !peers.get(source.peer).is_some_and(|peer| peer.has_pictures(source.mid)) {
+            if !peers.get(source.peer).is_some_and(|peer| peer.may_send_video(source.mid)) {
                 continue;
             }
             for (index, layer) in track.layers.iter_mut().enumerate() {
                 let Some(sender) = layer.sender else { continue };
-                let waiting = track.outlets.iter().filter_map(|each| {
-                    let outlet = self.outlets.get(each)?;
-                    let waits = outlet.aim.map(usize::from) == Some(index)
-                        && outlet.waits()
-                        && peers.get(each.peer)?.egress.is_open();
-                    waits.then_some(outlet.has_begun)
+                let waiting = track.downtracks.iter().filter_map(|section| {
+                    let downtrack = self.downtracks.get(section)?;
+                    let waits = downtrack.target.map(usize::from) == Some(index)
+                        && downtrack.waits()
+                        && peers.get(section.peer)?.egress.is_open();
+                    waits.then_some(downtrack.is_started)
                 });
                 let all_see_another = waiting.reduce(|all, sees| all && sees);
                 let (last, pause) = match all_see_another {
                     None if !layer.is_wanted => continue,
-                    Some(true) if !layer.is_wanted => (layer.asked.max(layer.began), CHANGE_EVERY),
-                    _ => (layer.asked, ASK_EVERY),
+                    Some(true) if !layer.is_wanted => (layer.requested.max(layer.began), SWITCH_INTERVAL),
+                    _ => (layer.requested, REQUEST_INTERVAL),
                 };
                 let mut due = last.map_or(now, |at| at + pause);
                 if due <= now
                     && let Some(peer) = peers.get(source.peer)
                 {
-                    peer.ask_for_keyframe(sender);
-                    peers.touch(source.peer);
-                    (layer.asked, layer.is_wanted) = (Some(now), false);
-                    due = now + ASK_EVERY; // repeat the request until a key frame arrives, because feedback can be lost
+                    peer.request_keyframe(sender);
+                    peers.mark_for_poll(source.peer);
+                    (layer.requested, layer.is_wanted) = (Some(now), false);
+                    due = now + REQUEST_INTERVAL; // repeat the request until a key frame arrives, because feedback can be lost
                 }
-                self.next_ask = Some(self.next_ask.map_or(due, |next| next.min(due)));
+                self.next_request = Some(self.next_request.map_or(due, |next| next.min(due)));
             }
         }
     }
 
     /// Return the section and the layer that an SSRC of a publisher belongs to.
-    fn place(&mut self, from: PeerId, ssrc: Ssrc, peers: &mut Peers) -> Option<(Section, u8)> {
+    fn find_layer(&mut self, from: PeerId, ssrc: Ssrc, peers: &mut Peers) -> Option<(Section, u8)> {
         if let Some(&(mid, layer)) = self.senders.get(&(from, ssrc)) {
             return Some((Section { peer: from, mid }, layer));
         }
@@ -272,13 +282,13 @@ impl Tracks {
             Rids::Specific(rids) => rids,
             Rids::Any | Rids::None => &[],
         };
-        let layer = rids.iter().take(LAYERS).position(|&each| Some(each) == rid).unwrap_or(0);
+        let layer = rids.iter().take(MAX_LAYERS).position(|&other| Some(other) == rid).unwrap_or(0);
         let source = Section { peer: from, mid };
         let track = self.by_source.entry(source).or_default();
-        let count = rids.len().clamp(layer + 1, LAYERS).max(track.layers.len());
+        let count = rids.len().clamp(layer + 1, MAX_LAYERS).max(track.layers.len());
         let new = track.layers.len()..count;
         track.layers.extend(new.map(|index| Layer { index, ..Layer::default() }));
-        let layer = track.layers.iter().position(|each| each.index == layer)?;
+        let layer = track.layers.iter().position(|other| other.index == layer)?;
         if let Some(before) = track.layers[layer].sender.replace(ssrc) {
             self.senders.remove(&(from, before));
         }
@@ -287,46 +297,46 @@ impl Tracks {
     }
 
     /// Make a section wait for the next key frame, because its queued video was too old and has been dropped.
-    pub(crate) fn interrupt(&mut self, outlet: Section) {
-        if let Some(outlet) = self.outlets.get_mut(&outlet) {
-            outlet.has_begun = false;
+    pub(crate) fn interrupt(&mut self, downtrack: Section) {
+        if let Some(downtrack) = self.downtracks.get_mut(&downtrack) {
+            downtrack.is_started = false;
         }
     }
 
     /// Start all subscribers of a source anew with its next packet, after a pause.
     pub(crate) fn resume(&mut self, source: Section) {
-        for each in self.by_source.get(&source).into_iter().flat_map(|track| &track.outlets) {
-            if let Some(outlet) = self.outlets.get_mut(each) {
-                outlet.has_begun = false;
+        for section in self.by_source.get(&source).into_iter().flat_map(|track| &track.downtracks) {
+            if let Some(downtrack) = self.downtracks.get_mut(section) {
+                downtrack.is_started = false;
             }
         }
     }
 
     /// Parse a packet of a publisher. Return None if it is malformed or belongs to no known stream.
     pub(crate) fn read(&mut self, from: PeerId, packet: RtpPacket, peers: &mut Peers) -> Option<Packet> {
-        let (source, layer) = self.place(from, packet.header.ssrc, peers)?;
+        let (source, layer) = self.find_layer(from, packet.header.ssrc, peers)?;
         let sent = packet.header.payload_type;
         let format = peers
             .get(from)?
             .rtc()
             .codec_config()
-            .find(|each| each.pt() == sent || each.red() == Some(sent))
+            .find(|format| format.pt() == sent || format.red() == Some(sent))
             .copied()?;
         let report = packet.last_sender_info;
         let mut packet = Packet::read(packet, source, layer, format)?;
         let clock = self.clocks.entry(from).or_default();
-        packet.captured = clock.captured_at(packet.time, packet.clock(), packet.came, report);
+        packet.captured = clock.captured_at(packet.time, packet.clock(), packet.arrived, report);
         Some(packet)
     }
 
     pub(crate) fn forward(&mut self, mut packet: Packet, peers: &mut Peers, now: Instant) {
         let source = packet.source;
         let Some(track) = self.by_source.get_mut(&source) else { return };
-        let mut is_news = track.note(&mut packet, now);
+        let mut has_changed = track.record(&mut packet, now);
         if track.ends_keyframe(&packet)
             && let Some(order) = track.sort_layers()
         {
-            is_news = true;
+            has_changed = true;
             let place_of = |layer: u8| order.iter().position(|&from| from == usize::from(layer)).unwrap_or(0) as u8;
             packet.layer = place_of(packet.layer);
             for (layer, place) in track.layers.iter().zip(0..) {
@@ -334,48 +344,50 @@ impl Tracks {
                     self.senders.insert((source.peer, ssrc), (source.mid, place));
                 }
             }
-            for each in &track.outlets {
-                if let Some(outlet) = self.outlets.get_mut(each) {
-                    (outlet.layer, outlet.aim) = (place_of(outlet.layer), outlet.aim.map(place_of));
+            for section in &track.downtracks {
+                if let Some(downtrack) = self.downtracks.get_mut(section) {
+                    (downtrack.layer, downtrack.target) = (place_of(downtrack.layer), downtrack.target.map(place_of));
                 }
             }
         }
-        if track.outlets.is_empty() {
+        if track.downtracks.is_empty() {
             return;
         }
-        let is_due = !track.is_sound && track.reviewed.is_none_or(|at| now >= at + REVIEW_EVERY);
-        if is_news || is_due {
+        let is_due = !track.is_audio && track.reviewed.is_none_or(|at| now >= at + REVIEW_INTERVAL);
+        if has_changed || is_due {
             self.review(source, peers, now);
-            self.ask_for_keyframes(peers, now);
+            self.request_keyframes(peers, now);
         }
         let Some(track) = self.by_source.get_mut(&source) else { return };
         // A different subscriber is first each time, because the last of many hundreds receives its packet some milliseconds later.
-        track.first = (track.first + 1) % track.outlets.len();
-        let (later, sooner) = track.outlets.split_at(track.first);
+        track.first = (track.first + 1) % track.downtracks.len();
+        let (later, sooner) = track.downtracks.split_at(track.first);
         let packet = Arc::new(packet);
-        for each in sooner.iter().chain(later) {
-            let Some(outlet) = self.outlets.get_mut(each) else { continue };
-            let Some(receiver) = peers.get(each.peer) else { continue };
-            let Some(has_codec) = receiver.has_codec(each.mid, &packet) else { continue };
-            self.shares.extend(outlet.note_codec(has_codec).map(|share| (*each, share)));
+        for section in sooner.iter().chain(later) {
+            let Some(downtrack) = self.downtracks.get_mut(section) else { continue };
+            let Some(receiver) = peers.get(section.peer) else { continue };
+            let Some(has_codec) = receiver.has_codec(section.mid, &packet) else { continue };
+            self.layer_changes.extend(downtrack.note_codec(has_codec).map(|status| (*section, status)));
             if !has_codec {
                 continue;
             }
-            let Some(step) = outlet.step(&packet) else { continue };
-            receiver.egress.push(each.mid, packet.clone(), step);
-            self.forwarded += u64::from(step != Step::Skip && packet.ends_frame());
-            peers.stir(each.peer, now);
+            let Some(action) = downtrack.action(&packet) else { continue };
+            receiver.egress.push(section.mid, packet.clone(), action);
+            self.forwarded += u64::from(action != Action::Skip && packet.ends_frame());
+            peers.schedule(section.peer, now);
         }
     }
 
     /// Request a key frame that a receiver needs, unless the receiver gets no video at present.
     pub(crate) fn wants_keyframe(&mut self, receiver: Section, peers: &mut Peers, now: Instant) {
-        let Some(outlet) = self.outlets.get(&receiver).filter(|outlet| outlet.aim.is_some()) else { return };
-        if let Some(track) = self.by_source.get_mut(&outlet.source)
-            && let Some(layer) = track.layers.get_mut(usize::from(outlet.layer))
+        let Some(downtrack) = self.downtracks.get(&receiver).filter(|downtrack| downtrack.target.is_some()) else {
+            return;
+        };
+        if let Some(track) = self.by_source.get_mut(&downtrack.source)
+            && let Some(layer) = track.layers.get_mut(usize::from(downtrack.layer))
         {
             layer.is_wanted = true;
-            self.ask_for_keyframes(peers, now);
+            self.request_keyframes(peers, now);
         }
     }
 
@@ -383,28 +395,30 @@ impl Tracks {
     pub(crate) fn forget(&mut self, id: PeerId) {
         self.senders.retain(|(peer, _), _| *peer != id);
         self.clocks.remove(&id);
-        self.outlets.retain(|section, _| section.peer != id);
+        self.downtracks.retain(|section, _| section.peer != id);
         self.by_source.retain(|section, _| section.peer != id);
         for track in self.by_source.values_mut() {
-            track.outlets.retain(|section| section.peer != id);
+            track.downtracks.retain(|section| section.peer != id);
         }
     }
 }
 
 impl Track {
     /// Record a packet. Return whether its layer has just become active, or continues after a gap.
-    fn note(&mut self, packet: &mut Packet, now: Instant) -> bool {
+    fn record(&mut self, packet: &mut Packet, now: Instant) -> bool {
         let index = usize::from(packet.layer);
-        let is_news = !self.lives(&self.layers[index], now);
-        self.pictures += u64::from(packet.marker);
-        self.is_sound = packet.is_sound();
+        let has_changed = !self.is_active(&self.layers[index], now);
+        self.frames += u64::from(packet.marker);
+        self.is_audio = packet.is_audio();
         let layer = &mut self.layers[index];
-        if is_news {
-            layer.meter = Meter::default();
+        if has_changed {
+            layer.meter = BitrateMeter::default();
         }
-        let was_cut = packet.seq > layer.newest + 1 && layer.heard.is_some_and(|at| now >= at + CUT) && !packet.begins;
-        layer.is_wanted |= was_cut && !self.is_sound;
-        if packet.begins && !self.is_sound && layer.keyframe != Some(packet.time) {
+        let had_gap = packet.seq > layer.newest + 1
+            && layer.last_packet.is_some_and(|at| now >= at + MAX_GAP)
+            && !packet.starts_keyframe;
+        layer.is_wanted |= had_gap && !self.is_audio;
+        if packet.starts_keyframe && !self.is_audio && layer.keyframe != Some(packet.time) {
             (layer.keyframe, layer.keyframe_bytes, layer.is_keyframe_whole) = (Some(packet.time), 0, false);
             layer.pixels = vp8_pixels(packet);
         }
@@ -415,11 +429,11 @@ impl Track {
         } else {
             layer.meter.add(packet.payload.len(), packet.descriptor.map_or(0, |found| found.temporal), now);
         }
-        packet.begins &= packet.seq > layer.newest; // a late key frame is useless, because the packets after it have been dropped
-        layer.began = if packet.begins { Some(now) } else { layer.began };
+        packet.starts_keyframe &= packet.seq > layer.newest; // a late key frame is useless, because the packets after it have been dropped
+        layer.began = if packet.starts_keyframe { Some(now) } else { layer.began };
         layer.newest = layer.newest.max(packet.seq);
-        (layer.heard, layer.heard_at) = (Some(now), self.pictures);
-        is_news || was_cut
+        (layer.last_packet, layer.frames_at_last_packet) = (Some(now), self.frames);
+        has_changed || had_gap
     }
 
     fn ends_keyframe(&self, packet: &Packet) -> bool {
@@ -433,7 +447,7 @@ impl Track {
         let newest = layers.iter().filter(|layer| layer.is_keyframe_whole).filter_map(|layer| layer.began).max()?;
         let is_comparable = |&place: &usize| {
             let layer = &layers[place];
-            layer.is_keyframe_whole && layer.began.is_some_and(|at| newest < at + SAME_PICTURE)
+            layer.is_keyframe_whole && layer.began.is_some_and(|at| newest < at + SAME_FRAME)
         };
         let places: Vec<usize> = (0..layers.len()).filter(is_comparable).collect();
         let size = |place: usize| layers[place].pixels.unwrap_or(layers[place].keyframe_bytes);
@@ -453,27 +467,31 @@ impl Track {
 
     /// Return the qualities that a subscriber can receive at present, in ascending order: the lowest layer with more and more temporal
     /// layers, then the higher simulcast layers. A subscriber that wants less than the lowest active layer gets that one.
-    fn steps(&self, wish: Wish, now: Instant) -> Vec<VideoStep> {
-        let living: Vec<usize> = (0..self.layers.len()).filter(|&index| self.lives(&self.layers[index], now)).collect();
-        let below = living.iter().take_while(|&&index| index <= usize::from(wish.spatial)).count().max(1);
+    fn steps(&self, preference: LayerPreference, now: Instant) -> Vec<VideoStep> {
+        let active: Vec<usize> =
+            (0..self.layers.len()).filter(|&index| self.is_active(&self.layers[index], now)).collect();
+        let below = active.iter().take_while(|&&index| index <= usize::from(preference.spatial)).count().max(1);
         let (mut steps, mut most): (Vec<VideoStep>, f64) = (Vec::new(), 0.0);
-        for &index in living.iter().take(below) {
+        for &index in active.iter().take(below) {
             let meter = &self.layers[index].meter;
             let temporal: Vec<u8> = meter.temporal_layers(now).collect();
             if let (true, Some((_, lower))) = (steps.is_empty(), temporal.split_last()) {
-                let wanted = lower.iter().filter(|&&temporal| temporal < wish.temporal);
+                let wanted = lower.iter().filter(|&&temporal| temporal < preference.temporal);
                 steps.extend(wanted.filter_map(|&temporal| {
                     Some(VideoStep { layer: index as u8, temporal, rate: meter.rate(temporal)? })
                 }));
             }
-            most = most.max(meter.rate(wish.temporal).unwrap_or(GUESS * STEP.powi(index as i32)));
+            most =
+                most.max(meter.rate(preference.temporal).unwrap_or(ASSUMED_BITRATE * LAYER_FACTOR.powi(index as i32)));
             steps.push(VideoStep { layer: index as u8, temporal: u8::MAX, rate: most });
         }
         steps
     }
 
-    fn lives(&self, layer: &Layer, now: Instant) -> bool {
-        layer.heard.is_some_and(|at| now < at + SILENT || self.pictures < layer.heard_at + SILENT_PICTURES)
+    fn is_active(&self, layer: &Layer, now: Instant) -> bool {
+        layer
+            .last_packet
+            .is_some_and(|at| now < at + SILENT || self.frames < layer.frames_at_last_packet + SILENT_FRAMES)
     }
 }
 

@@ -6,14 +6,15 @@ use std::net::SocketAddr;
 use std::time::{Duration, Instant};
 
 use palaver_sfu::{
-    Candidate, Data, Datagram, Event, Mid, Outbox, PeerId, Protocol, Reason, Refused, Section, Sfu, Share, State,
+    Candidate, Data, Datagram, Event, LayerReason, LayerStatus, Mid, NegotiationError, Outbox, PeerId, Protocol,
+    Section, Sfu, State,
 };
 use str0m::change::{SdpAnswer, SdpOffer};
 use str0m::channel::{ChannelConfig, ChannelId, Reliability};
 use str0m::media::{Direction, MediaKind};
 use str0m::net::Receive;
 use str0m::rtp::{ExtensionValues, RtpPacket, RtpWrite};
-use str0m::{Event as Happened, Input, Output, Rtc, RtcConfig};
+use str0m::{Event as RtcEvent, Input, Output, Rtc, RtcConfig};
 
 const STEP: Duration = Duration::from_millis(5);
 const OPUS: u8 = 111;
@@ -52,7 +53,7 @@ struct World {
     node: SocketAddr,
     /// Local address of the node. If it differs from `node`, the node is behind NAT.
     local: SocketAddr,
-    unit: Sfu,
+    sfu: Sfu,
     clients: Vec<Client>,
     seen: Vec<Event>,
     /// Number of batches that were run outside of the unit.
@@ -64,8 +65,8 @@ impl World {
     fn new(voices: &[Option<(u64, u32)>]) -> Self {
         let now = Instant::now();
         let node = SocketAddr::from(([10, 0, 0, 1], 7883));
-        let unit = Sfu::new(vec![Candidate::host(node, "udp").unwrap()]).unwrap();
-        let mut world = Self { now, node, local: node, unit, clients: Vec::new(), seen: Vec::new(), parts: 0 };
+        let sfu = Sfu::new(vec![Candidate::host(node, "udp").unwrap()]).unwrap();
+        let mut world = Self { now, node, local: node, sfu, clients: Vec::new(), seen: Vec::new(), parts: 0 };
         for (index, &speaks) in voices.iter().enumerate() {
             world.join(speaks, Rtc::builder().enable_opus(true, index % 2 == 0));
         }
@@ -82,7 +83,7 @@ impl World {
         let direction = if speaks.is_some() { Direction::SendOnly } else { Direction::RecvOnly };
         let mid = changes.add_media(MediaKind::Audio, direction, None, None, None);
         let (offer, pending) = changes.apply().unwrap();
-        let answer = self.unit.answer(index as PeerId, &offer.to_sdp_string(), self.now).unwrap();
+        let answer = self.sfu.answer(index as PeerId, &offer.to_sdp_string(), self.now).unwrap();
         rtc.sdp_api().accept_answer(pending, SdpAnswer::from_sdp_string(&answer).unwrap()).unwrap();
         let name = answer.lines().find_map(|line| line.strip_prefix("a=ice-ufrag:")).unwrap();
         let codec = *rtc.codec_config().find(|each| each.spec().codec.is_audio()).unwrap().pt();
@@ -94,9 +95,9 @@ impl World {
         Section { peer: client as PeerId, mid: self.clients[client].mid }
     }
 
-    fn plug(&mut self, source: usize, outlets: &[usize]) {
+    fn subscribe(&mut self, source: usize, outlets: &[usize]) {
         let outlets: Vec<Section> = outlets.iter().map(|&each| self.section(each)).collect();
-        self.unit.plug(self.section(source), &outlets, self.now);
+        self.sfu.subscribe(self.section(source), &outlets, self.now);
     }
 
     fn go_on(&mut self, duration: Duration) {
@@ -119,19 +120,19 @@ impl World {
                 }
             }
             self.serve_many();
-            self.unit.wake(self.now);
+            self.sfu.wake(self.now);
             self.deliver();
         }
     }
 
     /// Run queued packets in batches, as several threads would.
     fn serve_many(&mut self) {
-        for mut errand in self.unit.share_out(2, 20, self.now) {
+        for mut batch in self.sfu.split_for_threads(2, 20, self.now) {
             self.parts += 1;
-            errand.run(self.now, &mut Outbox::default(), |outbox| {
+            batch.run(self.now, &mut Outbox::default(), |outbox| {
                 hand_out(outbox, &mut self.clients, self.now, (self.local, self.node))
             });
-            self.unit.take_back(errand, self.now);
+            self.sfu.return_batch(batch, self.now);
         }
     }
 
@@ -143,13 +144,13 @@ impl World {
 
     /// Pass a datagram from any address to the unit.
     fn receive(&mut self, from: SocketAddr, bytes: &[u8]) {
-        self.unit.receive(&Datagram { protocol: Protocol::Udp, from, to: self.local, bytes }, self.now);
+        self.sfu.receive(&Datagram { protocol: Protocol::Udp, from, to: self.local, bytes }, self.now);
     }
 
     fn deliver(&mut self) {
-        hand_out(&mut self.unit.outbox, &mut self.clients, self.now, (self.local, self.node));
-        self.seen.append(&mut self.unit.events);
-        self.unit.set_unhandled_data(0);
+        hand_out(&mut self.sfu.outbox, &mut self.clients, self.now, (self.local, self.node));
+        self.seen.append(&mut self.sfu.events);
+        self.sfu.set_unhandled_data(0);
     }
 
     fn heard(&mut self, client: usize) -> Vec<RtpPacket> {
@@ -159,8 +160,8 @@ impl World {
 
 /// Deliver what the unit sends. The NAT translates `local` to `public`, and drops datagrams from other sources.
 fn hand_out(outbox: &mut Outbox, clients: &mut [Client], now: Instant, (local, public): (SocketAddr, SocketAddr)) {
-    for (way, bytes) in outbox.iter().filter(|(way, _)| way.from == local) {
-        let to = clients.iter_mut().find(|client| client.at == way.to).unwrap();
+    for (route, bytes) in outbox.iter().filter(|(route, _)| route.from == local) {
+        let to = clients.iter_mut().find(|client| client.at == route.to).unwrap();
         if to.speed.is_none() {
             to.receive(now, public, bytes);
         } else if to.queued.len() < 100 {
@@ -221,8 +222,8 @@ impl Client {
             match self.rtc.poll_output() {
                 Ok(Output::Timeout(_)) | Err(_) => return,
                 Ok(Output::Transmit(transmit)) => self.says.push(transmit.contents.to_vec()),
-                Ok(Output::Event(Happened::RtpPacket(packet))) => self.heard.push(packet),
-                Ok(Output::Event(Happened::ChannelData(data))) => self.read.push(data.data),
+                Ok(Output::Event(RtcEvent::RtpPacket(packet))) => self.heard.push(packet),
+                Ok(Output::Event(RtcEvent::ChannelData(data))) => self.read.push(data.data),
                 Ok(Output::Event(_)) => {}
             }
         }
@@ -233,11 +234,11 @@ impl Client {
 fn numbers_go_on_when_a_section_gets_another_source() {
     let mut world = World::new(&[Some((60_000, 4_000_000_000)), Some((7, 100)), None]);
     world.go_on(Duration::from_secs(2));
-    world.plug(0, &[2]);
+    world.subscribe(0, &[2]);
     world.go_on(Duration::from_secs(1));
-    world.plug(0, &[]);
+    world.subscribe(0, &[]);
     world.go_on(Duration::from_secs(3));
-    world.plug(1, &[2]);
+    world.subscribe(1, &[2]);
     world.go_on(Duration::from_secs(1));
     let heard = world.heard(2);
     assert!(heard.len() > 80, "two seconds of sound, not {} packets", heard.len());
@@ -255,7 +256,7 @@ fn media_leave_from_the_address_behind_nat_that_a_peer_has_reached() {
     let mut world = World::new(&[Some((1, 1)), None]);
     world.local = SocketAddr::from(([192, 168, 0, 6], 7883));
     world.go_on(Duration::from_secs(1));
-    world.plug(0, &[1]);
+    world.subscribe(0, &[1]);
     world.go_on(Duration::from_secs(1));
     assert!(world.heard(1).len() > 45);
 
@@ -263,7 +264,7 @@ fn media_leave_from_the_address_behind_nat_that_a_peer_has_reached() {
     let mut changes = client.rtc.sdp_api();
     changes.add_media(MediaKind::Audio, Direction::SendOnly, None, None, None);
     let (offer, _) = changes.apply().unwrap();
-    let answer = world.unit.answer(0, &offer.to_sdp_string(), world.now).unwrap();
+    let answer = world.sfu.answer(0, &offer.to_sdp_string(), world.now).unwrap();
     assert!(answer.contains(" 10.0.0.1 7883 typ host"));
     assert!(!answer.contains("192.168.0.6"), "nobody outside can use that address");
 }
@@ -273,7 +274,7 @@ fn copies_of_earlier_sound_go_to_those_who_take_them() {
     let mut world = World::new(&[Some((1, 1)), None, None]);
     world.clients[0].copies = true;
     world.go_on(Duration::from_secs(1));
-    world.plug(0, &[1, 2]);
+    world.subscribe(0, &[1, 2]);
     world.go_on(Duration::from_secs(1));
     for (receiver, format, size) in [(1, OPUS, 40), (2, RED, 85)] {
         let heard = world.heard(receiver);
@@ -301,8 +302,8 @@ fn publishers_rotate_their_frames_themselves() {
     let mut changes = world.clients[0].rtc.sdp_api();
     changes.add_media(MediaKind::Video, Direction::SendOnly, None, None, None);
     let offer = changes.apply().unwrap().0.to_sdp_string();
-    let answer = world.unit.answer(0, &offer, world.now).unwrap();
-    let own_offer = world.unit.offer(1, &[MediaKind::Video], false, world.now).unwrap();
+    let answer = world.sfu.answer(0, &offer, world.now).unwrap();
+    let own_offer = world.sfu.offer(1, &[MediaKind::Video], false, world.now).unwrap();
     assert!(offer.contains("urn:3gpp:video-orientation"));
     assert!(!answer.contains("video-orientation") && !own_offer.contains("video-orientation"));
 }
@@ -313,16 +314,16 @@ fn a_receiver_without_the_codec_is_told_so_and_the_others_get_it() {
     let mut world = World::new(&[None, Some((1, 1))]);
     world.join(Some((1, 1)), telephone());
     world.join(None, telephone());
-    world.plug(2, &[0, 3]);
+    world.subscribe(2, &[0, 3]);
     world.go_on(Duration::from_secs(2));
     assert!(world.heard(0).is_empty() && world.heard(3).len() > 40);
     let section = world.section(0);
-    let nothing = Event::Share(section, Share { spatial: -1, temporal: 0, reason: Reason::Codec });
-    let shares: Vec<&Event> = world.seen.iter().filter(|event| matches!(event, Event::Share(..))).collect();
+    let nothing = Event::Layer(section, LayerStatus { spatial: -1, temporal: 0, reason: LayerReason::Codec });
+    let shares: Vec<&Event> = world.seen.iter().filter(|event| matches!(event, Event::Layer(..))).collect();
     assert_eq!(shares, [&nothing]);
 
-    world.plug(2, &[3]);
-    world.plug(1, &[0]);
+    world.subscribe(2, &[3]);
+    world.subscribe(1, &[0]);
     world.go_on(Duration::from_secs(1));
     assert!(world.heard(0).len() > 40, "another source has a codec that it knows");
 }
@@ -331,7 +332,7 @@ fn a_receiver_without_the_codec_is_told_so_and_the_others_get_it() {
 fn the_node_connects_to_a_client_that_only_answers_checks() {
     let mut world = World::new(&[Some((1, 1))]);
     world.join(None, Rtc::builder().enable_opus(true, false).set_ice_lite(true));
-    world.plug(0, &[1]);
+    world.subscribe(0, &[1]);
     world.go_on(Duration::from_secs(2));
     assert!(world.heard(1).len() > 40);
 }
@@ -341,7 +342,7 @@ fn many_receivers_are_served_in_parts_and_miss_nothing() {
     let voices: Vec<Option<(u64, u32)>> = (0..61).map(|client| (client == 0).then_some((1, 1))).collect();
     let mut world = World::new(&voices);
     world.go_on(Duration::from_secs(1));
-    world.plug(0, &(1..61).collect::<Vec<_>>());
+    world.subscribe(0, &(1..61).collect::<Vec<_>>());
     world.go_on(Duration::from_secs(1));
     assert!(world.parts > 80, "{}", world.parts);
     for receiver in 1..61 {
@@ -354,7 +355,7 @@ fn many_receivers_are_served_in_parts_and_miss_nothing() {
 #[test]
 fn what_one_peer_sends_ends_that_one_at_most() {
     let mut world = World::new(&[Some((1, 1)), Some((1, 1)), None]);
-    world.plug(0, &[2]);
+    world.subscribe(0, &[2]);
     world.go_on(Duration::from_secs(2));
     let mut noise: u32 = 1;
     for length in (0..1500).step_by(7) {
@@ -387,7 +388,7 @@ impl World {
         let mut changes = rtc.sdp_api();
         let channels = settings.into_iter().map(|each| changes.add_channel_with_config(each)).collect();
         let (offer, pending) = changes.apply().unwrap();
-        let answer = self.unit.answer(client as PeerId, &offer.to_sdp_string(), self.now).unwrap();
+        let answer = self.sfu.answer(client as PeerId, &offer.to_sdp_string(), self.now).unwrap();
         rtc.sdp_api().accept_answer(pending, SdpAnswer::from_sdp_string(&answer).unwrap()).unwrap();
         self.go_on(Duration::from_secs(3));
         channels
@@ -434,14 +435,14 @@ fn a_file_reaches_a_slow_reader_completely() {
     world.open(0, vec![reliable("file"), lossy("cursor")]);
     world.clients[0].speed = Some(5); // 10 Mbit/s
     for chunk in file() {
-        world.unit.send(None, &[0], "file", binary(&chunk), world.now);
+        world.sfu.send(None, &[0], "file", binary(&chunk), world.now);
     }
     world.go_on(Duration::from_secs(1));
     let early = world.clients[0].read.len();
     assert!((10..200).contains(&early), "{early} chunks after a second");
     world.go_on(Duration::from_secs(20));
     assert!(world.clients[0].read == file(), "{} chunks", world.clients[0].read.len());
-    world.unit.send(None, &[0], "cursor", binary(&[1]), world.now);
+    world.sfu.send(None, &[0], "cursor", binary(&[1]), world.now);
     world.go_on(STEP * 2);
     assert_eq!(world.clients[0].read.pop().unwrap(), [1]);
 }
@@ -462,7 +463,7 @@ fn a_sender_adapts_to_the_slowest_reader() {
         while unsent.next_if(|chunk| sender.write(true, chunk).unwrap()).is_some() {}
         world.go_on(STEP);
         for chunk in world.taken(0).split_off(forwarded).into_iter().map(binary).collect::<Vec<_>>() {
-            world.unit.send(Some(0), &[1, 2], "file", chunk, world.now);
+            world.sfu.send(Some(0), &[1, 2], "file", chunk, world.now);
             forwarded += 1;
         }
         assert!(world.now - begin < Duration::from_secs(60), "{} chunks", world.clients[2].read.len());
@@ -477,7 +478,7 @@ fn the_channel_of_a_peer_that_reads_nothing_is_closed_and_other_peers_go_on() {
     world.open(1, vec![reliable("file")]);
     world.clients[0].speed = Some(0);
     for chunk in file().into_iter().chain(file()) {
-        world.unit.send(None, &[0, 1], "file", binary(&chunk), world.now);
+        world.sfu.send(None, &[0, 1], "file", binary(&chunk), world.now);
         world.go_on(STEP);
     }
     world.go_on(Duration::from_secs(1));
@@ -516,7 +517,7 @@ fn a_fast_sender_is_slowed_down_and_loses_nothing() {
 fn a_busy_application_lets_all_senders_wait() {
     let mut world = World::new(&[None]);
     let channel = world.open(0, vec![reliable("file")])[0];
-    world.unit.set_unhandled_data(100 << 20);
+    world.sfu.set_unhandled_data(100 << 20);
     assert!(world.clients[0].rtc.channel(channel).unwrap().write(true, &[7]).unwrap());
     let now = world.now;
     world.clients[0].handle(Input::Timeout(now));
@@ -525,7 +526,7 @@ fn a_busy_application_lets_all_senders_wait() {
     for bytes in datagrams {
         world.receive(world.clients[0].at, &bytes);
     }
-    assert!(world.unit.events.is_empty());
+    assert!(world.sfu.events.is_empty());
     world.deliver();
     world.go_on(Duration::from_secs(3));
     assert_eq!(world.taken(0), [[7]]);
@@ -547,10 +548,10 @@ fn of_a_flood_of_lossy_messages_some_are_taken() {
 
 /// Answer an offer of the unit, and return the sections that the unit sends.
 fn negotiate(world: &mut World, kinds: &[MediaKind], restarts_ice: bool) -> Vec<String> {
-    let offer = world.unit.offer(0, kinds, restarts_ice, world.now).unwrap();
+    let offer = world.sfu.offer(0, kinds, restarts_ice, world.now).unwrap();
     let rtc = &mut world.clients[0].rtc;
     let answer = rtc.sdp_api().accept_offer(SdpOffer::from_sdp_string(&offer).unwrap()).unwrap();
-    world.unit.accept(0, &answer.to_sdp_string(), world.now).unwrap();
+    world.sfu.accept(0, &answer.to_sdp_string(), world.now).unwrap();
     world.go_on(Duration::from_secs(2));
     let sections = offer.split("\r\nm=").skip(1);
     sections.map(|section| section.split(' ').next().unwrap().to_owned()).collect()
@@ -568,7 +569,7 @@ fn a_peer_can_connect_before_there_are_media_to_offer() {
     assert!(is_connected(&world));
     assert!(world.seen.contains(&Event::State(0, State::Connected)));
     assert!(!world.seen.iter().any(|event| matches!(event, Event::Channel(..))), "the client has no channel");
-    assert!(matches!(world.unit.offer(0, &[], false, world.now), Err(Refused::Nothing)));
+    assert!(matches!(world.sfu.offer(0, &[], false, world.now), Err(NegotiationError::NothingToNegotiate)));
 
     assert_eq!(negotiate(&mut world, &[MediaKind::Audio], false), ["application", "audio"]);
     assert_eq!(negotiate(&mut world, &[], false), ["application", "audio"], "an offer without a change");
@@ -580,12 +581,12 @@ fn a_peer_can_connect_before_there_are_media_to_offer() {
 fn after_a_fault_all_begin_anew() {
     let mut world = World::new(&[Some((1, 1)), None]);
     world.go_on(Duration::from_secs(1));
-    world.unit.begin_anew();
+    world.sfu.reset();
     world.deliver();
     for peer in [0, 1] {
         assert_eq!(world.seen.iter().filter(|event| **event == Event::State(peer, State::Failed)).count(), 1);
     }
-    assert!(world.unit.is_empty());
+    assert!(world.sfu.is_empty());
     world.go_on(Duration::from_secs(1));
 }
 
@@ -595,9 +596,9 @@ fn of_many_voices_those_who_speak_are_named_and_heard() {
     let mut world = World::new(&voices);
     for client in 0..6 {
         world.clients[client].level = if client == 5 { -90 } else { -25 };
-        world.unit.listen(world.section(client), "garden", &client.to_string(), world.now);
+        world.sfu.add_microphone(world.section(client), "garden", &client.to_string(), world.now);
     }
-    world.plug(5, &[6]);
+    world.subscribe(5, &[6]);
     world.go_on(Duration::from_secs(3));
     world.heard(6);
     world.go_on(Duration::from_secs(1));
@@ -630,18 +631,18 @@ fn strangers_get_no_answer_and_leave_nothing() {
     for bytes in [&request[..], &[128; 200], &[22; 50], &[]] {
         world.receive(stranger, bytes);
     }
-    assert!(world.unit.outbox.is_empty() && world.unit.events.is_empty());
+    assert!(world.sfu.outbox.is_empty() && world.sfu.events.is_empty());
 }
 
 #[test]
 fn a_name_without_its_password_takes_no_address_from_a_peer() {
     let mut world = World::new(&[Some((1, 1)), None]);
-    world.plug(0, &[1]);
+    world.subscribe(0, &[1]);
     world.go_on(Duration::from_secs(1));
     let request = binding_request(&format!("{}:x", world.clients[0].name));
     for host in 1..100 {
         world.receive(SocketAddr::from(([10, 9, 9, host], 9)), &request);
-        assert!(world.unit.outbox.is_empty());
+        assert!(world.sfu.outbox.is_empty());
     }
     world.heard(1);
     world.go_on(Duration::from_secs(1));

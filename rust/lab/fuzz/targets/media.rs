@@ -20,10 +20,10 @@ use libfuzzer_sys::fuzz_target;
 
 /// Return the packets of a stream that arrives in these pieces, and whether it was valid to the end.
 fn packets<'a>(pieces: impl Iterator<Item = &'a [u8]>) -> (Vec<Vec<u8>>, bool) {
-    let (mut come, mut found) = (Vec::new(), Vec::new());
+    let (mut received, mut found) = (Vec::new(), Vec::new());
     for piece in pieces {
-        come.extend_from_slice(piece);
-        if !framing::take_packets(&mut come, |packet| found.push(packet.to_vec())) {
+        received.extend_from_slice(piece);
+        if !framing::take_packets(&mut received, |packet| found.push(packet.to_vec())) {
             return (found, false);
         }
     }

@@ -5,13 +5,13 @@ use std::collections::BTreeMap;
 use std::net::SocketAddr;
 use std::time::{Duration, Instant, SystemTime};
 
-use palaver_sfu::{Candidate, Datagram, Event, Mid, Outbox, Protocol, Section, Sfu, Share, Wish};
+use palaver_sfu::{Candidate, Datagram, Event, LayerPreference, LayerStatus, Mid, Outbox, Protocol, Section, Sfu};
 use str0m::bwe::Bitrate;
 use str0m::change::SdpAnswer;
 use str0m::media::{Direction, KeyframeRequestKind, MediaKind, Rid, Simulcast, SimulcastLayer};
 use str0m::net::Receive;
 use str0m::rtp::{Extension, RtpPacket, RtpWrite};
-use str0m::{Event as Happened, Input, Output, Rtc};
+use str0m::{Event as RtcEvent, Input, Output, Rtc};
 
 const STEP: Duration = Duration::from_millis(5);
 const PICTURE: Duration = Duration::from_millis(30);
@@ -76,7 +76,7 @@ pub(crate) struct Line {
 pub(crate) struct Studio {
     pub(crate) now: Instant,
     node: SocketAddr,
-    pub(crate) unit: Sfu,
+    pub(crate) sfu: Sfu,
     pub(crate) camera: Client,
     pub(crate) viewer: Client,
     pub(crate) encodings: [Encoding; 3],
@@ -126,7 +126,7 @@ pub(crate) struct Picture {
 
 impl Client {
     /// Create a client. With `is_plain`, it sends receiver reports but no transport-wide feedback.
-    fn new(number: u8, unit: &mut Sfu, now: Instant, direction: Direction, is_plain: bool) -> Self {
+    fn new(number: u8, sfu: &mut Sfu, now: Instant, direction: Direction, is_plain: bool) -> Self {
         let at = SocketAddr::from(([10, 0, 1, number], 5000));
         let mut builder = Rtc::builder().set_rtp_mode(true).clear_codecs().enable_vp8(true);
         if is_plain {
@@ -146,7 +146,7 @@ impl Client {
         let mids =
             (0..count).map(|_| changes.add_media(MediaKind::Video, direction, None, None, simulcast.clone())).collect();
         let (offer, pending) = changes.apply().unwrap();
-        let answer = unit.answer(u64::from(number), &offer.to_sdp_string(), now).unwrap();
+        let answer = sfu.answer(u64::from(number), &offer.to_sdp_string(), now).unwrap();
         rtc.sdp_api().accept_answer(pending, SdpAnswer::from_sdp_string(&answer).unwrap()).unwrap();
         Self { at, rtc, mids }
     }
@@ -198,9 +198,9 @@ impl Studio {
     fn with_viewer(sizes: [usize; 3], is_plain: bool) -> Self {
         let now = Instant::now();
         let node = SocketAddr::from(([10, 0, 0, 1], 7883));
-        let mut unit = Sfu::new(vec![Candidate::host(node, "udp").unwrap()]).unwrap();
-        let camera = Client::new(1, &mut unit, now, Direction::SendOnly, false);
-        let viewer = Client::new(2, &mut unit, now, Direction::RecvOnly, is_plain);
+        let mut sfu = Sfu::new(vec![Candidate::host(node, "udp").unwrap()]).unwrap();
+        let camera = Client::new(1, &mut sfu, now, Direction::SendOnly, false);
+        let viewer = Client::new(2, &mut sfu, now, Direction::RecvOnly, is_plain);
         let mut seqs = [7, 40_000, 65_500].into_iter();
         let encodings = sizes.map(|size| Encoding {
             is_on: true,
@@ -227,7 +227,7 @@ impl Studio {
         let mut studio = Self {
             now,
             node,
-            unit,
+            sfu,
             camera,
             viewer,
             encodings,
@@ -244,7 +244,7 @@ impl Studio {
             next: now,
         };
         studio.go_on(1.0);
-        studio.unit.plug(studio.source(), &[studio.outlet()], studio.now);
+        studio.sfu.subscribe(studio.source(), &[studio.outlet()], studio.now);
         studio
     }
 
@@ -259,7 +259,7 @@ impl Studio {
     /// Make the viewer receive the camera in its second section, too, as if it were another camera.
     pub(crate) fn watch_twice(&mut self) {
         let beside = Section { peer: 2, mid: self.viewer.mids[1] };
-        self.unit.plug(self.source(), &[self.outlet(), beside], self.now);
+        self.sfu.subscribe(self.source(), &[self.outlet(), beside], self.now);
     }
 
     /// Make the viewer send a bandwidth estimate of its own (REMB), in bits per second.
@@ -271,7 +271,7 @@ impl Studio {
     /// Set the highest simulcast layer for the viewer's second section.
     pub(crate) fn wish_beside(&mut self, spatial: u8) {
         let beside = Section { peer: 2, mid: self.viewer.mids[1] };
-        self.unit.wish(beside, Wish { spatial, ..Wish::default() }, self.now);
+        self.sfu.set_preference(beside, LayerPreference { spatial, ..LayerPreference::default() }, self.now);
     }
 
     /// Return the frames shown in the second section since the previous call.
@@ -280,7 +280,11 @@ impl Studio {
     }
 
     pub(crate) fn wish(&mut self, spatial: u8, temporal: u8) {
-        self.unit.wish(self.outlet(), Wish { spatial, temporal, ..Wish::default() }, self.now);
+        self.sfu.set_preference(
+            self.outlet(),
+            LayerPreference { spatial, temporal, ..LayerPreference::default() },
+            self.now,
+        );
     }
 
     /// Create a studio whose viewer already receives the highest layer.
@@ -352,18 +356,18 @@ impl Studio {
         self.hear(None, true);
         self.hear(None, false);
         loop {
-            let errands = if self.has_help { self.unit.share_out(2, 1, self.now) } else { Vec::new() };
-            for mut errand in errands {
-                errand.run(self.now, &mut Outbox::default(), |outbox| {
+            let batches = if self.has_help { self.sfu.split_for_threads(2, 1, self.now) } else { Vec::new() };
+            for mut batch in batches {
+                batch.run(self.now, &mut Outbox::default(), |outbox| {
                     outbox.iter().for_each(|(_, bytes)| self.line.carry(bytes, self.now));
                     outbox.clear();
                 });
-                self.unit.take_back(errand, self.now);
+                self.sfu.return_batch(batch, self.now);
             }
-            self.unit.wake(self.now);
-            let outbox = std::mem::take(&mut self.unit.outbox);
-            for (way, bytes) in outbox.iter() {
-                if way.to == self.camera.at {
+            self.sfu.wake(self.now);
+            let outbox = std::mem::take(&mut self.sfu.outbox);
+            for (route, bytes) in outbox.iter() {
+                if route.to == self.camera.at {
                     self.hear(Some(bytes), true);
                 } else {
                     self.alone += u32::from(matches!(bytes, [128..=191, 0..192 | 224.., ..]));
@@ -372,20 +376,20 @@ impl Studio {
             }
             while let Some(bytes) = next_arrival(&mut self.from_camera, self.now) {
                 let (from, to) = (self.camera.at, self.node);
-                self.unit.receive(&Datagram { protocol: Protocol::Udp, from, to, bytes: &bytes }, self.now);
+                self.sfu.receive(&Datagram { protocol: Protocol::Udp, from, to, bytes: &bytes }, self.now);
             }
             while let Some(bytes) = next_arrival(&mut self.line.under_way, self.now) {
                 self.hear(Some(&bytes), false);
             }
             while let Some(bytes) = next_arrival(&mut self.line.on_the_way_back, self.now) {
                 let (from, to) = (self.viewer.at, self.node);
-                self.unit.receive(&Datagram { protocol: Protocol::Udp, from, to, bytes: &bytes }, self.now);
+                self.sfu.receive(&Datagram { protocol: Protocol::Udp, from, to, bytes: &bytes }, self.now);
             }
-            if self.unit.outbox.is_empty() && self.unit.deadline().is_none_or(|due| due > self.now) {
+            if self.sfu.outbox.is_empty() && self.sfu.deadline().is_none_or(|due| due > self.now) {
                 break;
             }
         }
-        self.events.append(&mut self.unit.events);
+        self.events.append(&mut self.sfu.events);
     }
 
     /// Pass a datagram, or only the time, to a client, and the client's output to the network.
@@ -418,19 +422,19 @@ impl Studio {
                             }
                             None => {
                                 let datagram = Datagram { protocol: Protocol::Udp, from, to: node, bytes };
-                                self.unit.receive(&datagram, now);
+                                self.sfu.receive(&datagram, now);
                             }
                         }
                     } else {
                         self.line.carry_back(bytes, now);
                     }
                 }
-                Output::Event(Happened::RtpPacket(packet)) => {
+                Output::Event(RtcEvent::RtpPacket(packet)) => {
                     let mid = client.rtc.direct_api().stream_rx(&packet.header.ssrc).unwrap().mid();
                     let place = client.mids.iter().position(|&other| other == mid).unwrap();
                     self.screens[place].packets.insert(*packet.seq_no, packet);
                 }
-                Output::Event(Happened::KeyframeRequest(request)) => {
+                Output::Event(RtcEvent::KeyframeRequest(request)) => {
                     let layer = RIDS.iter().position(|&rid| request.rid == Some(rid.into())).unwrap();
                     self.encodings[layer].needs_key = true;
                     self.encodings[layer].asked += 1;
@@ -452,9 +456,9 @@ impl Studio {
         }
     }
 
-    pub(crate) fn shares(&mut self) -> Vec<Share> {
+    pub(crate) fn shares(&mut self) -> Vec<LayerStatus> {
         let taken = self.events.drain(..);
-        taken.filter_map(|event| if let Event::Share(_, share) = event { Some(share) } else { None }).collect()
+        taken.filter_map(|event| if let Event::Layer(_, share) = event { Some(share) } else { None }).collect()
     }
 }
 

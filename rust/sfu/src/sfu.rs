@@ -10,16 +10,16 @@ use str0m::crypto::from_feature_flags;
 use str0m::media::MediaKind;
 use str0m::net::{Protocol, Receive};
 use str0m::rtp::RtpPacket;
-use str0m::{Candidate, Event as Happened, IceConnectionState, Input, Output, RtcError};
+use str0m::{Candidate, Event as RtcEvent, IceConnectionState, Input, Output, RtcError};
 
 use crate::data::{Data, DataChannels};
-use crate::errand::{Errand, FULL, Receiver};
-use crate::outbox::{Outbox, Way};
-use crate::outlet::{Share, Wish};
+use crate::downtrack::{LayerPreference, LayerStatus};
+use crate::outbox::{Outbox, Route};
 use crate::peer::{Peer, PeerId, State, guarded};
 use crate::peers::Peers;
 use crate::routes::Routes;
-use crate::speakers::{Place, Speakers};
+use crate::send_batch::{OUTBOX_CAPACITY, Receiver, SendBatch};
+use crate::speakers::{AudioDecision, Speakers};
 use crate::tracks::{Section, Tracks};
 
 /// A datagram that arrived at a socket.
@@ -42,13 +42,13 @@ pub enum Event {
     State(PeerId, State),
     /// Error message about invalid input of a peer. `State::Failed` follows.
     Broken(PeerId, String),
-    /// A room and its active speakers, loudest first, by the names passed to `listen`.
+    /// A room and its active speakers, loudest first, by the names passed to `add_microphone`.
     Speakers(String, Vec<String>),
     /// Simulcast layer that a subscriber's section receives from now on. Reported only for sources with several layers.
-    Share(Section, Share),
+    Layer(Section, LayerStatus),
     /// Label of a data channel of a peer, and whether it has been opened (true) or closed.
     Channel(PeerId, String, bool),
-    /// Label of a reliable data channel that the unit closes because it cannot deliver all messages, and the reason.
+    /// Label of a reliable data channel that the SFU closes because it cannot deliver all messages, and the reason.
     ChannelBroken(PeerId, String, String),
     /// Message that a peer has sent, with the label of its data channel.
     Data(PeerId, String, Data),
@@ -56,11 +56,11 @@ pub enum Event {
 
 /// Reason for rejecting an offer or answer. The peer keeps its previous state.
 #[derive(Debug)]
-pub enum Refused {
+pub enum NegotiationError {
     /// The description is malformed, or does not fit the state of the negotiation.
     Description(String),
     /// The peer does not exist, or there is nothing to offer.
-    Nothing,
+    NothingToNegotiate,
 }
 
 /// Selective forwarding unit. The crate documentation shows how to drive it.
@@ -79,7 +79,7 @@ pub struct Sfu {
 }
 
 impl Sfu {
-    /// Create a unit that offers these ICE candidates to peers. Return None if the crypto backend cannot generate a certificate.
+    /// Create an SFU that offers these ICE candidates to peers. Return None if the crypto backend cannot generate a certificate.
     pub fn new(candidates: Vec<Candidate>) -> Option<Self> {
         Some(Self {
             outbox: Outbox::default(),
@@ -97,14 +97,14 @@ impl Sfu {
     // --- negotiation ---
 
     /// Apply a peer's offer and return the answer. Create the peer if it is new.
-    pub fn answer(&mut self, id: PeerId, offer: &str, now: Instant) -> Result<String, Refused> {
+    pub fn answer(&mut self, id: PeerId, offer: &str, now: Instant) -> Result<String, NegotiationError> {
         let parse = || guarded(|| SdpOffer::from_sdp_string(offer).map_err(RtcError::Sdp));
         let is_from_lite_agent = offer.lines().any(|line| line == "a=ice-lite");
         let peer = match self.peers.get(id) {
             None => {
-                let mut fresh = Peer::new(&self.certificate, &self.candidates, is_from_lite_agent, now);
-                let answer = fresh.answer(parse()?)?;
-                self.adopt(id, fresh, now);
+                let mut new_peer = Peer::new(&self.certificate, &self.candidates, is_from_lite_agent, now);
+                let answer = new_peer.answer(parse()?)?;
+                self.add_peer(id, new_peer, now);
                 return Ok(answer);
             }
             Some(peer) => peer,
@@ -112,7 +112,7 @@ impl Sfu {
         // A failing offer leaves str0m half changed, so a throwaway connection tries it first.
         Peer::new(&self.certificate, &self.candidates, is_from_lite_agent, now).answer(parse()?)?;
         let answer = peer.answer(parse()?)?;
-        self.settle(id, now);
+        self.finish_negotiation(id, now);
         Ok(answer)
     }
 
@@ -125,60 +125,60 @@ impl Sfu {
         kinds: &[MediaKind],
         restarts_ice: bool,
         now: Instant,
-    ) -> Result<String, Refused> {
+    ) -> Result<String, NegotiationError> {
         if let Some(peer) = self.peers.get(id) {
-            return peer.offer(kinds, restarts_ice).ok_or(Refused::Nothing);
+            return peer.offer(kinds, restarts_ice).ok_or(NegotiationError::NothingToNegotiate);
         }
-        let mut fresh = Peer::new(&self.certificate, &self.candidates, false, now);
-        let offer = fresh.offer(kinds, false).ok_or(Refused::Nothing)?;
-        self.adopt(id, fresh, now);
+        let mut new_peer = Peer::new(&self.certificate, &self.candidates, false, now);
+        let offer = new_peer.offer(kinds, false).ok_or(NegotiationError::NothingToNegotiate)?;
+        self.add_peer(id, new_peer, now);
         Ok(offer)
     }
 
     /// Apply the answer to the latest offer.
-    pub fn accept(&mut self, id: PeerId, answer: &str, now: Instant) -> Result<(), Refused> {
+    pub fn accept(&mut self, id: PeerId, answer: &str, now: Instant) -> Result<(), NegotiationError> {
         let answer = guarded(|| SdpAnswer::from_sdp_string(answer).map_err(RtcError::Sdp))?;
-        self.peers.get(id).ok_or(Refused::Nothing)?.accept(answer)?;
-        self.settle(id, now);
+        self.peers.get(id).ok_or(NegotiationError::NothingToNegotiate)?.accept(answer)?;
+        self.finish_negotiation(id, now);
         Ok(())
     }
 
-    fn adopt(&mut self, id: PeerId, peer: Peer, now: Instant) {
+    fn add_peer(&mut self, id: PeerId, peer: Peer, now: Instant) {
         self.peers.insert(id, Box::new(peer));
-        self.settle(id, now);
+        self.finish_negotiation(id, now);
     }
 
     /// Update the route to a peer after a negotiation, because an ICE restart changes the local username fragment.
-    fn settle(&mut self, id: PeerId, now: Instant) {
+    fn finish_negotiation(&mut self, id: PeerId, now: Instant) {
         let Some(peer) = self.peers.get(id) else { return };
-        self.routes.name(peer.name(), id);
-        self.peers.touch(id);
+        self.routes.set_ufrag(peer.ufrag(), id);
+        self.peers.mark_for_poll(id);
         self.flush(now);
     }
 
     // --- subscriptions ---
 
     /// Set the sections that receive a source, in place of the previous ones.
-    pub fn plug(&mut self, source: Section, outlets: &[Section], now: Instant) {
-        self.tracks.plug(source, outlets, &mut self.peers, now);
+    pub fn subscribe(&mut self, source: Section, subscribers: &[Section], now: Instant) {
+        self.tracks.subscribe(source, subscribers, &mut self.peers, now);
         self.flush(now);
     }
 
     /// Treat a section as the microphone of a speaker in a room. In a large room, only the loudest microphones are forwarded.
-    pub fn listen(&mut self, section: Section, room: &str, speaker: &str, now: Instant) {
+    pub fn add_microphone(&mut self, section: Section, room: &str, speaker: &str, now: Instant) {
         if self.peers.get(section.peer).is_some() {
-            self.speakers.listen(section, room, speaker, now);
+            self.speakers.add_microphone(section, room, speaker, now);
         }
     }
 
     /// Stop treating a section as a microphone, because it was closed or muted.
-    pub fn ignore(&mut self, section: Section) {
-        self.speakers.ignore(section);
+    pub fn remove_microphone(&mut self, section: Section) {
+        self.speakers.remove_microphone(section);
     }
 
     /// Limit the layers that a subscriber's section receives, and set its priority.
-    pub fn wish(&mut self, outlet: Section, wish: Wish, now: Instant) {
-        self.tracks.wish(outlet, wish, &mut self.peers, now);
+    pub fn set_preference(&mut self, subscriber: Section, preference: LayerPreference, now: Instant) {
+        self.tracks.set_preference(subscriber, preference, &mut self.peers, now);
         self.flush(now);
     }
 
@@ -205,101 +205,101 @@ impl Sfu {
     /// Process a datagram. One that belongs to no known peer is dropped after a hash lookup.
     pub fn receive(&mut self, datagram: &Datagram<'_>, now: Instant) {
         let &Datagram { protocol, from, bytes, .. } = datagram;
-        let Some((id, is_from_there)) = self.routes.find(protocol, from, bytes) else { return };
-        let taken = guarded(|| {
-            self.take(id, is_from_there, datagram, now);
+        let Some((id, is_known_source)) = self.routes.find(protocol, from, bytes) else { return };
+        let result = guarded(|| {
+            self.process(id, is_known_source, datagram, now);
             Ok(())
         });
-        if let Err(fault) = taken {
+        if let Err(fault) = result {
             self.fail(id, &fault);
-            self.peers.touch_all(); // the panic may have interrupted the processing of other peers
+            self.peers.mark_all_for_poll(); // the panic may have interrupted the processing of other peers
             self.flush(now);
         }
     }
 
-    fn take(&mut self, id: PeerId, is_from_there: bool, datagram: &Datagram<'_>, now: Instant) {
+    fn process(&mut self, id: PeerId, is_known_source: bool, datagram: &Datagram<'_>, now: Instant) {
         let &Datagram { protocol, from, to, bytes } = datagram;
         if is_dtls(bytes) && self.channels.is_paused(id, now) {
             return;
         }
-        if is_report(bytes) && !self.hear(id, bytes, now) {
+        if is_rtcp(bytes) && !self.receive_rtcp(id, bytes, now) {
             return self.flush(now);
         }
         let Some(peer) = self.peers.get(id) else { return };
         let to = if protocol == Protocol::Udp { peer.candidate_for(to) } else { to };
         let Ok(received) = Receive::new(protocol, from, to, bytes) else { return };
         let input = Input::Receive(now, received);
-        if !is_from_there {
+        if !is_known_source {
             if !peer.accepts(&input) {
                 return;
             }
             self.routes.admit(protocol, from, id);
         }
         if is_stun(bytes) {
-            if peer.egress.way.is_some_and(|way| way.to != from) {
-                peer.ask_for_way(); // the peer may be about to change its address
+            if peer.egress.route.is_some_and(|route| route.to != from) {
+                peer.discover_route(); // the peer may be about to change its address
             }
             peer.note_check(protocol, from, bytes);
         } else {
             peer.nominate_early(protocol, from, to, now);
         }
-        let taken = peer.handle(input);
-        self.after(id, taken, now);
+        let result = peer.handle(input);
+        self.drain_output(id, result, now);
         self.flush(now);
     }
 
     /// Process an RTCP packet about the media sent to a peer. Return whether str0m has to process it, too.
-    fn hear(&mut self, id: PeerId, bytes: &[u8], now: Instant) -> bool {
+    fn receive_rtcp(&mut self, id: PeerId, bytes: &[u8], now: Instant) -> bool {
         let Some(peer) = self.peers.get(id) else { return false };
-        let Some(heard) = peer.egress.hear(bytes, now) else { return !peer.egress.is_open() };
-        if heard.has_missed {
-            self.peers.stir(id, now);
+        let Some(feedback) = peer.egress.receive_rtcp(bytes, now) else { return !peer.egress.is_open() };
+        if feedback.has_retransmissions {
+            self.peers.schedule(id, now);
         }
-        for mid in heard.keyframes {
+        for mid in feedback.keyframes {
             self.tracks.wants_keyframe(Section { peer: id, mid }, &mut self.peers, now);
         }
-        if heard.has_news && self.tracks.share_line(id, &mut self.peers, now) {
-            self.tracks.ask_for_keyframes(&mut self.peers, now);
+        if feedback.has_new_estimate && self.tracks.allocate_bandwidth(id, &mut self.peers, now) {
+            self.tracks.request_keyframes(&mut self.peers, now);
         }
-        heard.is_of_sender
+        feedback.has_sender_report
     }
 
     /// Return the latest time for the next call of `wake`.
     pub fn deadline(&self) -> Option<Instant> {
-        let peers = [self.peers.next_alarm(), self.peers.stirred_at, self.peers.next_tick];
-        peers.into_iter().chain([self.tracks.next_ask, self.speakers.next_turn]).flatten().min()
+        let peers = [self.peers.next_timer(), self.peers.scheduled_at, self.peers.next_tick];
+        peers.into_iter().chain([self.tracks.next_request, self.speakers.next_update]).flatten().min()
     }
 
     /// Run all due timers and write queued packets. Stop when `outbox` is full and stay due, so that the caller can send it first.
     pub fn wake(&mut self, now: Instant) {
         self.peers.wake(now);
-        if self.tracks.next_ask.is_some_and(|due| due <= now) {
-            self.tracks.ask_for_keyframes(&mut self.peers, now);
+        if self.tracks.next_request.is_some_and(|due| due <= now) {
+            self.tracks.request_keyframes(&mut self.peers, now);
         }
-        if self.speakers.next_turn.is_some_and(|due| due <= now) {
-            let news = self.speakers.turn(now);
-            if !news.is_empty() {
+        if self.speakers.next_update.is_some_and(|due| due <= now) {
+            let events = self.speakers.update(now);
+            if !events.is_empty() {
                 self.tracks.speaking = self.speakers.speaking();
             }
-            self.events.extend(news);
+            self.events.extend(events);
         }
         self.flush(now);
-        while self.outbox.len() < FULL
-            && let Some(id) = self.peers.next_stirred()
+        while self.outbox.len() < OUTBOX_CAPACITY
+            && let Some(id) = self.peers.next_scheduled()
             && let Some(peer) = self.peers.get(id)
         {
             for mid in peer.egress.drop_stale(now) {
                 self.tracks.interrupt(Section { peer: id, mid });
             }
-            if peer.egress.pump(now, &mut self.outbox) {
-                self.peers.rest(id, now);
+            if peer.egress.write_packets(now, &mut self.outbox) {
+                self.peers.retry_at_tick(id, now);
             }
         }
     }
 
     /// Split the UDP receivers with queued packets into one batch for each thread. Return none if fewer than `packets` are queued for each
-    /// thread. Each batch must be run and returned with `take_back`, followed by a call of `wake`.
-    pub fn share_out(&mut self, threads: usize, packets: usize, now: Instant) -> Vec<Errand> {
+    /// thread. Each batch must be run and returned with `return_batch`, followed by a call of `wake`.
+    pub fn split_for_threads(&mut self, threads: usize, packets: usize, now: Instant) -> Vec<SendBatch> {
         if threads < 2 {
             return Vec::new();
         }
@@ -308,9 +308,9 @@ impl Sfu {
             return Vec::new();
         }
         let (mut receivers, mut others) = (Vec::new(), Vec::new());
-        while let Some(id) = self.peers.next_stirred() {
+        while let Some(id) = self.peers.next_scheduled() {
             let Some(peer) = self.peers.remove(id) else { continue };
-            if peer.egress.way.is_some_and(|way| way.protocol == Protocol::Udp) {
+            if peer.egress.route.is_some_and(|route| route.protocol == Protocol::Udp) {
                 receivers.push(Receiver { id, peer, is_busy: false, interrupted: Vec::new() });
             } else {
                 self.peers.insert(id, peer);
@@ -318,23 +318,23 @@ impl Sfu {
             }
         }
         for id in others {
-            self.peers.stir(id, now);
+            self.peers.schedule(id, now);
         }
         let size = receivers.len().div_ceil(threads);
-        let mut errands = Vec::new();
+        let mut batches = Vec::new();
         while !receivers.is_empty() {
             let rest = receivers.len().saturating_sub(size);
-            errands.push(Errand { receivers: receivers.split_off(rest) });
+            batches.push(SendBatch { receivers: receivers.split_off(rest) });
         }
-        errands
+        batches
     }
 
-    /// Return a batch of `share_out` to the unit.
-    pub fn take_back(&mut self, errand: Errand, now: Instant) {
-        for Receiver { id, peer, is_busy, interrupted } in errand.receivers {
+    /// Return a batch of `split_for_threads` to the SFU.
+    pub fn return_batch(&mut self, batch: SendBatch, now: Instant) {
+        for Receiver { id, peer, is_busy, interrupted } in batch.receivers {
             self.peers.insert(id, peer);
             if is_busy {
-                self.peers.rest(id, now);
+                self.peers.retry_at_tick(id, now);
             }
             for mid in interrupted {
                 self.tracks.interrupt(Section { peer: id, mid });
@@ -344,91 +344,94 @@ impl Sfu {
 
     /// Poll all peers that may have output. Processing one can add others.
     fn flush(&mut self, now: Instant) {
-        while let Some(id) = self.peers.next_touched() {
+        while let Some(id) = self.peers.next_to_poll() {
             let Some(peer) = self.peers.get(id) else { continue };
-            let taken = peer.handle(Input::Timeout(now));
-            self.after(id, taken, now);
+            let result = peer.handle(Input::Timeout(now));
+            self.drain_output(id, result, now);
         }
-        self.events.extend(self.tracks.shares.drain(..).map(|(outlet, share)| Event::Share(outlet, share)));
+        self.events
+            .extend(self.tracks.layer_changes.drain(..).map(|(subscriber, share)| Event::Layer(subscriber, share)));
     }
 
     /// Process all output of a peer's str0m connection.
-    fn after(&mut self, id: PeerId, taken: Result<(), RtcError>, now: Instant) {
-        if let Err(error) = taken {
+    fn drain_output(&mut self, id: PeerId, result: Result<(), RtcError>, now: Instant) {
+        if let Err(error) = result {
             return self.fail(id, &error);
         }
-        let mut over = None;
+        let mut final_state = None;
         let mut packets = Vec::new();
-        while over.is_none() {
+        while final_state.is_none() {
             let Some(peer) = self.peers.get(id) else { return };
             match peer.poll() {
                 Ok(Output::Timeout(due)) => {
-                    self.peers.set_alarm(id, due);
+                    self.peers.set_timer(id, due);
                     break;
                 }
                 Ok(Output::Transmit(transmit)) => {
                     if !is_stun(&transmit.contents) {
                         let (from, to) = (transmit.source, transmit.destination);
-                        peer.egress.way = Some(Way { protocol: transmit.proto, from, to });
+                        peer.egress.route = Some(Route { protocol: transmit.proto, from, to });
                     } else if peer.is_full_agent {
                         self.routes.expect(transmit.proto, transmit.destination, id);
                     }
                     self.outbox.push(&transmit);
                 }
                 Ok(Output::Event(event)) => match event {
-                    Happened::RtpPacket(packet) => packets.push(packet),
-                    Happened::IceConnectionStateChange(IceConnectionState::Checking) => {
-                        self.tell(id, State::Connecting)
+                    RtcEvent::RtpPacket(packet) => packets.push(packet),
+                    RtcEvent::IceConnectionStateChange(IceConnectionState::Checking) => {
+                        self.report_state(id, State::Connecting)
                     }
-                    Happened::IceConnectionStateChange(IceConnectionState::Disconnected) => over = Some(State::Failed),
-                    Happened::Connected => {
+                    RtcEvent::IceConnectionStateChange(IceConnectionState::Disconnected) => {
+                        final_state = Some(State::Failed)
+                    }
+                    RtcEvent::Connected => {
                         peer.egress.open();
-                        self.tracks.ask_for_keyframes(&mut self.peers, now);
-                        self.tell(id, State::Connecting);
-                        self.tell(id, State::Connected);
+                        self.tracks.request_keyframes(&mut self.peers, now);
+                        self.report_state(id, State::Connecting);
+                        self.report_state(id, State::Connected);
                     }
-                    Happened::Closed => over = Some(State::Closed),
-                    Happened::ChannelOpen(channel, label) => {
+                    RtcEvent::Closed => final_state = Some(State::Closed),
+                    RtcEvent::ChannelOpen(channel, label) => {
                         if let Some(is_reliable) = peer.is_reliable(channel) {
                             self.events.extend(self.channels.opened(id, channel, label, is_reliable));
                         }
                     }
-                    Happened::ChannelClose(channel) => {
+                    RtcEvent::ChannelClose(channel) => {
                         peer.forget_channel(channel);
                         self.events.extend(self.channels.closed(id, channel))
                     }
-                    Happened::ChannelBufferedAmountLow(channel) => {
+                    RtcEvent::ChannelBufferedAmountLow(channel) => {
                         if let Err(why) = peer.write_unsent(channel) {
                             self.events.extend(self.channels.broken(id, channel, why));
                         }
                     }
-                    Happened::ChannelData(data) => self.events.extend(self.channels.take(id, data, now)),
+                    RtcEvent::ChannelData(data) => self.events.extend(self.channels.take(id, data, now)),
                     _ => {}
                 },
                 Err(error) => return self.fail(id, &error),
             }
         }
         for packet in packets {
-            self.pass_on(id, packet, now);
+            self.forward(id, packet, now);
         }
-        if let Some(end) = over {
-            self.tell(id, end);
-            self.end(id);
+        if let Some(end) = final_state {
+            self.report_state(id, end);
+            self.remove_peer(id);
         }
     }
 
-    fn pass_on(&mut self, from: PeerId, packet: RtpPacket, now: Instant) {
+    fn forward(&mut self, from: PeerId, packet: RtpPacket, now: Instant) {
         let Some(packet) = self.tracks.read(from, packet, &mut self.peers) else { return };
         let source = packet.source;
-        match self.speakers.hear(source, packet.extensions.audio_level, now) {
-            Place::Waits => return self.speakers.keep(source, packet),
-            Place::Enters => {
+        match self.speakers.record_level(source, packet.extensions.audio_level, now) {
+            AudioDecision::Buffer => return self.speakers.buffer(source, packet),
+            AudioDecision::Activate => {
                 self.tracks.resume(source);
-                for early in self.speakers.take_early(source, now) {
-                    self.tracks.forward(early, &mut self.peers, now);
+                for buffered in self.speakers.take_buffered(source, now) {
+                    self.tracks.forward(buffered, &mut self.peers, now);
                 }
             }
-            Place::OnStage => {}
+            AudioDecision::Forward => {}
         }
         self.tracks.forward(packet, &mut self.peers, now);
     }
@@ -437,13 +440,13 @@ impl Sfu {
     fn fail(&mut self, id: PeerId, error: &RtcError) {
         if self.peers.get(id).is_some() {
             self.events.push(Event::Broken(id, error.to_string()));
-            self.tell(id, State::Failed);
-            self.end(id);
+            self.report_state(id, State::Failed);
+            self.remove_peer(id);
         }
     }
 
     /// Report a new connection state. States are reported once each and in ascending order only.
-    fn tell(&mut self, id: PeerId, state: State) {
+    fn report_state(&mut self, id: PeerId, state: State) {
         if let Some(peer) = self.peers.get(id)
             && peer.state.is_none_or(|before| (before as u8) < state as u8)
         {
@@ -455,15 +458,15 @@ impl Sfu {
     /// Close the connection with a peer, and notify the peer. No event is emitted.
     pub fn close(&mut self, id: PeerId) {
         if let Some(peer) = self.peers.get(id) {
-            peer.say_goodbye();
+            peer.send_close();
             while let Ok(Output::Transmit(transmit)) = peer.poll() {
                 self.outbox.push(&transmit);
             }
-            self.end(id);
+            self.remove_peer(id);
         }
     }
 
-    fn end(&mut self, id: PeerId) {
+    fn remove_peer(&mut self, id: PeerId) {
         self.peers.remove(id);
         self.routes.forget(id);
         self.tracks.forget(id);
@@ -471,8 +474,8 @@ impl Sfu {
         self.channels.forget(id);
     }
 
-    /// Remove all peers after a panic in the unit, which may have left them in any state. Each gets an event `State::Failed`.
-    pub fn begin_anew(&mut self) {
+    /// Remove all peers after a panic in the SFU, which may have left them in any state. Each gets an event `State::Failed`.
+    pub fn reset(&mut self) {
         self.outbox.clear();
         self.events.extend(self.peers.ids().map(|id| Event::State(id, State::Failed)));
         self.peers = Peers::default();
@@ -482,7 +485,7 @@ impl Sfu {
         self.channels = DataChannels::default();
     }
 
-    /// Return whether the unit has no peers.
+    /// Return whether the SFU has no peers.
     pub fn is_empty(&self) -> bool {
         self.peers.ids().next().is_none()
     }
@@ -499,11 +502,11 @@ fn is_dtls(bytes: &[u8]) -> bool {
 }
 
 /// Return whether a datagram is an RTCP packet, by its packet type (RFC 5761 § 4).
-fn is_report(bytes: &[u8]) -> bool {
+fn is_rtcp(bytes: &[u8]) -> bool {
     matches!(bytes, [128..=191, 192..=223, ..])
 }
 
-impl From<RtcError> for Refused {
+impl From<RtcError> for NegotiationError {
     fn from(error: RtcError) -> Self {
         Self::Description(error.to_string())
     }

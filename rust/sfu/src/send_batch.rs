@@ -8,11 +8,11 @@ use crate::outbox::Outbox;
 use crate::peer::{Peer, PeerId};
 
 /// Number of datagrams in an outbox at which it must be sent before more are written.
-pub(crate) const FULL: usize = 256;
+pub(crate) const OUTBOX_CAPACITY: usize = 256;
 
-/// Receivers with queued packets, taken out of the unit. The caller must `run` the batch and return it with `Sfu::take_back` before it
-/// calls any other method of the unit.
-pub struct Errand {
+/// Receivers with queued packets, taken out of the SFU. The caller must `run` the batch and return it with `Sfu::return_batch` before it
+/// calls any other method of the SFU.
+pub struct SendBatch {
     pub(crate) receivers: Vec<Receiver>,
 }
 
@@ -25,14 +25,14 @@ pub(crate) struct Receiver {
     pub(crate) interrupted: Vec<Mid>,
 }
 
-impl Errand {
+impl SendBatch {
     /// Write the packets that the pacers allow into `outbox`. Call `send`, which must send and clear it, whenever it is full and at the
     /// end.
     pub fn run(&mut self, now: Instant, outbox: &mut Outbox, mut send: impl FnMut(&mut Outbox)) {
         for receiver in &mut self.receivers {
             receiver.interrupted = receiver.peer.egress.drop_stale(now);
-            receiver.is_busy = receiver.peer.egress.pump(now, outbox);
-            if outbox.len() >= FULL {
+            receiver.is_busy = receiver.peer.egress.write_packets(now, outbox);
+            if outbox.len() >= OUTBOX_CAPACITY {
                 send(outbox);
             }
         }

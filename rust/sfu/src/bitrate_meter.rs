@@ -6,21 +6,21 @@ const WINDOW: Duration = Duration::from_millis(500);
 /// Time without a packet after which a temporal layer counts as inactive.
 const SILENT: Duration = Duration::from_secs(2);
 /// Overhead of headers and encryption for each packet, in bytes.
-const AROUND: usize = 60;
+const PACKET_OVERHEAD: usize = 60;
 /// Number of temporal layers that VP8 and VP9 can have (RFC 7741 § 4.2, RFC 9628 § 4.2).
 const TEMPORAL: usize = 8;
 
 #[derive(Default)]
-pub(crate) struct Meter {
+pub(crate) struct BitrateMeter {
     since: Option<Instant>,
     /// Bytes of each temporal layer since `since`.
     bytes: [usize; TEMPORAL],
     /// Bitrate of each temporal layer in bits per second, or None until the first window has ended.
     rates: Option<[f64; TEMPORAL]>,
-    heard: [Option<Instant>; TEMPORAL],
+    last_packet: [Option<Instant>; TEMPORAL],
 }
 
-impl Meter {
+impl BitrateMeter {
     pub(crate) fn add(&mut self, payload: usize, temporal: u8, now: Instant) {
         let since = *self.since.get_or_insert(now);
         let passed = now.saturating_duration_since(since);
@@ -31,8 +31,8 @@ impl Meter {
             (self.since, self.bytes) = (Some(now), [0; TEMPORAL]);
         }
         let layer = usize::from(temporal) % TEMPORAL;
-        self.bytes[layer] += payload + AROUND;
-        self.heard[layer] = Some(now);
+        self.bytes[layer] += payload + PACKET_OVERHEAD;
+        self.last_packet[layer] = Some(now);
     }
 
     /// Return the bitrate of all temporal layers up to `highest`, in bits per second.
@@ -42,7 +42,7 @@ impl Meter {
 
     /// Return the active temporal layers in ascending order.
     pub(crate) fn temporal_layers(&self, now: Instant) -> impl Iterator<Item = u8> {
-        let lives = move |heard: &Option<Instant>| heard.is_some_and(|at| now < at + SILENT);
-        self.heard.iter().zip(0..).filter(move |(heard, _)| lives(heard)).map(|(_, layer)| layer)
+        let is_active = move |last_packet: &Option<Instant>| last_packet.is_some_and(|at| now < at + SILENT);
+        self.last_packet.iter().zip(0..).filter(move |(last_packet, _)| is_active(last_packet)).map(|(_, layer)| layer)
     }
 }

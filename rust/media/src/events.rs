@@ -7,52 +7,52 @@ use std::sync::{Mutex, PoisonError};
 use palaver_sfu::Event;
 use rustix::event::{EventfdFlags, eventfd};
 
-/// Reply to a request from Python, by request id, or an event of the unit.
-pub(crate) enum Notice {
+/// Reply to a request from Python, by request id, or an event of the SFU.
+pub(crate) enum EngineEvent {
     Done(u64, String),
     Refused(u64, String),
-    Event(Event),
+    Sfu(Event),
     Fault(String),
 }
 
 #[derive(Default)]
 struct Queue {
-    notices: Vec<Notice>,
+    events: Vec<EngineEvent>,
     /// Total size of the queued data channel messages in bytes.
     bytes: usize,
 }
 
-pub(crate) struct Notices {
+pub(crate) struct EventQueue {
     waiting: Mutex<Queue>,
     descriptor: OwnedFd,
 }
 
-impl Notices {
+impl EventQueue {
     pub(crate) fn new() -> io::Result<Self> {
         Ok(Self { waiting: Mutex::default(), descriptor: eventfd(0, EventfdFlags::NONBLOCK | EventfdFlags::CLOEXEC)? })
     }
 
-    pub(crate) fn push(&self, notice: Notice) {
+    pub(crate) fn push(&self, event: EngineEvent) {
         let mut waiting = self.waiting.lock().unwrap_or_else(PoisonError::into_inner);
-        if let Notice::Event(Event::Data(_, _, data)) = &notice {
+        if let EngineEvent::Sfu(Event::Data(_, _, data)) = &event {
             waiting.bytes += data.bytes.len();
         }
-        if waiting.notices.is_empty() {
+        if waiting.events.is_empty() {
             let _ = rustix::io::write(&self.descriptor, &1u64.to_ne_bytes()); // fails only when the counter is full, and then it is readable anyway
         }
-        waiting.notices.push(notice);
+        waiting.events.push(event);
     }
 
-    /// Return the total size of the queued data channel messages in bytes. The unit slows peers down if there are too many, so that peers
+    /// Return the total size of the queued data channel messages in bytes. The SFU slows peers down if there are too many, so that peers
     /// cannot fill the memory while the event loop is busy.
     pub(crate) fn data_bytes(&self) -> usize {
         self.waiting.lock().unwrap_or_else(PoisonError::into_inner).bytes
     }
 
-    pub(crate) fn take(&self) -> Vec<Notice> {
+    pub(crate) fn take(&self) -> Vec<EngineEvent> {
         let mut waiting = self.waiting.lock().unwrap_or_else(PoisonError::into_inner);
         let _ = rustix::io::read(&self.descriptor, &mut [0; 8]); // fails if the queue was emptied before
-        std::mem::take(&mut *waiting).notices
+        std::mem::take(&mut *waiting).events
     }
 
     pub(crate) fn descriptor(&self) -> RawFd {

@@ -3,36 +3,36 @@
 //! Each video has steps: its lowest simulcast layer with few frames, with more, with all, and then the higher layers. The lowest layers of
 //! all videos come first, and a reduced frame rate comes before no video. After that, videos with a higher rank get higher layers first.
 
-use crate::line::Budget;
+use crate::bandwidth::Budget;
 
 /// Factor of spare bandwidth that a step up needs, because the bitrate of a layer varies from second to second.
-const ROOM: f64 = 1.15;
+const HEADROOM: f64 = 1.15;
 /// Tolerance in bits per second for rounding errors in sums of the same bitrates.
 const ROUNDING: f64 = 1.0;
 
 /// One video that a receiver wants.
 #[derive(Clone, Debug)]
-pub(crate) struct Demand {
+pub(crate) struct VideoDemand {
     /// Rank of the video. Higher ranks get higher layers first.
     pub(crate) rank: u16,
-    /// Total bitrate at each step, in bits per second and ascending order. Has at least one element.
+    /// Bitrate of each quality that the video offers, in bits per second and ascending order. The list is never empty.
     pub(crate) steps: Vec<f64>,
-    /// Number of steps that belong to the lowest layer, at least one.
-    pub(crate) frame_steps: usize,
-    /// Number of steps that the receiver gets at present; 0 is no video.
+    /// Number of leading `steps` that are the lowest simulcast layer at rising frame rates, at least one.
+    pub(crate) lowest_layer_steps: usize,
+    /// Quality that the receiver gets at present, as a position in `steps` from 1. 0 means no video.
     pub(crate) present: usize,
 }
 
-/// Number of steps for each video, and the total bitrate with the next step that did not fit.
+/// Chosen quality of each video, and the total bitrate that the next better choice would need.
 #[derive(Debug, PartialEq)]
-pub(crate) struct Plan {
+pub(crate) struct Allocation {
     pub(crate) counts: Vec<usize>,
     pub(crate) next: Option<f64>,
 }
 
 /// Divide the budget. The video with the highest rank gets its first step even if that does not fit. So does every video whose first step
 /// takes no more than an equal share, because the videos take turns in the pacer and cannot displace each other.
-pub(crate) fn share(budget: Budget, demands: &[Demand]) -> Plan {
+pub(crate) fn allocate(budget: Budget, demands: &[VideoDemand]) -> Allocation {
     let mut order: Vec<usize> = (0..demands.len()).collect();
     order.sort_by_key(|&index| std::cmp::Reverse(demands[index].rank)); // stable sort: videos of the same rank keep their order
     let (mut counts, mut taken, mut next) = (vec![0; demands.len()], 0.0, None);
@@ -44,7 +44,7 @@ pub(crate) fn share(budget: Budget, demands: &[Demand]) -> Plan {
         let fits = if count < demand.present {
             more <= budget.rate + ROUNDING
         } else {
-            (count == 0 || budget.may_rise) && more * ROOM <= budget.rate
+            (count == 0 || budget.may_rise) && more * HEADROOM <= budget.rate
         };
         let is_modest = count == 0 && step <= equal_share;
         if fits || is_modest || is_first {
@@ -53,9 +53,10 @@ pub(crate) fn share(budget: Budget, demands: &[Demand]) -> Plan {
             next = next.or(Some(more));
         }
     };
-    let frame_steps = demands.iter().map(|demand| demand.frame_steps).max().unwrap_or(0);
-    for step in 0..frame_steps {
-        for (place, &index) in order.iter().enumerate().filter(|&(_, &index)| step < demands[index].frame_steps) {
+    let lowest_layer_steps = demands.iter().map(|demand| demand.lowest_layer_steps).max().unwrap_or(0);
+    for step in 0..lowest_layer_steps {
+        for (place, &index) in order.iter().enumerate().filter(|&(_, &index)| step < demands[index].lowest_layer_steps)
+        {
             offer(index, place == 0 && step == 0);
         }
     }
@@ -66,19 +67,19 @@ pub(crate) fn share(budget: Budget, demands: &[Demand]) -> Plan {
             equals.iter().for_each(|&index| offer(index, false));
         }
     }
-    Plan { counts, next }
+    Allocation { counts, next }
 }
 
 #[cfg(test)]
 mod tests {
     use super::*;
 
-    fn demand(rank: u16, present: usize) -> Demand {
-        Demand { rank, steps: vec![150e3, 500e3, 1700e3], frame_steps: 1, present }
+    fn demand(rank: u16, present: usize) -> VideoDemand {
+        VideoDemand { rank, steps: vec![150e3, 500e3, 1700e3], lowest_layer_steps: 1, present }
     }
 
-    fn counts(rate: f64, may_rise: bool, demands: &[Demand]) -> Vec<usize> {
-        share(Budget { rate, may_rise }, demands).counts
+    fn counts(rate: f64, may_rise: bool, demands: &[VideoDemand]) -> Vec<usize> {
+        allocate(Budget { rate, may_rise }, demands).counts
     }
 
     #[test]
@@ -94,7 +95,7 @@ mod tests {
     fn one_is_left_out_where_a_line_has_no_room_but_never_all() {
         assert_eq!(counts(200e3, true, &[demand(1, 1), demand(2, 1)]), [0, 1]);
         assert_eq!(counts(50e3, true, &[demand(1, 1)]), [1]);
-        let camera = Demand { rank: 1, steps: vec![60e3], frame_steps: 1, present: 1 };
+        let camera = VideoDemand { rank: 1, steps: vec![60e3], lowest_layer_steps: 1, present: 1 };
         assert_eq!(counts(150e3, true, &[camera, demand(2, 1)]), [1, 1], "nor one that takes its share");
         assert_eq!(counts(290e3, false, &[demand(1, 0), demand(2, 1)]), [0, 1]);
         assert_eq!(counts(350e3, false, &[demand(1, 0), demand(2, 1)]), [1, 1], "and it comes back at once");
@@ -111,13 +112,14 @@ mod tests {
 
     #[test]
     fn the_next_step_is_that_of_the_one_that_matters_most() {
-        let plan = share(Budget { rate: 700e3, may_rise: true }, &[demand(1, 1), demand(2, 2)]);
-        assert_eq!(plan, Plan { counts: vec![1, 2], next: Some(1850e3) });
+        let allocation = allocate(Budget { rate: 700e3, may_rise: true }, &[demand(1, 1), demand(2, 2)]);
+        assert_eq!(allocation, Allocation { counts: vec![1, 2], next: Some(1850e3) });
     }
 
     #[test]
     fn everybody_gets_few_frames_before_anybody_gets_all() {
-        let camera = |rank| Demand { rank, steps: vec![60e3, 90e3, 150e3, 500e3], frame_steps: 3, present: 0 };
+        let camera =
+            |rank| VideoDemand { rank, steps: vec![60e3, 90e3, 150e3, 500e3], lowest_layer_steps: 3, present: 0 };
         let people = [camera(1), camera(2), camera(3)];
         assert_eq!(counts(210e3, true, &people), [1, 1, 1]);
         assert_eq!(counts(250e3, true, &people), [1, 1, 2], "then the one that matters most");

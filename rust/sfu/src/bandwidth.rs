@@ -6,10 +6,9 @@
 //! has arrived. So no viewer notices a failed probe.
 //!
 //! ```text
-//! let count = line.next();                 // transport-wide sequence number for the packet
-//! line.left(Some(size), now);              // after each packet
-//! line.hear(first, &arrivals, now);        // for each transport-wide feedback
-//! while line.is_free(now) { … }            // before each packet, except audio
+//! let stamp = estimator.stamp(now);                   // for each packet, before it is written
+//! estimator.record_sent(size, true, now);             // after each packet
+//! estimator.record_feedback(first, &arrivals, now);   // for each transport-wide feedback
 //! ```
 
 use std::collections::VecDeque;
@@ -19,43 +18,46 @@ use crate::rtcp::CLOCK_PERIOD;
 
 const SECOND: i64 = 1_000_000;
 /// Initial estimate in bits per second.
-const START: f64 = 300e3;
+const INITIAL_ESTIMATE: f64 = 300e3;
 /// Pace in bits per second until the path was congested for the first time.
-const FRESH: f64 = 2e6;
+const INITIAL_PACE: f64 = 2e6;
 /// Minimum estimate in bits per second.
-const LEAST: f64 = 50e3;
+const MIN_ESTIMATE: f64 = 50e3;
 /// Maximum number of packets in flight, and the time after which a packet is regarded as lost.
-const UNDER_WAY: usize = 4096;
+const MAX_IN_FLIGHT: usize = 4096;
 const LOST_AFTER: i64 = 2 * SECOND;
 /// Number of latest packets whose shortest transit time is the current delay: a burst delays only its own end, and jitter only some
-/// packets. On a slow path fewer packets count, because those that arrived more than `LATELY_WITHIN` before the last one say nothing about
+/// packets. On a slow path fewer packets count, because those that arrived more than `RECENT_WINDOW` before the last one say nothing about
 /// the present.
-const LATELY: usize = 8;
-const LATELY_LEAST: usize = 3;
-const LATELY_WITHIN: i64 = SECOND * 6 / 100;
+const RECENT_PACKETS: usize = 8;
+const MIN_RECENT_PACKETS: usize = 3;
+const RECENT_WINDOW: i64 = SECOND * 6 / 100;
 /// Window for the base delay. The path is assumed to be empty at some time within it, and clocks drift by less than a millisecond.
-const EMPTY_WITHIN: i64 = 10 * SECOND;
+const BASE_DELAY_WINDOW: i64 = 10 * SECOND;
 /// Windows for measuring the arrival rate, with a queue on the path and without one.
-const PASSING: i64 = SECOND / 10;
-const PASSING_CALM: i64 = SECOND * 4 / 10;
-/// Delays in microseconds that mean a queue at once (`QUEUE`), a queue if the delay lasts (`QUEUE_LASTING`), and no queue (`EMPTY`).
+const RATE_WINDOW: i64 = SECOND / 10;
+const CALM_RATE_WINDOW: i64 = SECOND * 4 / 10;
+/// Queueing delay that means congestion at once, in microseconds.
 const QUEUE: f64 = 60e3;
+/// Queueing delay that means congestion if two reports in a row show it, in microseconds.
 const QUEUE_LASTING: f64 = 25e3;
+/// Queueing delay below which the path counts as having no queue, in microseconds.
 const EMPTY: f64 = 10e3;
 /// Loss within a second that means congestion, and the number of packets needed to tell.
-const MUCH_LOST: f64 = 0.1;
+const CONGESTED_LOSS: f64 = 0.1;
 const ENOUGH_SENT: u32 = 20;
-/// Time after a reduction of the rate whose packets say too little about the lower rate.
+/// Time that a reduced rate needs to take effect. Feedback about packets sent within this time is not acted on.
 const SETTLING: i64 = SECOND * 2 / 10;
 /// Share of the measured capacity that is used while a queue drains.
 const DRAINING: f64 = 0.7;
-const TRY: i64 = SECOND * 4 / 10;
-const FIRST_TRY: i64 = SECOND / 5;
+const PROBE_DURATION: i64 = SECOND * 4 / 10;
+const FIRST_PROBE: i64 = SECOND / 5;
 /// Pause after a failed probe, which doubles each time.
 const PAUSE: i64 = 2 * SECOND;
 const LONGEST_PAUSE: i64 = 4 * SECOND;
-/// Time after which a higher rate counts as proven.
+/// Time without congestion after a successful probe, after which the pause between probes is reset.
 const PROVEN: i64 = 20 * SECOND;
+/// Time after a successful probe within which congestion counts as a failure of that probe.
 const SOON: i64 = 5 * SECOND;
 /// Rate of a probe, relative to the bitrate of the next layer.
 const MARGIN: f64 = 1.2;
@@ -64,7 +66,7 @@ const BURST: i64 = 5_000;
 /// Size of a large packet in bits. On a slow path, its transmission alone causes a noticeable delay.
 const PACKET_BITS: f64 = 1200.0 * 8.0;
 
-pub(crate) struct Line {
+pub(crate) struct BandwidthEstimator {
     start: Instant,
     /// Packets in flight, and the sequence number of the first one.
     sent: VecDeque<Sent>,
@@ -72,22 +74,22 @@ pub(crate) struct Line {
     /// Minimum transit time within each of the last seconds, as the difference between both clocks.
     shortest: VecDeque<(i64, i64)>,
     /// Arrival and transit times of the latest packets.
-    ways: VecDeque<(i64, i64)>,
+    transits: VecDeque<(i64, i64)>,
     /// Arrival times by the receiver's clock, and packet sizes.
     arrived: VecDeque<(i64, u32)>,
     /// Time of each report, with its number of packets and of lost packets.
-    fates: VecDeque<(i64, u32, u32)>,
+    reports: VecDeque<(i64, u32, u32)>,
     estimate: Estimate,
     /// Time of the latest report.
-    heard: i64,
+    last_feedback: i64,
     /// Total bitrate of the streams that are sent at present, in bits per second.
     needed: f64,
     delay: f64,
     bad_reports: u32,
     /// Time of the latest reduction of the rate.
     lowered: i64,
-    suspicion: Option<Suspicion>,
-    attempt: Option<Attempt>,
+    suspicion: Option<SuspectedQueue>,
+    probe: Option<Probe>,
     /// Time at which the pacer allows the next packet.
     free: i64,
 }
@@ -107,7 +109,7 @@ struct Estimate {
     floor: f64,
     /// Time of a successful probe, until the higher rate is proven.
     raised: Option<i64>,
-    next_try: i64,
+    next_probe: i64,
     /// Time until the next probe after a failed one.
     pause: i64,
 }
@@ -117,7 +119,7 @@ struct Estimate {
 /// A queue shrinks while less is sent. If the delay stays, the route has become longer instead (another network, a handover between cells),
 /// and the estimate from before the suspicion is still right.
 #[derive(Clone, Copy)]
-struct Suspicion {
+struct SuspectedQueue {
     /// Maximum delay since the suspicion arose, in microseconds.
     peak: f64,
     /// Delay that has been stable recently, in microseconds, and the sending time of the first packet with it.
@@ -126,20 +128,20 @@ struct Suspicion {
     /// Estimate from before the suspicion.
     before: Estimate,
     /// Whether a probe has caused the delay. Without its padding, the path carries as much as before.
-    is_of_try: bool,
+    is_from_probe: bool,
     /// Whether streams must use less at once. Otherwise, only the pace is lower until the queue shrinks.
     is_urgent: bool,
 }
 
 #[derive(Clone, Copy)]
-struct Attempt {
+struct Probe {
     rate: f64,
     until: i64,
 }
 
 /// Sequence number and departure time that a packet carries to its receiver.
 #[derive(Clone, Copy)]
-pub(crate) struct Stamp {
+pub(crate) struct SendStamp {
     /// Transport-wide sequence number.
     pub(crate) count: u16,
     /// Time in seconds as a fixed-point number with 18 fractional bits, of which the lower 24 bits are sent (abs-send-time).
@@ -154,24 +156,30 @@ pub(crate) struct Budget {
     pub(crate) may_rise: bool,
 }
 
-impl Line {
+impl BandwidthEstimator {
     pub(crate) fn new(now: Instant) -> Self {
         Self {
             start: now,
             sent: VecDeque::new(),
             first: 1,
             shortest: VecDeque::new(),
-            ways: VecDeque::new(),
+            transits: VecDeque::new(),
             arrived: VecDeque::new(),
-            fates: VecDeque::new(),
-            estimate: Estimate { rate: START, floor: FRESH, raised: None, next_try: FIRST_TRY, pause: PAUSE },
-            heard: -2 * SECOND,
+            reports: VecDeque::new(),
+            estimate: Estimate {
+                rate: INITIAL_ESTIMATE,
+                floor: INITIAL_PACE,
+                raised: None,
+                next_probe: FIRST_PROBE,
+                pause: PAUSE,
+            },
+            last_feedback: -2 * SECOND,
             needed: 0.0,
             delay: 0.0,
             bad_reports: 0,
             lowered: -SECOND,
             suspicion: None,
-            attempt: None,
+            probe: None,
             free: 0,
         }
     }
@@ -183,9 +191,9 @@ impl Line {
     // --- sending ---
 
     /// Return the stamp of a packet that is sent now.
-    pub(crate) fn stamp(&self, now: Instant) -> Stamp {
+    pub(crate) fn stamp(&self, now: Instant) -> SendStamp {
         let time = (self.micros(now) << 18) / SECOND;
-        Stamp { count: self.next() as u16, time: time as u32 & 0xff_ffff }
+        SendStamp { count: self.next() as u16, time: time as u32 & 0xff_ffff }
     }
 
     /// Return the transport-wide sequence number of the next packet.
@@ -193,11 +201,11 @@ impl Line {
         self.first + self.sent.len() as u64
     }
 
-    /// Record a sent packet. `is_counted` tells whether it carried the sequence number of `next`.
-    pub(crate) fn left(&mut self, size: usize, is_counted: bool, now: Instant) {
+    /// Record a sent packet. `has_transport_feedback` tells whether it carried the sequence number of `next`.
+    pub(crate) fn record_sent(&mut self, size: usize, has_transport_feedback: bool, now: Instant) {
         let at = self.micros(now);
-        if is_counted {
-            while self.sent.len() == UNDER_WAY || self.sent.front().is_some_and(|sent| sent.at + LOST_AFTER < at) {
+        if has_transport_feedback {
+            while self.sent.len() == MAX_IN_FLIGHT || self.sent.front().is_some_and(|sent| sent.at + LOST_AFTER < at) {
                 self.sent.pop_front();
                 self.first += 1;
             }
@@ -219,18 +227,18 @@ impl Line {
     }
 
     /// Return whether a probe is running, so that idle time must be filled with padding. End a probe that the receiver does not report on.
-    pub(crate) fn is_trying(&mut self, now: Instant) -> bool {
+    pub(crate) fn is_probing(&mut self, now: Instant) -> bool {
         let now = self.micros(now);
-        if self.attempt.take_if(|attempt| now > attempt.until + SECOND).is_some() {
-            self.wait_longer(now);
+        if self.probe.take_if(|probe| now > probe.until + SECOND).is_some() {
+            self.back_off(now);
         }
-        self.attempt.is_some()
+        self.probe.is_some()
     }
 
     /// Return the pace in bits per second: above the bitrate of the streams, so that key frames pass quickly, but not while a queue drains.
     fn pace(&self) -> f64 {
-        match self.attempt {
-            Some(attempt) => attempt.rate,
+        match self.probe {
+            Some(probe) => probe.rate,
             None if self.suspicion.is_some() => DRAINING * self.estimate.rate,
             None => (1.5 * self.estimate.rate.max(self.needed)).max(self.estimate.floor),
         }
@@ -240,9 +248,9 @@ impl Line {
 
     /// Process feedback about packets from sequence number `first` on. `arrivals` has their arrival times by the receiver's clock in
     /// microseconds, or None for lost packets.
-    pub(crate) fn hear(&mut self, first: u16, arrivals: &[Option<i64>], now: Instant) {
+    pub(crate) fn record_feedback(&mut self, first: u16, arrivals: &[Option<i64>], now: Instant) {
         let now = self.micros(now);
-        self.heard = now;
+        self.last_feedback = now;
         let next = self.next();
         let Some(first) = next.checked_sub(u64::from((next as u16).wrapping_sub(first))) else { return };
         let wraps = self.wraps_before(arrivals);
@@ -257,29 +265,30 @@ impl Line {
             };
             let arrival = arrival + wraps;
             newest = newest.max(sent.at);
-            self.ways.push_back((arrival, arrival - sent.at));
+            self.transits.push_back((arrival, arrival - sent.at));
             self.arrived.push_back((arrival, sent.size));
         }
         let Some(&(last, _)) = self.arrived.back() else { return };
-        let lately = if self.attempt.is_some() { LATELY_LEAST } else { LATELY };
-        while self.ways.len() > lately
-            || (self.ways.len() > LATELY_LEAST && self.ways.front().is_some_and(|way| way.0 + LATELY_WITHIN < last))
+        let recent = if self.probe.is_some() { MIN_RECENT_PACKETS } else { RECENT_PACKETS };
+        while self.transits.len() > recent
+            || (self.transits.len() > MIN_RECENT_PACKETS
+                && self.transits.front().is_some_and(|transit| transit.0 + RECENT_WINDOW < last))
         {
-            self.ways.pop_front();
+            self.transits.pop_front();
         }
-        let Some(way) = self.ways.iter().map(|&(_, way)| way).min() else { return };
+        let Some(transit) = self.transits.iter().map(|&(_, transit)| transit).min() else { return };
         match self.shortest.back_mut() {
-            Some((since, shortest)) if now < *since + SECOND => *shortest = (*shortest).min(way),
-            _ => self.shortest.push_back((now, way)),
+            Some((since, shortest)) if now < *since + SECOND => *shortest = (*shortest).min(transit),
+            _ => self.shortest.push_back((now, transit)),
         }
-        keep(&mut self.shortest, |&(since, _)| since + EMPTY_WITHIN >= now);
-        let shortest = self.shortest.iter().map(|&(_, way)| way).min().unwrap_or(way);
-        self.delay = (way - shortest) as f64;
-        self.fates.push_back((now, arrivals.len() as u32, lost));
-        keep(&mut self.fates, |&(at, ..)| at + SECOND >= now);
-        keep(&mut self.arrived, |&(at, _)| at + PASSING_CALM >= last);
-        self.arrived.drain(..self.arrived.len().saturating_sub(UNDER_WAY)); // a malicious receiver can make up any arrival times
-        self.judge(newest, now);
+        keep(&mut self.shortest, |&(since, _)| since + BASE_DELAY_WINDOW >= now);
+        let shortest = self.shortest.iter().map(|&(_, transit)| transit).min().unwrap_or(transit);
+        self.delay = (transit - shortest) as f64;
+        self.reports.push_back((now, arrivals.len() as u32, lost));
+        keep(&mut self.reports, |&(at, ..)| at + SECOND >= now);
+        keep(&mut self.arrived, |&(at, _)| at + CALM_RATE_WINDOW >= last);
+        self.arrived.drain(..self.arrived.len().saturating_sub(MAX_IN_FLIGHT)); // a malicious receiver can make up any arrival times
+        self.update_estimate(newest, now);
     }
 
     /// Return the offset to add to these arrival times because the receiver's clock has wrapped since the first report.
@@ -291,41 +300,41 @@ impl Line {
     }
 
     /// Update the estimate after a report. `newest` is the sending time of the latest packet that has arrived.
-    fn judge(&mut self, newest: i64, now: i64) {
+    fn update_estimate(&mut self, newest: i64, now: i64) {
         let (count, loss) = self.loss();
-        let loss = if count > ENOUGH_SENT && loss > MUCH_LOST { loss } else { 0.0 };
-        let one = PACKET_BITS / self.estimate.rate * SECOND as f64;
-        let is_slow = self.delay > one + QUEUE_LASTING;
-        let is_full = self.delay > one + QUEUE || loss > 0.0;
+        let loss = if count > ENOUGH_SENT && loss > CONGESTED_LOSS { loss } else { 0.0 };
+        let packet_time = PACKET_BITS / self.estimate.rate * SECOND as f64;
+        let is_slow = self.delay > packet_time + QUEUE_LASTING;
+        let is_full = self.delay > packet_time + QUEUE || loss > 0.0;
         self.bad_reports = if is_full || is_slow { self.bad_reports + 1 } else { 0 };
         if let Some(mut suspicion) = self.suspicion {
             let has_grown = suspicion.note(self.delay, newest, self.lowered);
             self.suspicion = Some(suspicion);
-            if loss == 0.0 && suspicion.has_drained(self.delay, one) {
+            if loss == 0.0 && suspicion.has_drained(self.delay, packet_time) {
                 self.end_suspicion(suspicion);
             } else if loss == 0.0 && newest > suspicion.level_at + SETTLING {
                 self.accept_route(suspicion, now);
             } else if newest > self.lowered + SETTLING && (has_grown || loss > 0.0) {
                 self.lower(loss, true, now);
             }
-        } else if self.attempt.is_some() && is_slow || is_full || self.bad_reports >= 2 {
-            let is_urgent = is_full && self.attempt.is_none() && (loss > 0.0 || self.bad_reports >= 2 || self.grows());
+        } else if self.probe.is_some() && is_slow || is_full || self.bad_reports >= 2 {
+            let is_urgent = is_full && self.probe.is_none() && (loss > 0.0 || self.bad_reports >= 2 || self.grows());
             self.lower(loss, is_urgent, now);
         }
-        if let Some(attempt) = self.attempt
-            && newest >= attempt.until
+        if let Some(probe) = self.probe
+            && newest >= probe.until
             && self.bad_reports == 0
         {
-            self.attempt = None;
-            if self.passing(TRY - SECOND / 20) > 0.9 * attempt.rate {
-                self.estimate.rate = self.estimate.rate.max(attempt.rate);
+            self.probe = None;
+            if self.arrival_rate(PROBE_DURATION - SECOND / 20) > 0.9 * probe.rate {
+                self.estimate.rate = self.estimate.rate.max(probe.rate);
                 self.estimate.raised = Some(now);
             } else {
-                self.wait_longer(now);
+                self.back_off(now);
             }
         }
         if self.suspicion.is_none() && self.bad_reports == 0 {
-            self.estimate.rate = self.estimate.rate.max(self.passing(PASSING_CALM));
+            self.estimate.rate = self.estimate.rate.max(self.arrival_rate(CALM_RATE_WINDOW));
         }
         if self.estimate.raised.is_some_and(|at| now > at + PROVEN) {
             (self.estimate.pause, self.estimate.raised) = (PAUSE, None);
@@ -334,47 +343,48 @@ impl Line {
 
     /// Return whether the transit time grows within the latest packets.
     fn grows(&self) -> bool {
-        let shortest = |from, to| self.ways.range(from..to).map(|&(_, way)| way).min();
-        let (half, all) = (self.ways.len() / 2, self.ways.len());
+        let shortest = |from, to| self.transits.range(from..to).map(|&(_, transit)| transit).min();
+        let (half, all) = (self.transits.len() / 2, self.transits.len());
         shortest(0, half).zip(shortest(half, all)).is_some_and(|(before, after)| after as f64 > before as f64 + EMPTY)
     }
 
     /// End a suspicion after the queue has drained: keep the lower rate, or restore the previous one if only a probe had caused the queue.
-    fn end_suspicion(&mut self, suspicion: Suspicion) {
+    fn end_suspicion(&mut self, suspicion: SuspectedQueue) {
         if suspicion.is_urgent {
             self.suspicion = None;
-        } else if suspicion.is_of_try {
+        } else if suspicion.is_from_probe {
             self.estimate.rate = suspicion.before.rate;
             self.suspicion = None;
         } else {
-            self.suspicion = Some(Suspicion { is_urgent: true, ..suspicion }); // until the streams have been reduced
+            self.suspicion = Some(SuspectedQueue { is_urgent: true, ..suspicion }); // until the streams have been reduced
         }
     }
 
     /// Adopt the present delay as the base delay, because it does not shrink while less is sent.
-    fn accept_route(&mut self, suspicion: Suspicion, now: i64) {
+    fn accept_route(&mut self, suspicion: SuspectedQueue, now: i64) {
         if self.delay > DRAINING * suspicion.peak {
             self.estimate = suspicion.before; // there was no queue at all
         }
-        let way = self.ways.iter().map(|&(_, way)| way).min();
-        self.shortest = way.map(|way| (now, way)).into_iter().collect();
+        let transit = self.transits.iter().map(|&(_, transit)| transit).min();
+        self.shortest = transit.map(|transit| (now, transit)).into_iter().collect();
         (self.suspicion, self.delay, self.bad_reports) = (None, 0.0, 0);
     }
 
     /// Return the number of packets reported within the last second, and the share that was lost.
     fn loss(&self) -> (u32, f64) {
-        let (count, lost) = self.fates.iter().fold((0, 0), |(count, lost), fate| (count + fate.1, lost + fate.2));
+        let (count, lost) =
+            self.reports.iter().fold((0, 0), |(count, lost), report| (count + report.1, lost + report.2));
         (count, f64::from(lost) / f64::from(count.max(1)))
     }
 
     /// Return the arrival rate during the last `within` microseconds of the receiver's clock, in bits per second.
-    fn passing(&self, within: i64) -> f64 {
+    fn arrival_rate(&self, within: i64) -> f64 {
         self.arrivals(within).map_or(0.0, |(bytes, took, _)| to_rate(bytes, took))
     }
 
     /// Return the recent arrival rate in bits per second without the longest gap, which a change to a longer route can cause.
     fn capacity(&self) -> f64 {
-        self.arrivals(PASSING).map_or(0.0, |(bytes, took, (size, gap))| to_rate(bytes - size, took - gap))
+        self.arrivals(RATE_WINDOW).map_or(0.0, |(bytes, took, (size, gap))| to_rate(bytes - size, took - gap))
     }
 
     /// Return the bytes that arrived within this time and their duration, then the size of the packet after the longest gap and that gap.
@@ -391,26 +401,32 @@ impl Line {
     /// Reduce the rate to the arrival rate, or in proportion to the loss, until it is clear whether there is a queue.
     fn lower(&mut self, loss: f64, is_urgent: bool, now: i64) {
         let before = self.suspicion.map_or(self.estimate, |suspicion| suspicion.before);
-        let is_of_try = self.attempt.take().is_some();
+        let is_from_probe = self.probe.take().is_some();
         let was_raised = self.estimate.raised.take_if(|at| now < *at + SOON).is_some();
-        if is_of_try || was_raised {
-            self.wait_longer(now);
+        if is_from_probe || was_raised {
+            self.back_off(now);
         }
         let rate = if self.delay > QUEUE_LASTING {
             0.9 * self.estimate.rate.min(self.capacity())
         } else {
             self.estimate.rate * (1.0 - loss / 2.0)
         };
-        (self.estimate.rate, self.estimate.floor) = (rate.max(LEAST), LEAST);
-        self.estimate.next_try = self.estimate.next_try.max(now + PAUSE);
+        (self.estimate.rate, self.estimate.floor) = (rate.max(MIN_ESTIMATE), MIN_ESTIMATE);
+        self.estimate.next_probe = self.estimate.next_probe.max(now + PAUSE);
         self.lowered = now;
-        self.suspicion =
-            Some(Suspicion { peak: self.delay, level: self.delay, level_at: now, before, is_of_try, is_urgent });
-        self.fates.clear(); // losses before the reduction must not count again
+        self.suspicion = Some(SuspectedQueue {
+            peak: self.delay,
+            level: self.delay,
+            level_at: now,
+            before,
+            is_from_probe,
+            is_urgent,
+        });
+        self.reports.clear(); // losses before the reduction must not count again
     }
 
-    fn wait_longer(&mut self, now: i64) {
-        self.estimate.next_try = now + self.estimate.pause;
+    fn back_off(&mut self, now: i64) {
+        self.estimate.next_probe = now + self.estimate.pause;
         self.estimate.pause = (2 * self.estimate.pause).min(LONGEST_PAUSE);
     }
 
@@ -419,36 +435,36 @@ impl Line {
     /// Return the budget for all streams, which take `needed` bits per second at present, and keep that much unless a queue is certain.
     pub(crate) fn budget(&mut self, needed: f64, now: Instant) -> Budget {
         self.needed = needed;
-        let Estimate { rate, next_try, .. } = self.estimate;
+        let Estimate { rate, next_probe, .. } = self.estimate;
         let is_urgent = self.suspicion.is_some_and(|suspicion| suspicion.is_urgent);
         Budget {
             rate: if is_urgent { rate } else { rate.max(needed) },
-            may_rise: self.suspicion.is_none() && self.attempt.is_none() && self.micros(now) >= next_try,
+            may_rise: self.suspicion.is_none() && self.probe.is_none() && self.micros(now) >= next_probe,
         }
     }
 
     /// Set the pace in bits per second for a receiver that does not report arrival times.
-    pub(crate) fn ignore(&mut self, needed: f64, pace: f64) {
+    pub(crate) fn set_fixed_pace(&mut self, needed: f64, pace: f64) {
         (self.needed, self.estimate.floor) = (needed, pace);
     }
 
     /// Start a probe for a total bitrate of `wanted`, if one is due. Without packets for padding, the estimate is raised at once.
-    pub(crate) fn reach_for(&mut self, wanted: f64, can_pad: bool, now: Instant) {
+    pub(crate) fn probe_for(&mut self, wanted: f64, can_pad: bool, now: Instant) {
         let now = self.micros(now);
-        let is_silent = now > self.heard + SECOND;
-        if is_silent || self.suspicion.is_some() || self.attempt.is_some() || now < self.estimate.next_try {
+        let is_silent = now > self.last_feedback + SECOND;
+        if is_silent || self.suspicion.is_some() || self.probe.is_some() || now < self.estimate.next_probe {
             return;
         }
         let rate = MARGIN * wanted;
         if can_pad {
-            (self.attempt, self.free) = (Some(Attempt { rate, until: now + TRY }), now);
+            (self.probe, self.free) = (Some(Probe { rate, until: now + PROBE_DURATION }), now);
         } else {
             (self.estimate.rate, self.estimate.raised) = (self.estimate.rate.max(rate), Some(now));
         }
     }
 }
 
-impl Suspicion {
+impl SuspectedQueue {
     /// Record the delay of a report, and return whether it has grown. `newest` is the sending time of the latest packet that has arrived,
     /// and `lowered` the time of the reduction. Earlier packets say nothing about the lower rate.
     fn note(&mut self, delay: f64, newest: i64, lowered: i64) -> bool {
@@ -461,9 +477,9 @@ impl Suspicion {
         has_grown
     }
 
-    /// Return whether the queue has drained. `one` is the transmission time of a large packet.
-    fn has_drained(&self, delay: f64, one: f64) -> bool {
-        delay < EMPTY || (delay < one + EMPTY && delay < DRAINING * self.peak)
+    /// Return whether the queue has drained. `packet_time` is the transmission time of a large packet.
+    fn has_drained(&self, delay: f64, packet_time: f64) -> bool {
+        delay < EMPTY || (delay < packet_time + EMPTY && delay < DRAINING * self.peak)
     }
 }
 
@@ -484,33 +500,33 @@ mod tests {
     use super::*;
 
     /// Send a packet of 1,200 bytes every 10 ms (1 Mbit/s) for 4 s to a receiver whose clock starts at `clock`.
-    fn carry(clock: i64) -> Line {
+    fn carry(clock: i64) -> BandwidthEstimator {
         let start = Instant::now();
-        let mut line = Line::new(start);
+        let mut estimator = BandwidthEstimator::new(start);
         for report in 0..40 {
-            let first = line.next() as u16;
+            let first = estimator.next() as u16;
             let mut arrivals = Vec::new();
             for packet in 0..10 {
                 let at = (report * 10 + packet) * SECOND / 100;
-                line.left(1_200, true, start + Duration::from_micros(at as u64));
+                estimator.record_sent(1_200, true, start + Duration::from_micros(at as u64));
                 arrivals.push(Some(at + 20_000));
             }
             // Only the first arrival time wraps; the others are encoded as differences.
             let reference = arrivals[0].unwrap_or_default() + clock;
             let wrapped = reference.rem_euclid(CLOCK_PERIOD) - reference + clock;
             let arrivals: Vec<Option<i64>> = arrivals.iter().map(|at| at.map(|at| at + wrapped)).collect();
-            line.hear(first, &arrivals, start + Duration::from_millis(100 * report as u64 + 120));
+            estimator.record_feedback(first, &arrivals, start + Duration::from_millis(100 * report as u64 + 120));
         }
-        line
+        estimator
     }
 
     #[test]
     fn the_clock_of_a_receiver_may_start_again_at_zero() {
         for clock in [0, CLOCK_PERIOD - SECOND, CLOCK_PERIOD - 2 * SECOND - 50_000] {
-            let line = carry(clock);
-            let rate = line.estimate.rate;
+            let estimator = carry(clock);
+            let rate = estimator.estimate.rate;
             assert!((0.9e6..1.1e6).contains(&rate), "{rate} bit/s from {clock} on");
-            assert!(line.arrived.len() < 60, "{} arrivals are kept", line.arrived.len());
+            assert!(estimator.arrived.len() < 60, "{} arrivals are kept", estimator.arrived.len());
         }
     }
 }

@@ -11,29 +11,29 @@ use mio::{Interest, Registry, Token};
 use crate::framing::take_packets;
 
 /// Maximum number of connections. Further ones are closed at once.
-const STREAMS: usize = 4096;
+const MAX_CONNECTIONS: usize = 4096;
 /// Maximum number of bytes buffered for a slow peer. Further packets are dropped, as over UDP.
-const WAITING: usize = 256 << 10;
+const MAX_BUFFERED_BYTES: usize = 256 << 10;
 /// Idle time after which a connection is closed. A peer sends consent checks every five seconds (RFC 7675).
-const SILENT: Duration = Duration::from_secs(30);
+const IDLE_TIMEOUT: Duration = Duration::from_secs(30);
 
-struct Stream {
+struct Connection {
     socket: TcpStream,
     from: SocketAddr,
     /// Local candidate that the peer has connected to.
     to: SocketAddr,
-    come: Vec<u8>,
-    waiting: Vec<u8>,
-    heard: Instant,
+    received: Vec<u8>,
+    unsent: Vec<u8>,
+    last_read: Instant,
 }
 
-pub(crate) struct Streams {
-    by_token: HashMap<Token, Stream>,
+pub(crate) struct TcpConnections {
+    by_token: HashMap<Token, Connection>,
     by_address: HashMap<SocketAddr, Token>,
     next: usize,
 }
 
-impl Streams {
+impl TcpConnections {
     pub(crate) fn new(first: usize) -> Self {
         Self { by_token: HashMap::new(), by_address: HashMap::new(), next: first }
     }
@@ -49,48 +49,48 @@ impl Streams {
             let token = Token(self.next);
             self.next += 1;
             let interest = Interest::READABLE | Interest::WRITABLE;
-            if self.by_token.len() >= STREAMS || registry.register(&mut socket, token, interest).is_err() {
+            if self.by_token.len() >= MAX_CONNECTIONS || registry.register(&mut socket, token, interest).is_err() {
                 continue;
             }
             let _ = socket.set_nodelay(true); // an optimization only
             self.by_address.insert(from, token);
-            let stream = Stream { socket, from, to, come: Vec::new(), waiting: Vec::new(), heard: now };
-            self.by_token.insert(token, stream);
+            let connection = Connection { socket, from, to, received: Vec::new(), unsent: Vec::new(), last_read: now };
+            self.by_token.insert(token, connection);
         }
     }
 
     /// Read from a connection, and call `take(from, to, packet)` for each complete packet.
     pub(crate) fn ready(&mut self, token: Token, now: Instant, mut take: impl FnMut(SocketAddr, SocketAddr, &[u8])) {
-        let Some(stream) = self.by_token.get_mut(&token) else { return };
-        let mut is_over = stream.write().is_err();
+        let Some(connection) = self.by_token.get_mut(&token) else { return };
+        let mut is_closed = connection.write().is_err();
         let mut scratch = [0; 16 << 10];
-        while !is_over {
-            match stream.socket.read(&mut scratch) {
-                Ok(0) => is_over = true,
+        while !is_closed {
+            match connection.socket.read(&mut scratch) {
+                Ok(0) => is_closed = true,
                 Ok(count) => {
-                    stream.heard = now;
-                    stream.come.extend_from_slice(&scratch[..count]);
-                    let (from, to) = (stream.from, stream.to);
-                    is_over = !take_packets(&mut stream.come, |packet| take(from, to, packet));
+                    connection.last_read = now;
+                    connection.received.extend_from_slice(&scratch[..count]);
+                    let (from, to) = (connection.from, connection.to);
+                    is_closed = !take_packets(&mut connection.received, |packet| take(from, to, packet));
                 }
                 Err(error) if error.kind() == io::ErrorKind::WouldBlock => break,
                 Err(error) if error.kind() == io::ErrorKind::Interrupted => {}
-                Err(_) => is_over = true,
+                Err(_) => is_closed = true,
             }
         }
-        if is_over {
+        if is_closed {
             self.drop(token);
         }
     }
 
     pub(crate) fn send(&mut self, to: SocketAddr, packet: &[u8]) {
         let Some(&token) = self.by_address.get(&to) else { return };
-        let Some(stream) = self.by_token.get_mut(&token) else { return };
+        let Some(connection) = self.by_token.get_mut(&token) else { return };
         let Ok(length) = u16::try_from(packet.len()) else { return };
-        if stream.waiting.len() < WAITING {
-            stream.waiting.extend_from_slice(&length.to_be_bytes());
-            stream.waiting.extend_from_slice(packet);
-            if stream.write().is_err() {
+        if connection.unsent.len() < MAX_BUFFERED_BYTES {
+            connection.unsent.extend_from_slice(&length.to_be_bytes());
+            connection.unsent.extend_from_slice(packet);
+            if connection.write().is_err() {
                 self.drop(token);
             }
         }
@@ -101,7 +101,7 @@ impl Streams {
         let silent: Vec<Token> = self
             .by_token
             .iter()
-            .filter(|(_, stream)| now.saturating_duration_since(stream.heard) > SILENT)
+            .filter(|(_, connection)| now.saturating_duration_since(connection.last_read) > IDLE_TIMEOUT)
             .map(|(&token, _)| token)
             .collect();
         for token in silent {
@@ -110,19 +110,19 @@ impl Streams {
     }
 
     fn drop(&mut self, token: Token) {
-        if let Some(stream) = self.by_token.remove(&token)
-            && self.by_address.get(&stream.from) == Some(&token)
+        if let Some(connection) = self.by_token.remove(&token)
+            && self.by_address.get(&connection.from) == Some(&token)
         {
-            self.by_address.remove(&stream.from);
+            self.by_address.remove(&connection.from);
         }
     }
 }
 
-impl Stream {
+impl Connection {
     fn write(&mut self) -> io::Result<()> {
-        while !self.waiting.is_empty() {
-            match self.socket.write(&self.waiting) {
-                Ok(count) => drop(self.waiting.drain(..count)),
+        while !self.unsent.is_empty() {
+            match self.socket.write(&self.unsent) {
+                Ok(count) => drop(self.unsent.drain(..count)),
                 Err(error) if error.kind() == io::ErrorKind::WouldBlock => break,
                 Err(error) if error.kind() == io::ErrorKind::Interrupted => {}
                 Err(error) if error.kind() == io::ErrorKind::NotConnected => break,

@@ -6,16 +6,16 @@ use std::time::{Duration, Instant};
 use crate::descriptor::Patch;
 use crate::packet::Packet;
 
-/// Sequence number before the first one. Far below 65,536, so that the receiver and SRTP start with the same rollover counter.
+/// Initial sequence number of an outgoing stream. The number is far below 65,536, so that the receiver and SRTP start with the same rollover counter.
 const FIRST: u64 = 1_000;
 /// Difference between RTP clock and capture time from one packet to the next that shows that the sender has reset its clock.
 const LEAP: Duration = Duration::from_secs(5);
 /// Number of gaps remembered for packets that arrive out of order.
 const RUNS: usize = 64;
 
-/// State of the stream that one section of a receiver gets.
+/// Maps sequence numbers, timestamps and picture ids of changing sources to those of one outgoing stream.
 #[derive(Default)]
-pub(crate) struct Numbers {
+pub(crate) struct RtpRewriter {
     /// Offsets by source sequence number, newest last. Empty before the first packet after a change of the source or a pause.
     runs: VecDeque<Run>,
     /// Highest sequence number of the source, whether forwarded or dropped.
@@ -27,7 +27,7 @@ pub(crate) struct Numbers {
     last_base: u8,
     base_shift: u8,
     /// Id of the latest dropped picture.
-    left_out: Option<u16>,
+    skipped_picture: Option<u16>,
 }
 
 /// Offsets for packets of the source from sequence number `from` on.
@@ -46,16 +46,16 @@ struct Times {
     clock: u32,
 }
 
-/// New numbers of a packet.
-pub(crate) struct Numbered {
+/// Sequence number, timestamp and payload changes of an outgoing packet.
+pub(crate) struct Rewritten {
     pub(crate) seq: u64,
     pub(crate) time: u32,
     pub(crate) patch: Patch,
 }
 
-impl Numbers {
+impl RtpRewriter {
     /// Start a new run: the next packet comes from another source, or after a pause.
-    pub(crate) fn begin_anew(&mut self) {
+    pub(crate) fn reset(&mut self) {
         self.runs.clear();
     }
 
@@ -67,9 +67,9 @@ impl Numbers {
         Some(last.ours.wrapping_add(behind).wrapping_sub(ahead))
     }
 
-    /// Return the numbers for the next packet, or None if it is older than the run. The first one after `begin_anew` must start a key
+    /// Return the numbers for the next packet, or None if it is older than the run. The first one after `reset` must start a key
     /// frame.
-    pub(crate) fn next(&mut self, packet: &Packet) -> Option<Numbered> {
+    pub(crate) fn next(&mut self, packet: &Packet) -> Option<Rewritten> {
         if self.runs.is_empty() {
             self.begin(packet);
         }
@@ -98,7 +98,7 @@ impl Numbers {
             }
             (self.last_picture, self.last_base) = (picture, base);
         }
-        Some(Numbered { seq, time, patch: descriptor.renumber(picture, base) })
+        Some(Rewritten { seq, time, patch: descriptor.renumber(picture, base) })
     }
 
     fn begin(&mut self, packet: &Packet) {
@@ -112,18 +112,18 @@ impl Numbers {
         }
         let seqs = (self.last_seq.max(FIRST) + 1).wrapping_sub(packet.seq);
         self.runs.push_back(Run { from: packet.seq, seqs, pictures });
-        (self.newest, self.left_out) = (packet.seq, None);
+        (self.newest, self.skipped_picture) = (packet.seq, None);
     }
 
     /// Drop a packet, and close the gap in the numbering. A packet that arrives out of order leaves its gap.
-    pub(crate) fn leave_out(&mut self, packet: &Packet) {
+    pub(crate) fn skip(&mut self, packet: &Packet) {
         let Some(&run) = self.runs.back() else { return };
         if packet.seq <= self.newest {
             return;
         }
         self.newest = packet.seq;
         let picture = packet.descriptor.filter(|found| found.closes_gaps).and_then(|found| found.picture);
-        let is_next = picture != std::mem::replace(&mut self.left_out, picture);
+        let is_next = picture != std::mem::replace(&mut self.skipped_picture, picture);
         if run.from == packet.seq {
             self.runs.pop_back(); // no packet has used this run
         } else if self.runs.len() == RUNS {
@@ -167,26 +167,26 @@ mod tests {
     /// Return the RTP times that a receiver sees for frames with these source times, captured every 33 ms.
     fn seen(times: &[u32]) -> Vec<u32> {
         let start = Instant::now();
-        let mut numbers = Numbers::default();
+        let mut rewriter = RtpRewriter::default();
         let frames = times.iter().zip(0..).filter_map(|(&time, count)| {
-            let came = start + Duration::from_millis(33) * count;
-            numbers.next(&Packet {
+            let arrived = start + Duration::from_millis(33) * count;
+            rewriter.next(&Packet {
                 source: Section { peer: 1, mid: "0".into() },
                 layer: 0,
                 seq: 100 + u64::from(count),
                 time,
                 marker: true,
                 format: CodecConfig::new_with_defaults().find(|params| params.spec().codec.is_video()).copied()?,
-                begins: count == 0,
+                starts_keyframe: count == 0,
                 descriptor: None,
                 extensions: ExtensionValues::default(),
-                behind_copies: None,
+                primary_offset: None,
                 payload: Vec::new().into(),
-                came,
-                captured: came,
+                arrived,
+                captured: arrived,
             })
         });
-        frames.map(|numbered| numbered.time).collect()
+        frames.map(|rewritten| rewritten.time).collect()
     }
 
     #[test]

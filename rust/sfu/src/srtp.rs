@@ -18,7 +18,7 @@ const PACKETS: u8 = 0;
 const REPORTS: u8 = 3;
 
 /// Encryption of what is sent to the peer.
-pub(crate) struct Sealer {
+pub(crate) struct SrtpEncryptor {
     packets: Cipher,
     reports: Cipher,
     /// SRTCP index: number of reports sent so far.
@@ -26,7 +26,7 @@ pub(crate) struct Sealer {
 }
 
 /// Decryption of the peer's reports.
-pub(crate) struct Opener {
+pub(crate) struct SrtcpDecryptor {
     reports: Cipher,
 }
 
@@ -41,16 +41,16 @@ enum Aead {
 }
 
 /// Return the ciphers of both directions of a connection, or None for an unsupported SRTP profile.
-pub(crate) fn ciphers(keys: &Keys) -> Option<(Sealer, Opener)> {
-    let sealer = Sealer {
+pub(crate) fn ciphers(keys: &Keys) -> Option<(SrtpEncryptor, SrtcpDecryptor)> {
+    let encryptor = SrtpEncryptor {
         packets: Cipher::derive(keys, keys.is_client, PACKETS, true)?,
         reports: Cipher::derive(keys, keys.is_client, REPORTS, true)?,
         index: 0,
     };
-    Some((sealer, Opener { reports: Cipher::derive(keys, !keys.is_client, REPORTS, false)? }))
+    Some((encryptor, SrtcpDecryptor { reports: Cipher::derive(keys, !keys.is_client, REPORTS, false)? }))
 }
 
-impl Sealer {
+impl SrtpEncryptor {
     /// Encrypt an RTP packet and append it to `out`. The same sequence number must never be used twice with an SSRC: two packets would have
     /// the same key and nonce.
     pub(crate) fn packet(&mut self, header: &[u8], ssrc: u32, number: u64, payload: &[u8], out: &mut Vec<u8>) {
@@ -102,25 +102,25 @@ impl Sealer {
     }
 }
 
-impl Opener {
+impl SrtcpDecryptor {
     /// Decrypt an RTCP packet. Return None if the peer has not sent it. There is no replay protection, because an old report does no harm.
-    pub(crate) fn report(&mut self, sealed: &[u8]) -> Option<Vec<u8>> {
-        let head = sealed.get(..REPORT_HEAD)?;
+    pub(crate) fn report(&mut self, encrypted: &[u8]) -> Option<Vec<u8>> {
+        let head = encrypted.get(..REPORT_HEAD)?;
         let ssrc = u32::from_be_bytes([head[4], head[5], head[6], head[7]]);
         let mut report = head.to_vec();
         match &mut self.reports {
             Cipher::Aead { cipher, salt } => {
-                let end = sealed.len().checked_sub(INDEX)?;
-                let body = sealed.get(REPORT_HEAD..end)?;
-                let index = sealed.last_chunk::<INDEX>()?;
+                let end = encrypted.len().checked_sub(INDEX)?;
+                let body = encrypted.get(REPORT_HEAD..end)?;
+                let index = encrypted.last_chunk::<INDEX>()?;
                 let length = body.len().checked_sub(AeadAes128Gcm::TAG_LEN)?;
                 report.resize(REPORT_HEAD + length, 0);
                 let nonce = AeadAes128Gcm::rtcp_iv(*salt, ssrc, u32::from_be_bytes(*index) & !ENCRYPTED);
                 cipher.decrypt(&nonce, &[head, index].concat(), body, &mut report[REPORT_HEAD..])?;
             }
             Cipher::Counter { cipher, salt, tag_key } => {
-                let end = sealed.len().checked_sub(Aes128CmSha1_80::HMAC_TAG_LEN)?;
-                let (signed, tag) = sealed.split_at(end);
+                let end = encrypted.len().checked_sub(Aes128CmSha1_80::HMAC_TAG_LEN)?;
+                let (signed, tag) = encrypted.split_at(end);
                 let body = signed.get(REPORT_HEAD..end.checked_sub(INDEX)?)?;
                 if !Aes128CmSha1_80::rtcp_verify(hmac, tag_key, signed, tag) {
                     return None;
@@ -220,18 +220,18 @@ mod tests {
     #[test]
     fn one_side_opens_what_the_other_has_sealed_and_nothing_else() {
         for profile in PROFILES {
-            let (mut sealer, _) = ciphers(&keys(profile, true)).expect("a known profile");
-            let (_, mut opener) = ciphers(&keys(profile, false)).expect("a known profile");
+            let (mut encryptor, _) = ciphers(&keys(profile, true)).expect("a known profile");
+            let (_, mut decryptor) = ciphers(&keys(profile, false)).expect("a known profile");
             let report: Vec<u8> = (0..40).collect();
-            let mut sealed = Vec::new();
-            sealer.report(&report, &mut sealed);
-            assert_eq!(opener.report(&sealed).as_ref(), Some(&report), "{profile}");
-            for at in 0..sealed.len() {
-                let mut other = sealed.clone();
+            let mut encrypted = Vec::new();
+            encryptor.report(&report, &mut encrypted);
+            assert_eq!(decryptor.report(&encrypted).as_ref(), Some(&report), "{profile}");
+            for at in 0..encrypted.len() {
+                let mut other = encrypted.clone();
                 other[at] ^= 1;
-                assert_eq!(opener.report(&other), None, "{profile}, {at}");
+                assert_eq!(decryptor.report(&other), None, "{profile}, {at}");
             }
-            assert!((0..sealed.len()).all(|length| opener.report(&sealed[..length]).is_none()));
+            assert!((0..encrypted.len()).all(|length| decryptor.report(&encrypted[..length]).is_none()));
         }
     }
 }

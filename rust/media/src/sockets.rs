@@ -1,4 +1,4 @@
-//! The sockets at which peers reach the unit: one port number for UDP and TCP, at each address.
+//! The sockets at which peers reach the SFU: one port number for UDP and TCP, at each address.
 
 use std::io;
 use std::net::{IpAddr, Ipv4Addr, Ipv6Addr, SocketAddr};
@@ -15,21 +15,21 @@ const BACKLOG: i32 = 128;
 const TRIES: usize = 16;
 
 /// UDP and TCP socket of one local address.
-pub(crate) struct Door {
+pub(crate) struct AddressSockets {
     pub(crate) udp: DatagramSocket,
     pub(crate) tcp: TcpListener,
     /// Candidate addresses for peers.
-    pub(crate) shown: Vec<SocketAddr>,
+    pub(crate) advertised: Vec<SocketAddr>,
 }
 
 /// Open a port at all `addresses`, or at all local addresses if others are `advertised`, as behind NAT and in containers.
-pub(crate) fn open(addresses: &[IpAddr], advertised: &[IpAddr], port: u16) -> io::Result<Vec<Door>> {
+pub(crate) fn open(addresses: &[IpAddr], advertised: &[IpAddr], port: u16) -> io::Result<Vec<AddressSockets>> {
     let wanted: Vec<(IpAddr, Vec<IpAddr>)> = if advertised.is_empty() {
-        addresses.iter().map(|&each| (each, vec![each])).collect()
+        addresses.iter().map(|&address| (address, vec![address])).collect()
     } else {
-        let (old, new): (Vec<IpAddr>, Vec<IpAddr>) = advertised.iter().partition(|each| each.is_ipv4());
+        let (old, new): (Vec<IpAddr>, Vec<IpAddr>) = advertised.iter().partition(|address| address.is_ipv4());
         let all = [(IpAddr::V4(Ipv4Addr::UNSPECIFIED), old), (IpAddr::V6(Ipv6Addr::UNSPECIFIED), new)];
-        all.into_iter().filter(|(_, shown)| !shown.is_empty()).collect()
+        all.into_iter().filter(|(_, advertised)| !advertised.is_empty()).collect()
     };
     let mut tries = if port == 0 { TRIES } else { 1 };
     loop {
@@ -41,9 +41,9 @@ pub(crate) fn open(addresses: &[IpAddr], advertised: &[IpAddr], port: u16) -> io
     }
 }
 
-fn open_all(wanted: &[(IpAddr, Vec<IpAddr>)], mut port: u16) -> io::Result<Vec<Door>> {
-    let mut doors = Vec::new();
-    for (at, shown) in wanted {
+fn open_all(wanted: &[(IpAddr, Vec<IpAddr>)], mut port: u16) -> io::Result<Vec<AddressSockets>> {
+    let mut sockets = Vec::new();
+    for (at, advertised) in wanted {
         let udp = bound(SocketAddr::new(*at, port), Type::DGRAM, Protocol::UDP)?;
         udp.set_recv_buffer_size(BUFFER)?;
         udp.set_send_buffer_size(BUFFER)?;
@@ -51,10 +51,10 @@ fn open_all(wanted: &[(IpAddr, Vec<IpAddr>)], mut port: u16) -> io::Result<Vec<D
         port = udp.bound().port();
         let tcp = bound(SocketAddr::new(*at, port), Type::STREAM, Protocol::TCP)?;
         tcp.listen(BACKLOG)?;
-        let shown = shown.iter().map(|&ip| SocketAddr::new(ip, port)).collect();
-        doors.push(Door { udp, tcp: TcpListener::from_std(tcp.into()), shown });
+        let advertised = advertised.iter().map(|&ip| SocketAddr::new(ip, port)).collect();
+        sockets.push(AddressSockets { udp, tcp: TcpListener::from_std(tcp.into()), advertised });
     }
-    Ok(doors)
+    Ok(sockets)
 }
 
 fn bound(at: SocketAddr, kind: Type, protocol: Protocol) -> io::Result<Socket> {
@@ -71,9 +71,10 @@ fn bound(at: SocketAddr, kind: Type, protocol: Protocol) -> io::Result<Socket> {
 }
 
 /// Return the ICE candidates of the node: UDP first, then TCP for peers that UDP does not reach.
-pub(crate) fn candidates(doors: &[Door]) -> Vec<Candidate> {
-    let shown = || doors.iter().flat_map(|door| door.shown.iter().copied());
-    let udp = shown().filter_map(|each| Candidate::host(each, "udp").ok());
-    let tcp = shown().filter_map(|each| Candidate::builder().tcp().host(each).tcptype(TcpType::Passive).build().ok());
+pub(crate) fn candidates(sockets: &[AddressSockets]) -> Vec<Candidate> {
+    let advertised = || sockets.iter().flat_map(|pair| pair.advertised.iter().copied());
+    let udp = advertised().filter_map(|address| Candidate::host(address, "udp").ok());
+    let tcp = advertised()
+        .filter_map(|address| Candidate::builder().tcp().host(address).tcptype(TcpType::Passive).build().ok());
     udp.chain(tcp).collect()
 }

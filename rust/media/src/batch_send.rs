@@ -1,0 +1,17 @@
+//! Sending of an outbox over UDP.
+
+use palaver_datagrams::{DatagramSocket, Outgoing};
+use palaver_sfu::{Outbox, Protocol, Route};
+
+/// Send the datagrams that belong to this socket, from the addresses that their receivers know. Those that the kernel refuses are lost.
+pub(crate) fn send(socket: &DatagramSocket, outbox: &Outbox) {
+    let own = outbox.iter().filter(|(route, _)| leaves_through(socket, route));
+    socket.send(own.map(|(route, bytes)| Outgoing { from: Some(route.from.ip()), to: route.to, bytes }));
+}
+
+fn leaves_through(socket: &DatagramSocket, route: &Route) -> bool {
+    let bound = socket.bound();
+    let is_own =
+        if bound.ip().is_unspecified() { route.from.is_ipv4() == bound.is_ipv4() } else { route.from == bound };
+    route.protocol == Protocol::Udp && is_own
+}
