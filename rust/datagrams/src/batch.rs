@@ -1,92 +1,141 @@
-//! Batches of datagrams from one local address, sent with `sendmmsg`, because a system call for each would dominate the cost.
+//! Outgoing datagrams, sent with one `sendmmsg`. Datagrams of equal size for one receiver form one message (UDP GSO).
 
 use std::io::{self, ErrorKind, IoSlice};
-use std::marker::PhantomData;
+use std::mem;
 use std::net::{IpAddr, SocketAddr};
-use std::os::fd::{AsRawFd, RawFd};
-use std::{mem, ptr};
+use std::ops::Range;
+use std::os::fd::RawFd;
 
-use libc::{mmsghdr, msghdr};
+use libc::mmsghdr;
 use socket2::SockAddr;
 
+use crate::Outgoing;
 use crate::control::Control;
 
+/// Maximum number of datagrams in one message. Newer kernels accept 128 (`UDP_MAX_SEGMENTS`).
+const MAX_SEGMENTS: usize = 64;
+/// Maximum size of one message in bytes, which is the largest UDP payload over IPv4.
+const MAX_MESSAGE_BYTES: usize = 65_507;
+
+/// Datagrams to send, grouped into messages for the kernel.
 pub(crate) struct Batch<'a> {
-    pub(crate) from: Option<IpAddr>,
-    to: Vec<SockAddr>,
-    contents: Vec<IoSlice<'a>>,
+    payloads: Vec<IoSlice<'a>>,
+    messages: Vec<Message>,
+    is_ipv6: bool,
+    /// Whether a message may contain several datagrams. `send` clears the flag if a network device cannot segment messages.
+    pub(crate) can_segment: bool,
+}
+
+/// Consecutive datagrams with the same addresses. All datagrams have the size of the first one, but the last one may be smaller.
+#[derive(Clone)]
+struct Message {
+    from: Option<IpAddr>,
+    to: SocketAddr,
+    /// Positions of the datagrams in `Batch::payloads`.
+    payloads: Range<usize>,
 }
 
 impl<'a> Batch<'a> {
-    pub(crate) fn new(from: Option<IpAddr>) -> Self {
-        Self { from, to: Vec::new(), contents: Vec::new() }
+    pub(crate) fn new(capacity: usize, is_ipv6: bool, can_segment: bool) -> Self {
+        Self { payloads: Vec::with_capacity(capacity), messages: Vec::with_capacity(capacity), is_ipv6, can_segment }
     }
 
-    pub(crate) fn push(&mut self, to: SocketAddr, bytes: &'a [u8]) {
-        self.to.push(to.into());
-        self.contents.push(IoSlice::new(bytes));
+    pub(crate) fn push(&mut self, Outgoing { from, to, bytes }: Outgoing<'a>) {
+        let index = self.payloads.len();
+        match self.messages.last_mut() {
+            Some(last)
+                if self.can_segment
+                    && (last.from, last.to) == (from, to)
+                    && can_append(&self.payloads[last.payloads.clone()], bytes.len()) =>
+            {
+                last.payloads.end += 1;
+            }
+            _ => self.messages.push(Message { from, to, payloads: index..index + 1 }),
+        }
+        self.payloads.push(IoSlice::new(bytes));
     }
 
-    /// Send everything. Return how many datagrams the kernel refused.
-    pub(crate) fn send(&self, socket: &impl AsRawFd, is_ipv6: bool) -> usize {
-        let mut source = self.from.map(|from| Control::with_source(from, is_ipv6));
-        let mut headers = Headers::new(self, source.as_mut());
+    /// Send all datagrams. Return how many the kernel refused.
+    pub(crate) fn send(&mut self, socket: RawFd) -> usize {
+        let messages = mem::take(&mut self.messages);
+        self.send_messages(socket, &messages)
+    }
+
+    fn send_messages(&mut self, socket: RawFd, messages: &[Message]) -> usize {
+        let mut extras: Vec<(SockAddr, Control)> =
+            messages.iter().map(|message| (message.to.into(), self.control_for(message))).collect();
+        let mut headers: Vec<mmsghdr> = (messages.iter().zip(&mut extras))
+            .map(|(message, (to, control))| header(to, control, &self.payloads[message.payloads.clone()]))
+            .collect();
         let (mut done, mut refused) = (0, 0);
-        while done < headers.all.len() {
-            match headers.send_from(done, socket.as_raw_fd()) {
-                Ok(sent) => done += sent,
-                Err(error) if error.kind() == ErrorKind::Interrupted => {}
-                Err(error) if error.kind() == ErrorKind::WouldBlock => {
-                    return refused + headers.all.len() - done;
+        while done < headers.len() {
+            let rest = &mut headers[done..];
+            // SAFETY: the headers point into `extras` and `self.payloads`, and both stay unchanged until this function returns.
+            let sent = unsafe { libc::sendmmsg(socket, rest.as_mut_ptr(), rest.len() as _, 0) };
+            if sent >= 0 {
+                done += (sent as usize).max(1);
+                continue;
+            }
+            let error = io::Error::last_os_error();
+            match error.kind() {
+                ErrorKind::Interrupted => {}
+                ErrorKind::WouldBlock => {
+                    return refused + messages[done..].iter().map(|message| message.payloads.len()).sum::<usize>();
                 }
-                // The error belongs to the first datagram only. Perhaps the host does not have the local address.
-                Err(_) if headers.drop_source(done) => {}
-                Err(_) => {
-                    refused += 1;
+                _ => {
+                    refused += self.retry(socket, &messages[done], &error); // an error concerns the first message only
                     done += 1;
                 }
             }
         }
         refused
     }
+
+    /// Send a refused message in a simpler form. Return how many of its datagrams the kernel still refused.
+    fn retry(&mut self, socket: RawFd, message: &Message, error: &io::Error) -> usize {
+        if message.payloads.len() > 1 {
+            // EIO means that the device has no checksum offload. Other errors, such as a small MTU, concern one route only.
+            self.can_segment &= error.raw_os_error() != Some(libc::EIO);
+            let single = |index| Message { payloads: index..index + 1, ..*message };
+            self.send_messages(socket, &message.payloads.clone().map(single).collect::<Vec<_>>())
+        } else if message.from.is_some() {
+            // The host may have lost the local address.
+            self.send_messages(socket, &[Message { from: None, ..message.clone() }])
+        } else {
+            1
+        }
+    }
+
+    fn control_for(&self, message: &Message) -> Control {
+        let mut control = Control::EMPTY;
+        if let Some(from) = message.from {
+            control.add_source(from, self.is_ipv6);
+        }
+        if message.payloads.len() > 1 {
+            control.add_segment_size(self.payloads[message.payloads.start].len() as u16);
+        }
+        control
+    }
 }
 
-/// Message headers that point into a batch and into its common control message.
-struct Headers<'a> {
-    all: Vec<mmsghdr>,
-    borrowed: PhantomData<&'a ()>,
+/// Return whether a datagram of `size` bytes can follow these datagrams in one message.
+fn can_append(payloads: &[IoSlice<'_>], size: usize) -> bool {
+    let (segment, count) = (payloads[0].len(), payloads.len());
+    payloads[count - 1].len() == segment
+        && (1..=segment).contains(&size)
+        && count < MAX_SEGMENTS
+        && count * segment + size <= MAX_MESSAGE_BYTES
 }
 
-impl<'a> Headers<'a> {
-    fn new(batch: &'a Batch<'_>, source: Option<&'a mut Control>) -> Self {
-        let (control, length) =
-            source.map_or((ptr::null_mut(), 0), |source| (source.bytes.as_mut_ptr(), source.length));
-        let header = |(to, contents): (&SockAddr, &IoSlice<'_>)| {
-            // SAFETY: a zeroed msghdr is valid.
-            let mut header: msghdr = unsafe { mem::zeroed() };
-            header.msg_name = to.as_ptr().cast_mut().cast();
-            header.msg_namelen = to.len();
-            header.msg_iov = ptr::from_ref(contents).cast_mut().cast(); // an IoSlice has the layout of an iovec
-            header.msg_iovlen = 1;
-            header.msg_control = control.cast();
-            header.msg_controllen = length as _;
-            mmsghdr { msg_hdr: header, msg_len: 0 }
-        };
-        Self { all: batch.to.iter().zip(&batch.contents).map(header).collect(), borrowed: PhantomData }
-    }
-
-    /// Send datagrams from index `first` on. Return how many were sent, at least one.
-    fn send_from(&mut self, first: usize, socket: RawFd) -> io::Result<usize> {
-        let rest = &mut self.all[first..];
-        // SAFETY: the pointers of all headers point into data that `self` borrows, and sendmmsg writes only to `msg_len`.
-        let sent = unsafe { libc::sendmmsg(socket, rest.as_mut_ptr(), rest.len() as _, 0) };
-        if sent < 0 { Err(io::Error::last_os_error()) } else { Ok((sent as usize).max(1)) }
-    }
-
-    /// Leave the choice of the local address of a datagram to the kernel. Return whether the datagram had one.
-    fn drop_source(&mut self, index: usize) -> bool {
-        let header = &mut self.all[index].msg_hdr;
-        header.msg_controllen = 0;
-        !mem::replace(&mut header.msg_control, ptr::null_mut()).is_null()
-    }
+/// Create the header of a message. The header points into all three arguments.
+fn header(to: &SockAddr, control: &mut Control, payloads: &[IoSlice<'_>]) -> mmsghdr {
+    // SAFETY: a zeroed mmsghdr is valid.
+    let mut header: mmsghdr = unsafe { mem::zeroed() };
+    header.msg_hdr.msg_name = to.as_ptr().cast_mut().cast();
+    header.msg_hdr.msg_namelen = to.len();
+    header.msg_hdr.msg_iov = payloads.as_ptr().cast_mut().cast(); // an IoSlice has the layout of an iovec
+    header.msg_hdr.msg_iovlen = payloads.len() as _;
+    header.msg_hdr.msg_control = control.bytes.as_mut_ptr().cast();
+    header.msg_hdr.msg_controllen = control.length as _;
+    header
 }

@@ -1,4 +1,7 @@
-//! UDP sockets that send replies from the address at which the request arrived.
+//! UDP sockets that send and receive in batches, and send replies from the address at which the request arrived.
+//!
+//! Most of the cost of a datagram is its way through the kernel's network stack. With generic segmentation offload (GSO), several
+//! datagrams for one receiver take that way as one message. Where GSO is not available, each datagram is a message of its own.
 //!
 //! A socket bound to the wildcard address receives datagrams for every address of its host. By default, the kernel sends all replies from
 //! the first address of the interface, and a peer that used another address ignores them (RFC 8445 § 7.3), as do firewalls and NATs.
@@ -6,7 +9,9 @@
 
 mod batch;
 mod control;
+mod inbox;
 
+use std::cell::Cell;
 use std::io;
 use std::net::{IpAddr, SocketAddr};
 use std::os::fd::AsRawFd;
@@ -15,17 +20,7 @@ use mio::net::UdpSocket;
 use socket2::SockRef;
 
 use crate::batch::Batch;
-
-/// Addresses and length of a received datagram. Its payload is in the caller's buffer.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub struct Received {
-    /// Length of the payload in bytes.
-    pub length: usize,
-    /// Address of the sender.
-    pub from: SocketAddr,
-    /// Local address that the datagram was sent to.
-    pub to: IpAddr,
-}
+pub use crate::inbox::{Inbox, Received};
 
 /// Datagram to send.
 #[derive(Clone, Copy, Debug)]
@@ -44,6 +39,8 @@ pub struct DatagramSocket {
     /// Socket to register with a `mio::Poll`.
     pub socket: UdpSocket,
     bound: SocketAddr,
+    /// Whether the kernel and the network devices support GSO.
+    can_segment: Cell<bool>,
 }
 
 impl DatagramSocket {
@@ -53,13 +50,18 @@ impl DatagramSocket {
         if bound.ip().is_unspecified() {
             control::report_local_addresses(socket.as_raw_fd(), bound.is_ipv6())?;
         }
-        Ok(Self { socket, bound })
+        let can_segment = Cell::new(control::supports_segmentation(socket.as_raw_fd()));
+        Ok(Self { socket, bound, can_segment })
     }
 
     /// Return a second handle of the same socket, for another thread.
     pub fn try_clone(&self) -> io::Result<Self> {
         let socket = SockRef::from(&self.socket).try_clone()?;
-        Ok(Self { socket: UdpSocket::from_std(socket.into()), bound: self.bound })
+        Ok(Self {
+            socket: UdpSocket::from_std(socket.into()),
+            bound: self.bound,
+            can_segment: self.can_segment.clone(),
+        })
     }
 
     /// Return the local address and port that the socket is bound to.
@@ -67,31 +69,27 @@ impl DatagramSocket {
         self.bound
     }
 
-    /// Receive the next datagram, and truncate it if it is longer than `buffer`.
-    pub fn receive(&self, buffer: &mut [u8]) -> io::Result<Received> {
-        if !self.bound.ip().is_unspecified() {
-            let (length, from) = self.socket.recv_from(buffer)?;
-            return Ok(Received { length, from, to: self.bound.ip() });
-        }
-        let (length, from, to) = control::receive(self.socket.as_raw_fd(), buffer)?;
-        Ok(Received { length, from, to: to.unwrap_or(self.bound.ip()) })
+    /// Replace the content of `inbox` with the next datagrams. Fail with `WouldBlock` if no datagram has arrived.
+    pub fn receive(&self, inbox: &mut Inbox) -> io::Result<()> {
+        inbox.fill(self.socket.as_raw_fd(), self.bound.ip())
     }
 
-    /// Send datagrams with as few system calls as possible, in order for each pair of addresses.
+    /// Send datagrams with as few system calls as possible, in order. Consecutive datagrams of equal size for one receiver cost
+    /// the least.
     ///
     /// A local address that the host does not have (any more) is replaced with the kernel's choice. Return how many datagrams were lost
     /// because the kernel's buffer was full or there was no route.
     pub fn send<'a>(&self, datagrams: impl IntoIterator<Item = Outgoing<'a>>) -> usize {
-        let mut batches: Vec<Batch<'a>> = Vec::new(); // one for each local address, of which there are few
+        let datagrams = datagrams.into_iter();
+        let capacity = datagrams.size_hint().1.unwrap_or(0);
+        let mut batch = Batch::new(capacity, self.bound.is_ipv6(), self.can_segment.get());
         for Outgoing { from, to, bytes } in datagrams {
             let from = from.filter(|from| self.bound.ip().is_unspecified() && !from.is_unspecified());
-            let index = batches.iter().position(|batch| batch.from == from).unwrap_or_else(|| {
-                batches.push(Batch::new(from));
-                batches.len() - 1
-            });
-            batches[index].push(to, bytes);
+            batch.push(Outgoing { from, to, bytes });
         }
-        batches.iter().map(|batch| batch.send(&self.socket, self.bound.is_ipv6())).sum()
+        let refused = batch.send(self.socket.as_raw_fd());
+        self.can_segment.set(batch.can_segment);
+        refused
     }
 }
 
@@ -115,12 +113,95 @@ mod tests {
         client
     }
 
-    fn receive(socket: &DatagramSocket, buffer: &mut [u8]) -> Received {
+    fn receive(socket: &DatagramSocket, inbox: &mut Inbox) {
         loop {
-            match socket.receive(buffer) {
+            match socket.receive(inbox) {
                 Err(error) if error.kind() == io::ErrorKind::WouldBlock => std::thread::yield_now(),
                 done => return done.unwrap(),
             }
+        }
+    }
+
+    /// Send datagrams of these sizes. Each one is filled with its index.
+    fn send_sizes(socket: &DatagramSocket, from: Option<IpAddr>, client: &Blocking, sizes: &[usize]) -> Vec<Vec<u8>> {
+        let payloads: Vec<Vec<u8>> = sizes.iter().zip(0..).map(|(&size, index)| vec![index; size]).collect();
+        let to = client.local_addr().unwrap();
+        assert_eq!(socket.send(payloads.iter().map(|bytes| Outgoing { from, to, bytes })), 0);
+        payloads
+    }
+
+    fn read(client: &Blocking, count: usize) -> Vec<Vec<u8>> {
+        let mut buffer = vec![0; 1 << 16];
+        (0..count).map(|_| client.recv(&mut buffer).map(|length| buffer[..length].to_vec()).unwrap()).collect()
+    }
+
+    #[test]
+    fn datagrams_of_equal_size_leave_as_one_message() {
+        let cases: [(&[usize], &[usize]); 6] = [
+            (&[100, 100, 100], &[300]),
+            (&[100, 100, 40, 40], &[240, 40]),
+            (&[40, 100, 100], &[40, 200]),
+            (&[100, 0, 0], &[100, 0, 0]),
+            (&[10; 65], &[640, 10]),
+            (&[1200; 55], &[64_800, 1200]),
+        ];
+        for (sizes, messages) in cases {
+            let ((socket, _), client) = (open("0.0.0.0:0"), client());
+            // With GRO, a receiver on loopback gets each message before it is split.
+            control::set_option(client.as_raw_fd(), libc::SOL_UDP, libc::UDP_GRO, 1).unwrap();
+            send_sizes(&socket, Some(OTHER.into()), &client, sizes);
+            assert_eq!(read(&client, messages.len()).iter().map(Vec::len).collect::<Vec<_>>(), messages);
+        }
+    }
+
+    #[test]
+    fn all_datagrams_arrive_unchanged_with_and_without_segmentation() {
+        let sizes = [100, 100, 40, 40, 0, 1200, 1200, 1201, 7];
+        for wildcard in ["0.0.0.0:0", "[::]:0"] {
+            for can_segment in [true, false] {
+                let ((socket, _), client) = (open(wildcard), client());
+                socket.can_segment.set(can_segment);
+                let sent = send_sizes(&socket, Some(OTHER.into()), &client, &sizes);
+                assert_eq!(read(&client, sizes.len()), sent);
+            }
+        }
+    }
+
+    #[test]
+    fn a_message_that_the_kernel_cannot_segment_is_sent_as_single_datagrams() {
+        const SO_NO_CHECK: i32 = 11; // GSO needs checksums
+        let ((socket, _), client) = (open("127.0.0.1:0"), client());
+        control::set_option(socket.socket.as_raw_fd(), libc::SOL_SOCKET, SO_NO_CHECK, 1).unwrap();
+        control::set_option(client.as_raw_fd(), libc::SOL_UDP, libc::UDP_GRO, 1).unwrap();
+        let sent = send_sizes(&socket, None, &client, &[100, 100, 40, 200, 200]);
+        assert_eq!(read(&client, sent.len()), sent);
+    }
+
+    #[test]
+    fn datagrams_for_different_receivers_are_not_joined() {
+        let ((socket, _), clients) = (open("127.0.0.1:0"), [client(), client()]);
+        let outgoing = |client: &Blocking| Outgoing { from: None, to: client.local_addr().unwrap(), bytes: b"x" };
+        assert_eq!(socket.send(clients.iter().map(outgoing)), 0);
+        assert!(clients.iter().all(|client| read(client, 1) == [b"x"]));
+    }
+
+    #[test]
+    fn a_backlog_is_received_in_order_in_several_batches() {
+        for address in ["127.0.0.1:0", "[::1]:0"] {
+            let ((socket, _), client) = (open(address), Blocking::bind(address).unwrap());
+            for number in 0..50 {
+                client.send_to(&[number], socket.bound()).unwrap();
+            }
+            let (mut inbox, mut numbers) = (Inbox::default(), Vec::new());
+            while numbers.len() < 50 {
+                receive(&socket, &mut inbox);
+                for Received { from, to, bytes } in inbox.iter() {
+                    assert_eq!((from, to), (client.local_addr().unwrap(), socket.bound().ip()));
+                    numbers.extend_from_slice(bytes);
+                }
+            }
+            assert_eq!(numbers, (0..50).collect::<Vec<u8>>());
+            assert!(!inbox.is_full());
         }
     }
 
@@ -128,11 +209,12 @@ mod tests {
     fn replies_leave_from_the_address_that_was_asked() {
         for wildcard in ["0.0.0.0:0", "[::]:0"] {
             let ((socket, port), client) = (open(wildcard), client());
-            let mut buffer = [0; 16];
+            let (mut inbox, mut buffer) = (Inbox::default(), [0; 16]);
             for asked in [[127, 0, 0, 1], OTHER] {
                 client.send_to(b"question", (IpAddr::from(asked), port)).unwrap();
-                let Received { length, from, to } = receive(&socket, &mut buffer);
-                assert_eq!((&buffer[..length], to.to_canonical()), (&b"question"[..], asked.into()));
+                receive(&socket, &mut inbox);
+                let Received { from, to, bytes } = inbox.iter().next().unwrap();
+                assert_eq!((bytes, to.to_canonical()), (&b"question"[..], asked.into()));
                 assert_eq!(socket.send([Outgoing { from: Some(to), to: from, bytes: b"answer" }]), 0);
                 assert_eq!(client.recv_from(&mut buffer).unwrap(), (6, (asked, port).into()));
             }

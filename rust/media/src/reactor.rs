@@ -10,7 +10,7 @@ use std::sync::mpsc::Receiver;
 use std::time::{Duration, Instant};
 
 use mio::{Events, Interest, Poll, Token};
-use palaver_datagrams::Received;
+use palaver_datagrams::{Inbox, Received};
 use palaver_sfu::{Datagram, Protocol, Sfu};
 
 use crate::batch_send;
@@ -22,11 +22,10 @@ use crate::tcp::TcpConnections;
 pub(crate) const WAKER: Token = Token(0);
 /// Token of the first UDP socket. Each local address has two tokens: UDP, then TCP.
 const FIRST_SOCKET: usize = 1;
-/// Maximum number of datagrams read from a socket before timers and requests get their turn.
-const BURST: usize = 64;
+/// Maximum number of full inboxes read from a socket before timers and requests get their turn.
+const INBOXES: usize = 2;
 /// Maximum number of full outboxes sent before more input is read.
 const OUTBOXES: usize = 16;
-const DATAGRAM: usize = 2048;
 /// Interval of the search for silent TCP connections.
 const SWEEP: Duration = Duration::from_secs(1);
 
@@ -52,6 +51,7 @@ pub(crate) struct Reactor {
     pub(crate) is_closed: bool,
     poll: Poll,
     sockets: Vec<AddressSockets>,
+    inbox: Inbox,
     connections: TcpConnections,
     send_pool: SendPool,
     jobs: Receiver<Job>,
@@ -74,7 +74,18 @@ impl Reactor {
         }
         let connections = TcpConnections::new(FIRST_SOCKET + 2 * sockets.len());
         let send_pool = SendPool::new(&sockets)?;
-        Ok(Self { sfu, event_queue, is_closed: false, poll, sockets, connections, send_pool, jobs, counts })
+        Ok(Self {
+            sfu,
+            event_queue,
+            is_closed: false,
+            poll,
+            sockets,
+            inbox: Inbox::default(),
+            connections,
+            send_pool,
+            jobs,
+            counts,
+        })
     }
 
     /// Run until a job sets `is_closed`. A panic not caused by a single peer ends all connections, and the SFU restarts at the same port.
@@ -151,22 +162,20 @@ impl Reactor {
 
     /// Read datagrams from a socket. Return whether more may be waiting.
     fn receive(&mut self, index: usize) -> bool {
-        let mut scratch = [0; DATAGRAM];
-        for _ in 0..BURST {
-            let socket = &self.sockets[index].udp;
-            match socket.receive(&mut scratch) {
-                Ok(Received { length, from, to }) => {
-                    self.counts.datagrams.fetch_add(1, Relaxed);
-                    let datagram = Datagram {
-                        protocol: Protocol::Udp,
-                        from,
-                        to: SocketAddr::new(to, socket.bound().port()),
-                        bytes: &scratch[..length],
-                    };
-                    self.sfu.receive(&datagram, Instant::now());
-                }
+        let socket = &self.sockets[index].udp;
+        for _ in 0..INBOXES {
+            match socket.receive(&mut self.inbox) {
+                Ok(()) => {}
                 Err(error) if error.kind() == io::ErrorKind::WouldBlock => return false,
-                Err(_) => {} // an ICMP error about an earlier datagram
+                Err(_) => continue, // an ICMP error about an earlier datagram
+            }
+            self.counts.datagrams.fetch_add(self.inbox.iter().len() as u64, Relaxed);
+            for Received { from, to, bytes } in self.inbox.iter() {
+                let to = SocketAddr::new(to, socket.bound().port());
+                self.sfu.receive(&Datagram { protocol: Protocol::Udp, from, to, bytes }, Instant::now());
+            }
+            if !self.inbox.is_full() {
+                return false;
             }
         }
         true

@@ -1,4 +1,4 @@
-//! The bandwidth estimator and pacer for one receiver.
+//! The bandwidth estimator for one receiver, which also sets the pace of its packets.
 //!
 //! The estimate is the rate that was *seen to arrive*. It falls to the rate of recent arrivals when a queue builds up on the path or many
 //! packets are lost. A longer delay alone is no queue: if it does not shrink while less is sent, it becomes the new base delay of the path.
@@ -7,13 +7,14 @@
 //!
 //! ```text
 //! let stamp = estimator.stamp(now);                   // for each packet, before it is written
-//! estimator.record_sent(size, true, now);             // after each packet
+//! estimator.record_sent(size, now);                   // after each packet
 //! estimator.record_feedback(first, &arrivals, now);   // for each transport-wide feedback
 //! ```
 
 use std::collections::VecDeque;
-use std::time::Instant;
+use std::time::{Duration, Instant};
 
+use crate::pacer::{PACKET_BITS, Pace};
 use crate::rtcp::CLOCK_PERIOD;
 
 const SECOND: i64 = 1_000_000;
@@ -61,10 +62,11 @@ const PROVEN: i64 = 20 * SECOND;
 const SOON: i64 = 5 * SECOND;
 /// Rate of a probe, relative to the bitrate of the next layer.
 const MARGIN: f64 = 1.2;
-/// Maximum lag of the pacer that is made up in one burst, in microseconds.
-const BURST: i64 = 5_000;
-/// Size of a large packet in bits. On a slow path, its transmission alone causes a noticeable delay.
-const PACKET_BITS: f64 = 1200.0 * 8.0;
+/// Burst of the pacer on a path without congestion. At 1.5 times the bitrate, an ordinary frame of a video with 30 frames a second leaves
+/// at once.
+const FRAME_BURST: Duration = Duration::from_millis(25);
+/// Burst of the pacer during a probe, while a queue drains, and without transport-wide feedback, which alone would show a queue.
+const SHORT_BURST: Duration = Duration::from_millis(5);
 
 pub(crate) struct BandwidthEstimator {
     start: Instant,
@@ -90,8 +92,6 @@ pub(crate) struct BandwidthEstimator {
     lowered: i64,
     suspicion: Option<SuspectedQueue>,
     probe: Option<Probe>,
-    /// Time at which the pacer allows the next packet.
-    free: i64,
 }
 
 #[derive(Clone, Copy)]
@@ -180,7 +180,6 @@ impl BandwidthEstimator {
             lowered: -SECOND,
             suspicion: None,
             probe: None,
-            free: 0,
         }
     }
 
@@ -201,29 +200,14 @@ impl BandwidthEstimator {
         self.first + self.sent.len() as u64
     }
 
-    /// Record a sent packet. `has_transport_feedback` tells whether it carried the sequence number of `next`.
-    pub(crate) fn record_sent(&mut self, size: usize, has_transport_feedback: bool, now: Instant) {
+    /// Record a sent packet of `size` bytes that carried the transport-wide sequence number of `stamp`.
+    pub(crate) fn record_sent(&mut self, size: usize, now: Instant) {
         let at = self.micros(now);
-        if has_transport_feedback {
-            while self.sent.len() == MAX_IN_FLIGHT || self.sent.front().is_some_and(|sent| sent.at + LOST_AFTER < at) {
-                self.sent.pop_front();
-                self.first += 1;
-            }
-            self.sent.push_back(Sent { at, size: size as u32 });
+        while self.sent.len() == MAX_IN_FLIGHT || self.sent.front().is_some_and(|sent| sent.at + LOST_AFTER < at) {
+            self.sent.pop_front();
+            self.first += 1;
         }
-        let takes = size as f64 * 8.0 / self.pace() * SECOND as f64;
-        self.free = self.free.max(at - BURST) + takes as i64;
-    }
-
-    /// Return whether the pacer allows a packet now.
-    pub(crate) fn is_free(&self, now: Instant) -> bool {
-        self.free <= self.micros(now)
-    }
-
-    /// Return the approximate number of packets that the pacer allows at once.
-    pub(crate) fn room(&self, now: Instant) -> usize {
-        let since = (self.micros(now) - self.free).min(BURST);
-        if since < 0 { 0 } else { 1 + (since as f64 * self.pace() / PACKET_BITS / SECOND as f64) as usize }
+        self.sent.push_back(Sent { at, size: size as u32 });
     }
 
     /// Return whether a probe is running, so that idle time must be filled with padding. End a probe that the receiver does not report on.
@@ -235,12 +219,16 @@ impl BandwidthEstimator {
         self.probe.is_some()
     }
 
-    /// Return the pace in bits per second: above the bitrate of the streams, so that key frames pass quickly, but not while a queue drains.
-    fn pace(&self) -> f64 {
+    /// Return the pace: above the bitrate of the streams, so that key frames pass quickly, but not while a queue drains.
+    pub(crate) fn pace(&self) -> Pace {
+        let Estimate { rate, floor, .. } = self.estimate;
         match self.probe {
-            Some(probe) => probe.rate,
-            None if self.suspicion.is_some() => DRAINING * self.estimate.rate,
-            None => (1.5 * self.estimate.rate.max(self.needed)).max(self.estimate.floor),
+            Some(probe) => Pace { rate: probe.rate, burst: SHORT_BURST },
+            None if self.suspicion.is_some() => Pace { rate: DRAINING * rate, burst: SHORT_BURST },
+            None => {
+                let burst = if self.arrived.is_empty() { SHORT_BURST } else { FRAME_BURST };
+                Pace { rate: (1.5 * rate.max(self.needed)).max(floor), burst }
+            }
         }
     }
 
@@ -449,18 +437,20 @@ impl BandwidthEstimator {
     }
 
     /// Start a probe for a total bitrate of `wanted`, if one is due. Without packets for padding, the estimate is raised at once.
-    pub(crate) fn probe_for(&mut self, wanted: f64, can_pad: bool, now: Instant) {
+    /// Return whether a probe has started.
+    pub(crate) fn probe_for(&mut self, wanted: f64, can_pad: bool, now: Instant) -> bool {
         let now = self.micros(now);
         let is_silent = now > self.last_feedback + SECOND;
         if is_silent || self.suspicion.is_some() || self.probe.is_some() || now < self.estimate.next_probe {
-            return;
+            return false;
         }
-        let rate = MARGIN * wanted;
+        let rate = (MARGIN * wanted).max(MIN_ESTIMATE);
         if can_pad {
-            (self.probe, self.free) = (Some(Probe { rate, until: now + PROBE_DURATION }), now);
+            self.probe = Some(Probe { rate, until: now + PROBE_DURATION });
         } else {
             (self.estimate.rate, self.estimate.raised) = (self.estimate.rate.max(rate), Some(now));
         }
+        can_pad
     }
 }
 
@@ -495,8 +485,6 @@ fn keep<T>(queue: &mut VecDeque<T>, is_new: impl Fn(&T) -> bool) {
 
 #[cfg(test)]
 mod tests {
-    use std::time::Duration;
-
     use super::*;
 
     /// Send a packet of 1,200 bytes every 10 ms (1 Mbit/s) for 4 s to a receiver whose clock starts at `clock`.
@@ -508,7 +496,7 @@ mod tests {
             let mut arrivals = Vec::new();
             for packet in 0..10 {
                 let at = (report * 10 + packet) * SECOND / 100;
-                estimator.record_sent(1_200, true, start + Duration::from_micros(at as u64));
+                estimator.record_sent(1_200, start + Duration::from_micros(at as u64));
                 arrivals.push(Some(at + 20_000));
             }
             // Only the first arrival time wraps; the others are encoded as differences.

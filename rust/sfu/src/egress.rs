@@ -5,10 +5,11 @@
 //! batch that it arrived in; video then waits for the pacer. It gets its sequence number when it leaves, so queued packets can be dropped
 //! without a gap. Sent packets are kept for a while for retransmission.
 
-use std::collections::{HashMap, VecDeque};
+use std::collections::VecDeque;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
+use foldhash::HashMap;
 use str0m::media::Mid;
 
 use crate::bandwidth::BandwidthEstimator;
@@ -17,6 +18,7 @@ use crate::downtrack::Action;
 use crate::keys::KeySlot;
 use crate::loss_control::LossControl;
 use crate::outbox::{Outbox, Route};
+use crate::pacer::Pacer;
 use crate::packet::Packet;
 use crate::rtcp::{self, Report};
 use crate::srtp::{SrtcpDecryptor, SrtpEncryptor, ciphers};
@@ -43,6 +45,7 @@ pub(crate) struct Egress {
     video_queue: VideoQueue,
     retransmissions: VecDeque<(Mid, u64)>,
     estimator: BandwidthEstimator,
+    pacer: Pacer,
     /// Congestion control for a receiver that sends no transport-wide feedback.
     loss_control: LossControl,
     /// Large recent packet that is repeated as padding for bandwidth probes.
@@ -98,13 +101,14 @@ impl Egress {
     pub(crate) fn new(keys: KeySlot, now: Instant) -> Self {
         Self {
             route: None,
-            streams: HashMap::new(),
+            streams: HashMap::default(),
             keys,
             ciphers: None,
             audio_queue: VecDeque::new(),
             video_queue: VideoQueue::default(),
             retransmissions: VecDeque::new(),
             estimator: BandwidthEstimator::new(now),
+            pacer: Pacer::new(now),
             loss_control: LossControl::new(),
             probe_padding: None,
             scratch: Vec::new(),
@@ -151,13 +155,13 @@ impl Egress {
     pub(crate) fn write_packets(&mut self, now: Instant, outbox: &mut Outbox) -> bool {
         let (Some(route), true) = (self.route, self.is_open()) else { return false };
         while let Some(queued) = self.audio_queue.pop_front() {
-            self.send(&queued, route, now, outbox);
+            self.send(queued, route, now, outbox);
         }
-        while self.estimator.is_free(now) {
+        while self.pacer.allows_packet(now) {
             if let Some((mid, number)) = self.retransmissions.pop_front() {
                 self.resend(mid, number, route, now, outbox);
             } else if let Some(queued) = self.video_queue.pop(now) {
-                self.send(&queued, route, now, outbox);
+                self.send(queued, route, now, outbox);
             } else if let (true, Some(ProbePadding { mid, number, .. })) =
                 (self.estimator.is_probing(now), self.probe_padding)
             {
@@ -173,23 +177,27 @@ impl Egress {
 
     /// Return the approximate number of queued packets that the pacer allows at once.
     pub(crate) fn ready(&self, now: Instant) -> usize {
-        self.estimator.room(now).min(self.video_queue.len + self.retransmissions.len())
+        self.pacer.allowance(self.estimator.pace(), now).min(self.video_queue.len + self.retransmissions.len())
     }
 
     pub(crate) fn is_busy(&mut self, now: Instant) -> bool {
         self.video_queue.len > 0 || !self.retransmissions.is_empty() || self.estimator.is_probing(now)
     }
 
-    fn send(&mut self, queued: &QueuedPacket, route: Route, now: Instant, outbox: &mut Outbox) -> Option<()> {
+    fn send(&mut self, queued: QueuedPacket, route: Route, now: Instant, outbox: &mut Outbox) -> Option<()> {
         let QueuedPacket { mid, packet, action } = queued;
         let (encryptor, _) = self.ciphers.as_mut()?;
-        let stream = self.streams.get_mut(mid)?;
-        let stamp = self.estimator.stamp(now);
+        let stream = self.streams.get_mut(&mid)?;
+        let (stamp, ends_frame) = (self.estimator.stamp(now), packet.ends_frame());
         let written =
-            outbox.write(route, |out| stream.send(packet, *action, stamp, encryptor, &mut self.scratch, out))?;
-        self.estimator.record_sent(written.size, stream.has_transport_feedback(), now);
-        outbox.write(route, |out| stream.report(now).map(|report| encryptor.report(&report, out)));
-        self.keep_for_probes(*mid, &written);
+            outbox.write(route, |out| stream.send(packet, action, stamp, encryptor, &mut self.scratch, out))?;
+        // A report between the packets of a frame would split the frame into two messages to the kernel.
+        if ends_frame {
+            outbox.write(route, |out| stream.report(now).map(|report| encryptor.report(&report, out)));
+        }
+        let has_feedback = stream.has_transport_feedback();
+        self.record_sent(written.size, has_feedback, now);
+        self.keep_for_probes(mid, &written);
         Some(())
     }
 
@@ -198,8 +206,16 @@ impl Egress {
         let stream = self.streams.get_mut(&mid)?;
         let stamp = self.estimator.stamp(now);
         let size = outbox.write(route, |out| stream.resend(number, stamp, encryptor, &mut self.scratch, out))?;
-        self.estimator.record_sent(size, stream.has_transport_feedback(), now);
+        let has_feedback = stream.has_transport_feedback();
+        self.record_sent(size, has_feedback, now);
         Some(())
+    }
+
+    fn record_sent(&mut self, size: usize, has_transport_feedback: bool, now: Instant) {
+        if has_transport_feedback {
+            self.estimator.record_sent(size, now);
+        }
+        self.pacer.record_sent(size, self.estimator.pace(), now);
     }
 
     /// Keep a large recent packet as padding for bandwidth probes, which then need fewer packets.
@@ -227,8 +243,10 @@ impl Egress {
         let mut budget = self.estimator.budget(audio + needed, now);
         budget.rate -= audio;
         let allocation = bitrate_allocator::allocate(budget, demands);
-        if let Some(next) = allocation.next {
-            self.estimator.probe_for(audio + next, self.probe_padding.is_some(), now);
+        if let Some(next) = allocation.next
+            && self.estimator.probe_for(audio + next, self.probe_padding.is_some(), now)
+        {
+            self.pacer = Pacer::new(now); // a probe starts without credit or debt
         }
         allocation.counts
     }

@@ -34,6 +34,8 @@ pub(crate) struct Packet {
     /// Offset of the primary payload behind redundant copies (RED), or None for packets without RED.
     pub(crate) primary_offset: Option<usize>,
     pub(crate) payload: Arc<[u8]>,
+    /// Bytes of RTP padding that give the packet the size of the other packets of its frame.
+    pub(crate) padding: u8,
     pub(crate) arrived: Instant,
     /// Time of capture by the node's clock.
     pub(crate) captured: Instant,
@@ -74,6 +76,7 @@ impl Packet {
             extensions: passed_on(packet.header.ext_vals),
             primary_offset,
             payload: packet.payload,
+            padding: 0,
             arrived: packet.timestamp,
             captured: packet.timestamp,
         })

@@ -1,8 +1,10 @@
 //! The table of peers, and the scheduling of their timers, polls and outgoing packets.
 
 use std::cmp::Reverse;
-use std::collections::{BinaryHeap, HashMap, VecDeque};
+use std::collections::{BinaryHeap, VecDeque};
 use std::time::{Duration, Instant};
+
+use foldhash::HashMap;
 
 use crate::peer::{Peer, PeerId};
 
@@ -67,9 +69,9 @@ impl Peers {
         Some(id)
     }
 
-    /// Mark a peer whose egress has a new packet.
-    pub(crate) fn schedule(&mut self, id: PeerId, now: Instant) {
-        self.packets += 1;
+    /// Mark a peer whose egress has about this number of new packets to send.
+    pub(crate) fn schedule(&mut self, id: PeerId, packets: usize, now: Instant) {
+        self.packets += packets;
         if let Some(peer) = self.by_id.get_mut(&id)
             && !std::mem::replace(&mut peer.is_scheduled, true)
         {
@@ -118,8 +120,8 @@ impl Peers {
             for id in std::mem::take(&mut self.paced) {
                 if let Some(peer) = self.by_id.get_mut(&id) {
                     peer.is_paced = false;
-                    self.packets += peer.egress.ready(now);
-                    self.schedule(id, now);
+                    let packets = peer.egress.ready(now);
+                    self.schedule(id, packets, now);
                 }
             }
         }

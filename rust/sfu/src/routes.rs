@@ -1,8 +1,9 @@
 //! Lookup of the peer that a datagram belongs to, by the user name in a STUN request or by its source address.
 
-use std::collections::{HashMap, VecDeque};
+use std::collections::VecDeque;
 use std::net::SocketAddr;
 
+use foldhash::HashMap;
 use str0m::ice::StunMessage;
 use str0m::net::Protocol;
 

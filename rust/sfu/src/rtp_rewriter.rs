@@ -182,6 +182,7 @@ mod tests {
                 extensions: ExtensionValues::default(),
                 primary_offset: None,
                 payload: Vec::new().into(),
+                padding: 0,
                 arrived,
                 captured: arrived,
             })

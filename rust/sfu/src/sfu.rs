@@ -253,7 +253,7 @@ impl Sfu {
         let Some(peer) = self.peers.get(id) else { return false };
         let Some(feedback) = peer.egress.receive_rtcp(bytes, now) else { return !peer.egress.is_open() };
         if feedback.has_retransmissions {
-            self.peers.schedule(id, now);
+            self.peers.schedule(id, 1, now);
         }
         for mid in feedback.keyframes {
             self.tracks.wants_keyframe(Section { peer: id, mid }, &mut self.peers, now);
@@ -267,15 +267,13 @@ impl Sfu {
     /// Return the latest time for the next call of `wake`.
     pub fn deadline(&self) -> Option<Instant> {
         let peers = [self.peers.next_timer(), self.peers.scheduled_at, self.peers.next_tick];
-        peers.into_iter().chain([self.tracks.next_request, self.speakers.next_update]).flatten().min()
+        peers.into_iter().chain([self.tracks.deadline(), self.speakers.next_update]).flatten().min()
     }
 
     /// Run all due timers and write queued packets. Stop when `outbox` is full and stay due, so that the caller can send it first.
     pub fn wake(&mut self, now: Instant) {
         self.peers.wake(now);
-        if self.tracks.next_request.is_some_and(|due| due <= now) {
-            self.tracks.request_keyframes(&mut self.peers, now);
-        }
+        self.tracks.wake(&mut self.peers, now);
         if self.speakers.next_update.is_some_and(|due| due <= now) {
             let events = self.speakers.update(now);
             if !events.is_empty() {
@@ -318,7 +316,7 @@ impl Sfu {
             }
         }
         for id in others {
-            self.peers.schedule(id, now);
+            self.peers.schedule(id, 1, now);
         }
         let size = receivers.len().div_ceil(threads);
         let mut batches = Vec::new();

@@ -27,6 +27,8 @@ const FIXED: usize = 12;
 const PREFIX: usize = 4;
 /// Maximum size of an RTP header in bytes, with audio level, transport-wide sequence number and `mid`.
 const HEADER: usize = FIXED + PREFIX + 24;
+/// Flag in the first byte of the RTP header.
+const HAS_PADDING: u8 = 0x20;
 /// Profile of extensions with a one-byte header (RFC 8285 § 4.2).
 const ONE_BYTE: [u8; 2] = [0xbe, 0xde];
 /// Highest id that an extension with a one-byte header can have.
@@ -147,7 +149,7 @@ impl Stream {
     /// Encrypt a packet with the next sequence number, and append it to `out`. Return None if nothing is to be sent.
     pub(crate) fn send(
         &mut self,
-        packet: &Arc<Packet>,
+        packet: Arc<Packet>,
         action: Action,
         stamp: SendStamp,
         encryptor: &mut SrtpEncryptor,
@@ -156,24 +158,30 @@ impl Stream {
     ) -> Option<WrittenPacket> {
         match action {
             Action::Skip => {
-                self.rewriter.skip(packet);
+                self.rewriter.skip(&packet);
                 return None;
             }
             Action::Start => self.rewriter.reset(),
             Action::Forward => {}
         }
         let format = self.format.and_then(|(_, _, format)| format)?;
-        let rewritten = self.rewriter.next(packet)?;
+        let rewritten = self.rewriter.next(&packet)?;
         let start = out.len();
         let (pt, payload) = match (packet.primary_offset, format.red) {
             (Some(_), Some(pt)) => (pt, &packet.payload[..]),
             (offset, _) => (format.pt, &packet.payload[offset.unwrap_or(0)..]),
         };
         let fixed = FixedHeader { pt, number: rewritten.seq as u16, time: rewritten.time, ssrc: self.ssrcs.ssrc };
-        let (header, length) = self.header(&fixed, packet, stamp, !self.is_known);
+        let (mut header, length) = self.header(&fixed, &packet, stamp, !self.is_known);
         scratch.clear();
         scratch.extend_from_slice(payload);
         rewritten.patch.apply(scratch);
+        if packet.padding > 0 {
+            // The last byte of the padding is its length (RFC 3550 § 5.1).
+            header[0] |= HAS_PADDING;
+            scratch.resize(payload.len() + usize::from(packet.padding) - 1, 0);
+            scratch.push(packet.padding);
+        }
         encryptor.packet(&header[..length], self.ssrcs.ssrc, rewritten.seq, scratch, out);
         self.packets = self.packets.wrapping_add(1);
         self.octets = self.octets.wrapping_add(payload.len() as u32);
@@ -186,7 +194,7 @@ impl Stream {
                 number: rewritten.seq,
                 time: rewritten.time,
                 patch: rewritten.patch,
-                packet: packet.clone(),
+                packet,
                 resent_at: None,
             });
         }

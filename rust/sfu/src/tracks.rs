@@ -1,9 +1,10 @@
 //! Published tracks with their simulcast layers and subscribers, the layer that each subscriber receives, and key frame requests.
 
-use std::collections::{HashMap, HashSet};
+use std::collections::HashSet;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
+use foldhash::HashMap;
 use str0m::format::Codec;
 use str0m::media::{Mid, Rid, Rids};
 use str0m::rtp::{RtpPacket, Ssrc};
@@ -12,6 +13,7 @@ use crate::bitrate_allocator::VideoDemand;
 use crate::bitrate_meter::BitrateMeter;
 use crate::clock::PublisherClock;
 use crate::downtrack::{Action, Downtrack, LayerPreference, LayerReason, LayerStatus};
+use crate::frames::PendingFrames;
 use crate::packet::Packet;
 use crate::peer::PeerId;
 use crate::peers::Peers;
@@ -34,6 +36,8 @@ const ASSUMED_BITRATE: f64 = 150e3;
 const LAYER_FACTOR: f64 = 3.3;
 /// Maximum number of simulcast layers of one section.
 const MAX_LAYERS: usize = 8;
+/// Number of subscribers from which the packets of a frame wait for its last one. Smaller calls get each packet at once.
+const MANY_SUBSCRIBERS: usize = 8;
 /// Maximum time between the first packets of key frames that show the same picture, so that their sizes can be compared.
 const SAME_FRAME: Duration = Duration::from_millis(200);
 
@@ -104,18 +108,34 @@ pub(crate) struct Tracks {
     /// Number of forwarded frames, counted once for each receiver.
     pub(crate) forwarded: u64,
     /// Time of the next call of `request_keyframes`.
-    pub(crate) next_request: Option<Instant>,
+    next_request: Option<Instant>,
     /// Subscribers' sections whose layer has changed, until the SFU reports them.
     pub(crate) layer_changes: Vec<(Section, LayerStatus)>,
     /// Peers that speak at the moment.
     pub(crate) speaking: HashSet<PeerId>,
     by_source: HashMap<Section, Track>,
+    pending_frames: PendingFrames,
     downtracks: HashMap<Section, Downtrack>,
     senders: HashMap<(PeerId, Ssrc), (Mid, u8)>,
     clocks: HashMap<PeerId, PublisherClock>,
 }
 
 impl Tracks {
+    /// Return the latest time for the next call of `wake`.
+    pub(crate) fn deadline(&self) -> Option<Instant> {
+        self.next_request.into_iter().chain(self.pending_frames.deadline()).min()
+    }
+
+    /// Forward incomplete frames that have waited long enough, and send due key frame requests.
+    pub(crate) fn wake(&mut self, peers: &mut Peers, now: Instant) {
+        while let Some(packets) = self.pending_frames.pop_due(now) {
+            self.fan_out(packets, peers, now);
+        }
+        if self.next_request.is_some_and(|due| due <= now) {
+            self.request_keyframes(peers, now);
+        }
+    }
+
     /// Set the sections that receive a source, in place of the previous ones.
     pub(crate) fn subscribe(&mut self, source: Section, downtracks: &[Section], peers: &mut Peers, now: Instant) {
         let track = self.by_source.entry(source).or_default();
@@ -199,7 +219,7 @@ impl Tracks {
         }
         let counts = peer.egress.allocate(audio, needed, &demands, now);
         if peer.egress.is_busy(now) {
-            peers.schedule(id, now);
+            peers.schedule(id, 1, now);
         }
         for section in audio_sections {
             if let Some(downtrack) = self.downtracks.get_mut(&section) {
@@ -329,6 +349,7 @@ impl Tracks {
         Some(packet)
     }
 
+    /// Pass a packet of a publisher on to its subscribers, at once or with the rest of its frame.
     pub(crate) fn forward(&mut self, mut packet: Packet, peers: &mut Peers, now: Instant) {
         let source = packet.source;
         let Some(track) = self.by_source.get_mut(&source) else { return };
@@ -338,7 +359,9 @@ impl Tracks {
         {
             has_changed = true;
             let place_of = |layer: u8| order.iter().position(|&from| from == usize::from(layer)).unwrap_or(0) as u8;
-            packet.layer = place_of(packet.layer);
+            for packet in self.pending_frames.packets_of(source).chain([&mut packet]) {
+                packet.layer = place_of(packet.layer);
+            }
             for (layer, place) in track.layers.iter().zip(0..) {
                 if let Some(ssrc) = layer.sender {
                     self.senders.insert((source.peer, ssrc), (source.mid, place));
@@ -353,28 +376,41 @@ impl Tracks {
         if track.downtracks.is_empty() {
             return;
         }
+        let may_wait = track.downtracks.len() >= MANY_SUBSCRIBERS;
         let is_due = !track.is_audio && track.reviewed.is_none_or(|at| now >= at + REVIEW_INTERVAL);
         if has_changed || is_due {
             self.review(source, peers, now);
             self.request_keyframes(peers, now);
         }
-        let Some(track) = self.by_source.get_mut(&source) else { return };
-        // A different subscriber is first each time, because the last of many hundreds receives its packet some milliseconds later.
+        if let Some(packets) = self.pending_frames.push(packet, may_wait, now) {
+            self.fan_out(packets, peers, now);
+        }
+    }
+
+    /// Queue packets of one source for all its subscribers.
+    fn fan_out(&mut self, packets: Vec<Packet>, peers: &mut Peers, now: Instant) {
+        let track = self.by_source.get_mut(&packets[0].source);
+        let Some(track) = track.filter(|track| !track.downtracks.is_empty()) else { return };
+        // A different subscriber is first each time, because the last of many hundreds receives its packets some milliseconds later.
         track.first = (track.first + 1) % track.downtracks.len();
         let (later, sooner) = track.downtracks.split_at(track.first);
-        let packet = Arc::new(packet);
+        let packets: Vec<Arc<Packet>> = packets.into_iter().map(Arc::new).collect();
         for section in sooner.iter().chain(later) {
             let Some(downtrack) = self.downtracks.get_mut(section) else { continue };
             let Some(receiver) = peers.get(section.peer) else { continue };
-            let Some(has_codec) = receiver.has_codec(section.mid, &packet) else { continue };
-            self.layer_changes.extend(downtrack.note_codec(has_codec).map(|status| (*section, status)));
-            if !has_codec {
-                continue;
+            let mut queued = 0;
+            for packet in &packets {
+                let Some(has_codec) = receiver.has_codec(section.mid, packet) else { break };
+                self.layer_changes.extend(downtrack.note_codec(has_codec).map(|status| (*section, status)));
+                if has_codec && let Some(action) = downtrack.action(packet) {
+                    receiver.egress.push(section.mid, packet.clone(), action);
+                    self.forwarded += u64::from(action != Action::Skip && packet.ends_frame());
+                    queued += 1;
+                }
             }
-            let Some(action) = downtrack.action(&packet) else { continue };
-            receiver.egress.push(section.mid, packet.clone(), action);
-            self.forwarded += u64::from(action != Action::Skip && packet.ends_frame());
-            peers.schedule(section.peer, now);
+            if queued > 0 {
+                peers.schedule(section.peer, queued, now);
+            }
         }
     }
 

@@ -41,6 +41,9 @@ pub(crate) struct Encoding {
     /// Height of a frame in pixels, if key frames contain the resolution.
     pub(crate) lines: Option<u16>,
     pub(crate) asked: u32,
+    /// Number of bytes by which the first packet of a frame is shorter than the others.
+    pub(crate) first_packet_shorter_by: usize,
+    pub(crate) omits_last_packet: bool,
     /// Additional delay from the camera to the node for this layer.
     pub(crate) delay: Duration,
     ssrc: u32,
@@ -65,6 +68,8 @@ pub(crate) struct Line {
     pub(crate) queue: Duration,
     free: Instant,
     pub(crate) sent: u32,
+    /// Time and size of each RTP packet towards the viewer.
+    pub(crate) departures: Vec<(Instant, usize)>,
     /// Datagrams in flight to and from the viewer, by arrival time and number.
     under_way: BTreeMap<(Instant, u32), Vec<u8>>,
     on_the_way_back: BTreeMap<(Instant, u32), Vec<u8>>,
@@ -96,7 +101,8 @@ pub(crate) struct Studio {
     /// Screens for the two sections of the viewer.
     screens: [Screen; 2],
     pub(crate) events: Vec<Event>,
-    next: Instant,
+    /// Time at which the camera captures its next frame.
+    pub(crate) next_frame: Instant,
 }
 
 /// Decoder of one section of the viewer.
@@ -116,6 +122,8 @@ pub(crate) struct Picture {
     pub(crate) layer: u8,
     pub(crate) temporal: u8,
     pub(crate) is_key: bool,
+    /// Total size of the payloads in bytes.
+    pub(crate) bytes: usize,
     pub(crate) time: u32,
     pub(crate) at: Instant,
     /// Capture time in seconds since the start.
@@ -156,6 +164,7 @@ impl Line {
     /// Queue a datagram towards the viewer, or drop it if the queue is full.
     fn carry(&mut self, bytes: &[u8], now: Instant) {
         self.sent += 1;
+        self.departures.extend(is_rtp(bytes).then_some((now, bytes.len())));
         let waits = self.free.saturating_duration_since(now);
         if waits > self.queue || (self.loses > 0 && self.sent.is_multiple_of(self.loses)) {
             return;
@@ -177,6 +186,10 @@ impl Line {
         let due = now + self.delay + self.next_jitter();
         self.on_the_way_back.insert((due, self.sent_back), bytes.to_vec());
     }
+}
+
+fn is_rtp(bytes: &[u8]) -> bool {
+    matches!(bytes, [128..=191, 0..192 | 224.., ..])
 }
 
 /// Return the next datagram that has arrived by now.
@@ -219,6 +232,7 @@ impl Studio {
             queue: Duration::from_millis(300),
             free: now,
             sent: 0,
+            departures: Vec::new(),
             under_way: BTreeMap::new(),
             on_the_way_back: BTreeMap::new(),
             sent_back: 0,
@@ -241,7 +255,7 @@ impl Studio {
             alone: 0,
             screens: Default::default(),
             events: Vec::new(),
-            next: now,
+            next_frame: now,
         };
         studio.go_on(1.0);
         studio.sfu.subscribe(studio.source(), &[studio.outlet()], studio.now);
@@ -260,6 +274,13 @@ impl Studio {
     pub(crate) fn watch_twice(&mut self) {
         let beside = Section { peer: 2, mid: self.viewer.mids[1] };
         self.sfu.subscribe(self.source(), &[self.outlet(), beside], self.now);
+    }
+
+    /// Subscribe sections of peers that never connect to the camera, beside the viewer.
+    pub(crate) fn add_absent_subscribers(&mut self, count: u64) {
+        let absent = (0..count).map(|number| Section { peer: 100 + number, ..self.outlet() });
+        let subscribers: Vec<Section> = absent.chain([self.outlet()]).collect();
+        self.sfu.subscribe(self.source(), &subscribers, self.now);
     }
 
     /// Make the viewer send a bandwidth estimate of its own (REMB), in bits per second.
@@ -300,8 +321,8 @@ impl Studio {
         let until = self.now + Duration::from_secs_f64(seconds);
         while self.now < until {
             self.now += STEP;
-            if self.now >= self.next {
-                self.next += PICTURE;
+            if self.now >= self.next_frame {
+                self.next_frame += PICTURE;
                 self.film();
             }
             self.talk();
@@ -329,7 +350,7 @@ impl Studio {
             let rid: Rid = RIDS[layer].into();
             let size = encoding.size * if is_key { encoding.key_size } else { 1 };
             let parts = size.div_ceil(PART).max(2);
-            for part in 0..parts {
+            for part in 0..parts - usize::from(encoding.omits_last_packet) {
                 let start = if part == 0 { 0x90 } else { 0x80 };
                 let synced = if temporal == 0 { 0 } else { 0x20 };
                 let mut payload = vec![start, 0xe0, high | 0x80, low, encoding.bases, temporal << 6 | synced];
@@ -338,7 +359,8 @@ impl Studio {
                 let start_code = if encoding.lines.is_some() { [0x9d, 0x01, 0x2a] } else { [0; 3] };
                 payload.extend(start_code.into_iter().chain([low, high, low, high]));
                 payload.extend(filmed.to_be_bytes());
-                payload.resize((size / parts).max(payload.len()), 0);
+                let missing = if part == 0 { encoding.first_packet_shorter_by } else { 0 };
+                payload.resize((size / parts - missing).max(payload.len()), 0);
                 let write = RtpWrite::new(VP8.into(), encoding.seq.into(), ticks, self.now, payload)
                     .marker(part == parts - 1)
                     .nackable(true);
@@ -370,7 +392,7 @@ impl Studio {
                 if route.to == self.camera.at {
                     self.hear(Some(bytes), true);
                 } else {
-                    self.alone += u32::from(matches!(bytes, [128..=191, 0..192 | 224.., ..]));
+                    self.alone += u32::from(is_rtp(bytes));
                     self.line.carry(bytes, self.now);
                 }
             }
@@ -471,6 +493,11 @@ impl Screen {
                 layer: packet.payload[7],
                 temporal: packet.payload[5] >> 6,
                 is_key: packet.payload[6] & 1 == 0,
+                bytes: self
+                    .packets
+                    .range(last - u64::from(packet.payload[8])..=last)
+                    .map(|(_, part)| part.payload.len())
+                    .sum(),
                 time: packet.header.timestamp,
                 at: now,
                 filmed: f64::from(u32::from_be_bytes(*packet.payload[16..].first_chunk().unwrap())) / 1e3,
