@@ -115,6 +115,8 @@ pub(crate) struct Tracks {
     pub(crate) speaking: HashSet<PeerId>,
     by_source: HashMap<Section, Track>,
     pending_frames: PendingFrames,
+    /// Sources whose subscribers may wait for a key frame. Checking all tracks instead would take quadratic time on a busy node.
+    may_need_keyframes: HashSet<Section>,
     downtracks: HashMap<Section, Downtrack>,
     senders: HashMap<(PeerId, Ssrc), (Mid, u8)>,
     clocks: HashMap<PeerId, PublisherClock>,
@@ -174,6 +176,7 @@ impl Tracks {
     fn review(&mut self, source: Section, peers: &mut Peers, now: Instant) {
         let Some(track) = self.by_source.get_mut(&source) else { return };
         track.reviewed = Some(now);
+        self.may_need_keyframes.insert(source);
         let receivers: Vec<PeerId> = track.downtracks.iter().map(|downtrack| downtrack.peer).collect();
         for id in receivers {
             self.allocate_bandwidth(id, peers, now);
@@ -242,7 +245,9 @@ impl Tracks {
                 Some(layer) if layer == wanted => LayerReason::Requested,
                 _ => LayerReason::Publisher,
             };
-            if !downtrack.waits() && (top > 0 || downtrack.reported.is_some() || reason == LayerReason::Bandwidth) {
+            if downtrack.waits() {
+                self.may_need_keyframes.insert(downtrack.source);
+            } else if top > 0 || downtrack.reported.is_some() || reason == LayerReason::Bandwidth {
                 let spatial = target.map_or(-1, |layer| layer as i8);
                 let status = LayerStatus { spatial, temporal: downtrack.highest_temporal(), reason };
                 if downtrack.reported.replace(status) != Some(status) {
@@ -256,9 +261,10 @@ impl Tracks {
     /// Request key frames from publishers for all layers that subscribers wait for, subject to the minimum intervals.
     pub(crate) fn request_keyframes(&mut self, peers: &mut Peers, now: Instant) {
         self.next_request = None;
-        for (source, track) in &mut self.by_source {
+        self.may_need_keyframes.retain(|source| {
+            let Some(track) = self.by_source.get_mut(source) else { return false };
             if !peers.get(source.peer).is_some_and(|peer| peer.may_send_video(source.mid)) {
-                continue;
+                return false;
             }
             for (index, layer) in track.layers.iter_mut().enumerate() {
                 let Some(sender) = layer.sender else { continue };
@@ -286,7 +292,9 @@ impl Tracks {
                 }
                 self.next_request = Some(self.next_request.map_or(due, |next| next.min(due)));
             }
-        }
+            track.layers.iter().any(|layer| layer.is_wanted)
+                || track.downtracks.iter().any(|section| self.downtracks.get(section).is_some_and(Downtrack::waits))
+        });
     }
 
     /// Return the section and the layer that an SSRC of a publisher belongs to.
@@ -423,6 +431,7 @@ impl Tracks {
             && let Some(layer) = track.layers.get_mut(usize::from(downtrack.layer))
         {
             layer.is_wanted = true;
+            self.may_need_keyframes.insert(downtrack.source);
             self.request_keyframes(peers, now);
         }
     }
