@@ -4,6 +4,7 @@ mod batch_send;
 mod engine;
 mod events;
 mod framing;
+mod moderation;
 mod reactor;
 mod send_pool;
 mod sockets;

@@ -15,6 +15,7 @@ use palaver_sfu::{Datagram, Protocol, Sfu};
 
 use crate::batch_send;
 use crate::events::{EngineEvent, EventQueue};
+use crate::moderation::Moderation;
 use crate::send_pool::SendPool;
 use crate::sockets::AddressSockets;
 use crate::tcp::TcpConnections;
@@ -52,6 +53,7 @@ pub(crate) struct Reactor {
     poll: Poll,
     sockets: Vec<AddressSockets>,
     inbox: Inbox,
+    moderation: Moderation,
     connections: TcpConnections,
     send_pool: SendPool,
     jobs: Receiver<Job>,
@@ -81,6 +83,7 @@ impl Reactor {
             poll,
             sockets,
             inbox: Inbox::default(),
+            moderation: Moderation::new(Instant::now()),
             connections,
             send_pool,
             jobs,
@@ -140,6 +143,7 @@ impl Reactor {
                 }
             }
             while let Ok(job) = self.jobs.try_recv() {
+                self.moderation.record(false);
                 job(self);
             }
             self.send();
@@ -157,6 +161,11 @@ impl Reactor {
                 swept = now;
                 self.connections.sweep(now);
             }
+            let pause = self.moderation.end_round(self.sfu.peer_count(), now);
+            if !pause.is_zero() && !waiting.contains(&true) {
+                let until_packets = self.sfu.send_deadline().map_or(pause, |due| due.saturating_duration_since(now));
+                std::thread::sleep(pause.min(until_packets));
+            }
         }
     }
 
@@ -172,7 +181,9 @@ impl Reactor {
             self.counts.datagrams.fetch_add(self.inbox.iter().len() as u64, Relaxed);
             for Received { from, to, bytes } in self.inbox.iter() {
                 let to = SocketAddr::new(to, socket.bound().port());
-                self.sfu.receive(&Datagram { protocol: Protocol::Udp, from, to, bytes }, Instant::now());
+                let datagram = Datagram { protocol: Protocol::Udp, from, to, bytes };
+                self.moderation.record(datagram.is_control());
+                self.sfu.receive(&datagram, Instant::now());
             }
             if !self.inbox.is_full() {
                 return false;
@@ -185,7 +196,9 @@ impl Reactor {
         let (sfu, counts, now) = (&mut self.sfu, &self.counts, Instant::now());
         self.connections.ready(token, now, |from, to, bytes| {
             counts.packets.fetch_add(1, Relaxed);
-            sfu.receive(&Datagram { protocol: Protocol::Tcp, from, to, bytes }, now);
+            let datagram = Datagram { protocol: Protocol::Tcp, from, to, bytes };
+            self.moderation.record(datagram.is_control());
+            sfu.receive(&datagram, now);
         });
     }
 

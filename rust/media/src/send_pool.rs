@@ -1,9 +1,11 @@
-//! A pool of threads that encrypt and send media for a part of the receivers each, in parallel with the reactor.
+//! A pool of threads that encrypt and send media in parallel with the reactor. Each thread takes batches of receivers from one queue.
 
 use std::any::Any;
+use std::collections::VecDeque;
 use std::io;
 use std::panic::{AssertUnwindSafe, catch_unwind, resume_unwind};
 use std::sync::mpsc::{Receiver, Sender, channel};
+use std::sync::{Arc, Mutex, PoisonError};
 use std::thread::{Builder, available_parallelism};
 use std::time::Instant;
 
@@ -15,16 +17,27 @@ use crate::sockets::AddressSockets;
 
 /// Maximum number of threads. With more, the reactor spends its time on waiting for them.
 const MAX_THREADS: usize = 7;
-/// Minimum number of packets for each thread, about 1 ms of work. With fewer, waking a thread takes longer than it saves.
-const PACKETS: usize = 256;
+/// Minimum number of queued packets for each thread that is woken, about 1 ms of work. With fewer, waking takes longer than it saves.
+const PACKETS_PER_THREAD: usize = 384;
 
 /// Result of a batch, or the payload of a panic.
 type Outcome = Result<(), Box<dyn Any + Send>>;
 
-/// Threads that send batches of packets. They end when the pool is dropped.
+/// Batches that no thread has taken yet, with the time at which they were made.
+type Queue = Mutex<VecDeque<(SendBatch, Instant)>>;
+
+/// Threads that send batches of packets. The threads end when the pool is dropped.
 pub(crate) struct SendPool {
-    threads: Vec<Sender<(SendBatch, Instant)>>,
-    done: Receiver<(SendBatch, Outcome)>,
+    wakers: Vec<Sender<()>>,
+    /// Worker that runs on the reactor's thread.
+    own: Worker,
+    finished: Receiver<(SendBatch, Outcome)>,
+}
+
+/// State of one thread.
+struct Worker {
+    queue: Arc<Queue>,
+    finished: Sender<(SendBatch, Outcome)>,
     sockets: Vec<DatagramSocket>,
     outbox: Outbox,
 }
@@ -32,37 +45,36 @@ pub(crate) struct SendPool {
 impl SendPool {
     /// Start one thread for each processor except the reactor's.
     pub(crate) fn new(sockets: &[AddressSockets]) -> io::Result<Self> {
-        let (finished, done) = channel();
-        let mut threads = Vec::new();
+        let (queue, (sender, finished)) = (Arc::<Queue>::default(), channel());
+        let new_worker = || -> io::Result<Worker> {
+            let sockets = sockets.iter().map(|pair| pair.udp.try_clone()).collect::<io::Result<_>>()?;
+            Ok(Worker { queue: queue.clone(), finished: sender.clone(), sockets, outbox: Outbox::default() })
+        };
+        let mut wakers = Vec::new();
         for number in 1..available_parallelism()?.get().min(MAX_THREADS + 1) {
-            let (batches, inbox) = channel::<(SendBatch, Instant)>();
-            let (finished, sockets) = (finished.clone(), clone_sockets(sockets)?);
-            let work = move || {
-                let mut outbox = Outbox::default();
-                for (mut batch, now) in inbox {
-                    let outcome = run_batch(&mut batch, now, &mut outbox, &sockets);
-                    if finished.send((batch, outcome)).is_err() {
-                        return; // the reactor has ended
-                    }
-                }
-            };
+            let ((waker, wake_ups), mut worker) = (channel(), new_worker()?);
+            let work = move || wake_ups.iter().for_each(|()| worker.drain_queue());
             Builder::new().name(format!("palaver-media-{number}")).spawn(work)?;
-            threads.push(batches);
+            wakers.push(waker);
         }
-        Ok(Self { threads, done, sockets: clone_sockets(sockets)?, outbox: Outbox::default() })
+        Ok(Self { wakers, own: new_worker()?, finished })
     }
 
     /// Send the queued packets of the SFU in parallel, if there are enough of them.
     pub(crate) fn serve(&mut self, sfu: &mut Sfu, now: Instant) {
-        let mut batches = sfu.split_for_threads(self.threads.len() + 1, PACKETS, now);
-        let Some(mut own) = batches.pop() else { return };
-        let mut given = 0;
-        for (batch, thread) in batches.into_iter().zip(&self.threads) {
-            given += usize::from(thread.send((batch, now)).is_ok());
+        if self.wakers.is_empty() {
+            return;
         }
-        let mut outcome = run_batch(&mut own, now, &mut self.outbox, &self.sockets);
-        sfu.return_batch(own, now);
-        for (batch, result) in self.done.iter().take(given) {
+        let batches = sfu.split_for_threads((self.wakers.len() + 1) * PACKETS_PER_THREAD, now);
+        let count = batches.len();
+        let batches = batches.into_iter().map(|batch| (batch, now));
+        self.own.queue.lock().unwrap_or_else(PoisonError::into_inner).extend(batches);
+        for waker in self.wakers.iter().take(count.saturating_sub(1)) {
+            let _ = waker.send(()); // if a thread has ended, the others take its share
+        }
+        self.own.drain_queue();
+        let mut outcome = Ok(());
+        for (batch, result) in self.finished.iter().take(count) {
             sfu.return_batch(batch, now);
             outcome = outcome.and(result);
         }
@@ -72,12 +84,15 @@ impl SendPool {
     }
 }
 
-fn run_batch(batch: &mut SendBatch, now: Instant, outbox: &mut Outbox, sockets: &[DatagramSocket]) -> Outcome {
-    catch_unwind(AssertUnwindSafe(|| batch.run(now, outbox, |outbox| send_all(sockets, outbox))))
-}
-
-fn clone_sockets(sockets: &[AddressSockets]) -> io::Result<Vec<DatagramSocket>> {
-    sockets.iter().map(|pair| pair.udp.try_clone()).collect()
+impl Worker {
+    fn drain_queue(&mut self) {
+        let next = || self.queue.lock().unwrap_or_else(PoisonError::into_inner).pop_front();
+        while let Some((mut batch, now)) = next() {
+            let run = || batch.run(now, &mut self.outbox, |outbox| send_all(&self.sockets, outbox));
+            let outcome = catch_unwind(AssertUnwindSafe(run));
+            let _ = self.finished.send((batch, outcome)); // fails only if the reactor has ended
+        }
+    }
 }
 
 /// Send all datagrams of the outbox, and clear it.

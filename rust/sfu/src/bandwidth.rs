@@ -86,12 +86,17 @@ pub(crate) struct BandwidthEstimator {
     last_feedback: i64,
     /// Total bitrate of the streams that are sent at present, in bits per second.
     needed: f64,
+    /// Latest result of `budget`. None if the receiver was silent at that time.
+    allocated: Option<Budget>,
+    /// Queueing delay in microseconds.
     delay: f64,
     bad_reports: u32,
     /// Time of the latest reduction of the rate.
     lowered: i64,
     suspicion: Option<SuspectedQueue>,
     probe: Option<Probe>,
+    /// Burst of the pacer while there is neither a probe nor congestion.
+    burst: Duration,
 }
 
 #[derive(Clone, Copy)]
@@ -149,7 +154,7 @@ pub(crate) struct SendStamp {
 }
 
 /// Available bitrate for audio and video, in bits per second.
-#[derive(Clone, Copy, Debug)]
+#[derive(Clone, Copy, Debug, PartialEq)]
 pub(crate) struct Budget {
     pub(crate) rate: f64,
     /// Whether streams may change to higher layers if the budget allows it.
@@ -175,11 +180,13 @@ impl BandwidthEstimator {
             },
             last_feedback: -2 * SECOND,
             needed: 0.0,
+            allocated: None,
             delay: 0.0,
             bad_reports: 0,
             lowered: -SECOND,
             suspicion: None,
             probe: None,
+            burst: FRAME_BURST,
         }
     }
 
@@ -225,10 +232,7 @@ impl BandwidthEstimator {
         match self.probe {
             Some(probe) => Pace { rate: probe.rate, burst: SHORT_BURST },
             None if self.suspicion.is_some() => Pace { rate: DRAINING * rate, burst: SHORT_BURST },
-            None => {
-                let burst = if self.arrived.is_empty() { SHORT_BURST } else { FRAME_BURST };
-                Pace { rate: (1.5 * rate.max(self.needed)).max(floor), burst }
-            }
+            None => Pace { rate: (1.5 * rate.max(self.needed)).max(floor), burst: self.burst },
         }
     }
 
@@ -423,24 +427,38 @@ impl BandwidthEstimator {
     /// Return the budget for all streams, which take `needed` bits per second at present, and keep that much unless a queue is certain.
     pub(crate) fn budget(&mut self, needed: f64, now: Instant) -> Budget {
         self.needed = needed;
+        let budget = self.current_budget(now);
+        self.allocated = (!self.is_silent(now)).then_some(budget);
+        budget
+    }
+
+    /// Return whether the budget differs from the one that was allocated last. Most feedback leaves the budget as it is.
+    pub(crate) fn has_new_budget(&self, now: Instant) -> bool {
+        self.allocated != Some(self.current_budget(now))
+    }
+
+    fn is_silent(&self, now: Instant) -> bool {
+        self.micros(now) > self.last_feedback + SECOND
+    }
+
+    fn current_budget(&self, now: Instant) -> Budget {
         let Estimate { rate, next_probe, .. } = self.estimate;
         let is_urgent = self.suspicion.is_some_and(|suspicion| suspicion.is_urgent);
         Budget {
-            rate: if is_urgent { rate } else { rate.max(needed) },
+            rate: if is_urgent { rate } else { rate.max(self.needed) },
             may_rise: self.suspicion.is_none() && self.probe.is_none() && self.micros(now) >= next_probe,
         }
     }
 
     /// Set the pace in bits per second for a receiver that does not report arrival times.
     pub(crate) fn set_fixed_pace(&mut self, needed: f64, pace: f64) {
-        (self.needed, self.estimate.floor) = (needed, pace);
+        (self.needed, self.estimate.floor, self.burst) = (needed, pace, SHORT_BURST);
     }
 
     /// Start a probe for a total bitrate of `wanted`, if one is due. Without packets for padding, the estimate is raised at once.
     /// Return whether a probe has started.
     pub(crate) fn probe_for(&mut self, wanted: f64, can_pad: bool, now: Instant) -> bool {
-        let now = self.micros(now);
-        let is_silent = now > self.last_feedback + SECOND;
+        let (is_silent, now) = (self.is_silent(now), self.micros(now));
         if is_silent || self.suspicion.is_some() || self.probe.is_some() || now < self.estimate.next_probe {
             return false;
         }

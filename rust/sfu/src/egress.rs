@@ -272,8 +272,10 @@ impl Egress {
             Report::Received(reception) => {
                 if let Some((_, stream)) = by_ssrc(streams, reception.ssrc) {
                     stream.is_known = true;
-                    self.loss_control.note_reception(&reception, now);
-                    feedback.has_new_estimate = true;
+                    if !stream.has_transport_feedback() {
+                        self.loss_control.note_reception(&reception, now);
+                        feedback.has_new_estimate = true;
+                    }
                 }
             }
             Report::Estimate(rate) => {
@@ -283,7 +285,7 @@ impl Egress {
             Report::Sends => feedback.has_sender_report = true,
             Report::Arrivals(first, arrivals) => {
                 self.estimator.record_feedback(first, &arrivals, now);
-                feedback.has_new_estimate = true;
+                feedback.has_new_estimate |= self.estimator.has_new_budget(now);
             }
         });
         feedback.keyframes.retain(|&mid| !self.video_queue.has_keyframe_under_way(mid, now));

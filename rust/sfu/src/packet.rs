@@ -16,6 +16,8 @@ const G722_CLOCK: u32 = 8_000;
 const AV1_CONTINUES: u8 = 0x80;
 const AV1_STARTS_SEQUENCE: u8 = 0x08;
 
+// The alignment keeps the reference count of an `Arc<Packet>`, which all sending threads change, out of the cache lines that they read.
+#[repr(align(64))]
 pub(crate) struct Packet {
     pub(crate) source: Section,
     /// Simulcast layer; 0 is the lowest.

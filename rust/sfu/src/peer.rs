@@ -67,6 +67,8 @@ pub(crate) struct Peer {
     pub(crate) is_paced: bool,
     /// Whether the node sends connectivity checks to the peer's candidates. A lite agent only answers checks.
     pub(crate) is_full_agent: bool,
+    /// Whether the peer has sent media. The sender reports of other peers describe nothing.
+    pub(crate) is_publisher: bool,
     /// Latest connectivity check from each address since ICE started or restarted. None once data has arrived.
     checks: Option<Vec<Check>>,
     /// Messages for reliable data channels that SCTP does not buffer yet.
@@ -107,6 +109,7 @@ impl Peer {
             is_scheduled: false,
             is_paced: false,
             is_full_agent,
+            is_publisher: false,
             checks: (!is_full_agent).then(Vec::new),
             unsent: SendQueues::default(),
             has_unused_stream: false,

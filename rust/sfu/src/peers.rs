@@ -40,6 +40,10 @@ impl Peers {
         self.by_id.remove(&id)
     }
 
+    pub(crate) fn len(&self) -> usize {
+        self.by_id.len()
+    }
+
     pub(crate) fn ids(&self) -> impl Iterator<Item = PeerId> {
         self.by_id.keys().copied()
     }

@@ -9,6 +9,8 @@ use crate::peer::{Peer, PeerId};
 
 /// Number of datagrams in an outbox at which it must be sent before more are written.
 pub(crate) const OUTBOX_CAPACITY: usize = 256;
+/// Maximum number of receivers in a batch. With small batches, threads finish at about the same time.
+pub(crate) const BATCH_RECEIVERS: usize = 16;
 
 /// Receivers with queued packets, taken out of the SFU. The caller must `run` the batch and return it with `Sfu::return_batch` before it
 /// calls any other method of the SFU.

@@ -18,7 +18,7 @@ use crate::outbox::{Outbox, Route};
 use crate::peer::{Peer, PeerId, State, guarded};
 use crate::peers::Peers;
 use crate::routes::Routes;
-use crate::send_batch::{OUTBOX_CAPACITY, Receiver, SendBatch};
+use crate::send_batch::{BATCH_RECEIVERS, OUTBOX_CAPACITY, Receiver, SendBatch};
 use crate::speakers::{AudioDecision, Speakers};
 use crate::tracks::{Section, Tracks};
 
@@ -33,6 +33,13 @@ pub struct Datagram<'a> {
     pub to: SocketAddr,
     /// Complete datagram.
     pub bytes: &'a [u8],
+}
+
+impl Datagram<'_> {
+    /// Return whether the datagram is RTCP or STUN, which can wait for some milliseconds without delaying media or messages.
+    pub fn is_control(&self) -> bool {
+        is_rtcp(self.bytes) || is_stun(self.bytes)
+    }
 }
 
 /// Notification for the application.
@@ -252,6 +259,7 @@ impl Sfu {
     fn receive_rtcp(&mut self, id: PeerId, bytes: &[u8], now: Instant) -> bool {
         let Some(peer) = self.peers.get(id) else { return false };
         let Some(feedback) = peer.egress.receive_rtcp(bytes, now) else { return !peer.egress.is_open() };
+        let is_for_str0m = feedback.has_sender_report && peer.is_publisher;
         if feedback.has_retransmissions {
             self.peers.schedule(id, 1, now);
         }
@@ -261,13 +269,17 @@ impl Sfu {
         if feedback.has_new_estimate && self.tracks.allocate_bandwidth(id, &mut self.peers, now) {
             self.tracks.request_keyframes(&mut self.peers, now);
         }
-        feedback.has_sender_report
+        is_for_str0m
     }
 
     /// Return the latest time for the next call of `wake`.
     pub fn deadline(&self) -> Option<Instant> {
-        let peers = [self.peers.next_timer(), self.peers.scheduled_at, self.peers.next_tick];
-        peers.into_iter().chain([self.tracks.deadline(), self.speakers.next_update]).flatten().min()
+        [self.send_deadline(), self.peers.next_timer(), self.speakers.next_update].into_iter().flatten().min()
+    }
+
+    /// Return the latest time at which `wake` must send media or request a key frame. Other timers tolerate some milliseconds of delay.
+    pub fn send_deadline(&self) -> Option<Instant> {
+        [self.peers.scheduled_at, self.peers.next_tick, self.tracks.deadline()].into_iter().flatten().min()
     }
 
     /// Run all due timers and write queued packets. Stop when `outbox` is full and stay due, so that the caller can send it first.
@@ -295,14 +307,11 @@ impl Sfu {
         }
     }
 
-    /// Split the UDP receivers with queued packets into one batch for each thread. Return none if fewer than `packets` are queued for each
-    /// thread. Each batch must be run and returned with `return_batch`, followed by a call of `wake`.
-    pub fn split_for_threads(&mut self, threads: usize, packets: usize, now: Instant) -> Vec<SendBatch> {
-        if threads < 2 {
-            return Vec::new();
-        }
+    /// Split the UDP receivers with queued packets into batches that other threads can run. Return no batch if fewer than `min_packets`
+    /// are queued. Each batch must be run and returned with `return_batch`, followed by a call of `wake`.
+    pub fn split_for_threads(&mut self, min_packets: usize, now: Instant) -> Vec<SendBatch> {
         self.peers.wake(now); // pacers may allow many queued packets by now
-        if self.peers.packets < threads * packets {
+        if self.peers.packets < min_packets {
             return Vec::new();
         }
         let (mut receivers, mut others) = (Vec::new(), Vec::new());
@@ -318,11 +327,10 @@ impl Sfu {
         for id in others {
             self.peers.schedule(id, 1, now);
         }
-        let size = receivers.len().div_ceil(threads);
+        let mut receivers = receivers.into_iter().peekable();
         let mut batches = Vec::new();
-        while !receivers.is_empty() {
-            let rest = receivers.len().saturating_sub(size);
-            batches.push(SendBatch { receivers: receivers.split_off(rest) });
+        while receivers.peek().is_some() {
+            batches.push(SendBatch { receivers: receivers.by_ref().take(BATCH_RECEIVERS).collect() });
         }
         batches
     }
@@ -375,7 +383,10 @@ impl Sfu {
                     self.outbox.push(&transmit);
                 }
                 Ok(Output::Event(event)) => match event {
-                    RtcEvent::RtpPacket(packet) => packets.push(packet),
+                    RtcEvent::RtpPacket(packet) => {
+                        peer.is_publisher = true;
+                        packets.push(packet);
+                    }
                     RtcEvent::IceConnectionStateChange(IceConnectionState::Checking) => {
                         self.report_state(id, State::Connecting)
                     }
@@ -483,9 +494,9 @@ impl Sfu {
         self.channels = DataChannels::default();
     }
 
-    /// Return whether the SFU has no peers.
-    pub fn is_empty(&self) -> bool {
-        self.peers.ids().next().is_none()
+    /// Return the number of peers.
+    pub fn peer_count(&self) -> usize {
+        self.peers.len()
     }
 }
 

@@ -127,7 +127,7 @@ impl World {
 
     /// Run queued packets in batches, as several threads would.
     fn serve_many(&mut self) {
-        for mut batch in self.sfu.split_for_threads(2, 20, self.now) {
+        for mut batch in self.sfu.split_for_threads(40, self.now) {
             self.parts += 1;
             batch.run(self.now, &mut Outbox::default(), |outbox| {
                 hand_out(outbox, &mut self.clients, self.now, (self.local, self.node))
@@ -586,7 +586,7 @@ fn after_a_fault_all_begin_anew() {
     for peer in [0, 1] {
         assert_eq!(world.seen.iter().filter(|event| **event == Event::State(peer, State::Failed)).count(), 1);
     }
-    assert!(world.sfu.is_empty());
+    assert_eq!(world.sfu.peer_count(), 0);
     world.go_on(Duration::from_secs(1));
 }
 

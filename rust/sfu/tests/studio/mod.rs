@@ -378,7 +378,7 @@ impl Studio {
         self.hear(None, true);
         self.hear(None, false);
         loop {
-            let batches = if self.has_help { self.sfu.split_for_threads(2, 1, self.now) } else { Vec::new() };
+            let batches = if self.has_help { self.sfu.split_for_threads(2, self.now) } else { Vec::new() };
             for mut batch in batches {
                 batch.run(self.now, &mut Outbox::default(), |outbox| {
                     outbox.iter().for_each(|(_, bytes)| self.line.carry(bytes, self.now));
