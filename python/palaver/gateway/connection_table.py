@@ -90,10 +90,11 @@ WRITE_BYTES = 128 * 1024
 MAX_TICK_SECONDS = 0.25
 """Maximum interval between two checks of the deadlines, in seconds."""
 MAX_TICK_SECONDS_WHEN_BUSY = 0.02
-"""Maximum interval between two checks of the deadlines with at least BUSY_CONNECTIONS, in seconds. Shorter intervals batch less
+"""Interval between two checks of the deadlines on a node with thousands of connections, in seconds. Shorter intervals batch less
 work, so that clients wait less: with 15,000 idle clients, 0.2 ms instead of 1 to 3 ms. On a node with few connections they would
 only cost CPU time, 7 ms per second."""
 BUSY_CONNECTIONS = 500
+"""Number of connections beyond which the interval between two checks shrinks in proportion."""
 
 DRAIN_NOTICE_SECONDS = 60.0
 """Time that load balancers need to notice a drain, in seconds. Those of AWS check twice, 30 s apart."""
@@ -210,8 +211,8 @@ class ConnectionTable:
         self.tick()
 
     def _schedule_tick(self) -> None:
-        delay = self.wheel.tick if len(self.sockets) >= BUSY_CONNECTIONS else self._tick_seconds
-        self._timer = self.loop.call_later(delay, self._on_timer)
+        delay = self._tick_seconds * BUSY_CONNECTIONS / max(BUSY_CONNECTIONS, len(self.sockets))
+        self._timer = self.loop.call_later(max(delay, self.wheel.tick), self._on_timer)
 
     def _flush_soon(self) -> None:
         """Schedule `flush` at the end of this loop turn, after all received data was processed."""
