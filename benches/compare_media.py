@@ -1,4 +1,4 @@
-"""Comparison of the native media engine with pion and Janus: cost of packets, receivers and meetings, and bandwidth adaptation.
+"""Comparison of the native media engine with pion, Janus and the kernel's floor: cost of packets, receivers and meetings.
 
     make bench-media                        # some minutes; prints the table
     make bench-media ARGS="--write"         # and puts it into docs/internals/benchmarks.md
@@ -26,6 +26,7 @@ from loaded_node import LoadedNode, print_progress
 from media_callers import Callers, ReceivedVideo, Refused, dropped_datagrams
 from media_deaths import kill_media_node, kill_owner
 from media_doors import LOOPBACK, NATIVE, RIVALS, ROOM, MediaSignaling, PalaverSignaling, Rival, install
+from media_floor import KernelFloor
 from media_pages import change_layers
 from page import ROOT, Row, describe_origin, options, row_with_verdict, table, write_section
 from pairs import LOAD_CORE
@@ -43,7 +44,7 @@ TILE_BITRATE: Final = 250_000
 """Bitrate of one of many videos on a screen, in bits per second."""
 MAX_BITRATE: Final = 200_000_000
 """Maximum bitrate to all receivers together, in bits per second. The callers' core cannot handle more."""
-OVERLOAD_BITRATES: Final = (4_000_000, 6_000_000, 7_500_000)
+OVERLOAD_BITRATES: Final = (6_000_000, 9_000_000, 12_000_000, 15_000_000, 18_000_000)
 """Bitrates of a video for hundreds of receivers, in bits per second: the first exceeds what one core can forward, the last what
 two cores can. Far higher bitrates would slow down both servers.
 """
@@ -211,12 +212,17 @@ async def receivers(bench: Bench) -> AsyncIterator[Row]:
                     del sides[name]
             bursts: dict[str, list[BurstResult]] = {name: [] for name in sides}
             rate = min(VIDEO_BITRATE, MAX_BITRATE // size)
-            for _ in range(bench.extent.rounds):
-                for name, side in sides.items():
-                    bursts[name].append(await side.burst(bench.extent.burst, bench.extent.warm_up, size, rate))
+            floors = []
+            async with AsyncExitStack() as floor_stack:
+                floor = KernelFloor(floor_stack, bench.program, size, rate)
+                for _ in range(bench.extent.rounds):
+                    for name, side in sides.items():
+                        bursts[name].append(await side.burst(bench.extent.burst, bench.extent.warm_up, size, rate))
+                    floors.append(await floor.burst(bench.extent.burst))
             small = small or {name: side.memory() for name, side in sides.items()}
             cost = median(burst.cost for burst in bursts[OURS])
             yield Row(f"CPU a packet to {size} receivers", f"{cost:.1f} µs{describe_loss(bursts[OURS])}")
+            yield floor_row(size, bursts[OURS], floors)
             for name in sides:
                 if name != OURS:
                     yield comparison_row(size, name, bursts[OURS], bursts[name])
@@ -226,7 +232,13 @@ async def receivers(bench: Bench) -> AsyncIterator[Row]:
         await asyncio.sleep(SETTLE_SECONDS)
         idle = {name: 100 * await side.idle(bench.extent.idle) for name, side in sides.items()}
         what = f"CPU of {bench.extent.receivers[-1]} receivers while nobody sends, % of a core"
-        yield row_with_verdict(what, idle[OURS], ".1f", 4, 1, describe_others(idle, ".1f"))
+        yield row_with_verdict(what, idle[OURS], ".1f", 3, 1, describe_others(idle, ".1f"))
+
+
+def floor_row(size: int, ours: list[BurstResult], floors: list[float]) -> Row:
+    ratio = geometric_mean(burst.cost / floor for burst, floor in zip(ours, floors, strict=True))
+    what, more = "… ÷ kernel floor with GSO", f" ({median(floors):.1f} µs)"
+    return row_with_verdict(what, ratio, ".2f", 2, 1.5, more) if size >= 100 else Row(what, f"{ratio:.2f}{more}")
 
 
 def comparison_row(size: int, rival: str, ours: list[BurstResult], theirs: list[BurstResult]) -> Row:
@@ -271,7 +283,7 @@ async def cores(bench: Bench) -> AsyncIterator[Row]:
                     passed[side, rate].append(await side.flood(rate, bench.extent.burst))
     one, two = (max(median(passed[side, rate]) for rate in OVERLOAD_BITRATES) for side in sides)
     more = f" ({round(two, -3):,.0f} and {round(one, -3):,.0f} packets a second)"
-    yield row_with_verdict(f"one room of {size} on two cores ÷ one", two / one, ".2f", 1.5, 1.8, more)
+    yield row_with_verdict(f"one room of {size} on two cores ÷ one", two / one, ".2f", 1.6, 1.8, more)
 
 
 # --- a meeting ---
@@ -331,7 +343,7 @@ async def switches(bench: Bench) -> AsyncIterator[Row]:
         node = LoadedNode(stack.enter_context(ExitStack()), *NATIVE, "--set", "http.demo=true")
         freezes = await change_layers(node, stack, receivers, times)
     what = f"{receivers * times:,} changes of layer in Chromium: freezes"
-    yield row_with_verdict(what, freezes, "d", 5, 0)
+    yield row_with_verdict(what, freezes, "d", 0, 0)
 
 
 # --- a node is killed ---

@@ -13,7 +13,6 @@ import argparse
 import asyncio
 import os
 import resource
-import socket
 import sys
 import time
 from collections.abc import Callable, Iterator
@@ -30,14 +29,12 @@ from compare_media import CALLERS, MAX_BITRATE, VIDEO_BITRATE, Bench, BenchSize
 from gateway_rivals import install_rivals
 from loaded_node import print_progress
 from matplotlib.figure import Figure as Chart
-from media_doors import PEERS, SOURCES
+from media_floor import KernelFloor
 from page import ROOT, describe_origin, table
 from pairs import LOAD_CORE, Effort, quartiles
-from program import Skipped, compile_c
-from server import Server
+from program import Skipped
 
 from palaver.bench.load_test import raise_file_limit
-from palaver.bench.server_process import ServerProcess
 
 REPORT: Final = ROOT / "target" / "bench"
 """Directory of the table and the chart. Git ignores it."""
@@ -173,74 +170,21 @@ def measure_core(amount: WorkAmount, skipped: Skipped) -> Iterator[HeadlineFigur
     yield HeadlineFigure("signature check of a new token", "standard library of Python", pairs[1])
 
 
-class PlainRelay:
-    """Process that forwards each datagram unchanged to all receivers, which measures the cost of the kernel alone."""
-
-    FRAMES: Final = 30
-    """Frame rate, the same as that of the callers of `compare_media`."""
-    PACKET_BYTES: Final = 1_080
-    """Size of a full video packet in bytes, with headers and authentication tag."""
-
-    def __init__(self, stack: AsyncExitStack, receivers: int) -> None:
-        program = PEERS / "udp_relay"
-        compile_c(SOURCES / "udp_relay.c", program)
-        self._arrived = 0
-        loop, ports = asyncio.get_running_loop(), []
-        for _ in range(receivers):
-            receiver = stack.enter_context(self._open())
-            loop.add_reader(receiver, self._read, receiver)
-            stack.callback(loop.remove_reader, receiver)
-            ports.append(str(receiver.getsockname()[1]))
-        server = stack.enter_context(Server((program, *ports)))
-        self._process = ServerProcess(server.pid)
-        self._sender = stack.enter_context(self._open())
-        self._sender.connect(("127.0.0.1", int(server.first_line())))
-
-    async def burst(self, seconds: float, rate: int) -> float:
-        """Send video of `rate` bits per second, and return the microseconds for each packet that arrived."""
-        packets = max(1, round(rate / 8 / self.FRAMES / self.PACKET_BYTES))
-        arrived, used = self._arrived, self._process.cpu_seconds()
-        for _ in range(max(1, round(seconds * self.FRAMES))):
-            for _ in range(packets):
-                self._sender.send(bytes(self.PACKET_BYTES))
-            await asyncio.sleep(1 / self.FRAMES)
-        used_later = self._process.cpu_seconds()
-        if used is None or used_later is None or self._arrived == arrived:
-            raise OSError("no packet arrived through the plain relay")
-        return (used_later - used) / (self._arrived - arrived) * 1e6
-
-    @staticmethod
-    def _open() -> socket.socket:
-        opened = socket.socket(socket.AF_INET, socket.SOCK_DGRAM)
-        opened.bind(("127.0.0.1", 0))
-        opened.setblocking(False)
-        return opened
-
-    def _read(self, receiver: socket.socket) -> None:
-        try:
-            while receiver.recv(self.PACKET_BYTES):
-                self._arrived += 1
-        except BlockingIOError:
-            return
-
-
 def measure_media(callers: Path, amount: WorkAmount, skipped: Skipped) -> Iterator[HeadlineFigure]:
-    """Compare the media engine with a process that forwards datagrams and does nothing else."""
+    """Compare the media engine with a process that encrypts and sends the same packets and does nothing else."""
     what = f"media packet forwarded to {amount.receivers} receivers, each"
 
     async def measure() -> list[CostPair]:
         rate, pairs = min(VIDEO_BITRATE, MAX_BITRATE // amount.receivers), []
         async with AsyncExitStack() as stack:
-            ours, plain = (
-                Bench(callers, BenchSize()).start_palaver(stack),
-                PlainRelay(stack, amount.receivers),
-            )
+            ours = Bench(callers, BenchSize()).start_palaver(stack)
+            floor = KernelFloor(stack, callers, amount.receivers, rate)
             print_progress(f"{amount.receivers} receivers connect")
             await ours.connect_receivers(amount.receivers)
             for _ in rounds(amount.media_pairs):
                 burst = await ours.burst(amount.media_seconds, 0.3, amount.receivers, rate)
                 if burst.arrived:
-                    pairs.append(CostPair(burst.cost, await plain.burst(amount.media_seconds, rate)))
+                    pairs.append(CostPair(burst.cost, await floor.burst(amount.media_seconds)))
                     said = f"{pairs[-1].ours:.3g} and {pairs[-1].baseline:.3g} µs"
                     print_progress(f"media: {said}; {burst.arrived:.0%} of the packets arrived")
         return pairs
@@ -248,7 +192,7 @@ def measure_media(callers: Path, amount: WorkAmount, skipped: Skipped) -> Iterat
     with asyncio.Runner(loop_factory=uvloop.new_event_loop) as runner:
         pairs = runner.run(measure())
     if pairs:
-        yield HeadlineFigure(what, "relay of datagrams in C", pairs)
+        yield HeadlineFigure(what, "encryption and system calls alone", pairs)
     else:
         skipped[what] = NOTHING_ARRIVED
 

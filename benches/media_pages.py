@@ -89,6 +89,6 @@ async def change_layers(node: LoadedNode, stack: AsyncExitStack, receivers: int,
         token = node.token(name, ROOM, "participant")
         clients.append(await BrowserClient.join(page, node.url, token, ROOM))
     sender, receiver = clients
-    await sender.get(_SEND)
+    await sender.evaluate(_SEND)
     script = _CHANGE.replace("RECEIVERS", str(receivers)).replace("TIMES", str(times))
-    return int(await receiver.get(script))
+    return int(await receiver.evaluate(script))

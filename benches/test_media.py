@@ -16,7 +16,7 @@ async def test_a_part_has_its_rows(part: str) -> None:
     rows = await measure(bench, [part])
     assert not bench.skipped
     assert [row.what.split()[0] for row in rows] == {
-        "receivers": ["CPU", "CPU", "memory", "CPU"],
+        "receivers": ["CPU", "…", "CPU", "…", "memory", "CPU"],
         "cores": ["one"],
         "meeting": ["people"],
         "narrow": ["bandwidth", "…"],

@@ -96,7 +96,7 @@ impl Sender {
             let Some(stream) = direct.stream_tx_by_mid(self.mid, layer.rid) else { continue };
             for part in 0..parts {
                 metadata.part = part;
-                let mut payload = vec![0; (size / usize::from(parts)).max(SIZE)];
+                let mut payload = vec![0; (size / usize::from(parts)).clamp(SIZE, PACKET)];
                 if is_video {
                     describe(&mut payload, &metadata);
                 }

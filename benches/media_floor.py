@@ -1,0 +1,68 @@
+"""The lower limit of the cost of a forwarded media packet, measured with `palaver-floor` (`rust/lab/callers`)."""
+
+from __future__ import annotations
+
+import asyncio
+import math
+import socket
+from contextlib import AsyncExitStack
+from pathlib import Path
+from typing import Final
+
+from server import Server
+
+from palaver.bench.server_process import ServerProcess
+
+FRAMES: Final = 30
+"""Frames per second, as the callers send."""
+MAX_PAYLOAD_BYTES: Final = 1_100
+"""Size up to which the callers fill a packet, in bytes."""
+HEADER_BYTES: Final = 20
+"""Size of an RTP header with a transport-wide sequence number, in bytes."""
+
+
+class KernelFloor:
+    """Process that only encrypts and sends a video of `bitrate` bits per second, and its receivers in this process."""
+
+    def __init__(self, stack: AsyncExitStack, callers: Path, receivers: int, bitrate: int) -> None:
+        """`callers` is the path of the callers' program, which is built together with `palaver-floor`."""
+        frame_bytes = bitrate // 8 // FRAMES
+        packets = math.ceil(frame_bytes / MAX_PAYLOAD_BYTES)
+        packet_bytes = HEADER_BYTES + frame_bytes // packets
+        self._frame = bytes(packets * packet_bytes)
+        self._arrived = 0
+        loop, ports = asyncio.get_running_loop(), []
+        for _ in range(receivers):
+            receiver = stack.enter_context(_open_socket())
+            loop.add_reader(receiver, self._read, receiver)
+            stack.callback(loop.remove_reader, receiver)
+            ports.append(str(receiver.getsockname()[1]))
+        server = stack.enter_context(Server((callers.with_name("palaver-floor"), str(packet_bytes), *ports)))
+        self._process = ServerProcess(server.pid)
+        self._sender = stack.enter_context(_open_socket())
+        self._sender.connect(("127.0.0.1", int(server.first_line())))
+
+    async def burst(self, seconds: float) -> float:
+        """Send the video for some seconds, and return the microseconds of processor time for each packet that arrived."""
+        arrived, used = self._arrived, self._process.cpu_seconds()
+        for _ in range(max(1, round(seconds * FRAMES))):
+            self._sender.send(self._frame)
+            await asyncio.sleep(1 / FRAMES)
+        used_later = self._process.cpu_seconds()
+        if used is None or used_later is None or self._arrived == arrived:
+            raise OSError("no packet of palaver-floor arrived")
+        return (used_later - used) / (self._arrived - arrived) * 1e6
+
+    def _read(self, receiver: socket.socket) -> None:
+        try:
+            while receiver.recv(2 * MAX_PAYLOAD_BYTES):
+                self._arrived += 1
+        except BlockingIOError:
+            return
+
+
+def _open_socket() -> socket.socket:
+    opened = socket.socket(socket.AF_INET, socket.SOCK_DGRAM)
+    opened.bind(("127.0.0.1", 0))
+    opened.setblocking(False)
+    return opened

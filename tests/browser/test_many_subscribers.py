@@ -1,0 +1,22 @@
+"""Video for so many subscribers that the media engine sends each frame as one message, with padded packets."""
+
+from __future__ import annotations
+
+import subprocess
+import sys
+from pathlib import Path
+
+import pytest
+
+from harness.browser import chromium_path
+
+BENCHMARK = Path(__file__).parents[2] / "benches" / "compare_media.py"
+
+
+@pytest.mark.skipif(chromium_path() is None, reason="Chromium is not installed")
+def test_ten_receivers_in_chromium_decode_both_layers() -> None:
+    """The benchmark prints its row only after each receiver has shown a frame of the requested layer five times."""
+    command = (sys.executable, BENCHMARK, "--only", "switches", "--quick", "--alone")
+    done = subprocess.run(command, capture_output=True, text=True)
+    assert done.returncode == 0, done.stderr
+    assert "| 50 changes of layer in Chromium: freezes |" in done.stdout
