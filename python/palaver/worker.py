@@ -21,9 +21,10 @@ import logging
 import os
 import secrets
 import signal
+import time
 from collections import deque
-from collections.abc import Callable, Coroutine
-from typing import Any, Final
+from collections.abc import Callable, Coroutine, Sequence
+from typing import Any, Final, Literal
 
 from palaver.client import Client, ClientError, Event
 from palaver.client.credentials import Token
@@ -35,10 +36,16 @@ log = logging.getLogger(__name__)
 
 REPORT_SECONDS: Final = 0.5
 """Interval at which a worker and its agents prove that the process is alive, in seconds."""
+MIN_REPORT_SECONDS: Final = 0.1
+"""Minimum interval of a worker's reports, in seconds. Many offers at once would otherwise exceed the node's rate limit."""
 RETRY_SECONDS: Final = 1.0
 """Delay before a worker registers again after its session has ended, in seconds."""
 MAX_MESSAGES: Final = 1000
 """Maximum number of messages in `Job.chat`. The oldest are dropped first."""
+OUTCOME_SECONDS: Final = 5.0
+"""Time for which a worker reports that a function has ended without joining, in seconds."""
+MAX_REPORTED_OFFERS: Final = 100
+"""Maximum number of offers in one report, as the protocol defines."""
 
 
 class Job:
@@ -55,14 +62,22 @@ class Job:
         self.token: str = offer["token"]
         """Token with which the agent joins the room."""
         self.url = url
+        """URL of the node for Palaver's clients."""
+        self.livekit_url = url.rstrip("/").removesuffix("/v1")
+        """URL of the node for LiveKit's clients, such as Pipecat's `LiveKitTransport`. Needs `doors.livekit`."""
         self.metadata: str = offer.get("metadata", "")
         """Text from the request for the agent."""
         self.attempt: int = offer["attempt"]
         """Number of agents that have had the job, this one included."""
         self.state: str = offer.get("state", "")
         """State that an agent has stored with `save`."""
-        self.chat: deque[Event] = deque(maxlen=MAX_MESSAGES)
-        """Messages since the agent has joined, after those that the room had retained for newcomers (`keep`)."""
+        self.chat: deque[Event] = deque((Event("message", old) for old in offer.get("messages", ())), MAX_MESSAGES)
+        """Conversation, oldest first: the last 32 KiB of messages from before this attempt, then the agent's own ones and the
+        received ones."""
+        self._offered_ids = {message["id"] for message in self.chat}
+        """Ids of the messages in the offer. The join repeats the ones that no previous agent has acknowledged."""
+        self._number: int = offer.get("number", 0)
+        self._progress: Literal["starting", "done", "failed"] = "starting"
         self._options = options
         self._client: AgentClient | None = None
 
@@ -70,15 +85,18 @@ class Job:
         """Return the client of the agent, for `async with`. The options are those of `palaver.client.connect`."""
         if self._client is not None:
             raise ClientError("the agent of a job can only connect once")
-        self._client = AgentClient(self.url, self.token, **{**self._options, **options})
-        self._client.on("message", self.chat.append)
+        self._client = AgentClient(self.url, self.token, self._add_message, **{**self._options, **options})
+        self._client.on("message", self._add_message)
         return self._client
 
     async def save(self, state: str) -> None:
-        """Store up to 16 KiB of text, which the next agent finds in `state` if this one fails."""
+        """Store up to 16 KiB of text, which the next agent finds in `state` if this agent fails.
+
+        The messages that have arrived so far count as handled: the next agent has them in `chat`, but gets no events for them.
+        """
         if self._client is None:
             raise ClientError("connect first")
-        await self._client.call("reportAgent", state=state)
+        await self._client.call("reportAgent", state=state, seqSeen=self._client.last_seq)
         self.state = state
 
     async def ended(self) -> None:
@@ -89,14 +107,23 @@ class Job:
             async for _ in self._client.events():
                 pass
 
+    def _add_message(self, message: Event) -> None:
+        if message["id"] not in self._offered_ids:
+            self.chat.append(message)
+
+    @property
+    def _has_joined(self) -> bool:
+        return self._client is not None and self._client.has_joined
+
     async def _report(self) -> None:
         """Report until the session has ended, also if another agent has taken over the job."""
         while self._client is None or self._client.state != "closed":
             if self._client is not None and self._client.state == "joined":
-                await _report(self._client)
+                await _report(self._client, seqSeen=self._client.last_seq)
             await asyncio.sleep(REPORT_SECONDS)
 
     async def _end(self, is_done: bool) -> None:
+        self._progress = "done" if is_done else "failed"
         if self._client is not None:
             await self._client.end(keeps_seat=not is_done)
 
@@ -106,6 +133,36 @@ class AgentClient(Client):
 
     Only the result of the function shows whether another agent has to continue.
     """
+
+    def __init__(self, url: str, token: Token, on_sent: Callable[[Event], None], **options: Any) -> None:
+        """Create a client that calls `on_sent` with each of its own messages, which the node does not send back."""
+        super().__init__(url, token, **options)
+        self._on_sent = on_sent
+
+    @property
+    def has_joined(self) -> bool:
+        return self._session.room is not None
+
+    @property
+    def last_seq(self) -> int:
+        """Number of the last event that the client has received."""
+        return self._session.last_seq
+
+    async def say(
+        self,
+        data: Any,
+        *,
+        topic: str = "chat",
+        to: Sequence[str] | Literal["moderators"] | None = None,
+        keep: bool = False,
+        lossy: bool = False,
+    ) -> str:
+        id = await super().say(data, topic=topic, to=to, keep=keep, lossy=lossy)
+        if not lossy:
+            me, at = self.room.you, int(time.time() * 1000)
+            sender = {"from": me.id, "identity": me.identity}
+            self._on_sent(Event("message", {**sender, "topic": topic, "data": data, "id": id, "at": at}))
+        return id
 
     async def leave(self, *, keeps_seat: bool = False) -> None:
         """Close all media. The agent leaves the room when the function of its job returns."""
@@ -125,7 +182,7 @@ class Worker:
     def __init__(
         self, name: str, function: JobFunction, *, url: str, token: Token, max_jobs: int = 10, **options: Any
     ) -> None:
-        """`token` admits to the room `agents:<name>` and has the grant `agent`."""
+        """Create a worker. `token` must admit to the room `agents:<name>` and have the grant `agent`."""
         self.name = name
         self._function = function
         self._url = url
@@ -133,6 +190,10 @@ class Worker:
         self._max_jobs = max_jobs
         self._options = options
         self._jobs: dict[asyncio.Task[None], Job] = {}
+        self._outcomes: deque[tuple[float, Job]] = deque(maxlen=MAX_REPORTED_OFFERS)
+        """Jobs whose function has ended without joining, each with the time of its end."""
+        self._has_news = asyncio.Event()
+        """Signal for a report ahead of its interval."""
 
     @property
     def jobs(self) -> list[Job]:
@@ -162,20 +223,41 @@ class Worker:
             reports = asyncio.create_task(self._report(client), name="reports of the worker")
             try:
                 async for event in client.events():
-                    if event.name == "jobOffered" and len(self._jobs) < self._max_jobs:
-                        job = Job(event, client.url, self._options)
-                        task = asyncio.create_task(self._execute(job), name=f"job {job.id}")
-                        self._jobs[task] = job
-                        task.add_done_callback(self._jobs.pop)
+                    if event.name == "jobOffered":
+                        self._accept(Job(event, client.url, self._options))
             finally:
                 reports.cancel()
 
+    def _accept(self, job: Job) -> None:
+        """Start the function for an offer, unless the worker is full or has started this attempt already."""
+        is_repeat = any((known.id, known.attempt) == (job.id, job.attempt) for known in self._jobs.values())
+        if len(self._jobs) < self._max_jobs and not is_repeat:
+            task = asyncio.create_task(self._execute(job), name=f"job {job.id}")
+            self._jobs[task] = job
+            task.add_done_callback(self._finish)
+            self._has_news.set()
+
+    def _finish(self, task: asyncio.Task[None]) -> None:
+        job = self._jobs.pop(task)
+        if not job._has_joined:
+            self._outcomes.append((time.monotonic(), job))
+            self._has_news.set()
+
     async def _report(self, client: Client) -> None:
+        """Report the load, and the progress of agents that their rooms cannot see yet."""
         while True:
+            self._has_news.clear()
             if client.state == "joined":
+                ended = [job for at, job in self._outcomes if time.monotonic() < at + OUTCOME_SECONDS]
+                unseen = [*ended, *(job for job in self._jobs.values() if not job._has_joined)]
+                newest = sorted(unseen, key=lambda job: job._number)[-MAX_REPORTED_OFFERS:]
+                offers = [{"job": job.id, "number": job._number, "state": job._progress} for job in newest]
                 jobs = len(self._jobs)
-                await _report(client, jobs=jobs, free=max(0, self._max_jobs - jobs))
-            await asyncio.sleep(REPORT_SECONDS)
+                await _report(client, jobs=jobs, free=max(0, self._max_jobs - jobs), offers=offers)
+            await asyncio.sleep(MIN_REPORT_SECONDS)
+            with contextlib.suppress(TimeoutError):
+                async with asyncio.timeout(REPORT_SECONDS - MIN_REPORT_SECONDS):
+                    await self._has_news.wait()
 
     async def _execute(self, job: Job) -> None:
         work = asyncio.create_task(self._function(job), name=f"agent of {job.id}")
@@ -199,7 +281,7 @@ class Worker:
             await job._end(is_done)
 
 
-async def _report(client: Client, **report: int) -> None:
+async def _report(client: Client, **report: Any) -> None:
     try:
         await client.call("reportAgent", seconds=2 * REPORT_SECONDS, **report)
     except ClientError as error:  # the next report may succeed

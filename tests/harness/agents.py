@@ -104,6 +104,7 @@ class SimulatedWorker:
         if self.registry.has_joined and self.registry.client is not None:
             for offer in self.registry.client.take("jobOffered"):
                 self.agents[offer["job"]] = Connection(self._office, offer["room"], offer["token"])
+                self._office.last_offer = offer
         for job, agent in [*self.agents.items()]:
             agent.step()
             if agent.has_ended:
@@ -128,6 +129,7 @@ class Office(Cluster):
         self.dispatchers: dict[str, AgentDispatcher] = {}
         self.staff: list[SimulatedWorker] = []
         self.callers: list[Connection] = []
+        self.last_offer: dict[str, Any] = {}
         self._steps = 0
         super().__init__(*names, seed=seed)
         self.hired = 0

@@ -5,6 +5,8 @@ from __future__ import annotations
 import asyncio
 import json
 import time
+from collections.abc import AsyncIterator
+from contextlib import asynccontextmanager
 from pathlib import Path
 from typing import Any
 
@@ -17,7 +19,9 @@ from harness.node import RunningNode, running_node, wait_until
 from harness.operator import ADMIN_TOKEN
 from harness.settings import KEY_ID, SECRET
 from palaver.client import Client, connect
+from palaver.node.agents import AgentDispatcher
 from palaver.server import make_token
+from palaver.worker import Job, JobFunction, Worker
 
 
 async def next_message(caller: Client) -> dict[str, Any]:
@@ -28,11 +32,23 @@ async def next_message(caller: Client) -> dict[str, Any]:
     raise AssertionError("the caller was disconnected")
 
 
-async def request_agent(node: RunningNode, room: str) -> dict[str, Any]:
-    answer = await node.ask(f"/v1/rooms/{room}/agents", "POST", {"agent": "counter"})
+async def request_agent(node: RunningNode, room: str, **options: str) -> dict[str, Any]:
+    answer = await node.ask(f"/v1/rooms/{room}/agents", "POST", {"agent": "counter", **options})
     assert answer.status == 201, answer
     job: dict[str, Any] = answer.json
     return job
+
+
+@asynccontextmanager
+async def running_worker(node: RunningNode, function: JobFunction) -> AsyncIterator[None]:
+    """Run a worker with the name `counter` in this process during the block."""
+    token = make_token(KEY_ID, SECRET, f"worker-{id(function)}", "agents:counter", agent=True, hidden=True)
+    task = asyncio.create_task(Worker("counter", function, url=node.url, token=token).run())
+    try:
+        yield
+    finally:
+        task.cancel()
+        await asyncio.wait([task])
 
 
 async def test_a_killed_worker_is_replaced_in_the_same_seat() -> None:
@@ -61,7 +77,7 @@ async def test_a_killed_worker_is_replaced_in_the_same_seat() -> None:
 async def test_the_counter_of_the_manual_continues_after_its_worker_has_ended(
     tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    (counter,) = code_blocks("docs/agents.md", "python")
+    (counter,) = code_blocks("docs/agents.md", "python", "Run agents")
     async with (
         running_node(http={"admin_token": ADMIN_TOKEN}) as node,
         connect(node.url, node.token("alice", "r")) as alice,
@@ -103,3 +119,63 @@ async def test_a_token_and_a_setting_request_agents_and_operators_see_them() -> 
     assert "counter: 1 workers with" in text
     assert "palaver_agent_jobs 2" in metrics
     assert "palaver_agent_waiting 1" in metrics
+
+
+@pytest.mark.parametrize(("fails", "restart"), [(False, "always"), (True, "never")])
+async def test_a_function_that_ends_without_joining_is_called_once(fails: bool, restart: str) -> None:
+    attempts = []
+
+    async def give_up(job: Job) -> None:
+        attempts.append(job.attempt)
+        if fails:
+            raise RuntimeError("no model")
+
+    async with running_node(http={"admin_token": ADMIN_TOKEN}) as node, running_worker(node, give_up):
+        await request_agent(node, "r", restart=restart)
+        await wait_until(lambda: not node.node.plane.sessions.rooms["r"].jobs)
+    assert attempts == [1]
+
+
+async def test_a_function_that_is_slow_to_join_is_called_once(monkeypatch: pytest.MonkeyPatch) -> None:
+    attempts, requests = [], []
+    offer = AgentDispatcher.offer
+    monkeypatch.setattr(AgentDispatcher, "offer", lambda *request: requests.append(request) or offer(*request))
+
+    async def load_model(job: Job) -> None:
+        attempts.append(job.attempt)
+        before = len(requests)
+        await wait_until(lambda: len(requests) > before + 3)
+        async with job.connect() as client:
+            await client.join(job.room)
+
+    async with running_node(http={"admin_token": ADMIN_TOKEN}) as node, running_worker(node, load_model):
+        await request_agent(node, "r")
+        await wait_until(lambda: not node.node.plane.sessions.rooms["r"].jobs)
+    assert attempts == [1]
+
+
+async def test_the_next_agent_knows_the_chat_and_answers_the_messages_of_the_outage() -> None:
+    async def answer(job: Job) -> None:
+        async with job.connect() as client:
+            await client.join(job.room)
+            async for event in client.events():
+                if event.name == "message":
+                    await job.save("")
+                    await client.say(f"{job.attempt}: " + ", ".join(str(known["data"])[:8] for known in job.chat))
+
+    async with (
+        running_node(http={"admin_token": ADMIN_TOKEN}) as node,
+        connect(node.url, node.token("alice", "r")) as alice,
+    ):
+        await alice.join("r")
+        said = (event["data"] async for event in alice.events() if event.name == "message")
+        await request_agent(node, "r")
+        async with running_worker(node, answer):
+            await wait_until(lambda: alice.room.peers)
+            await alice.say("one", keep=True)
+            assert await anext(said) == "1: one"
+        await alice.say("two")
+        async with running_worker(node, answer):
+            assert await anext(said) == "2: one, 1: one, two"
+            await alice.say("three")
+            assert await anext(said) == "2: one, 1: one, two, 2: one, , three"

@@ -62,6 +62,24 @@ def test_a_job_continues_after_the_loss_of_owner_and_worker_together(office: Off
     pause_after(office, job, 3.0)
 
 
+def test_the_conversation_survives_the_loss_of_owner_and_worker_together(office: Office) -> None:
+    job = office.request("room")
+    office.run(2.0)
+    (worker,) = office.active(job)
+    agent, caller = worker.agents[job].client, office.enter_at("b", "talker")
+    assert agent is not None
+    caller.call("sendMessage", topic="chat", data="acknowledged")
+    office.run(0.1)
+    agent.take()
+    agent.call("reportAgent", seqSeen=agent.seq)
+    caller.call("sendMessage", topic="chat", data="unacknowledged")
+    office.run(0.1)
+    office.kill(office.owner())
+    office.fire(worker)
+    pause_after(office, job, 3.0)
+    assert [message["data"] for message in office.last_offer["messages"]] == ["acknowledged", "unacknowledged"]
+
+
 def test_a_job_survives_its_worker_the_rooms_owner_and_the_home_node_of_the_agent() -> None:
     office = Office("a", "b", "c", "d", "e")
     for caller in ("ann", "ben"):

@@ -1,3 +1,5 @@
+"""The command `palaver agents`: a table of the jobs in all rooms of a cluster, and the load of their workers."""
+
 from __future__ import annotations
 
 from collections.abc import Mapping
@@ -11,7 +13,7 @@ from palaver.cli.view import TableView, show
 from palaver.cli.view import watch as show_live
 
 REGISTRY: Final = "agents:"
-"""Copy of palaver.rooms.jobs.REGISTRY, which is slow to import."""
+"""Copy of palaver.rooms.jobs.REGISTRY, because importing that module would slow down the command."""
 COLUMNS: Final = TableLayout(
     ("room", "agent", "identity", "state", "takeovers"),
     right=frozenset({"takeovers"}),
@@ -40,12 +42,12 @@ def agents(
     """
     node = find_node(url, admin_token, state_dir)
     if watch:
-        show_live(lambda: _look(node), every, json=json)
+        show_live(lambda: _fetch_view(node), every, json=json)
     else:
-        show(_look(node), json=json)
+        show(_fetch_view(node), json=json)
 
 
-def _look(node: LocalNode) -> TableView:
+def _fetch_view(node: LocalNode) -> TableView:
     rooms = [room for page in node.pages("/v1/rooms", cluster="true") for room in page["rooms"]]
     jobs = [{"room": room["id"], **job} for room in rooms for job in room.get("agents", ())]
     workers = [
@@ -59,19 +61,19 @@ def _look(node: LocalNode) -> TableView:
     return TableView(
         {"agents": jobs, "workers": workers},
         COLUMNS,
-        [_row(job) for job in jobs],
+        [_format_row(job) for job in jobs],
         title=f"{len(jobs)} agents",
-        head=_summary(workers),
+        head=_summarize(workers),
         remark="" if jobs else "no room has requested an agent",
     )
 
 
-def _row(job: Mapping[str, Any]) -> tuple[str, ...]:
+def _format_row(job: Mapping[str, Any]) -> tuple[str, ...]:
     state = "running" if job.get("connected") else "waiting"
     return job["room"], job["agent"], job["id"], state, str(max(0, job["attempts"] - 1))
 
 
-def _summary(workers: list[dict[str, Any]]) -> str:
+def _summarize(workers: list[dict[str, Any]]) -> str:
     """Return a sentence about the workers for each agent."""
     names = sorted({worker["agent"] for worker in workers})
     return (

@@ -94,6 +94,11 @@ class Session:
         """URL of the node that has the session, or of the next attempt."""
         return self._nodes.current
 
+    @property
+    def last_seq(self) -> int:
+        """Number of the last event that the client has received."""
+        return self._seq
+
     # --- interface for Client ---
 
     async def open(self) -> None:

@@ -2,15 +2,22 @@
 
 The owner of a room offers each job without an agent to a worker. The workers of one name are participants of a room of their own,
 their registry, whose owner knows which workers are alive and how many jobs they accept. A worker accepts an offer by joining the
-room of the job. If the agent is lost, the next worker continues in the same seat.
+room of the job, and reports its progress to the registry until then. If the agent is lost, the next worker continues in the same
+seat.
+
+| request from the room's owner to the registry's owner | purpose |
+|---|---|
+| offerJob | offer a job to the best worker, or return the progress of a worker that has accepted an earlier offer |
+| countWorkers | find out whether LiveKit's workers without an agent name exist, which get jobs without a request |
 """
 
 from __future__ import annotations
 
 import logging
 from collections.abc import Callable
+from functools import partial
 from itertools import takewhile
-from typing import Final
+from typing import Final, TypeVar
 
 import msgspec
 from msgspec import Struct, field
@@ -19,8 +26,23 @@ from palaver.admin.operation import Operation, OperationCall
 from palaver.admin.requests import AdminRequest, AdminResponse, decode_response
 from palaver.links.port import NO_OWNER, Member
 from palaver.protocol.events import JobOffered
+from palaver.protocol.methods.agent import OfferStatus
 from palaver.protocol.types import Params, Result
-from palaver.rooms.jobs import REGISTRY, Job, choose_worker, has_agent
+from palaver.rooms.jobs import (
+    JOIN_SECONDS,
+    MAX_JOBS,
+    PARTICIPANT_AGENT,
+    PUBLISHER_AGENT,
+    REGISTRY,
+    ROOM_AGENT,
+    Job,
+    choose_worker,
+    find_offer_status,
+    has_agent,
+    has_callers,
+    list_conversation,
+)
+from palaver.rooms.participant import Participant
 from palaver.rooms.room import Room
 from palaver.rooms.session_manager import SessionManager
 from palaver.settings import LiveSettings
@@ -29,15 +51,17 @@ from palaver.sharing.owner_requests import OwnerReplyCallback
 from palaver.signaling.tokens import mint_for_room
 
 log = logging.getLogger(__name__)
+R = TypeVar("R", bound=Result)
 
-OFFER_SECONDS: Final = 0.75
-"""Time that a worker has to join before the job is also offered to the next one, in seconds. The first to join gets the job."""
+OFFER_SECONDS: Final = 0.5
+"""Time that a worker has to accept an offer before the next worker gets one, too, in seconds. The first to join gets the job.
+After a freeze, two further offers to workers that have just frozen still leave the room without an agent for less than 3 s."""
 RETRY_SECONDS: Final = 0.25
-"""Delay before workers are searched again if none was available, in seconds."""
-STABLE_SECONDS: Final = 5.0
+"""Interval of requests to a registry while no worker is available or an agent is starting, in seconds."""
+STABLE_SECONDS: Final = 2.0
 """Time after which the loss of an agent does not count as a repeated failure, in seconds."""
 MAX_DELAY_SECONDS: Final = 5.0
-"""Maximum delay between the attempts of an agent that fails repeatedly, in seconds."""
+"""Maximum backoff between the starts of an agent that fails repeatedly, in seconds."""
 REMEMBERED_WORKERS: Final = 32
 
 AskOwner = Callable[[str, bytes, OwnerReplyCallback], None]
@@ -51,25 +75,49 @@ class OfferJob(Params):
     tried: list[str] = []
     """Identities of workers that have had an offer for this job before, the earliest first."""
 
+    void_number: int = 0
+    """Highest number of the offers that belong to earlier attempts."""
+
 
 class OfferResult(Result):
+    """Outcome of OfferJob. Both fields are empty if no worker is available."""
+
     worker: str = ""
-    """Identity of the worker that has received the offer. Empty: no worker is available."""
+    """Identity of the worker that has received the offer."""
+    status: OfferStatus | None = None
+    """Progress of an earlier offer that a worker has accepted. No worker has received the new offer."""
+
+
+class WorkerCount(Result):
+    workers: int
 
 
 class Dispatch(Struct):
-    """Progress of one job at the owner of its room."""
+    """Progress of one job at the owner of its room. All times are on the node's clock, in seconds."""
 
+    waits_since: float
+    """Time since when the job has had no agent."""
     next_at: float = 0.0
     """Time of the next offer, unless an agent joins before."""
     served_since: float | None = None
     """Time when the current agent was first seen; None while the job has no agent."""
-    waits_since: float = 0.0
-    """Time since when the job has had no agent."""
     failures: int = 0
-    """Number of consecutive agents that were lost soon."""
+    """Number of consecutive attempts that have failed within STABLE_SECONDS."""
     tried: list[str] = field(default_factory=list)
     """Workers that have had an offer, the most recent last."""
+    void_number: int = 0
+    """Highest number of the offers that belong to earlier attempts."""
+    status: OfferStatus | None = None
+    """Progress of the worker that has accepted the current attempt, until the agent joins."""
+    accepted_at: float = 0.0
+    """Time when the offer in `status` was first reported."""
+
+    def begin_attempt(self, void_number: int, started_at: float, now: float) -> None:
+        """Schedule the next offer after the failure of an attempt that began at `started_at`."""
+        self.failures = 0 if now - started_at > STABLE_SECONDS else self.failures + 1
+        # The backoff counts from the start of the failed attempt, so an agent whose workers die by chance does not wait.
+        self.next_at = started_at + min(2.0 ** min(self.failures - 4, 8), MAX_DELAY_SECONDS)
+        self.void_number, self.status, self.served_since = void_number, None, None
 
 
 class AgentDispatcher:
@@ -94,19 +142,31 @@ class AgentDispatcher:
         self._next_searches: dict[str, float] = {}
         """Time of the next search for a worker, by the name of the agent, if the last search has found none. Thousands of rooms
         may wait for the same agent, so only one of their jobs searches at a time."""
+        self._arrivals: dict[str, dict[tuple[str, str], None]] = {}
+        """Ordered sets of (room, identity) that get a job if workers without an agent name exist, by the name of the registry's
+        agent. The identity is empty for a job that serves the whole room."""
+        self._next_count_at = 0.0
         self.takeovers = 0
         """Number of lost agents whose job was offered to other workers."""
         self.operations = (
             Operation("POST", "/v1/registries/{room}/offers", "offerJob", "Offer a job to a worker.",
                       self._answer_offer, OfferResult, body=OfferJob, body_required=True),
+            Operation("GET", "/v1/registries/{room}/workers", "countWorkers", "Count the connected workers.",
+                      self._answer_count, WorkerCount),
         )  # fmt: skip
         """Operations that nodes request from each other."""
+        if settings.tree.doors.livekit:
+            sessions.join_listeners.append(self._note_join)
+            sessions.publish_listeners.append(partial(self._note_arrival, PUBLISHER_AGENT))
 
     def tick(self) -> None:
         now, current = self._clock(), {}
+        if self._arrivals and now >= self._next_count_at:
+            self._next_count_at = now + RETRY_SECONDS
+            self._dispatch_arrivals()
         for room in [*self._sessions.index.staffed.values()]:
             for job in [*room.jobs.values()]:
-                dispatch = current[job.id] = self._dispatches.get(job.id) or Dispatch(waits_since=now)
+                dispatch = current[job.id] = self._dispatches.get(job.id) or Dispatch(now, void_number=job.number)
                 self._update(room, job, dispatch, now)
         self._dispatches = current
         self._next_searches = {agent: at for agent, at in self._next_searches.items() if now < at + MAX_DELAY_SECONDS}
@@ -118,13 +178,8 @@ class AgentDispatcher:
     @property
     def workers(self) -> int:
         """Number of connected workers in the registries of this node."""
-        return sum(
-            participant.report is not None and participant.session.sink is not None
-            for name in takewhile(
-                lambda name: name.startswith(REGISTRY), self._sessions.index.in_order("name", REGISTRY)
-            )
-            for participant in self._sessions.rooms[name].participants.values()
-        )
+        names = takewhile(lambda name: name.startswith(REGISTRY), self._sessions.index.in_order("name", REGISTRY))
+        return sum(self.count_workers(name).workers for name in names)
 
     @property
     def waiting(self) -> dict[str, float]:
@@ -134,75 +189,170 @@ class AgentDispatcher:
             id: now - dispatch.waits_since for id, dispatch in self._dispatches.items() if dispatch.served_since is None
         }
 
+    # --- at the owner of a job's room ---
+
     def _update(self, room: Room, job: Job, dispatch: Dispatch, now: float) -> None:
-        """Offer a job if it has no agent and no recent offer."""
+        """End a job that is over, or offer a job that has neither an agent nor a recent offer."""
+        if job.participant and job.participant not in room.peer_of:
+            self._end(room, job, "the participant of the job has left the room")
+            return
         if has_agent(room, job, now):
             if dispatch.served_since is None:
                 dispatch.served_since = now
             return
-        if job.attempts and not job.restart:
-            self._sessions.end_job(room, job.id, "the agent is lost")
-            self._sessions.deliver_all()
-            return
+        status = dispatch.status
         if dispatch.served_since is not None:
-            is_stable = now - dispatch.served_since > STABLE_SECONDS
-            dispatch.failures = 0 if is_stable else dispatch.failures + 1
-            dispatch.served_since, dispatch.waits_since = None, now
-            # The first failures may be those of workers and nodes, where no delay is needed.
-            dispatch.next_at = now + min(2.0 ** (dispatch.failures - 4), MAX_DELAY_SECONDS) * (dispatch.failures > 2)
-            self.takeovers += 1
+            dispatch.begin_attempt(room.next_number(), dispatch.served_since, now)
+            dispatch.waits_since = now
+            self.takeovers += job.restart
             log.info("an agent is lost", extra={"room": room.id, "job": job.id, "attempts": job.attempts})
-        if now >= max(dispatch.next_at, self._next_searches.get(job.agent, 0.0)):
+        elif status is not None and status.state == "done":
+            self._end(room, job, "the agent has finished")
+            return
+        elif status is not None and (status.state == "failed" or now > dispatch.accepted_at + JOIN_SECONDS):
+            dispatch.begin_attempt(room.next_number(), dispatch.accepted_at, now)
+            job.attempts += 1
+            room.mark_changed("")
+            log.info("an agent has failed to join", extra={"room": room.id, "job": job.id, "attempts": job.attempts})
+        if job.attempts and not job.restart:
+            self._end(room, job, "the agent is lost")
+        elif now >= max(dispatch.next_at, self._next_searches.get(job.agent, 0.0)):
             dispatch.next_at = now + OFFER_SECONDS
             if job.agent in self._next_searches:
                 self._next_searches[job.agent] = dispatch.next_at
             self._request_offer(room, job, dispatch)
 
+    def _end(self, room: Room, job: Job, reason: str) -> None:
+        self._sessions.end_job(room, job.id, reason)
+        self._sessions.deliver_all()
+
     def _request_offer(self, room: Room, job: Job, dispatch: Dispatch) -> None:
         """Ask the owner of the registry to offer the job to a worker."""
-        grants = {"agent": True, "job": room.next_number()}
+        number = room.next_number()
         try:
-            token = mint_for_room(self._settings.auth, job.id, room.id, self._wall(), **grants)
+            token = mint_for_room(self._settings.auth, job.id, room.id, self._wall(), agent=True, job=number)
         except LookupError as error:
             log.warning("a room gets no agent: %s", error, extra={"room": room.id, "agent": job.agent})
             dispatch.next_at = self._clock() + MAX_DELAY_SECONDS
             return
-        offer = JobOffered(job.id, room.id, token, job.attempts + 1, job.metadata, job.state)
-        request = OfferJob(offer, dispatch.tried)
+        offer = JobOffered(
+            job=job.id,
+            room=room.id,
+            token=token,
+            attempt=job.attempts + 1,
+            metadata=job.metadata,
+            state=job.state,
+            number=number,
+            messages=list_conversation(room, job),
+            participant=job.participant,
+        )
+        request = OfferJob(offer, dispatch.tried, dispatch.void_number)
         registry = REGISTRY + job.agent
 
-        def note(result: OfferResult | None) -> None:
-            if result is None or not result.worker:
-                dispatch.next_at = self._next_searches[job.agent] = self._clock() + RETRY_SECONDS
+        def record(result: OfferResult | None) -> None:
+            now = self._clock()
+            if request.void_number != dispatch.void_number:  # the attempt has ended in the meantime
+                return
+            if result is None or not (result.worker or result.status):
+                dispatch.next_at = self._next_searches[job.agent] = now + RETRY_SECONDS
                 return
             self._next_searches.pop(job.agent, None)
-            others = [worker for worker in dispatch.tried if worker != result.worker]
-            dispatch.tried = [*others[1 - REMEMBERED_WORKERS :], result.worker]
+            if result.status is None:
+                others = [worker for worker in dispatch.tried if worker != result.worker]
+                dispatch.tried = [*others[1 - REMEMBERED_WORKERS :], result.worker]
+            else:
+                dispatch.next_at = now + RETRY_SECONDS
+                if dispatch.status is None or dispatch.status.number != result.status.number:
+                    dispatch.accepted_at = now
+            dispatch.status = result.status
+
+        asked = AdminRequest("offerJob", {"room": registry}, {}, msgspec.json.encode(request))
+        self._ask_registry(asked, OfferResult, lambda: self.offer(registry, request), record)
+
+    def _ask_registry(
+        self, request: AdminRequest, kind: type[R], answer: Callable[[], R], on_result: Callable[[R | None], None]
+    ) -> None:
+        """Send a request to the owner of a registry, or call `answer` if this node is the owner.
+
+        `on_result` gets None if the registry does not exist or its owner does not reply.
+        """
 
         def handle_reply(owner: Member | None, reply: wire.RoomReply | None) -> None:
             if reply is not None:
-                note(decode_response(AdminResponse(reply.status, reply.body), OfferResult))
-            elif owner in (None, NO_OWNER):
-                note(None)
-            else:  # this node owns the registry
-                note(self.offer(registry, request))
+                on_result(decode_response(AdminResponse(reply.status, reply.body), kind))
+            else:
+                on_result(None if owner in (None, NO_OWNER) else answer())
 
         if self._ask_owner is None:
-            note(self.offer(registry, request))
+            on_result(answer())
         else:
-            asked = AdminRequest(self.operations[0].id, {"room": registry}, {}, msgspec.json.encode(request))
-            self._ask_owner(registry, msgspec.msgpack.encode(asked), handle_reply)
+            self._ask_owner(request.path["room"], msgspec.msgpack.encode(request), handle_reply)
+
+    # --- automatic dispatch to LiveKit's workers without an agent name ---
+
+    def _note_join(self, room: Room, participant: Participant) -> None:
+        self._note_arrival(PARTICIPANT_AGENT, room, participant)
+        claims = participant.session.claims
+        names_agents = claims is not None and claims.room_config is not None and claims.room_config.agents
+        if _is_caller(room, participant) and not names_agents:
+            others = (other for other in room.participants.values() if other is not participant)
+            if not any(_is_caller(room, other) for other in others):
+                self._arrivals.setdefault(ROOM_AGENT, {})[room.id, ""] = None
+
+    def _note_arrival(self, agent: str, room: Room, participant: Participant) -> None:
+        if _is_caller(room, participant):
+            self._arrivals.setdefault(agent, {})[room.id, participant.identity] = None
+
+    def _dispatch_arrivals(self) -> None:
+        """Ask each registry once for all recent arrivals, so that the number of requests does not grow with that of joins."""
+        arrivals, self._arrivals = self._arrivals, {}
+        for agent, targets in arrivals.items():
+            registry = REGISTRY + agent
+            request = AdminRequest("countWorkers", {"room": registry}, {}, b"")
+            add_jobs = partial(self._add_automatic_jobs, agent, [*targets])
+            self._ask_registry(request, WorkerCount, partial(self.count_workers, registry), add_jobs)
+
+    def _add_automatic_jobs(self, agent: str, targets: list[tuple[str, str]], count: WorkerCount | None) -> None:
+        if count is None or not count.workers:
+            return
+        for name, identity in targets:
+            room = self._sessions.rooms.get(name)
+            if room is None or not has_callers(room) or len(room.jobs) >= MAX_JOBS:
+                continue
+            if not any((job.agent, job.participant) == (agent, identity) for job in room.jobs.values()):
+                self._sessions.request_agent(room, agent).participant = identity
+
+    # --- at the owner of a registry ---
 
     def offer(self, registry: str, request: OfferJob) -> OfferResult:
-        """Offer a job to the best worker in a registry of this node."""
-        room = self._sessions.rooms.get(registry)
-        worker = None if room is None else choose_worker(room, self._clock(), request.tried)
-        if room is None or worker is None or worker.report is None:
+        """Offer a job to the best worker in a registry of this node, unless a worker has accepted an earlier offer."""
+        room, now = self._sessions.rooms.get(registry), self._clock()
+        if room is None:
+            return OfferResult()
+        if (status := find_offer_status(room, now, request.offer.job, request.void_number)) is not None:
+            return OfferResult(status=status)
+        worker = choose_worker(room, now, request.tried)
+        if worker is None or worker.report is None:
             return OfferResult()
         worker.report.offered += 1
         room.notify(request.offer, to=worker.peer)
         self._sessions.deliver_all()
         return OfferResult(worker.identity)
 
+    def count_workers(self, registry: str) -> WorkerCount:
+        """Count the connected workers in a registry of this node, including full and frozen ones."""
+        room = self._sessions.rooms.get(registry)
+        workers = () if room is None else room.participants.values()
+        return WorkerCount(sum(worker.grants.agent and worker.session.sink is not None for worker in workers))
+
     async def _answer_offer(self, call: OperationCall) -> OfferResult:
         return self.offer(call.path["room"], call.body)
+
+    async def _answer_count(self, call: OperationCall) -> WorkerCount:
+        return self.count_workers(call.path["room"])
+
+
+def _is_caller(room: Room, participant: Participant) -> bool:
+    """Return whether automatic dispatch serves a participant. Agents would otherwise request further agents."""
+    grants = participant.grants
+    return not (grants.agent or grants.recorder or participant.hidden or room.id.startswith(REGISTRY))

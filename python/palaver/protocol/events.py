@@ -312,6 +312,12 @@ class JobOffered(Event):
     metadata: str = ""
     state: str = ""
     """Checkpoint that the previous agent of this job has stored, from which the new agent continues."""
+    number: int = 0
+    """Number of the offer. Later offers of a job have greater numbers."""
+    messages: list[Message] = []
+    """Conversation so far, oldest first."""
+    participant: str = ""
+    """Identity of the participant whom the job serves. Empty for a job that serves the whole room."""
 
 
 class PeerKnocking(Event):

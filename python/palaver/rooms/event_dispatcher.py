@@ -281,6 +281,16 @@ class RoomMessages:
         logged_ids = {message.id for message in logged}
         return [*(message for message in self.retained.messages.values() if message.id not in logged_ids), *logged]
 
+    def exchanged(self, participant: Participant, until: int) -> list[Message]:
+        """Return the messages from and to a participant after the last acknowledged event, up to the number `until`."""
+        room, log = self._room, self._room.log
+        return [
+            message_of(entry)
+            for entry in log.newest(min(len(log), max(0, log.seq - participant.session.seq_done)))
+            if type(entry) is LogEntry and entry.kind is Message and entry.seq <= until
+            if entry.but == participant.peer or room.dispatcher.is_visible(entry, participant)
+        ]
+
     def logged(self, to: Participant | None = None) -> list[Message]:
         """Return the messages in the event log, oldest first. With `to`, return only those sent to this participant."""
         room, since = self._room, 0 if to is None else to.session.joined_seq

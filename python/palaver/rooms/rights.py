@@ -196,7 +196,7 @@ class RoomConfig(Struct, frozen=True, rename="camel", omit_defaults=True):
     """Time that the room stays open after the last participant has left, in seconds; 0: the node's default."""
     metadata: Annotated[str, Meta(max_length=MAX_ATTRIBUTES)] = ""
     agents: tuple[RoomAgent, ...] = ()
-    """Agents to dispatch to the room when the first participant who is no agent joins."""
+    """Agents that the room requests when the holder joins, unless the room has them already."""
 
 
 class Claims(Struct, frozen=True):

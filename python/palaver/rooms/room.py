@@ -20,7 +20,7 @@ from palaver.protocol.types import CallKind, Role
 from palaver.protocol.webhooks import WebhookActor, WebhookLock
 from palaver.rooms.event_dispatcher import EventDispatcher, MessageListener, RoomMessages
 from palaver.rooms.fault_injection import FaultInjector
-from palaver.rooms.jobs import Job
+from palaver.rooms.jobs import Job, keep_messages
 from palaver.rooms.observer import (
     EXTERNAL_ACTOR,
     OPERATOR,
@@ -688,6 +688,8 @@ class Room:
         self._close_all_of(participant, reason)
         if reason not in ("timeout", "replaced"):
             self.jobs.pop(participant.identity, None)
+        elif (job := self.jobs.get(participant.identity)) is not None:
+            keep_messages(self, job, self.log.seq)
         if not participant.hidden:
             visible_by = by and self.dispatcher.visible_actor(by)
             self.notify(events.PeerLeft(peer, reason, visible_by, participant.identity), but=peer)

@@ -17,7 +17,7 @@ from palaver.protocol.errors import ProtocolError
 from palaver.protocol.types import LIVEKIT_METADATA, CallKind, Role
 from palaver.rooms.event_dispatcher import EventDispatcher, MessageListener
 from palaver.rooms.fault_injection import FaultInjector
-from palaver.rooms.jobs import MAX_JOBS, REGISTRY, Job, has_callers
+from palaver.rooms.jobs import MAX_JOBS, REGISTRY, ROOM_AGENT, Job, has_callers, keep_messages
 from palaver.rooms.observer import ObservedEvent, Observer, RemovalCause
 from palaver.rooms.participant import Participant
 from palaver.rooms.rights import Claims, JoinDecision, RoomAgent, RoomConfig
@@ -274,6 +274,10 @@ class SessionManager:
         """Highest version that any closed room had. New rooms start above it, so that a reopened room never repeats a version."""
         self.message_listeners: list[MessageListener] = []
         """Functions that are called for each message in a room of this node."""
+        self.join_listeners: list[Callable[[Room, Participant], None]] = []
+        """Functions that are called for each new participant in a room of this node."""
+        self.publish_listeners: list[Callable[[Room, Participant], None]] = []
+        """Functions that are called when a participant without producers creates one."""
         self.undelivered: list[EventDispatcher] = []
         """Event dispatchers of the rooms that have queued events for `deliver_all`."""
         self.timers = TimerQueue()
@@ -363,7 +367,7 @@ class SessionManager:
             self.replace_session(room.participants[room.peer_of[claims.identity]])
         if not claims.job:  # a room that opened before its first caller does not stay open for an agent alone
             room.cancel_timer("empty")
-        if claims.room_config is not None and not has_callers(room):
+        if claims.room_config is not None:
             self._request_agents(room, claims.room_config.agents)
         participant = Participant(
             request.peer,
@@ -383,6 +387,8 @@ class SessionManager:
         session.last_seq = session.joined_seq = session.seq_seen = session.seq_done = room.log.seq
         session.cork()
         session.awaits_join_reply = True
+        for listener in self.join_listeners:
+            listener(room, participant)
         return participant
 
     def resume(
@@ -526,10 +532,10 @@ class SessionManager:
         """Dispatch the agents that a token's `roomConfig` names, except those that the room already has."""
         requested = {job.agent for job in room.jobs.values()}
         for agent in agents:
-            if agent.agent_name and agent.agent_name not in requested and len(room.jobs) < MAX_JOBS:
-                requested.add(agent.agent_name)
-                restart = agent.restart_policy != "JRP_NEVER"
-                self.request_agent(room, agent.agent_name, agent.metadata, restart)
+            name = agent.agent_name or ROOM_AGENT
+            if name not in requested and len(room.jobs) < MAX_JOBS:
+                requested.add(name)
+                self.request_agent(room, name, agent.metadata, agent.restart_policy != "JRP_NEVER")
 
     def end_job(self, room: Room, job: str, reason: str) -> None:
         """End the job of an agent and disconnect the agent. Close the room if nobody remains."""
@@ -747,6 +753,8 @@ class SessionManager:
         if session.is_up_to_date:
             seq = room.log.seq
         if seq > session.seq_done:
+            if room.jobs and (job := room.jobs.get(session.client_id or "")) is not None:
+                keep_messages(room, job, seq)
             session.seq_done = seq
             session.mark_changed()
             room.dispatcher.trim_log()

@@ -378,6 +378,9 @@ class ProducerManager:
             paused_by_self=params.paused,
         )
         room.media.add_producer(owner, producer)
+        if len(owner.producers) == 1:
+            for listener in self._sessions.publish_listeners:
+                listener(room, owner)
         media = self._streams.find_node(room, owner.session.sink)
         if media is not None:
             handle = room.media.handle(owner, producer.transport)

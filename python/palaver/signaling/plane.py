@@ -170,7 +170,7 @@ class SignalingPlane:
             MediaControlHandler(self.sessions, self.streams, live),
             ConversationHandler(self.sessions, self.administration, wall, live),
             LeaseHandler(self.sessions, lambda: forwarding is not None and forwarding.is_minority),
-            AgentHandler(),
+            AgentHandler(self.sessions),
             RoomAdminHandler(self.administration),
             RecordingHandler(self.recordings),
             InvitationHandler(self.administration),

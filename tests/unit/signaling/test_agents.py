@@ -8,22 +8,26 @@ from typing import Any
 import pytest
 
 from harness.plane import Client, Refusal, Stage
+from harness.settings import KEY_ID, SECRET, node_settings
 from palaver.node.agents import AgentDispatcher
-from palaver.rooms.jobs import Job
+from palaver.rooms.jobs import JOIN_SECONDS, MAX_MESSAGE_BYTES, PARTICIPANT_AGENT, PUBLISHER_AGENT, ROOM_AGENT, Job
 from palaver.rooms.room import RoomPlan
-from palaver.settings import LiveSettings
+from palaver.server import make_token
+from palaver.settings import LiveSettings, Settings
 
 
 class Office(Stage):
     """Stage with a dispatcher, a caller in a room, and workers."""
 
-    def __init__(self) -> None:
-        super().__init__()
+    def __init__(self, settings: Settings | None = None) -> None:
+        super().__init__(settings)
         self.dispatcher = AgentDispatcher(
             LiveSettings(self.settings), self.plane.sessions, lambda: self.now, lambda: self.now + 1_700_000_000, None
         )
         self.frozen: set[Client] = set()
         self.reporting: list[Client] = []
+        self.offers: dict[Client, list[dict[str, Any]]] = {}
+        """Progress of accepted offers, which the workers include in their reports."""
         self.caller = self.enter("caller")
 
     @property
@@ -33,9 +37,9 @@ class Office(Stage):
     def request(self, **options: Any) -> Job:
         return self.plane.sessions.request_agent(self.room, "helper", **options)
 
-    def worker(self, name: str) -> Client:
+    def worker(self, name: str, agent: str = "helper") -> Client:
         worker = self.connect()
-        worker.join("agents:helper", token=self.token(name, agent=True, hidden=True))
+        worker.join(f"agents:{agent}", token=self.token(name, agent=True, hidden=True))
         self.reporting.append(worker)
         return worker
 
@@ -46,8 +50,19 @@ class Office(Stage):
             if step % 10 == 0:
                 for client in self.reporting:
                     if client.is_open and client not in self.frozen:
-                        client.call("reportAgent", free=3)
+                        client.call("reportAgent", free=3, offers=self.offers.get(client, []))
             self.dispatcher.tick()
+
+    def wait_for_offer(self, worker: Client) -> dict[str, Any]:
+        for _ in range(200):
+            if offers := worker.take("jobOffered"):
+                return offers[-1]
+            self.run(0.05)
+        raise AssertionError("the worker gets no offer")
+
+    def report_progress(self, worker: Client, offer: dict[str, Any], state: str) -> None:
+        self.offers[worker] = [{"job": offer["job"], "number": offer["number"], "state": state}]
+        worker.call("reportAgent", free=3, offers=self.offers[worker])
 
     def accept(self, worker: Client) -> Client:
         """Join as the agent of the newest offer."""
@@ -102,7 +117,7 @@ def test_the_next_agent_continues_in_the_same_seat(office: Office, how: str) -> 
     following = office.connect()
     joined = following.join("room", token=offer["token"])
     assert joined["you"]["peer"] == agent.peer
-    assert [message["data"] for message in joined["messages"]] == ["hello"]
+    assert [message["data"] for message in offer["messages"]] == ["hello"]
     assert agent.closed is not None
     assert {event["event"] for event in office.caller.take()} == {"producerClosed"}
     following.call("createProducer", id="voice", transport="t", kind="audio", source="microphone")
@@ -127,7 +142,7 @@ def test_only_the_first_of_two_workers_gets_the_job(office: Office) -> None:
 def test_an_older_offer_is_void_once_a_newer_one_was_accepted(office: Office) -> None:
     office.request()
     ann = office.worker("ann")
-    office.run(1.0)
+    office.run(0.8)
     older, newer = ann.take("jobOffered")
     agent = office.connect()
     agent.join(token=newer["token"])
@@ -227,3 +242,163 @@ def test_jobs_that_wait_for_the_same_agent_search_one_at_a_time(
     ann.call("reportAgent", free=20)
     office.run(0.3)
     assert {event["job"] for event in ann.take("jobOffered")} == jobs
+
+
+def test_an_agent_whose_workers_die_one_after_another_does_not_wait(office: Office) -> None:
+    office.request()
+    ann = office.worker("ann")
+    office.run(0.1)
+    for _ in range(10):
+        agent = office.accept(ann)
+        office.run(2.0)
+        agent.lose()
+        office.run(0.5)
+        assert any(event["method"] == "jobOffered" for event in ann.events)
+
+
+def test_a_job_is_not_offered_again_while_its_agent_is_starting(office: Office) -> None:
+    job = office.request()
+    ann = office.worker("ann")
+    office.report_progress(ann, office.wait_for_offer(ann), "starting")
+    ben = office.worker("ben")
+    office.run(JOIN_SECONDS - 1.0)
+    assert ann.take("jobOffered") == ben.take("jobOffered") == []
+    assert office.wait_for_offer(ben)["attempt"] == 2
+    assert job.attempts == 1
+
+
+@pytest.mark.parametrize(("how", "seconds"), [("killed", 0.3), ("frozen", 1.3)])
+def test_a_job_moves_on_if_its_worker_is_lost_while_the_agent_starts(office: Office, how: str, seconds: float) -> None:
+    office.request()
+    ann = office.worker("ann")
+    office.report_progress(ann, office.wait_for_offer(ann), "starting")
+    ben = office.worker("ben")
+    office.run(1.0)
+    office.frozen.add(ann)
+    if how == "killed":
+        ann.lose()
+    office.run(seconds)
+    assert ben.take("jobOffered")
+
+
+@pytest.mark.parametrize(("state", "restart"), [("done", True), ("failed", False)])
+def test_a_job_can_end_before_its_agent_joins(office: Office, state: str, restart: bool) -> None:
+    office.request(restart=restart)
+    ann = office.worker("ann")
+    office.report_progress(ann, office.wait_for_offer(ann), state)
+    office.run(1.0)
+    assert office.room.jobs == {}
+    assert ann.take("jobOffered") == []
+
+
+def test_an_agent_that_fails_before_it_joins_is_started_less_often(office: Office) -> None:
+    office.request()
+    ann = office.worker("ann")
+    times = []
+    for attempt in range(1, 9):
+        offer = office.wait_for_offer(ann)
+        assert offer["attempt"] == attempt
+        times.append(office.now)
+        office.report_progress(ann, offer, "failed")
+    assert times[1] - times[0] < 1.0
+    assert 5.0 < times[-1] - times[-2] < 6.0
+
+
+def test_the_outcome_of_a_worker_that_lost_the_race_does_not_end_the_job(office: Office) -> None:
+    job = office.request()
+    ann = office.worker("ann")
+    first = office.wait_for_offer(ann)
+    ben = office.worker("ben")
+    second = office.wait_for_offer(ben)
+    agent = office.connect()
+    agent.join(token=first["token"])
+    office.report_progress(ben, second, "done")
+    office.run(0.1)
+    agent.lose()
+    office.run(1.0)
+    assert office.room.jobs == {job.id: job}
+
+
+def texts(messages: list[dict[str, Any]]) -> list[Any]:
+    return [message["data"] for message in messages]
+
+
+def test_the_next_agent_gets_the_conversation_and_the_unacknowledged_messages(office: Office) -> None:
+    caller, other = office.caller, office.enter("other")
+    caller.call("sendMessage", topic="chat", data="retained", keep=True)
+    office.request()
+    ann = office.worker("ann")
+    office.run(0.1)
+    agent = office.accept(ann)
+    office.advance(0.01)
+    caller.call("sendMessage", topic="chat", data="question", to=[agent.peer])
+    agent.call("sendMessage", topic="chat", data="answer")
+    caller.call("sendMessage", topic="chat", data="private", to=[other.peer])
+    for client in (agent, caller, other):
+        client.take()
+        client.call("heartbeat", t=0, seqSeen=client.seq)
+    agent.call("sendMessage", topic="chat", data="last words")
+    agent.lose()
+    caller.call("sendMessage", topic="chat", data="anybody there?")
+    offer = office.wait_for_offer(ann)
+    assert texts(offer["messages"]) == ["retained", "question", "answer", "last words", "anybody there?"]
+    caller.call("sendMessage", topic="chat", data="hello?")
+    following = office.connect()
+    joined = following.join(token=offer["token"])
+    assert texts(joined["messages"]) == ["anybody there?", "hello?"]
+    following.call("reportAgent", seqSeen=joined["seq"])
+    following.lose()
+    offer = office.wait_for_offer(ann)
+    assert texts(offer["messages"])[-3:] == ["last words", "anybody there?", "hello?"]
+    assert not office.connect().join(token=offer["token"]).get("messages")
+
+
+def test_the_conversation_is_bounded_and_outlives_the_seat(office: Office) -> None:
+    office.request()
+    ann = office.worker("ann")
+    office.run(0.1)
+    office.accept(ann).lose()
+    ann.lose()
+    for number in range(5):
+        office.caller.call("sendMessage", topic="chat", data=str(number) * (MAX_MESSAGE_BYTES // 4))
+    office.run(office.settings.rooms.grace_ms / 1000 + 1.0)
+    assert office.caller.take("peerLeft")
+    offer = office.wait_for_offer(office.worker("ben"))
+    assert [text[0] for text in texts(offer["messages"])] == ["2", "3", "4"]
+
+
+def test_the_token_of_a_later_caller_requests_the_agents_that_the_room_lacks(office: Office) -> None:
+    office.request()
+    config = {"agents": [{"agentName": "helper"}, {"agentName": "translator"}]}
+    token = make_token(KEY_ID, SECRET, "bob", "room", iat=1_700_000_000, nbf=0, exp=1_700_003_600, roomConfig=config)
+    office.connect().join(token=token)
+    assert [job.agent for job in office.room.jobs.values()] == ["helper", "translator"]
+
+
+def test_workers_without_a_name_get_jobs_for_rooms_participants_and_publishers() -> None:
+    office = Office(node_settings(doors={"livekit": True}))
+    office.run(0.5)
+    assert office.room.jobs == {}, "there are no such workers yet"
+    workers = [office.worker(agent, agent) for agent in (ROOM_AGENT, PARTICIPANT_AGENT, PUBLISHER_AGENT)]
+    office.run(0.1)
+    bob = office.enter("bob", room="new")
+    office.enter("cem", room="new")
+    for id in ("one", "two"):
+        bob.call("createProducer", id=id, transport="t", kind="audio", source="microphone")
+    office.run(0.3)
+    office.accept(workers[0]).call("createProducer", id="voice", transport="t", kind="audio", source="microphone")
+    office.run(1.0)
+
+    def list_jobs() -> list[tuple[str, str]]:
+        return sorted((job.agent, job.participant) for job in office.plane.sessions.rooms["new"].jobs.values())
+
+    assert list_jobs() == [
+        (PARTICIPANT_AGENT, "bob"),
+        (PARTICIPANT_AGENT, "cem"),
+        (PUBLISHER_AGENT, "bob"),
+        (ROOM_AGENT, ""),
+    ]
+    assert office.wait_for_offer(workers[2])["participant"] == "bob"
+    bob.call("leave")
+    office.run(0.1)
+    assert list_jobs() == [(PARTICIPANT_AGENT, "cem"), (ROOM_AGENT, "")]

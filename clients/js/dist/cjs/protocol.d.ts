@@ -333,6 +333,9 @@ export interface JobOffered {
     attempt: number;
     metadata?: string | undefined;
     state?: string | undefined;
+    number?: number | undefined;
+    messages?: Message[] | undefined;
+    participant?: string | undefined;
 }
 /** Job of an agent in a room. */
 export interface JobView {
@@ -556,6 +559,13 @@ export interface NetworkQualityResult {
 export interface NodeRef {
     id: string;
     name: string;
+}
+/** Progress of an accepted offer whose agent has not joined the room. */
+export interface OfferStatus {
+    job: string;
+    /** Number of the offer. */
+    number: number;
+    state: "done" | "failed" | "starting";
 }
 /** Current state of one of the caller's own producers, in the result of a join. */
 export interface OwnProducer {
@@ -785,6 +795,10 @@ export interface ReportAgent {
     free?: number | undefined;
     /** State of the agent's job, which the next agent gets if this one fails. */
     state?: string | null | undefined;
+    /** Offers that the worker has accepted without joining. */
+    offers?: OfferStatus[] | undefined;
+    /** Last event that the agent has received. The next agent gets later messages. */
+    seqSeen?: number | null | undefined;
 }
 export interface RequestOffer {
     transport: string;

@@ -15,6 +15,7 @@ from palaver.admin.agents import JobList
 from palaver.admin.schemas import JobView
 from palaver.doors.livekit.room_service import AdminApi, Administer, require_admin
 from palaver.doors.livekit.twirp import Method, TwirpError
+from palaver.rooms.jobs import ROOM_AGENT
 from palaver.rooms.rights import Claims
 
 
@@ -34,7 +35,7 @@ class AgentDispatchService:
         """Request an agent. The room opens if necessary."""
         require_admin(claims, request.room)
         restart = "never" if request.restart_policy == api.JRP_NEVER else "always"
-        body = {"agent": request.agent_name, "metadata": request.metadata, "restart": restart}
+        body = {"agent": request.agent_name or ROOM_AGENT, "metadata": request.metadata, "restart": restart}
         return _dispatch(request.room, await self._call("requestAgent", JobView, room=request.room, body=body))
 
     async def list_dispatch(

@@ -1,4 +1,4 @@
-"""Agent workers made with LiveKit's Agents SDKs, which register at /agent and run the jobs of rooms.
+"""WebSocket endpoint /agent, at which workers made with LiveKit's Agents SDKs register and receive jobs.
 
 | message | from | purpose |
 |---|---|---|
@@ -7,11 +7,13 @@
 | availability | both | offer of a job, and whether the worker accepts the job |
 | assignment | node | token with which a process of the worker joins the room |
 | update_job | worker | progress of a job |
-| termination | node | the job is void |
+| termination | node | order to stop the process of a job that another worker has got, or that has ended |
+| migrate_job | worker | running jobs after a reconnect; ignored, because each job has its own connection to its room |
 | ping, pong | worker, node | for workers that do not use the pings of WebSockets |
 
-A worker has a seat in the registry of its agents, like `palaver.worker`. When it accepts a job, its connection takes the seat of
-the agent, so no other worker gets the job. The process of the job then continues in this seat.
+For each worker, the node joins the registry room with an in-process client, and translates `jobOffered` events into availability
+requests. The SDK needs seconds to start the process of an accepted job. Meanwhile a second in-process client (`AcceptedJob`)
+holds the agent's seat, so that no other worker gets the job. The process then resumes that client's session.
 """
 
 from __future__ import annotations
@@ -29,7 +31,7 @@ import msgspec
 from aiohttp import WSMsgType, web
 from google.protobuf.message import DecodeError
 from livekit.protocol import agent
-from livekit.protocol.models import Room
+from livekit.protocol.models import ParticipantInfo, Room
 
 from palaver.admin.operation import Operation, OperationCall
 from palaver.doors.client import ClientListener, InProcessClient, RequestRefused
@@ -46,7 +48,15 @@ from palaver.protocol.methods.agent import ReportAgent
 from palaver.protocol.methods.conversation import UpdatePeer, UpdatePeerResult
 from palaver.protocol.methods.session import Empty, Join
 from palaver.protocol.types import LIVEKIT_METADATA, Result
-from palaver.rooms.jobs import REGISTRY, REPORT_SECONDS, ChatMessage
+from palaver.rooms.jobs import (
+    JOIN_SECONDS,
+    PARTICIPANT_AGENT,
+    PUBLISHER_AGENT,
+    REGISTRY,
+    REPORT_SECONDS,
+    ROOM_AGENT,
+    ChatMessage,
+)
 from palaver.signaling.plane import SignalingPlane
 from palaver.signaling.ports import GOING_AWAY
 
@@ -57,8 +67,12 @@ SILENT_SECONDS: Final = 15.0
 ANSWER_SECONDS: Final = 5.0
 """Time that a worker has to answer an offer, in seconds. Other workers get the offer earlier, and the first to accept has the
 job."""
-JOIN_SECONDS: Final = 20.0
-"""Time that the process of an accepted job has to join the room, in seconds. Then another worker gets the job."""
+UNNAMED_AGENTS: Final = {
+    agent.JT_ROOM: ROOM_AGENT,
+    agent.JT_PARTICIPANT: PARTICIPANT_AGENT,
+    agent.JT_PUBLISHER: PUBLISHER_AGENT,
+}
+"""Names under which workers without an agent name register, by their job type."""
 MAX_JOBS: Final = 10
 """Number of jobs that an idle worker accepts at once, as for `palaver.worker`. Its load reduces the number."""
 CHAT: Final = "palaver.chat"
@@ -161,6 +175,7 @@ class AgentWorker:
         """`find_chat` returns the conversation of the previous agents, by the room and the id of the job."""
         self.id = f"AW_{secrets.token_hex(6)}"
         self.name = ""
+        self._type = agent.JT_ROOM
         self._websocket = websocket
         self._connect = connect
         self._create_token = create_token
@@ -171,6 +186,8 @@ class AgentWorker:
         """Expected answers to offers, by LiveKit's job id."""
         self._accepted: dict[str, AcceptedJob] = {}
         """Jobs whose process has not joined yet, by LiveKit's job id."""
+        self._offered: set[tuple[str, int]] = set()
+        """Job id and attempt of the offers in progress. A slow worker would start a process for each repetition."""
         self._ponged = asyncio.Event()
         self._tasks: set[asyncio.Task[None]] = set()
 
@@ -183,8 +200,8 @@ class AgentWorker:
             return False
         self.name = message.register.agent_name
         if not self.name:
-            log.warning("an agent worker gets no jobs, because it has no agent_name")
-        registry = REGISTRY + self.name
+            self._type = message.register.type
+        registry = REGISTRY + (self.name or UNNAMED_AGENTS.get(self._type, ROOM_AGENT))
         try:
             token = self._create_token(self.id, registry, hidden=True)
             await self._registration.join(Join(registry, token=token, subscribe="none"))
@@ -249,7 +266,7 @@ class AgentWorker:
     async def _terminate(self, job: str) -> None:
         await self._send(termination=agent.JobTermination(job_id=job))
 
-    def _start(self, work: Coroutine[Any, Any, None]) -> None:
+    def _start(self, work: Coroutine[Any, Any, None]) -> asyncio.Task[None]:
         async def run() -> None:
             try:
                 await work
@@ -259,12 +276,14 @@ class AgentWorker:
         task = asyncio.get_running_loop().create_task(run(), name=f"agent worker {self.id}")
         self._tasks.add(task)
         task.add_done_callback(self._tasks.discard)
+        return task
 
     # --- the registry ---
 
     def on_event(self, event: events.Event) -> None:
-        if isinstance(event, events.JobOffered):
-            self._start(self._offer(event))
+        if isinstance(event, events.JobOffered) and (key := (event.job, event.attempt)) not in self._offered:
+            self._offered.add(key)
+            self._start(self._offer(event)).add_done_callback(lambda _: self._offered.remove(key))
 
     def on_close(self, code: int, reason: str) -> None:
         """Disconnect the worker, which registers again."""
@@ -299,8 +318,9 @@ class AgentWorker:
         job = agent.Job(
             id=id,
             dispatch_id=offer.job,
-            type=agent.JT_ROOM,
+            type=self._type,
             room=Room(name=offer.room),
+            participant=ParticipantInfo(identity=offer.participant) if offer.participant else None,
             agent_name=self.name,
             metadata=offer.metadata,
             attributes=attributes,

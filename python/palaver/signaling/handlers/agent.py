@@ -8,17 +8,21 @@ from palaver.protocol.errors import ProtocolError
 from palaver.protocol.methods.agent import ReportAgent
 from palaver.protocol.methods.session import EMPTY, Empty
 from palaver.rooms.jobs import AgentReport
+from palaver.rooms.session_manager import SessionManager
 from palaver.signaling.message import Message
 from palaver.signaling.router import HandlerMethod
 
 
 class AgentHandler:
+    def __init__(self, sessions: SessionManager) -> None:
+        self._sessions = sessions
+
     @property
     def routes(self) -> Mapping[str, HandlerMethod]:
         return {"reportAgent": self.report}
 
     def report(self, message: Message, params: ReportAgent) -> Empty:
-        """Store a report, which is not replicated, and the state of the caller's job, which is."""
+        """Store a report and the state of the caller's job. Only the state is replicated."""
         room, participant = message.room_and_participant
         job = room.jobs.get(participant.identity)
         if not participant.grants.agent:
@@ -29,5 +33,8 @@ class AgentHandler:
             if params.state != job.state:
                 job.state = params.state
                 room.mark_changed("")
-        participant.report = AgentReport(message.now, params.jobs, params.free)
+        if params.seq_seen is not None:
+            self._sessions.acknowledge(message.session, params.seq_seen)
+        offers = {offer.job: offer for offer in params.offers}
+        participant.report = AgentReport(message.now, params.jobs, params.free, offers=offers)
         return EMPTY

@@ -30,7 +30,7 @@ from palaver.protocol.methods.session import (
     Unchanged,
     You,
 )
-from palaver.rooms.jobs import has_agent
+from palaver.rooms.jobs import find_agent, has_agent, list_missed_messages
 from palaver.rooms.participant import Participant, Producer
 from palaver.rooms.rights import Claims, JoinDecision, is_moderator
 from palaver.rooms.room import Room, RoomLock, RoomPlan
@@ -226,7 +226,7 @@ class SessionHandler:
         if claims.job < job.number or has_agent(room, job, message.now):
             raise ProtocolError("conflict", "another agent has the job")
         self._auth.check_rulings(claims, room.id)
-        previous = room.participants.get(room.peer_of.get(claims.identity, ""))
+        previous = find_agent(room, job)
         if previous is None:
             request = JoinRequest(
                 message.session,
@@ -246,6 +246,7 @@ class SessionHandler:
             self._resume_session(message, claims, room.id, Resume(ticket, room.log.seq))
             previous.session.previous_ticket = ""  # the previous agent must not resume
             result = self._join_result(message)
+        result.messages = list_missed_messages(room, job, previous)
         job.number, job.attempts = claims.job, job.attempts + 1
         room.mark_changed("")
         return result
