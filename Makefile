@@ -11,7 +11,7 @@ export PYTHONDONTWRITEBYTECODE :=
 SIGNALING_BENCHES := $(filter-out benches/test_core.py benches/test_media.py,$(wildcard benches/test_*.py))
 RUST_SOURCES := Cargo.toml $(wildcard Cargo.lock) $(shell find rust -name '*.rs' -o -name '*.toml')
 
-.PHONY: help run setup engine tools wheel dist container cluster cluster-hosts test lint format bench bench-cluster bench-core bench-gateway bench-livekit bench-media bench-networks bench-rooms bench-people bench-start fuzz sim soak soak-cluster soak-media soak-rooms soak-sessions upgrade-test site autobahn bench-signaling rolling-restart client docs pictures newest clean
+.PHONY: help run setup engine tools wheel dist container cluster cluster-hosts test lint format bench bench-cluster bench-core bench-gateway bench-livekit bench-media bench-networks bench-rooms bench-people bench-start fuzz sim soak soak-agents soak-cluster soak-media soak-rooms soak-sessions test-pipecat upgrade-test site autobahn bench-signaling rolling-restart client docs pictures newest clean
 help: ## list the targets
 	@grep -hE '^[a-z-]+:.*##' $(MAKEFILE_LIST) | sed 's/:.*## /\t/' | expand -t 18
 
@@ -142,7 +142,7 @@ sim: $(VENV)/.release ## simulated clusters over many seeds, with bars; ARGS=--w
 	cargo build -q --release -p palaver-sim
 	$(BIN)/python benches/simulate.py $(ARGS)
 
-soak: soak-cluster soak-rooms soak-sessions soak-media ## the promises of the cluster, then those of rooms, sessions and media
+soak: soak-cluster soak-rooms soak-sessions soak-media soak-agents ## the promises of the cluster, then those of rooms, sessions, media and agents
 
 soak-cluster: ## the six promises over ten thousand random histories of simulated clusters (SEEDS=10000)
 	cargo run -q --release -p palaver-sim --bin palaver-soak -- $(or $(SEEDS),10000)
@@ -159,6 +159,12 @@ soak-sessions: $(VENV)/.tools ## thousands of sessions for ten minutes: memory, 
 soak-media: $(VENV)/.release ## a meeting of fifteen through the native media engine for ten minutes: memory, lost packets
 	@$(INSTALL) --core callers
 	$(BIN)/python tests/soak/media.py $(ARGS)
+
+soak-agents: $(VENV)/.tools ## 20 workers of agents, one of which is killed or frozen every second for a minute: time without an agent
+	$(BIN)/python tests/soak/agents.py $(ARGS)
+
+test-pipecat: $(VENV)/.tools ## the Pipecat agent of docs/agents.md with the real package (installs 750 MB)
+	$(BIN)/pytest tests/soak/pipecat_agent.py $(ARGS)
 
 upgrade-test: $(VENV)/.tools ## an earlier release (FROM=4f86923) beside this one, and replaced by it while people are in calls
 	FROM=$(FROM) $(BIN)/pytest tests/soak/upgrade.py $(ARGS)

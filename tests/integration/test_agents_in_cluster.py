@@ -8,31 +8,14 @@ import signal
 import time
 from contextlib import AsyncExitStack
 from pathlib import Path
-from typing import Any
 
-from harness.agent_worker import agent_worker
-from harness.cluster import ProcessCluster, process_cluster, wait_until_clients_know_all_nodes
+from harness.agent_worker import Caller, agent_worker, list_workers
+from harness.cluster import process_cluster, wait_until_clients_know_all_nodes
 from harness.process import poll_until
-from palaver.client import Client, connect
+from palaver.client import connect
 
 ROOMS = 6
 WORKERS = 5
-
-
-class Caller:
-    """Caller in a room, who records when the agent of the room speaks."""
-
-    def __init__(self, client: Client) -> None:
-        self.client = client
-        self.agents: list[dict[str, Any]] = []
-        """First message of each agent, with the time of its arrival."""
-        client.on("message", lambda event: self.agents.append({"at": time.monotonic(), **event["data"]}))
-
-    async def next_agent(self, after: int) -> dict[str, Any]:
-        async with asyncio.timeout(30):
-            while len(self.agents) <= after:
-                await asyncio.sleep(0.01)
-        return self.agents[after]
 
 
 async def test_a_caller_is_never_long_without_an_agent(tmp_path: Path) -> None:
@@ -44,7 +27,7 @@ async def test_a_caller_is_never_long_without_an_agent(tmp_path: Path) -> None:
             await asyncio.to_thread(cluster.nodes["a"].post, "/v1/rooms/agents:counter/open")
             workers = [stack.enter_context(agent_worker(nodes[number % 3].url)) for number in range(WORKERS)]
             # Otherwise the first worker could get all jobs.
-            await asyncio.to_thread(poll_until, lambda: len(workers_of(cluster)) == WORKERS)
+            await asyncio.to_thread(poll_until, lambda: len(list_workers(cluster)) == WORKERS)
             callers = []
             for number in range(ROOMS):
                 node = nodes[number % 3]
@@ -54,16 +37,16 @@ async def test_a_caller_is_never_long_without_an_agent(tmp_path: Path) -> None:
                 callers.append(Caller(client))
                 await asyncio.to_thread(cluster.alive[0].post, f"/v1/rooms/room-{number}/agents", {"agent": "counter"})
             for caller in callers:
-                await caller.next_agent(0)
+                await caller.wait_for_message(0)
             pauses: dict[str, list[float]] = {"killed": [], "frozen": []}
             for how in 3 * ("killed", "frozen"):
                 victim = workers.pop(rng.randrange(len(workers)))
-                lost = [caller for caller in callers if caller.agents[-1]["pid"] == victim.pid]
-                counts = [len(caller.agents) for caller in lost]
+                lost = [caller for caller in callers if caller.messages[-1]["pid"] == victim.pid]
+                counts = [len(caller.messages) for caller in lost]
                 victim.send_signal(signal.SIGKILL if how == "killed" else signal.SIGSTOP)
                 began = time.monotonic()
                 for caller, count in zip(lost, counts, strict=True):
-                    agent = await caller.next_agent(count)
+                    agent = await caller.wait_for_message(count)
                     assert agent["pid"] != victim.pid
                     pauses[how].append(agent["at"] - began)
                 workers.append(stack.enter_context(agent_worker(rng.choice(nodes).url)))
@@ -71,7 +54,7 @@ async def test_a_caller_is_never_long_without_an_agent(tmp_path: Path) -> None:
             # With twelve processes per core, agents were missing for 0.6 s after a kill, and for 1.5 s after a freeze.
             print({how: [round(pause, 2) for pause in sorted(times)] for how, times in pauses.items()})
             for caller in callers:
-                states = [agent["state"] for agent in caller.agents]
+                states = [agent["state"] for agent in caller.messages]
                 assert states == ["".join(map(str, range(1, n + 1))) for n in range(1, len(states) + 1)]
                 assert len(caller.client.room.peers) == 1
             assert max(pauses["killed"]) < 10 * 0.6
@@ -98,21 +81,15 @@ async def test_an_agent_is_replaced_if_its_worker_its_node_and_the_rooms_owner_a
             caller = Caller(client)
             victim = stack.enter_context(agent_worker(owner.running.url))
             await asyncio.to_thread(cluster.nodes["a"].post, f"/v1/rooms/{room}/agents", {"agent": "counter"})
-            first = await caller.next_agent(0)
+            first = await caller.wait_for_message(0)
             assert first["pid"] == victim.pid
             other = stack.enter_context(agent_worker(caller_node.url))
-            await asyncio.to_thread(poll_until, lambda: len(workers_of(cluster)) == 2)
+            await asyncio.to_thread(poll_until, lambda: len(list_workers(cluster)) == 2)
             peers = [*client.room.peers]
             owner.process.kill()
             victim.kill()
             began = time.monotonic()
-            second = await caller.next_agent(1)
+            second = await caller.wait_for_message(1)
             print(f"the room was without an agent for {second['at'] - began:.2f} s")
             assert (second["pid"], second["state"]) == (other.pid, "12")
             assert [*client.room.peers] == peers
-
-
-def workers_of(cluster: ProcessCluster) -> list[Any]:
-    """Return the workers that have registered for agents with the name `counter`."""
-    people = cluster.nodes["a"].get("/v1/rooms/agents:counter/participants")["participants"]
-    return [person for person in people if "worker" in person]

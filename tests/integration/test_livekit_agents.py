@@ -6,13 +6,15 @@ import asyncio
 import json
 import os
 import signal
+from pathlib import Path
 from typing import Any
 
 import pytest
 from livekit import api
-from livekit.protocol.agent import AvailabilityResponse
+from livekit.protocol.agent import JT_PARTICIPANT, AvailabilityResponse
 from livekit.protocol.models import ParticipantInfo
 
+from harness.cluster import process_cluster
 from harness.livekit.agent_workers import manual_worker, sdk_worker
 from harness.livekit.server_sdks import http_url
 from harness.node import running_node, wait_until
@@ -24,7 +26,7 @@ TONE = {"agents": [{"agentName": "tone", "metadata": "hello"}]}
 
 
 @pytest.mark.timeout(600)  # the first run installs the SDK
-async def test_another_worker_continues_when_a_process_is_killed() -> None:
+async def test_another_worker_continues_when_a_process_is_killed_or_frozen() -> None:
     async with (
         running_node(doors={"livekit": True}) as node,
         sdk_worker(node) as one,
@@ -52,14 +54,50 @@ async def test_another_worker_continues_when_a_process_is_killed() -> None:
         os.kill(process, signal.SIGKILL)
         same, process = await agent_after(1)
         assert same == seat
+        frozen = process
+        os.killpg(os.getpgid(frozen), signal.SIGSTOP)
+        same, process = await agent_after(2)
+        assert same == seat
+        os.killpg(os.getpgid(frozen), signal.SIGCONT)
+        await wait_until(lambda: not Path(f"/proc/{frozen}").exists())
+        assert job.attempts == 3, "the thawed process has ended without getting the seat back"
         worker = os.getpgid(process)
         os.killpg(worker, signal.SIGKILL)
-        same, process = await agent_after(2)
+        same, process = await agent_after(3)
         assert same == seat
         assert {worker, os.getpgid(process)} == {one, other}
         await alice.say("Thank you!")
         await wait_until(lambda: not alice.room.peers)
         assert not node.node.plane.sessions.rooms["r"].jobs
+
+
+@pytest.mark.timeout(600)  # the first run installs the SDK
+async def test_a_worker_without_a_name_serves_new_rooms() -> None:
+    async with running_node(doors={"livekit": True}) as node, sdk_worker(node, name=""):
+        async with asyncio.timeout(120):
+            while "agents:livekit-room" not in node.node.plane.sessions.rooms:
+                await asyncio.sleep(0.01)
+        async with connect(node.url, node.token("alice", "r")) as alice:
+            await alice.join("r")
+            await wait_until(lambda: alice.room.producers)
+            (agent,) = alice.room.peers.values()
+            assert agent.identity.startswith("livekit-room-")
+
+
+async def test_a_worker_without_a_name_gets_jobs_from_all_nodes(tmp_path: Path) -> None:
+    with process_cluster(tmp_path, "ab", "--set", "doors.livekit=true") as cluster:
+        node, owners = cluster.nodes["a"].running, set()
+        async with manual_worker(node, "", JT_PARTICIPANT) as worker:
+            for number in range(100):
+                async with connect(node.url, node.token(f"caller-{number}")) as caller:
+                    await caller.join(room := f"room-{number}")
+                    while (job := (await worker.receive("availability")).job).room.name != room:
+                        pass  # a repeated offer for the previous room
+                    assert (job.type, job.participant.identity) == (JT_PARTICIPANT, f"caller-{number}")
+                    owners |= {owner.name for owner in cluster.owners(room)}
+                if len(owners) == 2:
+                    break
+    assert owners == {"a", "b"}
 
 
 async def test_an_application_requests_lists_and_dismisses_agents() -> None:
@@ -75,8 +113,12 @@ async def test_an_application_requests_lists_and_dismisses_agents() -> None:
         job = (await worker.receive("availability")).job
         assert (job.dispatch_id, job.room.name, job.metadata) == (dispatch.id, "r", "{}")
         accepts = AvailabilityResponse(job_id=job.id, available=True, participant_name="Helper")
+        assignment = asyncio.create_task(worker.receive("assignment"))
+        numbers = node.node.plane.sessions.rooms["r"].leases
+        offered = numbers.last
+        await wait_until(lambda: numbers.last > offered)  # the worker must not see the repeated offer
         await worker.send(availability=accepts)
-        assert (await worker.receive("assignment")).job.id == job.id
+        assert (await assignment).job.id == job.id
         (listed,) = await client.agent_dispatch.list_dispatch("r")
         assert listed.id == dispatch.id
         found = await client.room.get_participant(api.RoomParticipantIdentity(room="r", identity=dispatch.id))

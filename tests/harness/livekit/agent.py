@@ -29,7 +29,7 @@ class Answer(llm.LLMStream):
         self._event_ch.send_nowait(llm.ChatChunk(id="answer", delta=delta))
 
 
-@server.rtc_session(agent_name="tone")
+@server.rtc_session(agent_name=os.environ["AGENT_NAME"])
 async def run(context: JobContext) -> None:
     """Show the ids of all processes that have had the job, which the stored state contains. Any message ends the job."""
     pids = [*json.loads(context.job.attributes.get("palaver.state", "[]")), os.getpid()]

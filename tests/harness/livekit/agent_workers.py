@@ -4,13 +4,9 @@ from __future__ import annotations
 
 import asyncio
 import contextlib
-import fcntl
 import os
 import signal
-import subprocess
-import sys
 from collections.abc import AsyncIterator
-from pathlib import Path
 from typing import Any
 
 import aiohttp
@@ -20,39 +16,25 @@ from harness.livekit.client import HERE
 from harness.livekit.server_sdks import http_url
 from harness.node import RunningNode
 from harness.settings import KEY_ID, SECRET
+from harness.venvs import python_with
 from palaver.server import make_token
 
-RELEASE = "1.8.10"
-CACHE = Path(os.environ.get("XDG_CACHE_HOME") or Path.home() / ".cache") / "palaver-tests"
-
-
-def sdk_python() -> Path:
-    """Return a Python interpreter with `livekit-agents`, which needs other versions of LiveKit's packages than the tests.
-
-    The first call installs the package, which takes a minute.
-    """
-    home = CACHE / f"livekit-agents-{RELEASE}"
-    python = home / "bin/python"
-    CACHE.mkdir(parents=True, exist_ok=True)
-    with home.with_suffix(".lock").open("w") as lock:
-        fcntl.flock(lock, fcntl.LOCK_EX)  # tests run in several processes
-        if subprocess.run([python, "-c", "import livekit.agents"], check=False).returncode if python.exists() else 1:
-            subprocess.run([sys.executable, "-m", "venv", "--clear", home], check=True)
-            subprocess.run([python, "-m", "pip", "install", "-q", f"livekit-agents=={RELEASE}"], check=True)
-    return python
+SDK = "livekit-agents==1.8.10"
+"""Requirement for the SDK, which needs other versions of LiveKit's packages than the tests."""
 
 
 @contextlib.asynccontextmanager
-async def sdk_worker(node: RunningNode) -> AsyncIterator[int]:
+async def sdk_worker(node: RunningNode, name: str = "tone") -> AsyncIterator[int]:
     """Run a worker for the agent of agent.py during the block. Its process group has the id of the worker."""
     variables = {
         "LIVEKIT_URL": node.url.removesuffix("/v1"),
         "LIVEKIT_API_KEY": KEY_ID,
         "LIVEKIT_API_SECRET": SECRET,
+        "AGENT_NAME": name,
         "NO_PROXY": "*",
     }
     process = await asyncio.create_subprocess_exec(
-        *(await asyncio.to_thread(sdk_python), HERE / "agent.py", "start"),
+        *(await asyncio.to_thread(python_with, SDK), HERE / "agent.py", "start"),
         env=os.environ | variables,
         start_new_session=True,
     )
@@ -81,7 +63,9 @@ class ManualWorker:
 
 
 @contextlib.asynccontextmanager
-async def manual_worker(node: RunningNode, name: str) -> AsyncIterator[ManualWorker]:
+async def manual_worker(
+    node: RunningNode, name: str, kind: agent.JobType = agent.JT_ROOM
+) -> AsyncIterator[ManualWorker]:
     token = make_token(KEY_ID, SECRET, "worker", agent=True)
     headers = {"Authorization": f"Bearer {token}"}
     async with (
@@ -89,6 +73,6 @@ async def manual_worker(node: RunningNode, name: str) -> AsyncIterator[ManualWor
         session.ws_connect(f"{http_url(node)}/agent", headers=headers) as socket,
     ):
         worker = ManualWorker(socket)
-        await worker.send(register=agent.RegisterWorkerRequest(type=agent.JT_ROOM, agent_name=name))
+        await worker.send(register=agent.RegisterWorkerRequest(type=kind, agent_name=name))
         assert (await worker.receive("register")).worker_id
         yield worker

@@ -1,0 +1,78 @@
+"""Test of the manual's Pipecat agent with the real package, whose 750 MB are too many for `make test` (`make test-pipecat`)."""
+
+from __future__ import annotations
+
+import array
+import asyncio
+import contextlib
+import subprocess
+import tomllib
+from collections.abc import Iterator
+from pathlib import Path
+
+import pytest
+
+from harness.agent_worker import worker_variables
+from harness.command import clean_environ
+from harness.manual import ROOT, code_blocks
+from harness.node import running_node, wait_until
+from harness.venvs import python_with
+from palaver.client import Client, connect
+from palaver.rtc.patterns import TestTone
+
+
+@contextlib.contextmanager
+def pipecat_worker(python: Path, url: str, folder: Path) -> Iterator[subprocess.Popen[bytes]]:
+    variables = clean_environ(**worker_variables(url), PYTHONPATH=str(ROOT / "python"), NO_PROXY="*")
+    (program,) = code_blocks("docs/agents.md", "python", "Agents made with Pipecat")
+    process = subprocess.Popen([python, "-c", program], env=variables, cwd=folder)
+    try:
+        yield process
+    finally:
+        process.kill()
+        process.wait()
+
+
+async def wait_for_echo(caller: Client, previous: str = "") -> str:
+    """Return the id of a producer other than `previous`, once the caller hears the tone in it."""
+    async with asyncio.timeout(120):
+        while not (producers := caller.room.producers.keys() - {previous}):
+            await asyncio.sleep(0.01)
+        (producer,) = producers
+        track = (await caller.subscribe(producer)).track
+        while max(array.array("h", bytes((await track.recv()).planes[0]))) < 1000:
+            pass
+    return producer
+
+
+@pytest.mark.timeout(900)  # the first run installs Pipecat
+async def test_a_pipecat_agent_echoes_the_caller_and_survives_its_worker(tmp_path: Path) -> None:
+    # With Palaver's own dependencies, the installation also shows that both packages fit into one environment.
+    dependencies = tomllib.loads((ROOT / "pyproject.toml").read_text())["project"]["dependencies"]
+    python = python_with("pipecat-ai[livekit]==1.15.0", *dependencies)
+    async with (
+        running_node(doors={"livekit": True}, rooms={"agents": ("echo",)}) as node,
+        connect(node.url, node.token("alice", "r"), addresses=["127.0.0.1"]) as alice,
+    ):
+        await alice.join("r")
+        await alice.publish(TestTone())
+        rooms = node.node.plane.sessions.rooms
+
+        def count_jobs() -> list[int]:
+            workers = rooms["agents:echo"].participants.values()
+            return [worker.report.jobs for worker in workers if worker.report and worker.session.sink]
+
+        with pipecat_worker(python, node.url, tmp_path) as first:
+            producer = await wait_for_echo(alice)
+            seats = [*alice.room.peers]
+            with pipecat_worker(python, node.url, tmp_path):
+                async with asyncio.timeout(120):  # Pipecat is slow to import
+                    while sorted(count_jobs()) != [0, 1]:
+                        await asyncio.sleep(0.01)
+                first.kill()
+                await wait_for_echo(alice, producer)
+                assert [*alice.room.peers] == seats
+                assert [job.attempts for job in rooms["r"].jobs.values()] == [2]
+                await wait_until(lambda: count_jobs() == [1])
+                await alice.leave()
+                await wait_until(lambda: count_jobs() == [0])
