@@ -194,7 +194,7 @@ class CrowdedRoom(Stage):
             "release": {"name": "l0"},
             "updatePeer": {"peer": first, "name": "somebody"},
             "updateRoom": {"attributes": {"topic": "costs"}},
-            "reportAgent": {"jobs": 1, "free": 1},
+            "reportAgent": {"offers": [{"job": name, "number": 1, "state": "starting"} for name in self.names[:100]]},
             "lockRoom": {"admit": self.names},
             "unlockRoom": {},
             "kickUser": {"identity": "guest0", "ban": {"scope": "all"}},

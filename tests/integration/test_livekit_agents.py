@@ -11,11 +11,11 @@ from typing import Any
 
 import pytest
 from livekit import api
-from livekit.protocol.agent import JT_PARTICIPANT, AvailabilityResponse
+from livekit.protocol.agent import JT_PARTICIPANT, AvailabilityResponse, MigrateJobRequest, UpdateWorkerStatus
 from livekit.protocol.models import ParticipantInfo
 
 from harness.cluster import process_cluster
-from harness.livekit.agent_workers import manual_worker, sdk_worker
+from harness.livekit.agent_workers import ManualWorker, manual_worker, sdk_worker
 from harness.livekit.server_sdks import http_url
 from harness.node import running_node, wait_until
 from harness.settings import KEY_ID, SECRET
@@ -40,7 +40,7 @@ async def test_another_worker_continues_when_a_process_is_killed_or_frozen() -> 
         async def agent_after(losses: int) -> tuple[str, int]:
             """Return the peer id and the process of the agent, once it has published and said how many messages it knows."""
             answers = [str(number) for number in range(1, 2 * losses + 2, 2)]
-            async with asyncio.timeout(60):
+            async with asyncio.timeout(180):  # the SDK takes a minute to start on a busy machine
                 while [message.content for message in job.chat if message.role == "assistant"] != answers:
                     await asyncio.sleep(0.01)
                 while True:
@@ -58,9 +58,12 @@ async def test_another_worker_continues_when_a_process_is_killed_or_frozen() -> 
         os.killpg(os.getpgid(frozen), signal.SIGSTOP)
         same, process = await agent_after(2)
         assert same == seat
+        attempts = job.attempts
         os.killpg(os.getpgid(frozen), signal.SIGCONT)
-        await wait_until(lambda: not Path(f"/proc/{frozen}").exists())
-        assert job.attempts == 3, "the thawed process has ended without getting the seat back"
+        async with asyncio.timeout(120):
+            while Path(f"/proc/{frozen}").exists():
+                await asyncio.sleep(0.01)
+        assert job.attempts == attempts, "the thawed process has ended without getting the seat back"
         worker = os.getpgid(process)
         os.killpg(worker, signal.SIGKILL)
         same, process = await agent_after(3)
@@ -143,3 +146,23 @@ async def test_a_worker_that_accepts_too_late_is_told_so() -> None:
         await one.receive("assignment")
         await other.send(availability=answers[1])
         assert (await other.receive("termination")).job_id == answers[1].job_id
+
+
+async def test_a_worker_that_reconnects_is_told_to_terminate_a_replaced_job() -> None:
+    async def accept(worker: ManualWorker) -> Any:
+        offer = (await worker.receive("availability")).job
+        await worker.send(availability=AvailabilityResponse(job_id=offer.id, available=True))
+        return (await worker.receive("assignment")).job
+
+    async with (
+        running_node(doors={"livekit": True}) as node,
+        connect(node.url, make_token(KEY_ID, SECRET, "alice", "r", roomConfig=TONE)) as alice,
+    ):
+        await alice.join("r")
+        async with manual_worker(node, "tone") as worker:
+            replaced = await accept(worker)
+        async with manual_worker(node, "tone") as worker:
+            current = await accept(worker)
+            await worker.send(migrate_job=MigrateJobRequest(jobs=[current, replaced]))
+            await worker.send(update_worker=UpdateWorkerStatus())
+            assert (await worker.receive("termination")).job_id == replaced.id

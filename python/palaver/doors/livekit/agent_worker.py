@@ -8,7 +8,7 @@
 | assignment | node | token with which a process of the worker joins the room |
 | update_job | worker | progress of a job |
 | termination | node | order to stop the process of a job that another worker has got, or that has ended |
-| migrate_job | worker | running jobs after a reconnect; ignored, because each job has its own connection to its room |
+| migrate_job | worker | jobs that still run after a reconnect |
 | ping, pong | worker, node | for workers that do not use the pings of WebSockets |
 
 For each worker, the node joins the registry room with an in-process client, and translates `jobOffered` events into availability
@@ -21,6 +21,7 @@ from __future__ import annotations
 import asyncio
 import logging
 import math
+import re
 import secrets
 import time
 from collections.abc import Awaitable, Callable, Coroutine
@@ -75,6 +76,8 @@ UNNAMED_AGENTS: Final = {
 """Names under which workers without an agent name register, by their job type."""
 MAX_JOBS: Final = 10
 """Number of jobs that an idle worker accepts at once, as for `palaver.worker`. Its load reduces the number."""
+MAX_RUNNING: Final = 1000
+"""Maximum number of jobs per worker that the node checks for a later agent."""
 CHAT: Final = "palaver.chat"
 """Attribute of a job with the conversation so far, as a JSON list of objects with `role` and `content`."""
 AGENT_STATE: Final = "lk.agent.state"
@@ -86,6 +89,11 @@ CreateToken = Callable[..., str]
 
 class Conversation(Result):
     messages: list[ChatMessage]
+
+
+class SeatHolder(Result):
+    number: int = 0
+    """Number of the offer whose agent has the seat of a job; 0 without a seat."""
 
 
 class AgentWorkerDoor:
@@ -106,6 +114,8 @@ class AgentWorkerDoor:
         self.operations = (
             Operation("GET", "/v1/rooms/{room}/agents/{job}/chat", "getAgentChat",
                       "Get the conversation of an agent.", self._show_chat, Conversation),
+            Operation("GET", "/v1/rooms/{room}/agents/{job}/seat", "getAgentSeat",
+                      "Get the offer whose agent has the seat of a job.", self._show_seat, SeatHolder),
         )  # fmt: skip
         """Operations that nodes request from each other."""
 
@@ -116,6 +126,18 @@ class AgentWorkerDoor:
         room = self._rooms.get(call.path["room"])
         job = None if room is None else room.jobs.get(call.path["job"])
         return Conversation([] if job is None else job.chat)
+
+    def _show_seat(self, call: OperationCall) -> SeatHolder:
+        room = self._rooms.get(call.path["room"])
+        seat = None if room is None else room.participants.get(room.peer_of.get(call.path["job"], ""))
+        return SeatHolder(0 if seat is None or seat.session.claims is None else seat.session.claims.job)
+
+    async def _find_holder(self, room: str, job: str) -> int:
+        """Return the number of the offer whose agent has the seat of a job, or 0 if unknown."""
+        try:
+            return (await self._call("getAgentSeat", SeatHolder, room=room, job=job)).number
+        except TwirpError:
+            return 0
 
     async def _find_chat(self, room: str, job: str) -> list[ChatMessage]:
         """Return the conversation of the previous agents from the node that owns the room."""
@@ -150,7 +172,7 @@ class AgentWorkerDoor:
             address = address_of(self._gateway, request)
             return InProcessClient(self._gateway, listener, address=address, host=host_of(request))
 
-        worker = AgentWorker(websocket, connect, self._create_token, self._find_chat)
+        worker = AgentWorker(websocket, connect, self._create_token, self._find_chat, self._find_holder)
         try:
             if await worker.register():
                 cast(DoorRequest, request.protocol).release()
@@ -171,8 +193,9 @@ class AgentWorker:
         connect: Callable[[ClientListener], InProcessClient],
         create_token: CreateToken,
         find_chat: Callable[[str, str], Awaitable[list[ChatMessage]]],
+        find_holder: Callable[[str, str], Awaitable[int]],
     ) -> None:
-        """`find_chat` returns the conversation of the previous agents, by the room and the id of the job."""
+        """Create the connection. `find_chat` and `find_holder` ask the owner of a room about a job, as in AgentWorkerDoor."""
         self.id = f"AW_{secrets.token_hex(6)}"
         self.name = ""
         self._type = agent.JT_ROOM
@@ -180,6 +203,10 @@ class AgentWorker:
         self._connect = connect
         self._create_token = create_token
         self._find_chat = find_chat
+        self._find_holder = find_holder
+        self._running: dict[str, tuple[str, str, int]] = {}
+        """Room, job id and offer number of the assigned jobs, by LiveKit's job id."""
+        self._is_checking = False
         self._registration = connect(self)
         self._status = agent.UpdateWorkerStatus()
         self._answers: dict[str, asyncio.Future[agent.AvailabilityResponse]] = {}
@@ -225,7 +252,14 @@ class AgentWorker:
                         await self._terminate(message.availability.job_id)
                 case "update_worker":
                     self._status = message.update_worker
+                    if self._running and not self._is_checking:
+                        self._is_checking = True
+                        self._start(self._terminate_replaced())
+                case "migrate_job":
+                    for running in message.migrate_job.jobs:
+                        self._remember(running)
                 case "update_job" if message.update_job.status in (agent.JS_SUCCESS, agent.JS_FAILED):
+                    self._running.pop(message.update_job.job_id, None)
                     # An agent that has joined shows the end of its job in the room.
                     if (job := self._accepted.get(message.update_job.job_id)) is not None:
                         job.client.disconnect()
@@ -314,7 +348,8 @@ class AgentWorker:
         attributes = {AGENT_STORE: offer.state} if offer.state else {}
         if offer.attempt > 1 and (chat := await self._find_chat(offer.room, offer.job)):
             attributes[CHAT] = msgspec.json.encode(chat).decode()
-        id = f"AJ_{secrets.token_hex(6)}"  # workers confuse the answers to two offers with the same id
+        # Workers confuse the answers to two offers with the same id. The number returns with the id in `migrate_job`.
+        id = f"AJ_{secrets.token_hex(6)}_{offer.number}"
         job = agent.Job(
             id=id,
             dispatch_id=offer.job,
@@ -353,6 +388,22 @@ class AgentWorker:
         token = self._create_token(offer.job, offer.room, job=number, seat=ticket)
         job.state.CopyFrom(agent.JobState(participant_identity=offer.job, worker_id=self.id))
         await self._send(assignment=agent.JobAssignment(job=job, token=token))
+        self._remember(job)
+
+    def _remember(self, job: agent.Job) -> None:
+        number = re.fullmatch(r"AJ_\w{12}_([0-9]{1,19})", job.id)
+        if number is not None and len(self._running) < MAX_RUNNING:
+            self._running[job.id] = job.room.name[:128], job.dispatch_id[:128], int(number[1])
+
+    async def _terminate_replaced(self) -> None:
+        """Terminate the jobs whose seat a later agent has. A thawed process would otherwise try to rejoin for half a minute."""
+        try:
+            for id, (room, job, number) in [*self._running.items()]:
+                if await self._find_holder(room, job) > number:
+                    self._running.pop(id, None)
+                    await self._terminate(id)
+        finally:
+            self._is_checking = False
 
     def _release(self, id: str) -> None:
         """Forget a job whose process has joined. Terminate the job if its seat is lost."""

@@ -35,6 +35,7 @@ class AgentHandler:
                 room.mark_changed("")
         if params.seq_seen is not None:
             self._sessions.acknowledge(message.session, params.seq_seen)
+        message.work = len(params.offers)
         offers = {offer.job: offer for offer in params.offers}
         participant.report = AgentReport(message.now, params.jobs, params.free, offers=offers)
         return EMPTY
