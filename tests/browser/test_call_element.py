@@ -90,7 +90,8 @@ async def test_the_chosen_camera_and_speaker_last_over_off_and_on_and_a_reload(m
         chromium(None, "--use-fake-device-for-media-stream=fps=5,device-count=2") as browser,
         participant(browser, node.http, "anna", camera="") as anna,
     ):
-        page, chosen = anna.page, {}
+        page = anna.page
+        chosen: dict[str, str] = {}
 
         async def expect_choice() -> None:
             await expect(page.locator("palaver-tile[part~=camera]")).to_be_visible()
