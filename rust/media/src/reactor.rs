@@ -26,7 +26,7 @@ const FIRST_SOCKET: usize = 1;
 /// Maximum number of full inboxes read from a socket before timers and requests get their turn.
 const INBOXES: usize = 2;
 /// Maximum number of full outboxes sent before more input is read.
-const OUTBOXES: usize = 16;
+const OUTBOXES: usize = 64;
 /// Interval of the search for silent TCP connections.
 const SWEEP: Duration = Duration::from_secs(1);
 

@@ -50,7 +50,6 @@ pub(crate) struct Egress {
     loss_control: LossControl,
     /// Large recent packet that is repeated as padding for bandwidth probes.
     probe_padding: Option<ProbePadding>,
-    scratch: Vec<u8>,
 }
 
 struct QueuedPacket {
@@ -111,7 +110,6 @@ impl Egress {
             pacer: Pacer::new(now),
             loss_control: LossControl::new(),
             probe_padding: None,
-            scratch: Vec::new(),
         }
     }
 
@@ -190,10 +188,10 @@ impl Egress {
         let stream = self.streams.get_mut(&mid)?;
         let (stamp, ends_frame) = (self.estimator.stamp(now), packet.ends_frame());
         let written =
-            outbox.write(route, |out| stream.send(packet, action, stamp, encryptor, &mut self.scratch, out))?;
+            outbox.write(route, |scratch, out| stream.send(packet, action, stamp, encryptor, scratch, out))?;
         // A report between the packets of a frame would split the frame into two messages to the kernel.
         if ends_frame {
-            outbox.write(route, |out| stream.report(now).map(|report| encryptor.report(&report, out)));
+            outbox.write(route, |_, out| stream.report(now).map(|report| encryptor.report(&report, out)));
         }
         let has_feedback = stream.has_transport_feedback();
         self.record_sent(written.size, has_feedback, now);
@@ -205,7 +203,7 @@ impl Egress {
         let (encryptor, _) = self.ciphers.as_mut()?;
         let stream = self.streams.get_mut(&mid)?;
         let stamp = self.estimator.stamp(now);
-        let size = outbox.write(route, |out| stream.resend(number, stamp, encryptor, &mut self.scratch, out))?;
+        let size = outbox.write(route, |scratch, out| stream.resend(number, stamp, encryptor, scratch, out))?;
         let has_feedback = stream.has_transport_feedback();
         self.record_sent(size, has_feedback, now);
         Some(())

@@ -21,6 +21,8 @@ pub struct Outbox {
     bytes: Vec<u8>,
     /// Route of each datagram and the end of its bytes in `bytes`.
     datagrams: Vec<(Route, usize)>,
+    /// Space for one payload before its encryption. All receivers share the space, so that it stays in the processor's cache.
+    scratch: Vec<u8>,
 }
 
 impl Outbox {
@@ -52,9 +54,13 @@ impl Outbox {
         self.datagrams.push((route, self.bytes.len()));
     }
 
-    /// Add one datagram that `write` appends to the buffer. `write` returns None if it has appended nothing.
-    pub(crate) fn write<T>(&mut self, route: Route, write: impl FnOnce(&mut Vec<u8>) -> Option<T>) -> Option<T> {
-        let written = write(&mut self.bytes)?;
+    /// Add one datagram that `write` appends to its second argument; the first is scratch space. `write` returns None if it has appended nothing.
+    pub(crate) fn write<T>(
+        &mut self,
+        route: Route,
+        write: impl FnOnce(&mut Vec<u8>, &mut Vec<u8>) -> Option<T>,
+    ) -> Option<T> {
+        let written = write(&mut self.scratch, &mut self.bytes)?;
         self.datagrams.push((route, self.bytes.len()));
         Some(written)
     }

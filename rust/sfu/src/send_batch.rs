@@ -7,8 +7,8 @@ use str0m::media::Mid;
 use crate::outbox::Outbox;
 use crate::peer::{Peer, PeerId};
 
-/// Number of datagrams in an outbox at which it must be sent before more are written.
-pub(crate) const OUTBOX_CAPACITY: usize = 256;
+/// Number of datagrams in an outbox at which it must be sent before more are written. A small outbox stays in the processor's cache.
+pub(crate) const OUTBOX_CAPACITY: usize = 64;
 /// Maximum number of receivers in a batch. With small batches, threads finish at about the same time.
 pub(crate) const BATCH_RECEIVERS: usize = 16;
 
