@@ -341,6 +341,9 @@ async def switches(bench: Bench) -> AsyncIterator[Row]:
     receivers, times = SCREENS, bench.extent.switches // SCREENS
     async with AsyncExitStack() as stack:
         node = LoadedNode(stack.enter_context(ExitStack()), *NATIVE, "--set", "http.demo=true")
+        # Chromium inherits the cores. Encoders and ten decoders that restart together on one core would cause freezes themselves.
+        stack.callback(os.sched_setaffinity, 0, os.sched_getaffinity(0))
+        os.sched_setaffinity(0, {SERVER_CORE, LOAD_CORE})
         freezes = await change_layers(node, stack, receivers, times)
     what = f"{receivers * times:,} changes of layer in Chromium: freezes"
     yield row_with_verdict(what, freezes, "d", 0, 0)
