@@ -1,3 +1,5 @@
+"""Command `palaver force-leave`: declares an unreachable cluster member dead."""
+
 from __future__ import annotations
 
 from typing import Annotated

@@ -1,3 +1,5 @@
+"""Command `palaver health`: a liveness check of the local node."""
+
 from __future__ import annotations
 
 import os

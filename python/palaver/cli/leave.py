@@ -1,3 +1,5 @@
+"""Command `palaver leave`: asks a running node to leave its cluster."""
+
 from __future__ import annotations
 
 from palaver.cli.local_node import AdminToken, Url, find_node

@@ -1,3 +1,5 @@
+"""Command `palaver members`: a table of the cluster's members."""
+
 from __future__ import annotations
 
 from palaver.cli.local_node import AdminToken, LocalNode, Url, find_node

@@ -1,3 +1,5 @@
+"""Command `palaver reachability`: shows which members a running node can reach."""
+
 from __future__ import annotations
 
 import typer

@@ -1,3 +1,5 @@
+"""Command `palaver record`: joins a room and writes each participant's media to a file."""
+
 from __future__ import annotations
 
 from collections.abc import Mapping

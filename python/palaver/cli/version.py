@@ -1,3 +1,5 @@
+"""Command `palaver version`: prints the installed version."""
+
 from __future__ import annotations
 
 from palaver.cli.options import Json

@@ -1,3 +1,5 @@
+//! Python functions that sign admission tickets and bans, and derive a node id from a public key.
+
 use palaver_gossip::engine::{self, Ban};
 use palaver_gossip::{ClusterTag, Error, NodeId};
 use pyo3::prelude::*;

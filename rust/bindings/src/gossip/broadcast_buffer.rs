@@ -1,3 +1,5 @@
+//! Python class for the queue of membership changes that gossip still has to spread.
+
 use palaver_gossip as gossip;
 use palaver_gossip::{ChangeKey, Priority};
 use palaver_toolkit as toolkit;

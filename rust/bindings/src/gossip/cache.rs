@@ -1,3 +1,5 @@
+//! Python class for the cache that detects duplicate gossip messages by id.
+
 use palaver_gossip as gossip;
 use palaver_gossip::MessageId;
 use pyo3::prelude::*;

@@ -1,3 +1,5 @@
+//! Python class that starts and controls a cluster node on a native thread.
+
 use std::os::fd::RawFd;
 use std::sync::{Arc, Mutex, PoisonError};
 

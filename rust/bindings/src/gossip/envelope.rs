@@ -1,3 +1,5 @@
+//! Python class for encoding, decoding and verifying signed gossip packets.
+
 use palaver_gossip as gossip;
 use palaver_gossip::{ClusterTag, Error, PacketHeader};
 use pyo3::prelude::*;

@@ -1,3 +1,5 @@
+//! Python class for signing with a node's Ed25519 key and verifying the signatures of other nodes.
+
 use std::sync::Arc;
 
 use palaver_gossip as gossip;

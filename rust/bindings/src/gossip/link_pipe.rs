@@ -1,3 +1,5 @@
+//! Python class for the encrypted message stream between two nodes, which passes client traffic to the fast path.
+
 use std::cell::Cell;
 use std::io;
 use std::os::fd::{BorrowedFd, RawFd};

@@ -1,3 +1,5 @@
+//! Python classes for the handshake between two nodes and the encryption of their packets.
+
 use palaver_gossip as gossip;
 use palaver_gossip::{ClusterTag, Hello};
 use pyo3::prelude::*;

@@ -1,3 +1,5 @@
+//! Python classes for a node's membership table and the result of merging gossip into the table.
+
 use palaver_gossip as gossip;
 use palaver_gossip::{MemberEntry, Status};
 use pyo3::prelude::*;

@@ -1,3 +1,5 @@
+//! Python class for the location of a node.
+
 use palaver_gossip as gossip;
 use pyo3::prelude::*;
 

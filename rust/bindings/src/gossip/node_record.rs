@@ -1,3 +1,5 @@
+//! Python class for the signed record with a node's address, name and location.
+
 use palaver_gossip as gossip;
 use pyo3::prelude::*;
 use pyo3::types::PyString;

@@ -1,3 +1,5 @@
+//! Python function that assigns keys to nodes by weighted rendezvous hashing.
+
 use std::collections::HashMap;
 
 use palaver_gossip as gossip;

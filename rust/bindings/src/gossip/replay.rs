@@ -1,3 +1,5 @@
+//! Python class for the sliding windows that reject replayed packets.
+
 use palaver_gossip as gossip;
 use pyo3::prelude::*;
 

@@ -1,3 +1,5 @@
+//! Python class `Beat`, the signed load report of a node.
+
 use palaver_gossip as gossip;
 use palaver_gossip::Vitals;
 use pyo3::prelude::*;

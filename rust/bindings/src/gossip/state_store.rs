@@ -1,3 +1,5 @@
+//! Python classes for saving and loading a node's membership snapshot and incarnation number.
+
 use palaver_durable::StateDirectory;
 use palaver_gossip as gossip;
 use palaver_gossip::SavedState;

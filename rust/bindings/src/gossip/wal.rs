@@ -1,3 +1,5 @@
+//! Python class for the write-ahead log that restores changes after a crash.
+
 use std::time::Duration;
 
 use palaver_durable::{Log, LogDamage, SharedLog, SyncPolicy};

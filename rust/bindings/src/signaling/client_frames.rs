@@ -1,3 +1,5 @@
+//! Extraction of complete WebSocket messages from a client's receive buffer on the fast path.
+
 use std::io::Write;
 
 use palaver_signaling::{FastPathOutcome, ProcessedFrames, is_plain, process_frames};

@@ -1,3 +1,5 @@
+//! Fast path for client traffic between the node that holds the client's socket and the room's owner.
+
 use palaver_signaling::{FastPathOutcome, NodeMessage, TEXT, classify_frames};
 use pyo3::PyTraverseError;
 use pyo3::buffer::PyBuffer;

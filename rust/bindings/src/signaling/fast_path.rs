@@ -1,3 +1,5 @@
+//! Fast path of a client at the room's owner: relay of SDP and ICE candidates, and answers to heartbeats.
+
 use std::cell::Cell;
 
 use palaver_signaling::{

@@ -1,3 +1,5 @@
+//! Python class for incremental parsing of a client's WebSocket frames.
+
 use palaver_signaling::{FrameFailure, MessageLimits};
 use pyo3::buffer::PyBuffer;
 use pyo3::exceptions::PyValueError;

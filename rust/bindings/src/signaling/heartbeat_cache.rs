@@ -1,3 +1,5 @@
+//! Python classes that answer a client's heartbeats locally when another node owns the client's room.
+
 use palaver_signaling as signaling;
 use palaver_signaling::{Encoding, Heartbeat, HeartbeatIntervals, RequestId};
 use pyo3::PyTraverseError;

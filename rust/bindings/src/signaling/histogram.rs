@@ -1,3 +1,5 @@
+//! Python base class for the duration histograms of the metrics.
+
 use palaver_signaling as signaling;
 use pyo3::prelude::*;
 

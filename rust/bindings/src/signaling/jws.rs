@@ -1,3 +1,5 @@
+//! Python functions that split JWS tokens and compute HS256 signatures.
+
 use palaver_signaling as signaling;
 use pyo3::prelude::*;
 use pyo3::types::PyBytes;

@@ -1,3 +1,5 @@
+//! Fan-out of a room's events to the participants, with a cache of encoded frames.
+
 use std::collections::HashMap;
 use std::collections::hash_map::Entry;
 

@@ -1,3 +1,5 @@
+//! Python base class for the bounded buffer of a room's newest events.
+
 use palaver_signaling as signaling;
 use palaver_signaling::{LogEntry, OfferAnswer, ReplicatedRelay};
 use pyo3::IntoPyObjectExt;

@@ -1,3 +1,5 @@
+//! Python base class for the offer/answer state machine of two peers.
+
 use palaver_signaling::{self as signaling, AnswerVerdict, OfferVerdict, Side};
 use pyo3::prelude::*;
 use pyo3::types::{PyBytes, PyList, PyTuple};

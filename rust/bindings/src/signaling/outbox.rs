@@ -1,3 +1,5 @@
+//! Queues of outgoing WebSocket frames, one per client, which are flushed in batched socket writes.
+
 use std::mem;
 use std::ops::Range;
 use std::os::fd::RawFd;

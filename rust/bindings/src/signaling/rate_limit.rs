@@ -1,3 +1,5 @@
+//! Python class for leaky-bucket rate limits whose state is stored in Python lists.
+
 use palaver_signaling as signaling;
 use palaver_signaling::DueTimes;
 use pyo3::exceptions::PyValueError;

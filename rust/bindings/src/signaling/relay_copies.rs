@@ -1,3 +1,5 @@
+//! Replication of relayed offers, answers and ICE candidates from a room's owner to the room's replica.
+
 use std::mem;
 
 use palaver_signaling as signaling;

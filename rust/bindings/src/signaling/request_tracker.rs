@@ -1,3 +1,5 @@
+//! Python class `Dialogue`, which tracks the pending requests and the last event of a proxied client.
+
 use palaver_signaling::{ClientMessage, ServerMessage, next_frame};
 use pyo3::prelude::*;
 use pyo3::types::{PyBytes, PyDict, PyTuple};

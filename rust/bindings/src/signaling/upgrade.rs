@@ -1,3 +1,5 @@
+//! Python function that parses common WebSocket upgrade requests on the fast path.
+
 use palaver_signaling::UpgradeRequest;
 use pyo3::prelude::*;
 

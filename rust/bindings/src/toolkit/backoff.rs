@@ -1,3 +1,5 @@
+//! Python class for the per-peer rate limit and backoff of gossip messages.
+
 use palaver_gossip as gossip;
 use palaver_toolkit as toolkit;
 use palaver_toolkit::BackoffLimits;

@@ -1,3 +1,5 @@
+//! Python class for the phi-accrual failure detector.
+
 use palaver_gossip as gossip;
 use palaver_toolkit as toolkit;
 use pyo3::prelude::*;

@@ -1,3 +1,5 @@
+//! Python class for signed snapshots of a membership table.
+
 use palaver_gossip::{ClusterTag, Error};
 use palaver_toolkit as toolkit;
 use pyo3::prelude::*;

@@ -1,3 +1,5 @@
+//! Python class for the state of one cluster member.
+
 use palaver_gossip::{NodeId, Precedence, Status, Time};
 use pyo3::prelude::*;
 use pyo3::types::PyString;

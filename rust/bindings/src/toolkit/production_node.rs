@@ -1,3 +1,5 @@
+//! Python class for a sans-I/O cluster node, whose caller transports the packets.
+
 use palaver_driver::DriverEvent;
 use palaver_gossip::engine::{Command, Engine, EngineConfig, Identity};
 use palaver_gossip::{AdmissionTicket, Error, NodeId, Priority, Status, Time};

@@ -1,3 +1,5 @@
+//! Python classes that select gossip targets, at random or with a preference for the local zone.
+
 use palaver_gossip as gossip;
 use palaver_toolkit as toolkit;
 use pyo3::prelude::*;

@@ -1,3 +1,5 @@
+//! Python class that runs the load generator of `palaver bench` on a native thread.
+
 use palaver_load as load;
 use pyo3::exceptions::PyOSError;
 use pyo3::prelude::*;

@@ -1,3 +1,5 @@
+//! Python functions that list and run the fault scenarios of the cluster simulator.
+
 use std::collections::BTreeMap;
 
 use palaver_sim::{Options, Report, Rival, Scenario, run};
