@@ -37,7 +37,7 @@ class _Candidate(Struct, frozen=True):
         return cls(fields.get("candidate") or "", None if mid is None else str(mid), fields.get("sdpMLineIndex"))
 
 
-class _PermittedTrack(SenderTrack):
+class _PermissionGatedTrack(SenderTrack):
     """Remote track that discards frames while the sending peer is muted or lacks the grant for this source."""
 
     def __init__(self, kind: str, may_send: Callable[[], bool]) -> None:
@@ -209,7 +209,7 @@ class PeerCall:
                 return
             earlier = sum(other.kind == track.kind for other in self._incoming)
             source = _SOURCES_BY_SECTION[track.kind][min(earlier, 1)]
-            outlet = _PermittedTrack(track.kind, lambda: self._may_send(source))
+            outlet = _PermissionGatedTrack(track.kind, lambda: self._may_send(source))
             self._incoming[track] = FanOut(track, self._media.timeline)
             self._incoming[track].forward_to(frozenset([outlet]))
             self.tracks.append(outlet)

@@ -102,7 +102,7 @@ class IndirectLinks:
         self._relayed: dict[str, set[str]] = {}
         """Pairs of nodes between which this node relays: the ids of the other ends, by node id."""
         self._replaced_routes: dict[str, int] = {}
-        """Number of the last indirect link that was replaced by a direct one, by node id."""
+        """Id of the last indirect link that was replaced by a direct one, by node id."""
         self._last_hello: dict[Member, int] = {}
         """Greatest link id in a "hello" of each member, for ignoring duplicates that arrive through several relays."""
         self._pending_routes: dict[Member, _Route] = {}

@@ -65,7 +65,7 @@ def _read_expiry(file: str, read: Callable[[str], float | None], inode: int, mod
     return read(Path(file).read_text("utf-8", "replace"))
 
 
-class _Claims(msgspec.Struct):
+class _NatsJwtClaims(msgspec.Struct):
     exp: float = 0.0
 
 
@@ -74,7 +74,7 @@ def _nats_user_expiry(credentials: str) -> float | None:
     token = credentials.partition("-----BEGIN NATS USER JWT-----")[2].partition("------END")[0].strip()
     try:
         payload = token.split(".")[1]
-        claims = msgspec.json.decode(base64.urlsafe_b64decode(payload + "=" * (-len(payload) % 4)), type=_Claims)
+        claims = msgspec.json.decode(base64.urlsafe_b64decode(payload + "=" * (-len(payload) % 4)), type=_NatsJwtClaims)
     except (IndexError, ValueError):  # includes DecodeError
         return None
     return claims.exp or None

@@ -228,7 +228,7 @@ class RepeatFilter(logging.Filter):
         self._clock = clock
         self._lock = threading.Lock()
         # Ordered by the start of their minute, so the first one expires first.
-        self._counts: OrderedDict[tuple[str, int, str], _EventCount] = OrderedDict()
+        self._counts: OrderedDict[tuple[str, int, str], _LogRepeatCounter] = OrderedDict()
 
     def filter(self, record: logging.LogRecord) -> bool:
         if record.levelno <= logging.DEBUG or isinstance(record, _RepeatSummary):
@@ -237,7 +237,7 @@ class RepeatFilter(logging.Filter):
         key = (record.name, record.levelno, str(text))
         with self._lock:
             summaries = self._remove_expired(self._clock())
-            seen = self._counts.setdefault(key, _EventCount(self._clock()))
+            seen = self._counts.setdefault(key, _LogRepeatCounter(self._clock()))
             seen.count += 1
             passes = seen.count <= self._repeats
             while len(self._counts) > MAX_COUNTED_EVENTS:
@@ -265,7 +265,7 @@ class _RepeatSummary(logging.LogRecord):
     """Log record that says how many repetitions of a message were dropped. Exempt from RepeatFilter."""
 
 
-class _EventCount:
+class _LogRepeatCounter:
     def __init__(self, since: float) -> None:
         self.since = since
         self.count = 0

@@ -208,7 +208,7 @@ class RoomQueryHandler:
     def _execute(self, query: bytes, now: float) -> Any:
         decoded = msgspec.msgpack.decode(query, type=RoomQuery)
         params = MSGPACK.decode_params(decoded.params, METHODS[decoded.method].params)
-        connection = _RemoteConnection()
+        connection = _ForwardedQueryConnection()
         session = self._sessions.new_session(connection)
         session.state, session.claims = "authed", decoded.claims
         caller = self._admission.new_caller(connection, session)
@@ -223,7 +223,7 @@ def _encode_error(error: ProtocolError) -> bytes:
     return _encode(RoomReply(error=(error.reason, str(error), error.after_ms, error.extra)))
 
 
-class _RemoteConnection:
+class _ForwardedQueryConnection:
     """Dummy connection for the client of a forwarded query. Handlers need a connection, but nothing is sent on it."""
 
     id = 0

@@ -388,11 +388,11 @@ CACHED_TOKENS: Final = 10_000
 CLOCK_HINT: Final = "either this clock is wrong, or the clock of the token's issuer"
 
 
-class _Issuer(Struct):
+class _IssuerClaim(Struct):
     iss: object = None
 
 
-_read_issuer: Final = msgspec.json.Decoder(_Issuer).decode
+_read_issuer: Final = msgspec.json.Decoder(_IssuerClaim).decode
 
 
 class UnknownKey(ProtocolError):

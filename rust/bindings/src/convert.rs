@@ -88,9 +88,9 @@ pub(crate) fn count_or(default: usize, number: Option<&Bound<'_, PyAny>>, what: 
 
 /// Number argument. An int beyond the range of floats becomes infinite, and is rejected as such.
 #[derive(Clone, Copy)]
-pub(crate) struct Number(pub(crate) f64);
+pub(crate) struct NumberArgument(pub(crate) f64);
 
-impl<'py> FromPyObject<'_, 'py> for Number {
+impl<'py> FromPyObject<'_, 'py> for NumberArgument {
     type Error = PyErr;
 
     fn extract(object: Borrowed<'_, 'py, PyAny>) -> PyResult<Self> {
@@ -104,12 +104,12 @@ impl<'py> FromPyObject<'_, 'py> for Number {
     }
 }
 
-pub(crate) fn seconds(Number(seconds): Number) -> CoreResult<Time> {
+pub(crate) fn seconds(NumberArgument(seconds): NumberArgument) -> CoreResult<Time> {
     Ok(Time::new(seconds)?)
 }
 
 /// Return the given time, or `time.monotonic()`.
-pub(crate) fn now(py: Python<'_>, given: Option<Number>) -> CoreResult<Time> {
+pub(crate) fn now(py: Python<'_>, given: Option<NumberArgument>) -> CoreResult<Time> {
     static MONOTONIC: PyOnceLock<Py<PyAny>> = PyOnceLock::new();
     match given {
         Some(given) => seconds(given),
@@ -118,7 +118,7 @@ pub(crate) fn now(py: Python<'_>, given: Option<Number>) -> CoreResult<Time> {
 }
 
 /// Return the given Unix time in seconds, or the system's.
-pub(crate) fn wall_clock(given: Option<Number>) -> CoreResult<f64> {
+pub(crate) fn wall_clock(given: Option<NumberArgument>) -> CoreResult<f64> {
     match given {
         Some(given) => Ok(seconds(given)?.seconds()),
         None => Ok(SystemTime::now().duration_since(UNIX_EPOCH).map_or(0.0, |since| since.as_secs_f64())),

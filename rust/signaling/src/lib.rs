@@ -57,7 +57,7 @@ pub use node_message::NodeMessage;
 pub use offer_answer::{AnswerVerdict, OfferAnswer, OfferVerdict, Side};
 pub use palaver_base::Error;
 pub use plain::Encoding;
-pub use rate_limit::{DueTimes, RateLimit};
+pub use rate_limit::{BucketStates, RateLimit};
 pub use relay::{RelayContent, RelayMethod, RelayRequest, read_relay};
 pub use relay_copy::{RelayBatcher, ReplicatedRelay};
 pub use relay_frames::{EventPosition, RelayEventFrame};

@@ -9,7 +9,7 @@ use palaver_base::{Error, Gcra};
 pub struct RateLimit(Vec<Gcra>);
 
 /// State of each account's leaky bucket: the time at which its next event is due. Unused elements have no meaning.
-pub type DueTimes = [f64; RateLimit::MAX_ACCOUNTS];
+pub type BucketStates = [f64; RateLimit::MAX_ACCOUNTS];
 
 impl RateLimit {
     /// Maximum number of leaky buckets in one rate limit.
@@ -38,8 +38,8 @@ impl RateLimit {
         dues: impl IntoIterator<Item = Result<f64, E>>,
         now: f64,
         count: u32,
-    ) -> Result<Option<DueTimes>, E> {
-        let mut next = DueTimes::default();
+    ) -> Result<Option<BucketStates>, E> {
+        let mut next = BucketStates::default();
         for ((next, gcra), due) in next.iter_mut().zip(&self.0).zip(dues) {
             let Some(charged) = gcra.admit(due?, now, count) else { return Ok(None) };
             *next = charged;

@@ -14,5 +14,5 @@ pub use backoff::{BackoffLimits, GossipBackoff};
 pub use failure_detector::FailureDetector;
 pub use message::{GossipMessage, MESSAGE_KIND};
 pub use news::queue_news;
-pub use production_node::{Packet, ProductionNode, StatusUpdate, gossip};
+pub use production_node::{LocalMemberUpdate, Packet, ProductionNode, gossip};
 pub use strategy::{FanoutStrategy, GossipStrategy};

@@ -33,7 +33,7 @@ pub struct Packet {
 
 /// New status and load of the local node. None leaves a field unchanged.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
-pub struct StatusUpdate {
+pub struct LocalMemberUpdate {
     /// Alive, or left for good. Only other nodes can set the other statuses.
     pub status: Option<Status>,
     /// See [`Vitals::load`].
@@ -141,7 +141,7 @@ impl ProductionNode {
     }
 
     /// Set the node's load, or leave the cluster.
-    pub fn update(&mut self, update: StatusUpdate, now: Time) -> Result<(), Error> {
+    pub fn update(&mut self, update: LocalMemberUpdate, now: Time) -> Result<(), Error> {
         let leaves = match update.status {
             None | Some(Status::Alive) => false,
             Some(Status::Left) => true,
@@ -304,7 +304,7 @@ mod tests {
     #[test]
     fn only_others_say_that_a_node_is_dead() {
         let node = node(1, "a");
-        let update = |status| StatusUpdate { status: Some(status), load: Some(3), ..StatusUpdate::default() };
+        let update = |status| LocalMemberUpdate { status: Some(status), load: Some(3), ..LocalMemberUpdate::default() };
         assert_eq!(lock(&node).update(update(Status::Dead), at(1.0)), Err(Error::OwnStatus));
         assert_eq!(lock(&node).vitals, Vitals::default(), "nothing was changed");
         assert_eq!(lock(&node).update(update(Status::Alive), at(1.0)), Ok(()));
@@ -314,11 +314,11 @@ mod tests {
     #[test]
     fn a_node_that_has_left_refuses_commands_and_packets() {
         let node = node(1, "a");
-        let update = StatusUpdate { status: Some(Status::Left), ..StatusUpdate::default() };
+        let update = LocalMemberUpdate { status: Some(Status::Left), ..LocalMemberUpdate::default() };
         lock(&node).update(update, at(1.0)).unwrap();
         lock(&node).run_timers(at(60.0));
         assert!(matches!(lock(&node).take_events().back(), Some(Event::Stopped { .. })));
-        assert_eq!(lock(&node).update(StatusUpdate::default(), at(60.0)), Err(Error::Stopped));
+        assert_eq!(lock(&node).update(LocalMemberUpdate::default(), at(60.0)), Err(Error::Stopped));
         assert_eq!(lock(&node).command(Command::Join(Vec::new()), at(60.0)), Err(Error::Stopped));
         assert!(!lock(&node).receive(([127, 0, 0, 1], 9).into(), b"", false, at(60.0)));
     }

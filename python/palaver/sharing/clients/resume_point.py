@@ -22,7 +22,7 @@ class _IdField(Struct):
     id: str
 
 
-class _Result(Struct):
+class _ReplyResult(Struct):
     """Part of a reply's result that ResumePoint reads."""
 
     session: _IdField | str | UnsetType = UNSET
@@ -31,7 +31,7 @@ class _Result(Struct):
     seq: int = 0
 
 
-class _Params(Struct):
+class _EventParams(Struct):
     seq: int
 
 
@@ -39,8 +39,8 @@ class _MessageFields(Struct):
     """Part of a reply or event that ResumePoint reads."""
 
     id: int | str | None = None
-    result: _Result | UnsetType = UNSET
-    params: _Params | UnsetType = UNSET
+    result: _ReplyResult | UnsetType = UNSET
+    params: _EventParams | UnsetType = UNSET
 
 
 _READERS: Final[dict[bool, tuple[Any, Any]]] = {

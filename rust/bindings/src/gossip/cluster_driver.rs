@@ -9,8 +9,8 @@ use palaver_gossip::{AdmissionTicket, ClusterTag, Priority, Vitals};
 use pyo3::prelude::*;
 use pyo3::types::{PyDict, PyString};
 
-use crate::arguments::{BorrowedOctets, Instance, Octets, PathArgument, boolean};
-use crate::convert::{DictItems, Number, TextArgument, seconds, set_fields, status_text};
+use crate::arguments::{BorrowedOctets, InstanceArgument, Octets, PathArgument, boolean};
+use crate::convert::{DictItems, NumberArgument, TextArgument, seconds, set_fields, status_text};
 use crate::error::{ArgumentError, CoreResult, StoppedError};
 use crate::gossip::cluster_arguments::{Address, PublicKeys, addresses, admission, configure};
 use crate::gossip::events;
@@ -54,15 +54,15 @@ impl ClusterDriver {
     #[new]
     #[pyo3(signature = (keys, *, cluster = TextArgument("palaver"), name = TextArgument(""), metadata = None, state_dir = None, authorities = None,
                         allowed_keys = None, administrators = None, ticket = None, settings = None, queue = 4096,
-                        blocked_after = Number(3.0), leave_after = Some(Number(30.0)), takes_links = true),
+                        blocked_after = NumberArgument(3.0), leave_after = Some(NumberArgument(30.0)), takes_links = true),
            text_signature = "(keys, *, cluster='palaver', name='', metadata=None, state_dir=None, authorities=None, allowed_keys=None, administrators=None, ticket=None, settings=None, queue=4096, blocked_after=3.0, leave_after=30.0, takes_links=True)")]
     #[expect(clippy::too_many_arguments, reason = "by name in Python")]
     fn new(
         py: Python<'_>,
-        keys: Instance<'_, KeyManager>,
+        keys: InstanceArgument<'_, KeyManager>,
         cluster: TextArgument<'_>,
         name: TextArgument<'_>,
-        metadata: Option<Instance<'_, NodeMetadata>>,
+        metadata: Option<InstanceArgument<'_, NodeMetadata>>,
         state_dir: Option<PathArgument>,
         authorities: PublicKeys,
         allowed_keys: PublicKeys,
@@ -70,8 +70,8 @@ impl ClusterDriver {
         ticket: Option<BorrowedOctets<'_>>,
         settings: Option<DictItems<'_>>,
         #[pyo3(from_py_with = integers::queue)] queue: usize,
-        blocked_after: Number,
-        leave_after: Option<Number>,
+        blocked_after: NumberArgument,
+        leave_after: Option<NumberArgument>,
         #[pyo3(from_py_with = boolean)] takes_links: bool,
     ) -> CoreResult<Self> {
         let mut config = EngineConfig::new(cluster.0, admission(authorities, allowed_keys, administrators)?);
@@ -209,7 +209,7 @@ impl ClusterDriver {
         &self,
         py: Python<'_>,
         name: TextArgument<'_>,
-        metadata: Instance<'_, NodeMetadata>,
+        metadata: InstanceArgument<'_, NodeMetadata>,
     ) -> CoreResult<()> {
         self.command(py, Command::SetMetadata { name: name.0.to_owned(), place: metadata.0.clone() })
     }
@@ -257,8 +257,8 @@ impl ClusterDriver {
         self.command(py, Command::ForceLeave(node_id.0))
     }
 
-    #[pyo3(signature = (timeout = Number(5.0)), text_signature = "($self, timeout=5.0)")]
-    fn leave(&self, py: Python<'_>, timeout: Number) -> CoreResult<bool> {
+    #[pyo3(signature = (timeout = NumberArgument(5.0)), text_signature = "($self, timeout=5.0)")]
+    fn leave(&self, py: Python<'_>, timeout: NumberArgument) -> CoreResult<bool> {
         let timeout = seconds(timeout)?.seconds();
         let driver = self.handle()?;
         Ok(py.detach(|| driver.leave().is_err() || driver.wait(timeout)))

@@ -6,7 +6,7 @@ use pyo3::prelude::*;
 use pyo3::types::{PyDict, PyString};
 
 use crate::arguments::{BorrowedOctets, Octets};
-use crate::convert::{self, DictItems, IncarnationArgument, Number, StatusArgument, count_or, row, seconds};
+use crate::convert::{self, DictItems, IncarnationArgument, NumberArgument, StatusArgument, count_or, row, seconds};
 use crate::error::CoreResult;
 use crate::gossip::node_record::NodeRecord;
 use crate::gossip::signed_vitals::SignedVitals;
@@ -53,7 +53,7 @@ impl MembershipTable {
         &self,
         py: Python<'py>,
         incoming: DictItems<'py>,
-        now: Option<Number>,
+        now: Option<NumberArgument>,
     ) -> CoreResult<Bound<'py, PyDict>> {
         let ((entries, names), now) = (convert::entries(&incoming)?, convert::now(py, now)?);
         self.0.lock(py).reserve(&entries)?; // first, because rejected ids must not be remembered
@@ -63,7 +63,7 @@ impl MembershipTable {
     }
 
     #[pyo3(signature = (data, *, now = None))]
-    fn merge_bytes(&self, py: Python<'_>, data: Octets, now: Option<Number>) -> CoreResult<Merged> {
+    fn merge_bytes(&self, py: Python<'_>, data: Octets, now: Option<NumberArgument>) -> CoreResult<Merged> {
         let now = convert::now(py, now)?;
         let merged = py.detach(|| {
             let unchecked = self.0.lock_detached().read_news(&data)?;
@@ -105,8 +105,8 @@ impl MembershipTable {
         node_id: NamedId<'_>,
         incarnation: Option<IncarnationArgument>,
         status: StatusArgument,
-        last_heartbeat: Option<Number>,
-        now: Option<Number>,
+        last_heartbeat: Option<NumberArgument>,
+        now: Option<NumberArgument>,
     ) -> CoreResult<bool> {
         let (now, heartbeat) = (convert::now(py, now)?, last_heartbeat.map(seconds).transpose()?);
         let incarnation = incarnation.map(|given| given.0);
@@ -116,8 +116,13 @@ impl MembershipTable {
         Ok(updated?)
     }
 
-    #[pyo3(signature = (age = Number(86400.0), *, now = None), text_signature = "($self, age=86400.0, *, now=None)")]
-    fn expire<'py>(&self, py: Python<'py>, age: Number, now: Option<Number>) -> PyResult<Vec<Bound<'py, PyString>>> {
+    #[pyo3(signature = (age = NumberArgument(86400.0), *, now = None), text_signature = "($self, age=86400.0, *, now=None)")]
+    fn expire<'py>(
+        &self,
+        py: Python<'py>,
+        age: NumberArgument,
+        now: Option<NumberArgument>,
+    ) -> PyResult<Vec<Bound<'py, PyString>>> {
         let (age, now) = (seconds(age)?, convert::now(py, now)?);
         let gone = self.0.lock(py).expire(age, now);
         Ok(gone.iter().map(|id| id_text(py, id)).collect())

@@ -5,8 +5,8 @@ use palaver_gossip as gossip;
 use palaver_gossip::SavedState;
 use pyo3::prelude::*;
 
-use crate::arguments::{Instance, PathArgument};
-use crate::convert::{IncarnationArgument, Number, wall_clock};
+use crate::arguments::{InstanceArgument, PathArgument};
+use crate::convert::{IncarnationArgument, NumberArgument, wall_clock};
 use crate::error::CoreResult;
 use crate::gossip::membership::MembershipTable;
 use crate::integers;
@@ -34,7 +34,7 @@ impl StateStore {
     fn save_membership(
         &self,
         py: Python<'_>,
-        table: Instance<'_, MembershipTable>,
+        table: InstanceArgument<'_, MembershipTable>,
         #[pyo3(from_py_with = integers::seq)] seq: u64,
     ) -> CoreResult<()> {
         Ok(py.detach(|| {
@@ -49,7 +49,7 @@ impl StateStore {
     }
 
     #[pyo3(signature = (*, unix_time = None))]
-    fn first_incarnation(&self, py: Python<'_>, unix_time: Option<Number>) -> CoreResult<u64> {
+    fn first_incarnation(&self, py: Python<'_>, unix_time: Option<NumberArgument>) -> CoreResult<u64> {
         let seconds = wall_clock(unix_time)? as u64; // the conversion saturates
         Ok(py.detach(|| {
             let mut store = self.store.lock_detached();

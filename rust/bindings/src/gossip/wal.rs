@@ -8,7 +8,7 @@ use pyo3::prelude::*;
 use pyo3::types::PyBytes;
 
 use crate::arguments::{Octets, PathArgument};
-use crate::convert::{Number, TextArgument, random, seconds};
+use crate::convert::{NumberArgument, TextArgument, random, seconds};
 use crate::error::{ArgumentError, CoreResult};
 use crate::integers;
 use crate::listed::ListArgument;
@@ -29,12 +29,12 @@ pub(crate) struct WriteAheadLog {
 #[pymethods]
 impl WriteAheadLog {
     #[new]
-    #[pyo3(signature = (path, *, policy = TextArgument("interval"), interval = Number(0.2), first_seq = 1), text_signature = "(path, *, policy='interval', interval=0.2, first_seq=1)")]
+    #[pyo3(signature = (path, *, policy = TextArgument("interval"), interval = NumberArgument(0.2), first_seq = 1), text_signature = "(path, *, policy='interval', interval=0.2, first_seq=1)")]
     fn new(
         py: Python<'_>,
         path: PathArgument,
         policy: TextArgument<'_>,
-        interval: Number,
+        interval: NumberArgument,
         #[pyo3(from_py_with = integers::first_seq)] first_seq: u64,
     ) -> CoreResult<Self> {
         let policy = match policy.0 {

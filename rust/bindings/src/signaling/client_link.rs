@@ -12,7 +12,7 @@ use crate::gossip::link_pipe::LinkPipe;
 use crate::signaling::client_frames::{join, process_messages};
 use crate::signaling::fast_path::FastPath;
 use crate::signaling::heartbeat_cache::HeartbeatCache;
-use crate::signaling::outbox::{Outbox, Sink};
+use crate::signaling::outbox::{FrameSink, Outbox};
 use crate::signaling::relay_copies::copy_relays;
 use crate::signaling::request_tracker::RequestTracker;
 
@@ -102,7 +102,7 @@ impl ClientLink {
         let Some(proxy) = self.proxies.bind(py).get_item(client)? else { return Ok(false) };
         let proxy = proxy.cast_into::<ClientProxy>()?;
         let ClientProxy { sink, dialogue, .. } = proxy.get();
-        let sink = Sink::of(sink.bind(py));
+        let sink = FrameSink::of(sink.bind(py));
         if sink.is_slow()? {
             return Ok(false);
         }
@@ -186,7 +186,7 @@ impl ClientProxy {
     fn forward(&self, message: &Bound<'_, PyBytes>) -> PyResult<bool> {
         let (py, bytes) = (message.py(), message.as_bytes());
         if let Some(reply) = self.heartbeats.borrow_mut(py).answer(py, bytes)? {
-            Sink::of(self.sink.bind(py)).send_frame(&reply, false)?;
+            FrameSink::of(self.sink.bind(py)).send_frame(&reply, false)?;
             return Ok(true);
         }
         if !self.dialogue.borrow(py).keep_plain(message)? {

@@ -18,7 +18,7 @@ use crate::signaling::histogram::Histogram;
 use crate::signaling::listener::Listener;
 use crate::signaling::log_tail::LogTail;
 use crate::signaling::offer_answer::OfferAnswer;
-use crate::signaling::outbox::Sink;
+use crate::signaling::outbox::FrameSink;
 use crate::signaling::rate_limit::{RateLimit, charge};
 
 /// Rate limit, with the index at which each meter (a Python list of floats per account) stores the state of this limit.
@@ -184,7 +184,7 @@ impl FastPath {
         meters: Vec<Py<PyList>>,
         find: Py<PyAny>,
     ) -> PyResult<Self> {
-        let is_binary = Sink::of(sink).binary()?;
+        let is_binary = FrameSink::of(sink).binary()?;
         let encoding = if is_binary { Encoding::MessagePack } else { Encoding::Json };
         let routes = PeerRoutes { find, known: Vec::new() };
         Ok(Self { shared, sender, sink: sink.clone().unbind(), encoding, log, peer, meters, routes })
@@ -292,7 +292,7 @@ impl FastPath {
         let Some(sink) = receiver.sink.as_ref().filter(|_| !receiver.corked) else { return SLOW_PATH };
         let sink = sink.bind(py).clone();
         drop(receiver);
-        let sink = Sink::of(&sink);
+        let sink = FrameSink::of(&sink);
         if sink.binary()? != (self.encoding == Encoding::MessagePack) || sink.is_slow()? {
             return SLOW_PATH;
         }
@@ -316,7 +316,7 @@ impl FastPath {
 
         let mut result = FastPathOutcome::Handled;
         if let Some(reply) = relay.reply()
-            && !Sink::of(self.sink.bind(py)).send_frame(&PyBytes::new(py, &reply), false)?
+            && !FrameSink::of(self.sink.bind(py)).send_frame(&PyBytes::new(py, &reply), false)?
         {
             result = FastPathOutcome::Close;
         }

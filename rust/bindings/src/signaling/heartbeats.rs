@@ -7,7 +7,7 @@ use pyo3::types::PyBytes;
 
 use crate::signaling::fast_path::{FastPath, FastPaths, IndexedLimit, SLOW_PATH};
 use crate::signaling::histogram::Histogram;
-use crate::signaling::outbox::Sink;
+use crate::signaling::outbox::FrameSink;
 use crate::signaling::rate_limit::charge;
 
 /// Fast-path handler for the heartbeats of a node's clients, with its rate limit, wall clock and duration histogram.
@@ -44,7 +44,7 @@ impl HeartbeatResponder {
         let reply = reply(py, heartbeat, &self.wall, last_seq)?;
         let mut outcome = FastPathOutcome::Handled;
         if let Some(reply) = reply
-            && !Sink::of(path.sink.bind(py)).send_frame(&reply, false)?
+            && !FrameSink::of(path.sink.bind(py)).send_frame(&reply, false)?
         {
             outcome = FastPathOutcome::Close;
         }

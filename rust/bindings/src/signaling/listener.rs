@@ -8,7 +8,7 @@ use pyo3::gc::PyVisit;
 use pyo3::prelude::*;
 use pyo3::types::{PyBytes, PyTuple};
 
-use crate::signaling::outbox::Sink;
+use crate::signaling::outbox::FrameSink;
 
 /// Base class for a participant who receives the events of a room's log.
 #[pyclass(subclass, module = "palaver.core")]
@@ -71,7 +71,7 @@ pub(crate) fn tell_all<'py>(
             left.push(listener);
             continue;
         };
-        let sink = Sink::of(&sink);
+        let sink = FrameSink::of(&sink);
         let binary = sink.binary()?;
         let frame = frames.get_or_create((binary, last), || match frame_after {
             Some(make) if !is_next => make.call1((binary, last)),

@@ -68,12 +68,12 @@ impl WriteData {
 }
 
 /// Connection to which a client's frames are sent: a native [`Outbox`], or a Python object with the same interface.
-pub(crate) enum Sink<'a, 'py> {
+pub(crate) enum FrameSink<'a, 'py> {
     Outbox(&'a Bound<'py, Outbox>),
     Other(&'a Bound<'py, PyAny>),
 }
 
-impl<'a, 'py> Sink<'a, 'py> {
+impl<'a, 'py> FrameSink<'a, 'py> {
     pub(crate) fn of(sink: &'a Bound<'py, PyAny>) -> Self {
         sink.cast().map_or(Self::Other(sink), Self::Outbox)
     }

@@ -1,7 +1,7 @@
 //! Python class for leaky-bucket rate limits whose state is stored in Python lists.
 
 use palaver_signaling as signaling;
-use palaver_signaling::DueTimes;
+use palaver_signaling::BucketStates;
 use pyo3::exceptions::PyValueError;
 use pyo3::prelude::*;
 use pyo3::types::PyList;
@@ -54,7 +54,7 @@ impl RateLimit {
         count: u32,
         place: usize,
         meters: &[Py<PyList>],
-    ) -> PyResult<Option<DueTimes>> {
+    ) -> PyResult<Option<BucketStates>> {
         let accounts = self.0.accounts().len();
         if meters.len() > accounts {
             let message = format!("there are {accounts} accounts, not {}", meters.len());
@@ -65,6 +65,6 @@ impl RateLimit {
 }
 
 /// Consume rate limit: write the bucket states from [`RateLimit::check`] to index `place` of each account's Python list.
-pub(crate) fn charge(py: Python<'_>, due: &DueTimes, place: usize, meters: &[Py<PyList>]) -> PyResult<()> {
+pub(crate) fn charge(py: Python<'_>, due: &BucketStates, place: usize, meters: &[Py<PyList>]) -> PyResult<()> {
     due.iter().zip(meters).try_for_each(|(due, meter)| meter.bind(py).set_item(place, due))
 }

@@ -5,7 +5,7 @@ use palaver_toolkit as toolkit;
 use palaver_toolkit::BackoffLimits;
 use pyo3::prelude::*;
 
-use crate::convert::{self, Number, count_or, hasher, random};
+use crate::convert::{self, NumberArgument, count_or, hasher, random};
 use crate::error::CoreResult;
 use crate::integers;
 use crate::lock::Locked;
@@ -19,14 +19,14 @@ pub(crate) struct GossipBackoff(Locked<toolkit::GossipBackoff>);
 impl GossipBackoff {
     #[new]
     #[pyo3(
-        signature = (*, rate = Number(20.0), burst = 10, base = Number(0.2), cap = Number(30.0), max_nodes = None, seed = None),
+        signature = (*, rate = NumberArgument(20.0), burst = 10, base = NumberArgument(0.2), cap = NumberArgument(30.0), max_nodes = None, seed = None),
         text_signature = "(*, rate=20.0, burst=10, base=0.2, cap=30.0, max_nodes=1048576, seed=None)"
     )]
     fn new(
-        rate: Number,
+        rate: NumberArgument,
         #[pyo3(from_py_with = integers::burst)] burst: u32,
-        base: Number,
-        cap: Number,
+        base: NumberArgument,
+        cap: NumberArgument,
         max_nodes: Option<&Bound<'_, PyAny>>,
         #[pyo3(from_py_with = integers::maybe_seed)] seed: Option<u64>,
     ) -> CoreResult<Self> {
@@ -37,13 +37,13 @@ impl GossipBackoff {
     }
 
     #[pyo3(signature = (to_node_id, *, now = None))]
-    fn should_send(&self, py: Python<'_>, to_node_id: IdArgument, now: Option<Number>) -> CoreResult<bool> {
+    fn should_send(&self, py: Python<'_>, to_node_id: IdArgument, now: Option<NumberArgument>) -> CoreResult<bool> {
         let now = convert::now(py, now)?;
         Ok(self.0.lock(py).should_send(to_node_id.0, now)?)
     }
 
     #[pyo3(signature = (to_node_id, *, now = None))]
-    fn record_failure(&self, py: Python<'_>, to_node_id: IdArgument, now: Option<Number>) -> CoreResult<f64> {
+    fn record_failure(&self, py: Python<'_>, to_node_id: IdArgument, now: Option<NumberArgument>) -> CoreResult<f64> {
         let now = convert::now(py, now)?;
         Ok(self.0.lock(py).record_failure(to_node_id.0, now)?)
     }

@@ -5,7 +5,7 @@ use palaver_toolkit as toolkit;
 use pyo3::prelude::*;
 use pyo3::types::PyString;
 
-use crate::convert::{self, Number, count_or, hasher, seconds};
+use crate::convert::{self, NumberArgument, count_or, hasher, seconds};
 use crate::error::CoreResult;
 use crate::lock::Locked;
 use crate::names::{IdArgument, NamedId, id_text};
@@ -18,18 +18,22 @@ pub(crate) struct FailureDetector(Locked<toolkit::FailureDetector>);
 impl FailureDetector {
     #[new]
     #[pyo3(
-        signature = (*, threshold = Number(toolkit::FailureDetector::DEFAULT_THRESHOLD),
-                     expected_interval = Number(toolkit::FailureDetector::DEFAULT_INTERVAL), max_nodes = None),
+        signature = (*, threshold = NumberArgument(toolkit::FailureDetector::DEFAULT_THRESHOLD),
+                     expected_interval = NumberArgument(toolkit::FailureDetector::DEFAULT_INTERVAL), max_nodes = None),
         text_signature = "(*, threshold=8.0, expected_interval=1.0, max_nodes=1048576)"
     )]
-    fn new(threshold: Number, expected_interval: Number, max_nodes: Option<&Bound<'_, PyAny>>) -> CoreResult<Self> {
+    fn new(
+        threshold: NumberArgument,
+        expected_interval: NumberArgument,
+        max_nodes: Option<&Bound<'_, PyAny>>,
+    ) -> CoreResult<Self> {
         let limit = count_or(gossip::DEFAULT_MAX_MEMBERS, max_nodes, "nodes")?;
         let detector = toolkit::FailureDetector::new(threshold.0, expected_interval.0, limit, hasher());
         Ok(Self(Locked::new(detector?)))
     }
 
     #[pyo3(signature = (node_id, *, now = None))]
-    fn record_heartbeat(&self, py: Python<'_>, node_id: NamedId<'_>, now: Option<Number>) -> CoreResult<()> {
+    fn record_heartbeat(&self, py: Python<'_>, node_id: NamedId<'_>, now: Option<NumberArgument>) -> CoreResult<()> {
         let now = convert::now(py, now)?;
         self.0.lock(py).reserve(&node_id.id)?; // first, because a rejected id must not be remembered
         node_id.keep(py)?;
@@ -37,25 +41,25 @@ impl FailureDetector {
     }
 
     #[pyo3(signature = (node_id, *, now = None))]
-    fn check_suspicion(&self, py: Python<'_>, node_id: IdArgument, now: Option<Number>) -> PyResult<bool> {
+    fn check_suspicion(&self, py: Python<'_>, node_id: IdArgument, now: Option<NumberArgument>) -> PyResult<bool> {
         let now = convert::now(py, now)?;
         Ok(self.0.lock(py).check_suspicion(&node_id.0, now))
     }
 
     #[pyo3(signature = (node_id, *, now = None))]
-    fn phi(&self, py: Python<'_>, node_id: IdArgument, now: Option<Number>) -> PyResult<f64> {
+    fn phi(&self, py: Python<'_>, node_id: IdArgument, now: Option<NumberArgument>) -> PyResult<f64> {
         let now = convert::now(py, now)?;
         Ok(self.0.lock(py).phi(&node_id.0, now))
     }
 
     #[pyo3(signature = (*, now = None))]
-    fn suspects<'py>(&self, py: Python<'py>, now: Option<Number>) -> PyResult<Vec<Bound<'py, PyString>>> {
+    fn suspects<'py>(&self, py: Python<'py>, now: Option<NumberArgument>) -> PyResult<Vec<Bound<'py, PyString>>> {
         let now = convert::now(py, now)?;
         let suspects = self.0.lock(py).suspects(now);
         Ok(suspects.iter().map(|id| id_text(py, id)).collect())
     }
 
-    fn shift(&self, py: Python<'_>, pause: Number) -> CoreResult<()> {
+    fn shift(&self, py: Python<'_>, pause: NumberArgument) -> CoreResult<()> {
         let pause = seconds(pause)?;
         Ok(self.0.lock(py).shift(pause)?)
     }

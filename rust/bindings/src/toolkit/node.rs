@@ -4,8 +4,8 @@ use palaver_gossip::{NodeId, Precedence, Status, Time};
 use pyo3::prelude::*;
 use pyo3::types::PyString;
 
-use crate::arguments::Instance;
-use crate::convert::{self, IncarnationArgument, Number, StatusArgument, seconds, status_text};
+use crate::arguments::InstanceArgument;
+use crate::convert::{self, IncarnationArgument, NumberArgument, StatusArgument, seconds, status_text};
 use crate::error::CoreResult;
 use crate::gossip::metadata::NodeMetadata;
 use crate::lock::Locked;
@@ -26,7 +26,7 @@ impl Node {
     #[new]
     #[pyo3(
         signature = (node_id, incarnation = IncarnationArgument(0), status = StatusArgument(Status::Alive),
-                     last_heartbeat = Number(0.0), metadata = None),
+                     last_heartbeat = NumberArgument(0.0), metadata = None),
         text_signature = "(node_id, incarnation=0, status='alive', last_heartbeat=0.0, metadata=None)"
     )]
     fn new(
@@ -34,8 +34,8 @@ impl Node {
         node_id: NamedId<'_>,
         incarnation: IncarnationArgument,
         status: StatusArgument,
-        last_heartbeat: Number,
-        metadata: Option<Instance<'_, NodeMetadata>>,
+        last_heartbeat: NumberArgument,
+        metadata: Option<InstanceArgument<'_, NodeMetadata>>,
     ) -> CoreResult<Self> {
         node_id.keep(py)?;
         let metadata = metadata.map(|given| given.clone()).unwrap_or_default();
@@ -65,7 +65,7 @@ impl Node {
     }
 
     #[pyo3(signature = (now = None))]
-    fn heartbeat(&self, py: Python<'_>, now: Option<Number>) -> CoreResult<f64> {
+    fn heartbeat(&self, py: Python<'_>, now: Option<NumberArgument>) -> CoreResult<f64> {
         let now = convert::now(py, now)?;
         let mut last = self.last_heartbeat.lock(py);
         *last = last.max(now);

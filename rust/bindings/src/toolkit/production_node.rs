@@ -3,12 +3,12 @@
 use palaver_driver::DriverEvent;
 use palaver_gossip::engine::{Command, Engine, EngineConfig, Identity};
 use palaver_gossip::{AdmissionTicket, Error, NodeId, Priority, Status, Time};
-use palaver_toolkit::{self as toolkit, StatusUpdate};
+use palaver_toolkit::{self as toolkit, LocalMemberUpdate};
 use pyo3::prelude::*;
 use pyo3::types::{PyDict, PyString};
 
-use crate::arguments::{BorrowedOctets, Instance, Octets, boolean, optional_boolean};
-use crate::convert::{self, DictItems, Number, StatusArgument, TextArgument, random, status_text, wall_clock};
+use crate::arguments::{BorrowedOctets, InstanceArgument, Octets, boolean, optional_boolean};
+use crate::convert::{self, DictItems, NumberArgument, StatusArgument, TextArgument, random, status_text, wall_clock};
 use crate::error::CoreResult;
 use crate::gossip::cluster_arguments::{Address, PublicKeys, addresses, admission, configure};
 use crate::gossip::cluster_driver::engine_counters;
@@ -34,7 +34,7 @@ impl ProductionNode {
     fn act<R: Send>(
         &self,
         py: Python<'_>,
-        now: Option<Number>,
+        now: Option<NumberArgument>,
         action: impl FnOnce(&mut toolkit::ProductionNode, Time) -> Result<R, Error> + Send,
     ) -> CoreResult<R> {
         let (now, process) = (convert::now(py, now)?, std::process::id());
@@ -49,7 +49,7 @@ impl ProductionNode {
         })?)
     }
 
-    fn command(&self, py: Python<'_>, now: Option<Number>, command: Command) -> CoreResult<()> {
+    fn command(&self, py: Python<'_>, now: Option<NumberArgument>, command: Command) -> CoreResult<()> {
         self.act(py, now, |local, now| local.command(command, now))
     }
 
@@ -68,9 +68,9 @@ impl ProductionNode {
     fn new(
         py: Python<'_>,
         name: TextArgument<'_>,
-        keys: Option<Instance<'_, KeyManager>>,
+        keys: Option<InstanceArgument<'_, KeyManager>>,
         address: Option<Address>,
-        metadata: Option<Instance<'_, NodeMetadata>>,
+        metadata: Option<InstanceArgument<'_, NodeMetadata>>,
         cluster: TextArgument<'_>,
         authorities: PublicKeys,
         allowed_keys: PublicKeys,
@@ -78,8 +78,8 @@ impl ProductionNode {
         ticket: Option<BorrowedOctets<'_>>,
         settings: Option<DictItems<'_>>,
         #[pyo3(from_py_with = integers::maybe_seed)] seed: Option<u64>,
-        now: Option<Number>,
-        unix_time: Option<Number>,
+        now: Option<NumberArgument>,
+        unix_time: Option<NumberArgument>,
     ) -> CoreResult<Self> {
         let mut config = EngineConfig::new(cluster.0, admission(authorities, allowed_keys, administrators)?);
         configure(&mut config, settings)?;
@@ -164,29 +164,34 @@ impl ProductionNode {
         #[pyo3(from_py_with = integers::maybe_load)] load: Option<u16>,
         #[pyo3(from_py_with = integers::maybe_sessions)] sessions: Option<u32>,
         #[pyo3(from_py_with = optional_boolean)] draining: Option<bool>,
-        now: Option<Number>,
+        now: Option<NumberArgument>,
     ) -> CoreResult<Bound<'py, PyString>> {
-        let update = StatusUpdate { status: status.map(|given| given.0), load, sessions, draining };
+        let update = LocalMemberUpdate { status: status.map(|given| given.0), load, sessions, draining };
         self.act(py, now, |local, now| local.update(update, now))?;
         Ok(self.status(py))
     }
 
     #[pyo3(signature = (addresses, *, now = None))]
-    fn join(&self, py: Python<'_>, addresses: ListArgument<Address>, now: Option<Number>) -> CoreResult<()> {
+    fn join(&self, py: Python<'_>, addresses: ListArgument<Address>, now: Option<NumberArgument>) -> CoreResult<()> {
         self.command(py, now, Command::Join(self::addresses(addresses)))
     }
 
     #[pyo3(signature = (other, *, now = None))]
-    fn gossip_to(&self, py: Python<'_>, other: Instance<'_, Self>, now: Option<Number>) -> CoreResult<bool> {
+    fn gossip_to(
+        &self,
+        py: Python<'_>,
+        other: InstanceArgument<'_, Self>,
+        now: Option<NumberArgument>,
+    ) -> CoreResult<bool> {
         let now = convert::now(py, now)?;
         for node in [self, &*other] {
-            node.act(py, Some(Number(now.seconds())), |_, _| Ok(()))?; // after a fork, this starts a new run
+            node.act(py, Some(NumberArgument(now.seconds())), |_, _| Ok(()))?; // after a fork, this starts a new run
         }
         Ok(py.detach(|| toolkit::gossip(self.local.mutex(), other.local.mutex(), now))?)
     }
 
     #[pyo3(signature = (*, now = None))]
-    fn send_gossip(&self, py: Python<'_>, now: Option<Number>) -> CoreResult<Vec<(String, Vec<u8>, bool)>> {
+    fn send_gossip(&self, py: Python<'_>, now: Option<NumberArgument>) -> CoreResult<Vec<(String, Vec<u8>, bool)>> {
         let packets = self.act(py, now, |local, now| {
             local.run_timers(now);
             Ok(local.take_packets())
@@ -201,13 +206,13 @@ impl ProductionNode {
         payload: Octets,
         from_address: Address,
         #[pyo3(from_py_with = boolean)] stream: bool,
-        now: Option<Number>,
+        now: Option<NumberArgument>,
     ) -> CoreResult<bool> {
         self.act(py, now, |local, now| Ok(local.receive(from_address.0, &payload, stream, now)))
     }
 
     #[pyo3(signature = (*, now = None))]
-    fn heartbeat(&self, py: Python<'_>, now: Option<Number>) -> CoreResult<Option<f64>> {
+    fn heartbeat(&self, py: Python<'_>, now: Option<NumberArgument>) -> CoreResult<Option<f64>> {
         self.act(py, now, |local, now| Ok(local.run_timers(now).map(Time::seconds)))
     }
 
@@ -217,7 +222,7 @@ impl ProductionNode {
         py: Python<'_>,
         payload: Octets,
         #[pyo3(from_py_with = boolean)] urgent: bool,
-        now: Option<Number>,
+        now: Option<NumberArgument>,
     ) -> CoreResult<()> {
         let priority = Priority::of_broadcast(urgent);
         self.command(py, now, Command::Broadcast { priority, payload: payload.to_vec() })

@@ -6,7 +6,7 @@ use palaver_sim::{Options, Report, Rival, Scenario, run};
 use pyo3::prelude::*;
 use pyo3::types::PyDict;
 
-use crate::convert::{Number, TextArgument, wrong_type};
+use crate::convert::{NumberArgument, TextArgument, wrong_type};
 use crate::error::{ArgumentError, CoreException, CoreResult};
 use crate::integers;
 
@@ -29,14 +29,14 @@ pub(crate) fn simulation_scenarios() -> BTreeMap<&'static str, &'static str> {
 
 /// Simulate a cluster in virtual time through the faults of a scenario, with the real engine and a model of the encryption.
 #[pyfunction]
-#[pyo3(signature = (scenario, nodes = None, seed = 1, *, rules = TextArgument("palaver"), sample_every = Number(1.0), progress = None), text_signature = "(scenario, nodes=None, seed=1, *, rules='palaver', sample_every=1.0, progress=None)")]
+#[pyo3(signature = (scenario, nodes = None, seed = 1, *, rules = TextArgument("palaver"), sample_every = NumberArgument(1.0), progress = None), text_signature = "(scenario, nodes=None, seed=1, *, rules='palaver', sample_every=1.0, progress=None)")]
 pub(crate) fn simulate<'py>(
     py: Python<'py>,
     scenario: TextArgument<'_>,
     #[pyo3(from_py_with = integers::maybe_nodes)] nodes: Option<usize>,
     #[pyo3(from_py_with = integers::seed)] seed: u64,
     rules: TextArgument<'_>,
-    sample_every: Number,
+    sample_every: NumberArgument,
     progress: Option<Py<PyAny>>,
 ) -> CoreResult<Bound<'py, PyDict>> {
     let (scenario, rules, sample_every) = (scenario.0, rules.0, sample_every.0);
