@@ -6,7 +6,7 @@
     Admin("http://127.0.0.1:7881", ADMIN_TOKEN).kick("demo", identity="mallory")
     event = read_webhook(body, request.headers["Authorization"], {"prod": SECRET})
 
-Secrets are those of `[auth.keys]` by key id; a final line break is ignored. In asyncio, call an Admin by `asyncio.to_thread`.
+Secrets are those of `[auth.keys]` by key id; a final line break is ignored. In asyncio, call Admin through `asyncio.to_thread`.
 """
 
 from __future__ import annotations
@@ -30,7 +30,7 @@ from palaver.shared_secrets import normalize_secret, secret_variants
 from palaver.surrogates import replace_surrogates
 
 LEEWAY_SECONDS: Final = 60
-"""Tolerated difference between clocks, in seconds."""
+"""Clock skew tolerated when the validity period of a token is checked, in seconds."""
 _CLAIMS: Final = (
     *("iss", "sub", "aud", "exp", "nbf", "iat", "jti", "name", "attributes", "role", "call", "chaos", "diag"),
     *("orig_iat", "orig_exp", "sha256", "room", "metadata", "kind", "roomConfig"),
@@ -43,7 +43,7 @@ _GRANTS: Final = {
     )
     for spelling in (grant, re.sub("[A-Z]", lambda capital: f"_{capital[0].lower()}", grant))
 }
-"""Name of each grant in a token, by its name in Python or in the token."""
+"""Map from both spellings of a grant, such as `can_publish` and `canPublish`, to the spelling in tokens."""
 
 
 class BadSignature(PalaverError):
@@ -51,7 +51,7 @@ class BadSignature(PalaverError):
 
 
 class AdminError(PalaverError):
-    """Error response of a node. `reason` is stable (protocol.md § 3)."""
+    """Error response of the admin API. `reason` is a stable error code, such as `not_found` (protocol.md § 3)."""
 
     def __init__(self, status: int, reason: str, message: str) -> None:
         self.status = status
@@ -61,7 +61,7 @@ class AdminError(PalaverError):
 
 
 class AdminUnreachable(AdminError, OSError):
-    """Error for an address without a reachable node."""
+    """Error raised when no node answers at the URL of the admin API."""
 
     def __init__(self, url: str, cause: OSError) -> None:
         self.cause = cause
@@ -92,7 +92,7 @@ def make_token(key_id: str, secret: str, identity: str, room: str = "", *, secon
 
 
 def read_token(token: str, keys: Mapping[str, str]) -> dict[str, Any]:
-    """Return the claims of a valid token that was signed with one of these secrets. Raise BadSignature."""
+    """Verify a token and return its claims. `keys` maps key ids to secrets. Raise BadSignature if the token is invalid."""
     signed, _, signature = token.strip().removeprefix("Bearer ").rpartition(".")
     try:
         header, claims = (json.loads(_decode(each)) for each in signed.split("."))
@@ -109,10 +109,10 @@ def read_token(token: str, keys: Mapping[str, str]) -> dict[str, Any]:
 
 
 def read_question(body: bytes, authorization: str, keys: Mapping[str, str]) -> dict[str, Any]:
-    """Verify a join request to your server at `auth.ask`, and return its content.
+    """Verify the request with which a node asks your server (`auth.ask`) to authorize a join, and return its content.
 
-    Raise BadSignature. Answer with JSON: {"admit": true}, or {"admit": false, "reason": "…"}. docs/events.md describes
-    all options.
+    Raise BadSignature if the verification fails. Answer with JSON: {"admit": true}, or {"admit": false, "reason": "…"}.
+    docs/events.md describes all options.
     """
     return _read_signed(body, authorization, keys)
 
@@ -183,11 +183,11 @@ class Admin:
         return self._all("bans", "bans")
 
     def ban(self, identity: str, **how: Any) -> dict[str, Any]:
-        """Keep an identity out of one `room` or all, for `ttlS` seconds or for good, and end its sessions there."""
+        """Ban an identity from one `room` or from all rooms, for `ttlS` seconds or permanently, and end the affected sessions."""
         return self.call("POST", "bans", {"identity": identity, **how})
 
     def unban(self, identity: str, room: str = "") -> int:
-        """Lift the bans of an identity from a room, or those from every room. Return how many there were."""
+        """Lift an identity's bans from `room`, or its cluster-wide bans if `room` is empty. Return the number of lifted bans."""
         bans = [ban for ban in self.bans() if ban["identity"] == identity and (ban.get("room") or "") == room]
         for ban in bans:
             self.call("DELETE", f"bans/{quote(ban['id'], safe='')}")
@@ -248,7 +248,7 @@ def _path(room: str) -> str:
 
 
 def side_port(url: str) -> str:
-    """Return the URL of a node's side port, given this URL or that of its API."""
+    """Return the base URL of a node's side port: `url` without a trailing slash or `/v1`."""
     return url.rstrip("/").removesuffix("/v1")
 
 
@@ -273,9 +273,9 @@ def _json(value: Mapping[str, Any]) -> bytes:
     return replace_surrogates(json.dumps(value, ensure_ascii=False)).encode()
 
 
-def _same(told: str, right: str) -> bool:
-    """Compare two signatures in constant time. `told` can contain any characters."""
-    return hmac.compare_digest(told.encode(errors="replace"), right.encode())
+def _same(received: str, expected: str) -> bool:
+    """Compare two signatures in constant time. `received` is untrusted and may contain any characters."""
+    return hmac.compare_digest(received.encode(errors="replace"), expected.encode())
 
 
 def _signature(signed: str, secret: str) -> str:

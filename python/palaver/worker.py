@@ -35,7 +35,7 @@ __all__ = ["Job", "Worker", "run"]
 log = logging.getLogger(__name__)
 
 REPORT_SECONDS: Final = 0.5
-"""Interval at which a worker and its agents prove that the process is alive, in seconds."""
+"""Interval at which a worker and its agents send `reportAgent` as a heartbeat, in seconds."""
 MIN_REPORT_SECONDS: Final = 0.1
 """Minimum interval of a worker's reports, in seconds. Many offers at once would otherwise exceed the node's rate limit."""
 RETRY_SECONDS: Final = 1.0
@@ -43,7 +43,7 @@ RETRY_SECONDS: Final = 1.0
 MAX_MESSAGES: Final = 1000
 """Maximum number of messages in `Job.chat`. The oldest are dropped first."""
 OUTCOME_SECONDS: Final = 5.0
-"""Time for which a worker reports that a function has ended without joining, in seconds."""
+"""Time for which a worker keeps reporting the outcome of a job whose function ended without joining the room, in seconds."""
 MAX_REPORTED_OFFERS: Final = 100
 """Maximum number of offers in one report, as the protocol defines."""
 
@@ -66,16 +66,17 @@ class Job:
         self.livekit_url = url.rstrip("/").removesuffix("/v1")
         """URL of the node for LiveKit's clients, such as Pipecat's `LiveKitTransport`. Needs `doors.livekit`."""
         self.metadata: str = offer.get("metadata", "")
-        """Text from the request for the agent."""
+        """Application-defined text, such as JSON, that was passed when the agent was requested."""
         self.attempt: int = offer["attempt"]
-        """Number of agents that have had the job, this one included."""
+        """Number of this attempt at the job: 1 for the first agent, and one more for each replacement."""
         self.state: str = offer.get("state", "")
-        """State that an agent has stored with `save`."""
+        """Text last stored with `save`, by this agent or a previous agent of the job."""
         self.chat: deque[Event] = deque((Event("message", old) for old in offer.get("messages", ())), MAX_MESSAGES)
-        """Conversation, oldest first: the last 32 KiB of messages from before this attempt, then the agent's own ones and the
-        received ones."""
+        """Conversation, oldest first: up to 32 KiB of messages from before this attempt, then the messages that this
+        agent has sent and received."""
         self._offered_ids = {message["id"] for message in self.chat}
-        """Ids of the messages in the offer. The join repeats the ones that no previous agent has acknowledged."""
+        """Ids of the messages that came with the job offer. The join delivers unacknowledged messages again, and `chat`
+        must not list them twice."""
         self._number: int = offer.get("number", 0)
         self._progress: Literal["starting", "done", "failed"] = "starting"
         self._options = options
@@ -100,7 +101,7 @@ class Job:
         self.state = state
 
     async def ended(self) -> None:
-        """Wait until the job ends: the last caller has left the room, or the agent was dismissed."""
+        """Wait until the job ends, because the last user has left the room or the agent was dismissed."""
         if self._client is None:
             raise ClientError("connect first")
         with contextlib.suppress(ClientError):
@@ -116,7 +117,7 @@ class Job:
         return self._client is not None and self._client.has_joined
 
     async def _report(self) -> None:
-        """Report until the session has ended, also if another agent has taken over the job."""
+        """Send the agent's heartbeats until its session closes, for example because another agent has taken over the job."""
         while self._client is None or self._client.state != "closed":
             if self._client is not None and self._client.state == "joined":
                 await _report(self._client, seqSeen=self._client.last_seq)
@@ -129,9 +130,10 @@ class Job:
 
 
 class AgentClient(Client):
-    """Client that stays in the room until the function of its job has ended.
+    """Client of an agent, which stays in the room until the job's function has ended, even after `leave`.
 
-    Only the result of the function shows whether another agent has to continue.
+    Leaving ends the job, so the worker leaves only if the function has returned. After an exception, the seat is kept
+    for a replacement agent.
     """
 
     def __init__(self, url: str, token: Token, on_sent: Callable[[Event], None], **options: Any) -> None:
@@ -145,7 +147,7 @@ class AgentClient(Client):
 
     @property
     def last_seq(self) -> int:
-        """Number of the last event that the client has received."""
+        """Sequence number of the last event that the client has received."""
         return self._session.last_seq
 
     async def say(
@@ -182,7 +184,7 @@ class Worker:
     def __init__(
         self, name: str, function: JobFunction, *, url: str, token: Token, max_jobs: int = 10, **options: Any
     ) -> None:
-        """Create a worker. `token` must admit to the room `agents:<name>` and have the grant `agent`."""
+        """Create a worker. `token` must allow joining the room `agents:<name>` and have the grant `agent`."""
         self.name = name
         self._function = function
         self._url = url
@@ -191,13 +193,13 @@ class Worker:
         self._options = options
         self._jobs: dict[asyncio.Task[None], Job] = {}
         self._outcomes: deque[tuple[float, Job]] = deque(maxlen=MAX_REPORTED_OFFERS)
-        """Jobs whose function has ended without joining, each with the time of its end."""
+        """Jobs whose function ended without joining the room, each with the monotonic time of the end, in seconds."""
         self._has_news = asyncio.Event()
-        """Signal for a report ahead of its interval."""
+        """Event that triggers the next report early, set when a job starts or ends without joining."""
 
     @property
     def jobs(self) -> list[Job]:
-        """Current jobs."""
+        """Jobs that this worker is running."""
         return [*self._jobs.values()]
 
     async def run(self) -> None:
@@ -216,7 +218,7 @@ class Worker:
                 await asyncio.wait(self._jobs)
 
     async def _serve(self) -> None:
-        """Accept offers until the session ends. Jobs continue without the session."""
+        """Join the registry room and accept job offers until that session ends. Running jobs have their own sessions."""
         async with Client(self._url, self._token, **self._options) as client:
             await client.join(f"agents:{self.name}", subscribe="none")
             log.info("registered as %s at %s", self.name, client.url)
@@ -244,7 +246,7 @@ class Worker:
             self._has_news.set()
 
     async def _report(self, client: Client) -> None:
-        """Report the load, and the progress of agents that their rooms cannot see yet."""
+        """Periodically report the worker's load to the registry, with the progress of jobs whose agent has not joined yet."""
         while True:
             self._has_news.clear()
             if client.state == "joined":

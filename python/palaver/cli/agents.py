@@ -74,7 +74,7 @@ def _format_row(job: Mapping[str, Any]) -> tuple[str, ...]:
 
 
 def _summarize(workers: list[dict[str, Any]]) -> str:
-    """Return a sentence about the workers for each agent."""
+    """Return one line with the number of workers, running jobs and free job slots for each agent name."""
     names = sorted({worker["agent"] for worker in workers})
     return (
         "; ".join(

@@ -97,7 +97,7 @@ def record(
         recorder = RoomRecorder(client, folder, waits=not for_node, report=Reporter(json).report)
         if for_node:  # node/recorders.py lists the signals
             node, give_way = os.getppid(), partial(recorder.stop, goes_on_elsewhere=True)
-            # systemd restarts a crashed node only after its recorders have ended, so these must not wait.
+            # systemd restarts a crashed node only after its recorders have ended, so its recorders must exit at once.
             handle_signals(
                 recorder.stop, lambda: recorder.request_replacement() if os.getppid() == node else give_way()
             )
@@ -110,7 +110,7 @@ def record(
 
 
 class Reporter:
-    """Output of a recorder's events as sentences, or as lines of JSON. On a terminal, progress is updated in place."""
+    """Printer of a recorder's events, as sentences or as JSON lines. On a terminal, progress is updated in place."""
 
     def __init__(self, json: bool) -> None:
         self._json = json

@@ -18,24 +18,24 @@ from av import Packet
 SUFFIXES: Final = {"": ".webm", "VP8": ".webm", "H264": ".mkv"}
 """File suffixes by video codec; empty: audio only."""
 OPTIONS: Final = {"cluster_time_limit": "2000", "flush_packets": "1", "max_interleave_delta": "1000000"}
-"""Options of the container: data is written after 2 s (ms), even if only audio or only video has arrived (µs)."""
+"""FFmpeg muxer options that write data to disk within 2 s, even if only audio or only video arrives.
+`cluster_time_limit` is in milliseconds, `max_interleave_delta` in microseconds."""
 MILLISECONDS: Final = Fraction(1, 1000)
 SILENCE: Final = b"\xf8\xff\xfe"
 """Silent Opus frame of 20 ms (RFC 6716 § 3.1)."""
 FRAME_MS: Final = 20
 GAP_MS: Final = 150
-"""Minimum gap in the audio that is filled with silence. Frames last at most 120 ms."""
+"""Minimum gap in the audio that is filled with silence, in milliseconds. An Opus packet lasts at most 120 ms."""
 MAX_AUDIO_DELAY_MS: Final = 1000
-"""Maximum delay of audio relative to video."""
+"""Maximum time by which audio may lag behind video before silence is written instead, in milliseconds."""
 
 
 class MediaFile:
-    """File for one participant.
+    """WebM or Matroska file with one participant's audio and, optionally, video.
 
-    `start` is the time of the first packet, in seconds. `path` has no suffix; the codec determines it.
-
-    `codec` and `size` describe the video; empty for audio only. The owner must `close` the file. Every method
-    raises OSError if the disk is full.
+    `start` is the timestamp of the first packet, in seconds. `path` has no suffix, because the video codec determines
+    the suffix. `codec` and `size` describe the video; an empty `codec` means audio only. The caller must `close` the
+    file. Every method raises OSError if the disk is full.
     """
 
     def __init__(self, path: Path, start: float, codec: str = "", size: tuple[int, int] = (0, 0)) -> None:
@@ -43,11 +43,11 @@ class MediaFile:
         self.start = start
         self.codec = codec
         self.size = size
-        """Width and height of the first frame."""
+        """Width and height of the first video frame, in pixels."""
         self.length_ms = 0
         self._video_ms = -1
         self._audio_end_ms = 0
-        """End of the audio written so far."""
+        """End time of the audio written so far, in milliseconds since the start of the file."""
         # The lock lasts as long as the process, and keeps `file_repair` away from the file.
         self._lock = self.path.open("wb")
         with suppress(OSError):  # some network file systems have no locks
@@ -83,7 +83,7 @@ class MediaFile:
             self._lock.close()
 
     def _fill_with_silence(self, until: int) -> None:
-        """Write silence until a time, in ms, if no audio has arrived."""
+        """Pad the audio with silent frames up to `until`, in milliseconds since the start of the file."""
         while self._audio_end_ms + FRAME_MS <= until:
             self._mux(self._audio, Packet(SILENCE), self._audio_end_ms)
             self._audio_end_ms += FRAME_MS
@@ -97,7 +97,7 @@ class MediaFile:
 
 
 def frame_size(codec: str, key_frame: bytes) -> tuple[int, int]:
-    """Return width and height of a key frame. Raise ValueError if it cannot be decoded."""
+    """Return the width and height of a key frame, in pixels. Raise ValueError if the frame cannot be decoded."""
     decoder: Any = av.CodecContext.create(codec.lower(), "r")
     for frame in [*decoder.decode(Packet(key_frame)), *decoder.decode(None)]:
         return frame.width, frame.height

@@ -30,21 +30,21 @@ FORMATS: dict[str, dict[str, tuple[str, dict[str, str]]]] = {
 """Encoders and their options by file suffix and kind."""
 MILLISECONDS = Fraction(1, 1000)
 GAP_SAMPLES = AUDIO_RATE // 10
-"""Minimum gap in the audio that is filled. Shorter ones are jitter."""
+"""Minimum gap in the audio that is filled with silence, in samples. Shorter gaps are treated as jitter."""
 EARLY_AUDIO_SECONDS = 5.0
 """Maximum time for which audio waits for the first video frame, which determines the size of the video, in seconds."""
 DEFAULT_SIZE = 1280, 720
-"""Width and height of a video whose first frame does not arrive in time."""
+"""Video width and height, in pixels, used if no video frame arrives within EARLY_AUDIO_SECONDS."""
 TRACK_WAIT_SECONDS = 1.0
 """Time for which a new recording waits for other tracks of the participant, in seconds."""
 
 
 class RecordingError(PalaverError):
-    """The recording cannot be written."""
+    """Error raised when a recording cannot be written."""
 
 
 def check_path(path: Path) -> None:
-    """Raise RecordingError if the path has an unknown suffix or no directory."""
+    """Raise RecordingError if the path has an unknown suffix, or if its parent directory does not exist."""
     if path.suffix.lower() not in FORMATS:
         raise RecordingError(f"{path}: the suffix must be one of {', '.join(FORMATS)}")
     if not path.parent.is_dir():
@@ -52,7 +52,10 @@ def check_path(path: Path) -> None:
 
 
 class Recording:
-    """Recorded file. Its kinds of media are fixed, because a container lists its streams at the start."""
+    """Media file into which decoded frames are encoded.
+
+    `kinds` (audio, video or both) cannot change later, because a container lists its streams in its header.
+    """
 
     def __init__(self, path: Path, kinds: Sequence[Kind]) -> None:
         check_path(path)
@@ -66,7 +69,7 @@ class Recording:
         self._last_ms = -1
         self._samples = 0
         self._early_audio: list[tuple[AudioFrame, float]] = []
-        """Audio frames with their times that arrived before the first video frame."""
+        """Audio frames that arrived before the first video frame, each with its time in the file, in seconds."""
         self._closed = False
         try:
             self._container = av.open(str(path), "w")
@@ -78,7 +81,7 @@ class Recording:
                 self._add_stream(kind, *codecs[kind])
 
     async def write(self, frame: Media) -> None:
-        """Encode a frame of the client's timeline. Ignore kinds for which the file has no stream."""
+        """Encode a frame at its timestamp. Drop the frame if the file has no stream of that kind (audio or video)."""
         if not self._closed:
             self.frames += 1
             await asyncio.get_running_loop().run_in_executor(self._thread, self._encode, frame)
@@ -122,7 +125,7 @@ class Recording:
         self._container.mux(stream.encode(picture))
 
     def _begin_video(self, width: int, height: int) -> None:
-        """Set the size of the video, and write the audio that waited for it."""
+        """Set the video size, and write the audio that was buffered while the size was unknown."""
         self._video.width, self._video.height = width, height
         early, self._early_audio = self._early_audio, []
         for frame, seconds in early:
@@ -163,7 +166,7 @@ class Recording:
 
 
 class _TrackGroup:
-    """Tracks of a participant that share a file: one of each kind at a time."""
+    """Tracks of one participant that share a file: at most one live audio track and one live video track."""
 
     def __init__(self) -> None:
         self.files: dict[Kind, asyncio.Future[Recording]] = {}
@@ -180,20 +183,20 @@ class Recorder:
         check_path(path)
         self._path = path
         self._on_open = opened
-        self._tracks: dict[str, list[_TrackGroup]] = {}
-        """Groups of tracks by participant."""
+        self._track_groups: dict[str, list[_TrackGroup]] = {}
+        """Track groups by peer id."""
         self._closing: set[asyncio.Task[None]] = set()
         self._count = 0
 
     async def join(self, peer: str, kind: Kind) -> Recording | None:
-        """Return the file for a track, or None if the file format lacks this kind.
+        """Return the file for a participant's new track, or None if the file format cannot store that kind of media.
 
-        The caller must call `free_file` when the track ends. Waits a moment before opening a file, because audio and
-        video may start separately.
+        The caller must call `free_file` when the track ends. A new file opens only after TRACK_WAIT_SECONDS, because
+        audio and video may start separately.
         """
         if kind not in FORMATS[self._path.suffix.lower()]:
             return None
-        groups = self._tracks.setdefault(peer, [])
+        groups = self._track_groups.setdefault(peer, [])
         tracks = next((each for each in groups if kind not in each.live), None)
         if tracks is None:
             groups.append(tracks := _TrackGroup())
@@ -220,15 +223,15 @@ class Recorder:
             self._on_open(path)
 
     def free_file(self, peer: str, kind: Kind, recording: Recording) -> None:
-        """Let the next track of this kind continue in the file of an ended one."""
-        for tracks in self._tracks.get(peer, ()):
+        """Mark a track as ended, so that the participant's next track of the same kind continues in the same file."""
+        for tracks in self._track_groups.get(peer, ()):
             file = tracks.files.get(kind)
             if file is not None and file.done() and file.result() is recording:
                 tracks.live.discard(kind)
 
     def close_files_of(self, peer: str) -> None:
-        """Finish the files of a participant who has left. A file that is just being opened is finished by `close`."""
-        for tracks in self._tracks.get(peer, ()):
+        """Finish the files of a participant who has left. A file that is still being opened is left for `close`."""
+        for tracks in self._track_groups.get(peer, ()):
             for kind, file in list(tracks.files.items()):
                 if file.done():
                     del tracks.files[kind]
@@ -239,6 +242,6 @@ class Recorder:
                         closing.add_done_callback(self._closing.discard)
 
     async def close(self) -> None:
-        for peer in list(self._tracks):
+        for peer in list(self._track_groups):
             self.close_files_of(peer)
         await asyncio.gather(*self._closing)

@@ -36,27 +36,27 @@ Report = Callable[[str, Mapping[str, Any]], None]
 SOURCES_IN_FILE: Final = {
     source: list(sources) for sources in (("camera", "microphone"), ("screen", "screenAudio")) for source in sources
 }
-"""Sources that share a file, by each of them. Video comes first."""
+"""Map from a track source to the pair of sources that share its file: the video source, then the audio source."""
 KEEP_OPEN_SECONDS: Final = 30.0
-"""Time for which the files of a departed participant stay open, in seconds. After a node
-failure, participants leave and return."""
+"""Time for which the files of a departed participant stay open, in seconds. After a node failure, participants leave
+and rejoin, and their recordings should continue in the same files."""
 EMPTY_ROOM_SECONDS: Final = 60.0
 """Time after which a recording ends if everybody has left, in seconds."""
 NO_NODE_SECONDS: Final = 300.0
 """Time after which a recording ends if no node answers, in seconds."""
 MAX_REPLACEMENT_SECONDS: Final = 30.0
-"""Time after which a recorder that has asked for a replacement ends without one, in seconds."""
+"""Maximum time that a recorder waits for the replacement recorder that it has requested, in seconds."""
 FLUSH_SECONDS: Final = 0.5
-"""Minimum time for which audio and video wait for each other, in seconds."""
+"""Minimum time for which audio or video packets are buffered to be interleaved with the other kind, in seconds."""
 SAVE_SECONDS: Final = 5.0
 MAX_QUEUED_WRITES: Final = 20_000
-"""Maximum number of queued writes."""
+"""Maximum number of writes queued for the file thread. Beyond this limit the recording fails: the disk is too slow."""
 
 
 class RoomRecorder:
-    """Recorder that runs once, on the event loop where it was created.
+    """Recorder of all participants in a room. Call `run` only once, on the event loop that created the recorder.
 
-    Reports: recording, file, reconnecting, resumed, rejoined, problem, progress, ended.
+    `report` gets the events `recording`, `file`, `reconnecting`, `resumed`, `rejoined`, `problem`, `progress` and `ended`.
 
     The client must have been created with `decode=False`. Its token needs the grant `recorder`, so that participants are notified
     of the recording. With the grant `hidden`, the recorder is not listed as a participant.
@@ -70,16 +70,13 @@ class RoomRecorder:
         waits: bool = True,
         report: Report = lambda what, facts: None,
     ) -> None:
-        """Prepare the recording of a room.
-
-        `waits`: stay in an empty room until the first participant arrives.
-        """
+        """Create a recorder that writes into `folder`. With `waits`, stay in an empty room until the first participant joins."""
         self.client = client
         self._path = folder
         self._report = report
         self._awaits_participants = waits
         self._error_message = ""
-        """Error that is reported to the room at the end."""
+        """Error that ended the recording, sent as `reason` in `stopRecording`. Empty if there was no error."""
         self._continues_elsewhere = False
         self._empty_timer: asyncio.TimerHandle | None = None
         """Timer that ends the recording unless a participant joins."""
@@ -91,9 +88,9 @@ class RoomRecorder:
         self._thread = ThreadPoolExecutor(1, thread_name_prefix="recording")
         self._queued_writes = 0
         self._streams: dict[tuple[str, str, int], StreamRecorder] = {}
-        """Open files by identity, source of the video, and a number for participants with several cameras."""
+        """Stream recorders by identity, video source and index. The index separates several tracks of the same source."""
         self._recorded: dict[tuple[str, str, int], dict[str, str]] = {}
-        """Last producer of each source, by the key of the file."""
+        """Id of the latest producer of each source in a stream recorder, by the same key as `_streams`."""
         self._tasks: set[asyncio.Task[None]] = set()
         self._loop = asyncio.get_running_loop()
         self._end_reason: asyncio.Future[str] = self._loop.create_future()
@@ -108,7 +105,10 @@ class RoomRecorder:
             self._end_reason.set_result(reason)
 
     def request_replacement(self) -> None:
-        """Ask the room's owner for another recorder, and record until that one joins. Only for recorders of a node."""
+        """Ask the node that owns the room to start another recorder, and keep recording until the new recorder joins.
+
+        Give up after MAX_REPLACEMENT_SECONDS. Only recorders that a node has started can be replaced.
+        """
         give_way = partial(self.stop, goes_on_elsewhere=True)
         if not self._tasks:  # nothing is being recorded
             give_way()
@@ -125,7 +125,7 @@ class RoomRecorder:
     async def run(self, room: str, seconds: float | None = None) -> None:
         """Join and record until `seconds` have passed, the session has ended or `stop` is called.
 
-        All files are finished then. Raise RequestRefused, ConnectionLost or RecordingError.
+        Finish all files before returning. Raise RequestRefused, ConnectionLost or RecordingError.
         """
         joined = await self.client.join(room, call="node")
         if not joined.grants.get("recorder"):
@@ -177,7 +177,10 @@ class RoomRecorder:
                 self._submit(partial(recorder.write, packet, is_picture))
 
     def _stream_for(self, peer: Peer, producer: Producer) -> StreamRecorder:
-        """Return the recorder for a producer: the first in which no other producer of its source is live."""
+        """Return the participant's first stream recorder that has no other live producer of the same source.
+
+        Create a stream recorder if none is free.
+        """
         sources = SOURCES_IN_FILE[producer.source]
         for number in count():
             key = peer.identity, sources[0], number
@@ -204,7 +207,7 @@ class RoomRecorder:
     # --- events ---
 
     async def _handle_events(self) -> None:
-        """Handle events until the session ends, which also ends the recording."""
+        """Handle the room's events until the session ends, and then stop the recording."""
         async for event in self.client.events():
             match event.name:
                 case "producerAdded":
@@ -241,7 +244,7 @@ class RoomRecorder:
             self._submit(partial(self._folder.note_missing, message))
 
     def _update_empty_timer(self) -> None:
-        """Start the timer for an empty room, or stop it if there are participants."""
+        """Start the timer that ends the recording of an empty room, or cancel the timer if the room has participants."""
         if self.client.room.peers:
             self._awaits_participants = False
             if self._empty_timer is not None:
@@ -257,7 +260,7 @@ class RoomRecorder:
             del self._recorded[key]
 
     async def _flush_streams(self) -> None:
-        """Regularly write packets that have waited too long for the other kind of media."""
+        """Periodically write buffered audio that has waited too long for video to interleave with, and vice versa."""
         while True:
             # After a stall of the process, the first sleep ends at once. The second one leaves time to read what has arrived.
             await asyncio.sleep(FLUSH_SECONDS / 2)

@@ -17,40 +17,41 @@ from palaver.client.media_file import MediaFile, frame_size
 from palaver.client.opus_converter import DECODERS, OpusConverter
 
 VIDEO_WAIT_SECONDS: Final = 5.0
-"""Maximum time for which audio waits for announced video, in seconds."""
+"""Maximum time for which audio is buffered while a published video has sent no key frame yet, in seconds."""
 SETTLE_SECONDS: Final = 3.0
-"""Time for which the video size must be stable before a file starts, in seconds. A receiver gets the
-next larger layer within this time."""
+"""Time for which the video size must be stable before a file starts, in seconds. The media node switches a subscriber
+to the next larger simulcast layer within this time."""
 
 OpenFile = Callable[[float, str, tuple[int, int]], MediaFile]
 """Function that creates a file, given start time, video codec and video size."""
 
 
 class StreamRecorder:
-    """Writer of one stream, which merges audio and video by timestamp.
+    """Writer that interleaves one audio track and one video track by timestamp, into one or more files.
 
-    All calls must come from one thread. The owner must call `flush_overdue` regularly, and `close` at the end. Every method
-    raises what `MediaFile` raises.
+    All calls must come from one thread. The caller must call `flush_overdue` regularly, and `close` at the end. Every
+    method raises OSError if the disk is full.
     """
 
     def __init__(self, open_file: OpenFile) -> None:
         self.expects_video = False
-        """Whether the participant has announced video."""
+        """Whether the participant publishes unpaused video, so that audio waits up to VIDEO_WAIT_SECONDS for a key frame."""
         self._unmatched: deque[tuple[Packet[Any], bool]] = deque()
-        """Packets of the kind that is ahead of the other, each with whether it is video."""
+        """Interleaving queue of (packet, is_video) pairs: audio that is ahead of the video, or video ahead of the audio."""
         self._overdue = 0
         """Number of packets in `_unmatched` that arrived before the last `flush_overdue`."""
         self._open_file = open_file
         self._file: MediaFile | None = None
         self._buffered: list[tuple[Packet[Any], bool]] = []
-        """Packets for which no file is open yet, each with whether it is video."""
+        """Pairs of (packet, is_video) that are buffered until the codec and video size of their file are known."""
         self._converter: OpusConverter | None = None
-        """Converter for audio in other codecs than Opus."""
+        """Transcoder to Opus, for audio in other codecs."""
         self._codec = ""
+        """Codec of the video in `_buffered`, or an empty string if no video is buffered."""
         self._size = (0, 0)
-        """Largest frame size in `_buffered`, whose video has one codec."""
+        """Largest video frame size in `_buffered`, as width and height in pixels."""
         self._size_changed_at = 0.0
-        """Timestamp of the first key frame with this size, in seconds."""
+        """Timestamp of the first key frame with the size `_size`, in seconds."""
 
     def write(self, packet: Packet[Any], is_video: bool) -> None:
         """Add an encoded packet. The packets of each kind must come in the order of their timestamps."""
@@ -101,7 +102,7 @@ class StreamRecorder:
             self._buffer(packet, is_video=False)
 
     def close(self) -> None:
-        """Finish the file. Later packets start another."""
+        """Write all buffered packets and close the file. A later `write` starts a new file."""
         while self._unmatched:
             self._write(*self._unmatched.popleft())
         self._overdue = 0
@@ -112,7 +113,7 @@ class StreamRecorder:
             self._file = None
 
     def _check_size(self, codec: str, key_frame: Packet[Any]) -> None:
-        """Decide whether the video needs another file, starting with this key frame."""
+        """Prepare a new file if a key frame has a different codec or a larger size than the current file."""
         try:
             size = frame_size(codec, bytes(key_frame))
         except ValueError:  # damaged in transit: the next key frame decides
@@ -133,14 +134,17 @@ class StreamRecorder:
         self._codec, self._size, self._size_changed_at = codec, size, _seconds(key_frame)
 
     def _flush_smaller(self) -> None:
-        """Write the smaller frames to the current file before larger ones begin, or discard them without such a file."""
+        """Write the buffered packets to the current file, because the video has switched to a larger size.
+
+        If no file with the same codec is open, discard the buffered video and keep the audio.
+        """
         if self._file is not None and self._file.codec == self._codec:
             self._flush()
         else:
             self._buffered = [(packet, is_picture) for packet, is_picture in self._buffered if not is_picture]
 
     def _buffer(self, packet: Packet[Any], is_video: bool) -> None:
-        """Buffer a packet until its file is determined."""
+        """Buffer a packet, and start a file once the video size is stable or no video is expected any more."""
         self._buffered.append((packet, is_video))
         now = _seconds(packet)
         if self._codec:

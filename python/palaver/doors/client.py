@@ -34,7 +34,7 @@ REPLY_SECONDS: Final = 15.0
 
 
 class RequestRefused(PalaverError):
-    """Error reply to a request. `reason` is from the error table of the protocol."""
+    """Error reply to a request. `reason` is the protocol's error code, such as `not_found`."""
 
     def __init__(self, message: str, reason: str) -> None:
         super().__init__(message)
@@ -46,8 +46,8 @@ class _Error(Struct):
     data: dict[str, Any] = {}
 
 
-class _Incoming(Struct):
-    """Reply or event."""
+class _ReplyOrEvent(Struct):
+    """Decoded JSON-RPC message from the node. An event has a `method`, a reply has an `id`."""
 
     id: int | None = None
     method: str = ""
@@ -57,17 +57,17 @@ class _Incoming(Struct):
 
 
 class _Position(Struct):
-    """Position of an event in the log of its room."""
+    """Parameters of an event, reduced to the event's sequence number in the room's log."""
 
     seq: int = 0
 
 
-_decode: Final = msgspec.msgpack.Decoder(_Incoming).decode
+_decode: Final = msgspec.msgpack.Decoder(_ReplyOrEvent).decode
 _position: Final = msgspec.msgpack.Decoder(_Position).decode
 _encode: Final = msgspec.msgpack.Encoder().encode
 
 EVENTS: Final[dict[str, type[events.Event]]] = {}
-"""Classes of events by their names in the protocol. A variant of an event has the name and all fields of its parent class."""
+"""Event classes by method name. If subclasses share a name, the base class is used, whose fields they all have."""
 for _event in vars(events).values():
     if isinstance(_event, type) and issubclass(_event, events.Event) and _event.method:
         EVENTS.setdefault(_event.method, _event)
@@ -138,7 +138,8 @@ class InProcessClient(Outbox):
         self.fast_path: FastPathHandler | None = None
         self.is_open = True
         self.seen: int | None = None
-        """Sequence number that heartbeats acknowledge; the room keeps later events. None: that of the last delivered event."""
+        """Sequence number that heartbeats acknowledge. The room keeps later events for a resume. None acknowledges the
+        last delivered event."""
         self.wheel_slot = -1
         self._can_resume = can_resume
         self._gateway = gateway
@@ -146,7 +147,7 @@ class InProcessClient(Outbox):
         self._requests = 0
         self._pending: dict[int, asyncio.Future[Raw]] = {}
         self._held: list[bytes] = []
-        """Requests that wait until the node has caught up after a stall."""
+        """Encoded requests that are deferred until the node has caught up after a stall of its process."""
         self._closing: tuple[int, str] | None = None
         self._ping_seconds = 0.0
         self._resume: Resume | None = None
@@ -157,7 +158,7 @@ class InProcessClient(Outbox):
 
     @property
     def resume_point(self) -> Resume | None:
-        """Ticket and last event, with which a later join can resume the session. None before the first join."""
+        """Ticket and last sequence number with which a later join can resume the session. None before the first join."""
         return self._resume
 
     async def call(self, method: str, params: Params, result: type[R]) -> R:
@@ -166,7 +167,7 @@ class InProcessClient(Outbox):
         return msgspec.msgpack.decode(reply, type=result)
 
     async def join(self, params: Join) -> JoinResult:
-        """Join a room. From then on, heartbeats keep the session alive."""
+        """Join a room, and start the heartbeats that keep the session alive."""
         joined = await self.call("join", params, JoinResult)
         self._resume = Resume(joined.session.ticket, joined.seq, joined.room.epoch)
         self._ping_seconds = joined.session.ping_ms / 1000
@@ -185,7 +186,7 @@ class InProcessClient(Outbox):
             self.disconnect(1000)
 
     def disconnect(self, code: int = SOCKET_LOST) -> None:
-        """End the connection from the client's side. With SOCKET_LOST, the seat waits for the client to resume."""
+        """Close the connection from the client's side. With SOCKET_LOST, the session stays resumable if `can_resume` was set."""
         if self.is_open:
             self._end(code, "")
             self.drop_frames()
@@ -209,7 +210,7 @@ class InProcessClient(Outbox):
         return self.is_open and not (droppable and self.is_slow)
 
     def flush(self) -> None:
-        """Deliver all queued replies and events, and then the end of the connection."""
+        """Deliver all queued replies and events. If the connection has closed, then fail pending requests and call `on_close`."""
         while self.waiting_bytes:
             for frame in split_frames(self.take_frames()):
                 self._receive(payload_of(frame))
@@ -234,7 +235,7 @@ class InProcessClient(Outbox):
         return now + self._ping_seconds
 
     def feed_deferred(self, data: bytes) -> None:
-        """Pass on the requests that waited until the node had caught up after a stall."""
+        """Submit the requests that were deferred while the node caught up after a stall. `data` is unused."""
         held, self._held = self._held, []
         if self.is_open:
             self._gateway.handle_messages(self, held)

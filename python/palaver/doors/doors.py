@@ -39,7 +39,7 @@ class Doors:
         paths: list[str] = []
         routes: list[web.RouteDef] = []
         self.operations: tuple[Operation, ...] = ()
-        """Operations that nodes request from each other."""
+        """Internal admin operations that other nodes of the cluster call on this node."""
         if settings.livekit:
             # Imported only here, because LiveKit's Protobuf messages take 0.3 s and 20 MB to load.
             from palaver.doors.livekit.agent_dispatch import AgentDispatchService

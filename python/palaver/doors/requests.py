@@ -24,7 +24,7 @@ HTTP_STATUS: Final = STATUS | {
     "media_unavailable": 503,
     "timeout": 504,
 }
-"""HTTP status for each reason of a ProtocolError."""
+"""HTTP status for each error code of a ProtocolError."""
 
 Text = Annotated[str, Meta(max_length=128)]
 
@@ -47,12 +47,12 @@ class TokenClaims(Struct, frozen=True):
 
     @property
     def job_offer(self) -> int:
-        """Number of the offer with which an agent joins; 0 for others, whose tokens may have a different claim `job`."""
+        """Number of the job offer in an agent's token. 0 for other tokens, in which applications may use `job` freely."""
         return self.job if self.video.agent is True and isinstance(self.job, int) else 0
 
     @property
     def ticket(self) -> str:
-        """Ticket of the seat that an agent worker keeps for the process of its job, or an empty string."""
+        """Ticket with which an agent process resumes the session that `AcceptedJob` holds, or an empty string."""
         return self.seat if self.job_offer and isinstance(self.seat, str) else ""
 
 

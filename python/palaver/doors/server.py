@@ -51,7 +51,10 @@ class DoorServer:
         return b"/" + path[1:].partition(b"/")[0] in self._paths
 
     def handle_request(self, transport: asyncio.Transport, data: bytes, released: Callable[[], None]) -> None:
-        """Serve a request whose first bytes the gateway has read. Call `released` once the connection is released or closed."""
+        """Take over a connection from the gateway and serve its request. `data` is what the gateway has already read.
+
+        `released` is called when the connection closes or `DoorRequest.release` exempts it from the handshake limits.
+        """
         assert self._runner.server is not None, "the gateway starts after the doors"
         connection = DoorRequest(self._runner.server, released)
         transport.pause_reading()  # uvloop checks the type of the protocol when reading starts
@@ -81,7 +84,7 @@ class DoorRequest(web.RequestHandler):
     def handle_error(
         self, request: web.BaseRequest, status: int = 500, exc: BaseException | None = None, message: str | None = None
     ) -> web.StreamResponse:
-        """Answer a malformed request without aiohttp's message, which quotes the request and with it a token."""
+        """Answer a malformed request with a generic message. aiohttp's own message quotes the request and could leak a token."""
         if not isinstance(exc, HttpProcessingError):
             return super().handle_error(request, status, exc, message)
         log.debug("a request to a door was not valid HTTP: %s", type(exc).__name__)

@@ -45,18 +45,18 @@ CORS: Final = {
     "Access-Control-Expose-Headers": "location, etag, link, accept-patch, access-control-allow-methods",
     "Access-Control-Max-Age": "86400",
 }
-"""Headers for players and encoders in pages of any origin. Requests need a token, and cookies are ignored."""
+"""CORS headers that allow any origin. This is safe because requests need a token and cookies are ignored."""
 TRANSPORT: Final = "whip"
 """Id of the only transport of each session."""
 SOURCES: Final[Mapping[str, tuple[Source, ...]]] = {
     "audio": ("microphone", "screenAudio"),
     "video": ("camera", "screen"),
 }
-"""Sources of the media sections of each kind, in the order of the offer."""
+"""Track sources assigned to the first and second media section of each kind in an encoder's offer."""
 SDP: Final = "application/sdp"
 FRAGMENT: Final = "application/trickle-ice-sdpfrag"
 STATUS: Final = HTTP_STATUS | {"codec_unsupported": 406, "stale_generation": 412, "limit": 503}
-"""HTTP status for each reason of a ProtocolError (RFC 9725 § 4)."""
+"""HTTP status for each error code of a ProtocolError (RFC 9725 § 4)."""
 
 _INVITATION: Final = re.compile(r"[a-z2-9]{18}")
 _CREDENTIALS: Final = re.compile(r"^a=(ice-ufrag|ice-pwd):(\S+)", re.MULTILINE)
@@ -87,13 +87,13 @@ class MediaSession:
         self.client = InProcessClient(gateway, self, address=address, host=host, can_resume=False)
         self.room = ""
         self.generation = 1
-        """Number of the current ICE session."""
+        """Counter of ICE sessions, which increases with each ICE restart. Sent to the client as the ETag."""
         self._ended = ended
         self._token = ""
         self._name: str | None = None
         """Display name for a guest whose invitation has none."""
         self._offered = ""
-        """Offer of the client with its current ICE credentials."""
+        """Client's SDP offer, updated with the credentials of the latest ICE restart."""
         self._direction: Literal["send", "recv"] = "send"
         self._tasks: set[asyncio.Task[None]] = set()
         self._sections: Counter[str] = Counter()
@@ -147,7 +147,11 @@ class MediaSession:
         return joined
 
     async def patch(self, ufrag: str, password: str, version: str) -> PatchResult:
-        """Restart ICE if the credentials are new. Raise RequestRefused, also if `version` is not the current ETag."""
+        """Restart ICE if the credentials are new.
+
+        Raise RequestRefused with `stale_generation` if `version` is neither "*" nor the current ETag, or with the
+        node's error code if the node refuses the restart.
+        """
         if version not in ("*", str(self.generation)):
             raise RequestRefused("the ICE session has been restarted since", "stale_generation")
         credentials = {"ice-ufrag": ufrag, "ice-pwd": password}
@@ -191,7 +195,7 @@ class MediaSession:
         task.add_done_callback(self._tasks.discard)
 
     async def _authorize(self, room: str, token: str, kind: str) -> dict[str, Any]:
-        """Authenticate and return the grants. `kind` becomes the name of a guest without one. Raise RequestRefused."""
+        """Authenticate and return the grants. `kind` is the display name for a guest without a name. Raise RequestRefused."""
         known = await self.client.call("auth", Auth(token), AuthResult)
         self.room = room or known.grants["room"]
         if not self.room:
@@ -220,7 +224,7 @@ class MediaSession:
         return joined
 
     async def _select(self) -> None:
-        """Subscribe to the best producers. Players never offer again, so each media section shows several in turn."""
+        """Replace the player's consumers to match `select_producers`. Players never renegotiate, so media sections are reused."""
         async with self._selection:
             chosen = select_producers(self._available.values(), self._sections, self._consumers.keys())
             for producer in self._consumers.keys() - chosen:
@@ -288,7 +292,7 @@ class WhipDoor:
             Operation("DELETE", "/whip/{room}/{session}", "endMediaSession",
                       "End the session of an encoder or player.", self._end, Empty),
         )  # fmt: skip
-        """Operations that nodes request from each other."""
+        """Internal admin operations with which other nodes forward PATCH and DELETE requests to this node."""
 
     def routes(self) -> list[web.RouteDef]:
         routes = []
@@ -407,11 +411,15 @@ class WhipDoor:
 
 
 _BODY_STATUS: Final = {"invalid_request": 415, "too_large": 413, "bad_sdp": 400}
-"""HTTP status for each reason of the errors that `_body` raises."""
+"""HTTP status for each error code that `_body` raises."""
 
 
 async def _body(request: web.Request, content_type: str) -> str:
-    """Return the body of a request. Raise ProtocolError if the body has another type, is too large, or is not UTF-8."""
+    """Return the body of a request as text.
+
+    Raise ProtocolError with `invalid_request` for another Content-Type, `too_large` if the body exceeds the size limit,
+    or `bad_sdp` if the body is not UTF-8.
+    """
     if request.content_type != content_type:
         raise ProtocolError("invalid_request", f"the Content-Type must be {content_type}")
     try:

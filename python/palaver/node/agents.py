@@ -54,15 +54,16 @@ log = logging.getLogger(__name__)
 R = TypeVar("R", bound=Result)
 
 OFFER_SECONDS: Final = 0.5
-"""Time that a worker has to accept an offer before the next worker gets one, too, in seconds. The first to join gets the job.
-After a freeze, two further offers to workers that have just frozen still leave the room without an agent for less than 3 s."""
+"""Time that a worker has to accept a job offer before the next worker also gets one, in seconds. The first agent to
+join gets the job. The value keeps a takeover below 3 s even if the first two offers go to stalled workers."""
 RETRY_SECONDS: Final = 0.25
 """Interval of requests to a registry while no worker is available or an agent is starting, in seconds."""
 STABLE_SECONDS: Final = 2.0
-"""Time after which the loss of an agent does not count as a repeated failure, in seconds."""
+"""Minimum runtime of an agent after which its loss resets the restart backoff, in seconds."""
 MAX_DELAY_SECONDS: Final = 5.0
 """Maximum backoff between the starts of an agent that fails repeatedly, in seconds."""
 REMEMBERED_WORKERS: Final = 32
+"""Maximum length of `Dispatch.tried`."""
 
 AskOwner = Callable[[str, bytes, OwnerReplyCallback], None]
 """Function that sends an admin request to the owner of a room, such as `OwnerRequests.send_to_owner`."""
@@ -76,7 +77,7 @@ class OfferJob(Params):
     """Identities of workers that have had an offer for this job before, the earliest first."""
 
     void_number: int = 0
-    """Highest number of the offers that belong to earlier attempts."""
+    """Highest job offer number of earlier attempts. Progress that workers report for offers up to this number is ignored."""
 
 
 class OfferResult(Result):
@@ -85,7 +86,7 @@ class OfferResult(Result):
     worker: str = ""
     """Identity of the worker that has received the offer."""
     status: OfferStatus | None = None
-    """Progress of an earlier offer that a worker has accepted. No worker has received the new offer."""
+    """Progress of an earlier offer that a worker has accepted. If set, the new offer was not sent."""
 
 
 class WorkerCount(Result):
@@ -93,10 +94,10 @@ class WorkerCount(Result):
 
 
 class Dispatch(Struct):
-    """Progress of one job at the owner of its room. All times are on the node's clock, in seconds."""
+    """Dispatch state of one job, kept by the node that owns the job's room. Times are on the node's clock, in seconds."""
 
     waits_since: float
-    """Time since when the job has had no agent."""
+    """Time at which the job began to wait for an agent."""
     next_at: float = 0.0
     """Time of the next offer, unless an agent joins before."""
     served_since: float | None = None
@@ -104,24 +105,24 @@ class Dispatch(Struct):
     failures: int = 0
     """Number of consecutive attempts that have failed within STABLE_SECONDS."""
     tried: list[str] = field(default_factory=list)
-    """Workers that have had an offer, the most recent last."""
+    """Identities of the workers that were offered the job, the most recent last."""
     void_number: int = 0
-    """Highest number of the offers that belong to earlier attempts."""
+    """Highest job offer number of earlier attempts. Progress that workers report for offers up to this number is ignored."""
     status: OfferStatus | None = None
     """Progress of the worker that has accepted the current attempt, until the agent joins."""
     accepted_at: float = 0.0
-    """Time when the offer in `status` was first reported."""
+    """Time at which a worker first reported that it had accepted the offer in `status`."""
 
     def begin_attempt(self, void_number: int, started_at: float, now: float) -> None:
         """Schedule the next offer after the failure of an attempt that began at `started_at`."""
         self.failures = 0 if now - started_at > STABLE_SECONDS else self.failures + 1
-        # The backoff counts from the start of the failed attempt, so an agent whose workers die by chance does not wait.
+        # The backoff counts from the start of the failed attempt, so an agent that has run for a while restarts at once.
         self.next_at = started_at + min(2.0 ** min(self.failures - 4, 8), MAX_DELAY_SECONDS)
         self.void_number, self.status, self.served_since = void_number, None, None
 
 
 class AgentDispatcher:
-    """Dispatcher for the rooms and registries of this node. `tick` must be called about twenty times a second."""
+    """Dispatcher that offers the jobs of this node's rooms to agent workers. Call `tick` about twenty times a second."""
 
     def __init__(
         self,
@@ -131,7 +132,7 @@ class AgentDispatcher:
         wall: Callable[[], float],
         ask_owner: AskOwner | None,
     ) -> None:
-        """`ask_owner` is None for a node without a cluster, which has all registries."""
+        """Create the dispatcher. `ask_owner` is None without a cluster, where all registry rooms are local."""
         self._settings = settings
         self._sessions = sessions
         self._clock = clock
@@ -140,11 +141,12 @@ class AgentDispatcher:
         self._dispatches: dict[str, Dispatch] = {}
         """Dispatches by job id."""
         self._next_searches: dict[str, float] = {}
-        """Time of the next search for a worker, by the name of the agent, if the last search has found none. Thousands of rooms
-        may wait for the same agent, so only one of their jobs searches at a time."""
+        """Earliest time of the next offer, by agent name, for names that had no available worker. Thousands of rooms
+        may wait for the same agent name, so only one of their jobs polls the registry at a time."""
         self._arrivals: dict[str, dict[tuple[str, str], None]] = {}
-        """Ordered sets of (room, identity) that get a job if workers without an agent name exist, by the name of the registry's
-        agent. The identity is empty for a job that serves the whole room."""
+        """Pending automatic dispatches: an ordered set of (room, identity) for each of ROOM_AGENT, PARTICIPANT_AGENT
+        and PUBLISHER_AGENT. Each pair gets a job if such a worker is connected. An empty identity means the whole
+        room."""
         self._next_count_at = 0.0
         self.takeovers = 0
         """Number of lost agents whose job was offered to other workers."""
@@ -154,7 +156,7 @@ class AgentDispatcher:
             Operation("GET", "/v1/registries/{room}/workers", "countWorkers", "Count the connected workers.",
                       self._answer_count, WorkerCount),
         )  # fmt: skip
-        """Operations that nodes request from each other."""
+        """Internal admin operations that other nodes of the cluster call on this node."""
         if settings.tree.doors.livekit:
             sessions.join_listeners.append(self._note_join)
             sessions.publish_listeners.append(partial(self._note_arrival, PUBLISHER_AGENT))
@@ -183,7 +185,7 @@ class AgentDispatcher:
 
     @property
     def waiting(self) -> dict[str, float]:
-        """Seconds since when jobs of this node have had no agent, by job id."""
+        """Time for which each job without an agent has been waiting, in seconds, by job id."""
         now = self._clock()
         return {
             id: now - dispatch.waits_since for id, dispatch in self._dispatches.items() if dispatch.served_since is None
@@ -192,7 +194,7 @@ class AgentDispatcher:
     # --- at the owner of a job's room ---
 
     def _update(self, room: Room, job: Job, dispatch: Dispatch, now: float) -> None:
-        """End a job that is over, or offer a job that has neither an agent nor a recent offer."""
+        """Advance a job's dispatch: detect a lost agent, end the job if it needs no further agent, or send an offer when due."""
         if job.participant and job.participant not in room.peer_of:
             self._end(room, job, "the participant of the job has left the room")
             return
@@ -304,7 +306,10 @@ class AgentDispatcher:
             self._arrivals.setdefault(agent, {})[room.id, participant.identity] = None
 
     def _dispatch_arrivals(self) -> None:
-        """Ask each registry once for all recent arrivals, so that the number of requests does not grow with that of joins."""
+        """Create jobs for the rooms and participants queued in `_arrivals`, if LiveKit workers without an agent name exist.
+
+        Send one `countWorkers` request per registry for the whole batch, instead of one per join.
+        """
         arrivals, self._arrivals = self._arrivals, {}
         for agent, targets in arrivals.items():
             registry = REGISTRY + agent
@@ -340,7 +345,7 @@ class AgentDispatcher:
         return OfferResult(worker.identity)
 
     def count_workers(self, registry: str) -> WorkerCount:
-        """Count the connected workers in a registry of this node, including full and frozen ones."""
+        """Count the connected workers in a registry room of this node, including full and stalled workers."""
         room = self._sessions.rooms.get(registry)
         workers = () if room is None else room.participants.values()
         return WorkerCount(sum(worker.grants.agent and worker.session.sink is not None for worker in workers))
@@ -353,6 +358,9 @@ class AgentDispatcher:
 
 
 def _is_caller(room: Room, participant: Participant) -> bool:
-    """Return whether automatic dispatch serves a participant. Agents would otherwise request further agents."""
+    """Return whether a participant triggers automatic dispatch.
+
+    Agents, recorders, hidden participants and workers do not. Each agent would otherwise trigger another agent.
+    """
     grants = participant.grants
     return not (grants.agent or grants.recorder or participant.hidden or room.id.startswith(REGISTRY))

@@ -40,19 +40,20 @@ from palaver.signaling.tokens import mint_for_room
 log = logging.getLogger(__name__)
 
 CHECK_SECONDS: Final = 0.5
-"""Interval between two checks of the rooms, in seconds."""
+"""Interval at which recorder processes are started and stopped to match the rooms, in seconds."""
 FOLDER_SECONDS: Final = 2.0
-"""Interval between two checks of the folder, in seconds."""
+"""Interval at which `recording.folder` is checked for write access and free space, in seconds."""
 FOLDER_TIMEOUT_SECONDS: Final = 5.0
-"""Time after which an unresponsive folder is reported, in seconds."""
+"""Time after which a blocked check of `recording.folder` counts as a storage problem, in seconds."""
 RECONNECT_SECONDS: Final = 3.0
-"""Time that a disconnected recorder has to reconnect, in seconds. After the crash of a node it needs about one."""
+"""Time that a disconnected recorder has to reconnect before it is replaced, in seconds. Reconnecting after a node crash
+takes about one second."""
 MAX_FAILURES: Final = 3
 """Number of consecutive failures after which a recording is given up and the room is notified."""
 STABLE_SECONDS: Final = 60.0
-"""Runtime after which a recorder that ends does not count as a repeated failure, in seconds."""
+"""Minimum runtime of a recorder after which its exit resets the count of consecutive failures, in seconds."""
 RESTART_DELAY_SECONDS: Final = 2.0
-"""Delay before a new recorder of the same room, in seconds."""
+"""Delay before a recorder that has exited unexpectedly is restarted, in seconds."""
 REPLACEMENT_SECONDS: Final = 4.0
 """Time that a stopping node waits after its drain for other nodes to replace its recorders, in seconds."""
 CLOSE_SECONDS: Final = 5.0
@@ -62,7 +63,7 @@ MIN_FREE_BYTES: Final = 200_000_000
 
 
 class RecorderManager:
-    """Manager of recorder processes. Let `run` run while the node serves, then call `close`."""
+    """Supervisor of this node's recorder processes. Keep `run` running as a task while the node serves, then call `close`."""
 
     def __init__(
         self, settings: LiveSettings, sessions: SessionManager, gateway: ClientGateway, drain: NodeDrain
@@ -72,10 +73,10 @@ class RecorderManager:
         self._gateway = gateway
         self._drain = drain
         self._tasks: dict[str, asyncio.Task[None]] = {}
-        """Tasks by recording id, like `_processes` and `_failures`."""
+        """Tasks that each supervise one recorder process, by recording id. `_processes` and `_failures` have the same keys."""
         self._processes: dict[str, Process] = {}
         self._rooms: dict[str, Room] = {}
-        """Rooms of running recorders by recording id. Another node may own them by now."""
+        """Rooms of running recorders, by recording id. A room may have moved to another node since its recorder started."""
         self._failures: dict[str, int] = {}
         self._disconnected_at: dict[str, float] = {}
         """Time at which the recorder was first seen without a connection, by recording id."""
@@ -100,7 +101,7 @@ class RecorderManager:
             await asyncio.sleep(FOLDER_SECONDS)
 
     async def _finish_interrupted(self) -> None:
-        """Complete the files of recorders that died together with an earlier process of the node."""
+        """Repair the files of recordings that have no recorded end, for example because the machine crashed."""
         folder = self._settings.recording.folder
         interrupted = await asyncio.to_thread(_find_interrupted, Path(folder)) if folder else []
         if interrupted:
@@ -121,9 +122,10 @@ class RecorderManager:
                 log.exception("the recorders cannot be supervised")
 
     def _update_recorders(self) -> None:
-        """Start missing recorders, and stop those whose room is closed or should no longer be recorded.
+        """Start missing recorders, and stop recorders whose room is closed or should no longer be recorded.
 
-        If a room has moved, its recorder follows, and the new owner disconnects it at the end. Draining nodes start none.
+        If a room has moved to another node, its recorder follows the room, and the new owner disconnects the recorder
+        when the recording ends. Do nothing while this node drains.
         """
         if self._drain.is_on:
             return
@@ -161,7 +163,7 @@ class RecorderManager:
                 sessions.deliver_all()
 
     def _refusal_reason(self, id: str) -> str:
-        """Return the reason why no further recorder should be started, or an empty string."""
+        """Return why this node cannot start a recorder for the recording `id`, or an empty string if it can."""
         if not self._settings.recording.folder:
             return "recording is not available on the node that now owns the room"
         if self._failures.get(id, 0) >= MAX_FAILURES:
@@ -183,7 +185,7 @@ class RecorderManager:
             del self._tasks[id], self._rooms[id]
 
     async def _run_recorder(self, room: str, id: str) -> str:
-        """Run a recorder, and return the last line of its output, or the reason why it did not start."""
+        """Run a recorder process until it exits. Return the last line of its stderr, its exit code, or why it did not start."""
         try:
             # Not a pipe, because the recorder can outlive this process, and then nobody would read it.
             with tempfile.TemporaryFile(dir=self._settings.recording.folder) as said:
@@ -235,7 +237,10 @@ class RecorderManager:
             await asyncio.wait(tasks, timeout=REPLACEMENT_SECONDS)
 
     async def close(self) -> None:
-        """Let the recorders complete their files. Rooms that move to another node are recorded there."""
+        """Signal the recorders to finish their files and exit, and wait up to CLOSE_SECONDS.
+
+        The recordings stay active, so the next owner of each room starts a new recorder.
+        """
         tasks, processes = [*self._tasks.values()], [*self._processes.values()]
         for task in tasks:
             task.cancel()
@@ -249,7 +254,7 @@ class RecorderManager:
 
 
 def _find_interrupted(folder: Path) -> list[Path]:
-    """Return the recordings without an end. Some may be in progress, because a recorder can outlive its node."""
+    """Return the folders of recordings whose index lacks `ended`. Some may still be running: a recorder can outlive its node."""
     found = []
     for index in folder.glob("*/recording.json"):
         with contextlib.suppress(OSError, ValueError):

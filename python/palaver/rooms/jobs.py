@@ -16,17 +16,19 @@ if TYPE_CHECKING:
     from palaver.rooms.room import Room
 
 REGISTRY: Final = "agents:"
-"""Prefix of the rooms in which workers register. The name of the agent follows."""
+"""Name prefix of the registry rooms, which agent workers join to receive job offers. The agent name follows the prefix."""
 ROOM_AGENT: Final = "livekit-room"
+"""Agent name for LiveKit's unnamed workers of type JT_ROOM, which automatically get one job per room."""
 PARTICIPANT_AGENT: Final = "livekit-participant"
+"""Agent name for LiveKit's unnamed workers of type JT_PARTICIPANT, which automatically get one job per participant."""
 PUBLISHER_AGENT: Final = "livekit-publisher"
-"""Names under which LiveKit's workers without an agent name register, by job type. They get jobs without a request."""
+"""Agent name for LiveKit's unnamed workers of type JT_PUBLISHER, which automatically get one job per publisher."""
 JOIN_SECONDS: Final = 20.0
 """Time that an agent has to join the room after its worker has accepted the job, in seconds."""
 REPORT_SECONDS: Final = 0.5
-"""Interval at which agents and their workers report, in seconds."""
+"""Interval at which agents and their workers send `reportAgent` as a heartbeat, in seconds."""
 SILENT_SECONDS: Final = 1.5
-"""Time without a report after which an agent counts as frozen, in seconds."""
+"""Time without `reportAgent` after which an agent counts as stalled and loses its job, in seconds."""
 WORKER_SILENT_SECONDS: Final = 1.0
 """Time without a report after which a worker gets no offers, in seconds. Shorter than SILENT_SECONDS, so that the job of a
 frozen worker is not offered to the same worker again."""
@@ -35,18 +37,18 @@ RECONNECT_SECONDS: Final = 0.4
 TAKEOVER_SECONDS: Final = 1.0
 """Time that agents have to reconnect after another node has taken over the room, in seconds."""
 MAX_JOBS: Final = 32
-"""Maximum number of jobs per room. Each one is a participant."""
+"""Maximum number of jobs per room. The agent of each job is a participant of the room."""
 MAX_STATE: Final = 16 * 1024
-"""Maximum length of the state that an agent stores for its successor, in characters. Also the limit of a job's metadata."""
+"""Maximum length of a job's metadata, and of the state that an agent saves for a replacement agent, in characters."""
 MAX_MESSAGE_BYTES: Final = 32 * 1024
 """Maximum size of the messages that a job keeps for its next agent, in bytes of JSON. The largest possible message fits."""
 
 
 class ChatMessage(Struct):
-    """Message between callers and an agent."""
+    """One turn of the conversation between the users in a room and an agent."""
 
     role: str
-    """Sender: user or assistant."""
+    """Role of the sender: "user" or "assistant"."""
     content: str
 
 
@@ -63,19 +65,19 @@ class Job(Struct):
     number: int = 0
     """Fencing number: the number of the offer with which the current agent joined. The room refuses tokens with a lower one."""
     attempts: int = 0
-    """Number of agents that have had the job."""
+    """Number of attempts so far: agents that have joined for the job, plus accepted offers whose agent failed to join."""
     state: str = ""
-    """State that an agent has stored for its successor."""
+    """Text that an agent has saved for a replacement agent."""
     chat: list[ChatMessage] = []
     """Conversation that agents with LiveKit's SDK have reported."""
     messages: list[Message] = []
-    """Newest messages from and to the agents that have left the room's log, because an agent has acknowledged them."""
+    """Newest messages from and to the job's agents, copied from the room's log before acknowledged events are dropped."""
     participant: str = ""
-    """Identity of the participant whom the job serves, and with whom the job ends. Empty: the job serves the whole room."""
+    """Identity of the participant whom the job serves. The job ends when that participant leaves. Empty: the whole room."""
 
 
 class AgentReport(Struct):
-    """Last report of an agent or of a worker."""
+    """Latest `reportAgent` heartbeat of an agent or an agent worker, with the worker's load."""
 
     at: float
     jobs: int = 0
@@ -85,16 +87,16 @@ class AgentReport(Struct):
     offered: int = 0
     """Number of jobs offered to the worker since this report."""
     offers: dict[str, OfferStatus] = {}
-    """Offers that the worker has accepted without joining, by job id."""
+    """Progress of accepted job offers whose agent has not joined its room, by job id."""
 
 
 def find_agent(room: Room, job: Job) -> Participant | None:
-    """Return the seat of a job's agent, whether or not the agent is connected."""
+    """Return the participant that is a job's agent, connected or not, or None if the agent is not in the room."""
     return room.participants.get(room.peer_of.get(job.id, ""))
 
 
 def has_agent(room: Room, job: Job, now: float) -> bool:
-    """Return whether a job has an agent that is connected and reports, or that may still reconnect."""
+    """Return whether a job's agent is connected and has reported recently, or is within the grace period for reconnecting."""
     agent = find_agent(room, job)
     if agent is None:
         return False
@@ -118,7 +120,7 @@ def has_callers(room: Room) -> bool:
 
 
 def keep_messages(room: Room, job: Job, until: int) -> None:
-    """Copy the agent's messages up to the number `until` into the job, before the room's log drops them."""
+    """Copy the messages from and to a job's agent, up to the sequence number `until`, from the room's log into the job."""
     agent = find_agent(room, job)
     if agent is not None and (messages := room.messages.exchanged(agent, until)):
         job.messages = _limit_size([*job.messages, *messages])
@@ -126,7 +128,10 @@ def keep_messages(room: Room, job: Job, until: int) -> None:
 
 
 def list_conversation(room: Room, job: Job) -> list[Message]:
-    """Return the newest messages that the room retains or that the agents of a job have exchanged, oldest first."""
+    """Return the history for a job offer: the room's retained messages and the messages from and to the job's agents.
+
+    The result is sorted oldest first, and limited to the newest MAX_MESSAGE_BYTES.
+    """
     agent = find_agent(room, job)
     recent = [] if agent is None else room.messages.exchanged(agent, room.log.seq)
     exchanged = [*job.messages, *recent]
@@ -136,7 +141,10 @@ def list_conversation(room: Room, job: Job) -> list[Message]:
 
 
 def list_missed_messages(room: Room, job: Job, seat: Participant | None) -> list[Message]:
-    """Return the messages of others that no previous agent has acknowledged. Without a `seat`, only retained ones exist."""
+    """Return the messages from other participants that no previous agent of the job has acknowledged.
+
+    `seat` is the previous agent's participant. If `seat` is None, only the room's retained messages are available.
+    """
     if seat is None:
         since = job.messages[-1].at if job.messages else 0
         messages = [message for message in room.messages.retained.messages.values() if message.at >= since]
@@ -147,7 +155,7 @@ def list_missed_messages(room: Room, job: Job, seat: Participant | None) -> list
 
 
 def _limit_size(messages: Iterable[Message]) -> list[Message]:
-    """Return the newest messages that fit into MAX_MESSAGE_BYTES, without the copies that a room's takeover logs."""
+    """Return the newest messages that fit into MAX_MESSAGE_BYTES. Drop duplicates, which a takeover of the room can log."""
     newest, size = [], 0
     for message in reversed({message.id: message for message in messages}.values()):
         size += len(msgspec.json.encode(message))
@@ -158,7 +166,7 @@ def _limit_size(messages: Iterable[Message]) -> list[Message]:
 
 
 def list_live_workers(registry: Room, now: float) -> list[tuple[Participant, AgentReport]]:
-    """Return the workers in a registry that are connected and not frozen, each with its last report."""
+    """Return the connected workers in a registry room that have reported recently, each with its last report."""
     return [
         (worker, report)
         for worker in registry.participants.values()
@@ -170,9 +178,10 @@ def list_live_workers(registry: Room, now: float) -> list[tuple[Participant, Age
 
 
 def find_offer_status(registry: Room, now: float, job: str, void_number: int) -> OfferStatus | None:
-    """Return the progress that a live worker reports for an offer of a job with a number above `void_number`.
+    """Return the progress that a live worker reports for an accepted offer of a job, or None.
 
-    A worker that is still starting takes precedence over one that has given up.
+    Ignore offers numbered `void_number` or lower, which belong to earlier attempts. If several workers report, prefer
+    the state `starting`.
     """
     statuses = [
         status
@@ -183,9 +192,10 @@ def find_offer_status(registry: Room, now: float, job: str, void_number: int) ->
 
 
 def choose_worker(registry: Room, now: float, tried: Sequence[str]) -> Participant | None:
-    """Return the worker in a registry with the most free capacity, or None if all are full, frozen or disconnected.
+    """Return the worker in a registry room with the most free capacity, or None if all are full, stalled or disconnected.
 
-    The identities in `tried` come last, in the order of `tried`.
+    `tried` lists the workers that were already offered the job, oldest offer first. Choose one of these workers only if
+    no other is available, and then the earliest in the list.
     """
     available = [
         (tried.index(worker.identity) + 1 if worker.identity in tried else 0, report.offered - report.free, worker.peer)

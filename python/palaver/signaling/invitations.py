@@ -24,32 +24,33 @@ from palaver.settings import LiveSettings
 from palaver.signaling.ports import EntryStore
 
 SWEEP_SECONDS: Final = 60.0
-"""Minimum interval between removals of old entries, in seconds."""
+"""Minimum interval between sweeps that purge expired and deleted entries, in seconds."""
 MAX_EXCESS_ENTRIES: Final = 1000
-"""Number of excess entries that triggers an immediate removal."""
+"""Number of expired or deleted entries above `limits.prepared` that triggers an immediate sweep."""
 KEEP_ENDED_SECONDS: Final = 24 * 3600.0
-"""Time for which an ended entry is kept, in seconds, so that late guests learn that their invitation has ended."""
+"""Time for which an expired entry is kept, in seconds, so that late guests learn why their invitation is refused."""
 
 Key = tuple[str, str]
 """Kind and id of an entry."""
 
 
 class Entry(Struct, frozen=True):
-    """Version of a prepared room or an invitation. Times are in seconds since the Unix epoch."""
+    """One version of a prepared room or an invitation in the register. Times are in seconds since the Unix epoch."""
 
     kind: str
-    """"room" or "invitation"; nodes of other releases may have more kinds."""
+    """Type of the entry: "room" or "invitation". Nodes of other releases may replicate further kinds."""
     id: str
     version: int
     """Number that increases with each change: milliseconds since the Unix epoch, or the previous version plus one."""
     until: float | None = None
     """Expiry time; None: never."""
     gone: bool = False
-    """Whether the entry was deleted. The empty record is kept, so that replication cannot restore the entry."""
+    """Whether the entry is a tombstone, which keeps replication from restoring a deleted entry."""
     body: bytes = b""
     """Content, encoded by the module that owns this kind."""
     reach: float = math.inf
-    """Latest expiry time of all versions so far. A node that was offline may still have that version."""
+    """Latest expiry time among all versions of the entry. The entry is kept beyond this time, because a node that was
+    offline could otherwise restore an older version that is still valid."""
 
     @property
     def key(self) -> Key:
@@ -57,7 +58,7 @@ class Entry(Struct, frozen=True):
 
     @property
     def stamp(self) -> tuple[str, str, int, bool, float, bytes]:
-        """Sort key of the record. Of two records with the same key, every node keeps the greater."""
+        """Sort key that resolves conflicts. Of two entries with the same key, every node keeps the one with the greater stamp."""
         return self.kind, self.id, self.version, self.gone, self.end, self.body
 
     @property
@@ -69,14 +70,14 @@ class Entry(Struct, frozen=True):
 
 
 class Register:
-    """Prepared rooms and invitations, by kind and id.
+    """Replicated store of prepared rooms and invitations, by kind and id.
 
-    Entries are written to disk before they take effect. Ended and deleted entries are kept for a while, at most
-    `limits.prepared` of them.
+    Local changes are written to disk before they take effect. Expired and deleted entries are kept for a while, up to
+    `limits.prepared` entries.
     """
 
     def __init__(self, store: EntryStore | None, settings: LiveSettings, wall: Callable[[], float]) -> None:
-        """`wall()` returns seconds since the Unix epoch. Without a store, entries cannot be added."""
+        """Load the entries from `store`. Without a store, `put` fails. `wall()` returns seconds since the Unix epoch."""
         self._store = store
         self._settings = settings
         self._wall = wall
@@ -88,7 +89,7 @@ class Register:
         self._ends: SortedKeys[tuple[float, Key]] = SortedKeys()
         """Expiry times and keys of active entries."""
         self._ended: SortedKeys[tuple[float, int, Key]] = SortedKeys()
-        """Ended entries: time of removal, version and key. The first is the least important."""
+        """Time of removal, version and key of each expired or deleted entry, in the order in which `sweep` purges them."""
         self._unwritten: set[Key] = set()
         """Keys of entries from other nodes that could not be written to disk yet."""
         self._next_sweep = 0.0
@@ -101,10 +102,10 @@ class Register:
         noted: Callable[[Entry], None] = lambda entry: None,
         told: Callable[[list[Entry]], None] = lambda entries: None,
     ) -> None:
-        """Connect the register to replication.
+        """Set the callbacks for replication.
 
-        `noted` is called for each record that is added or removed, `told` with entries that were changed here, once
-        durable.
+        `noted` is called with each entry that is added to or removed from memory. `told` is called with the entries
+        that this node has changed, after they are written to disk.
         """
         self._on_record_changed, self._on_local_change = noted, told
 
@@ -113,7 +114,7 @@ class Register:
         return len(self._active)
 
     def records(self) -> Iterable[Entry]:
-        """Return all records, including ended and deleted ones."""
+        """Return all entries, including expired entries and tombstones."""
         return self._entries.values()
 
     def subscribe(self, kind: str, changed: Callable[[Entry], None]) -> None:
@@ -121,7 +122,7 @@ class Register:
         self._watchers.setdefault(kind, []).append(changed)
 
     def get(self, kind: str, id: str) -> Entry | None:
-        """Return the latest version of an entry, which may have ended or been deleted (see `Entry.holds`)."""
+        """Return the latest version of an entry, which may be expired or deleted (see `Entry.is_active`), or None."""
         return self._entries.get((kind, id))
 
     def after(self, kind: str, id: str = "") -> Iterator[Entry]:
@@ -134,7 +135,11 @@ class Register:
             yield self._entries[kind, entry_id]
 
     def put(self, kind: str, id: str, body: bytes, until: float | None = None) -> Entry:
-        """Create or update an entry. Raise ProtocolError limit, or unavailable if it cannot be written."""
+        """Create or update an entry.
+
+        Raise ProtocolError with `limit` if a new entry would exceed `limits.prepared`, or `unavailable` if the entry
+        cannot be written to disk.
+        """
         self.catch_up()
         self.sweep()
         most = self._settings.limits.prepared
@@ -143,14 +148,14 @@ class Register:
         return self._write_version(Entry(kind, id, 0, None if until is None else float(until), body=body))
 
     def drop(self, kind: str, id: str) -> None:
-        """Delete an entry, whether or not it has ended. Raise ProtocolError unavailable."""
+        """Replace an entry with a tombstone. Raise ProtocolError with `unavailable` if the change cannot be written to disk."""
         self.catch_up()
         known = self.get(kind, id)
         if known is not None and not known.gone:
             self._write_version(Entry(kind, id, 0, known.until, gone=True))
 
     def _write_version(self, entry: Entry) -> Entry:
-        """Write the next version of an entry and apply it."""
+        """Give an entry its next version number, write the entry to disk, and then apply and replicate the change."""
         known = self._entries.get(entry.key)
         version = max(round(self._wall() * 1000), known.version + 1 if known is not None else 0)
         reach = max(entry.end, known.reach) if known is not None else entry.end
@@ -168,7 +173,7 @@ class Register:
     # --- entries of other workers and nodes ---
 
     def catch_up(self) -> None:
-        """Apply entries that other workers have written to the shared store."""
+        """Apply the entries that other worker processes of this node have written to the shared store."""
         if self._store is not None:
             self._apply(self._store.read_changes())
 
@@ -183,7 +188,7 @@ class Register:
         self.sweep()
 
     def _apply(self, entries: Iterable[Entry]) -> list[Entry]:
-        """Apply newer versions and return them."""
+        """Apply the entries that are newer than the known versions, notify subscribers, and return the applied entries."""
         news = []
         for entry in entries:
             known = self._entries.get(entry.key)
@@ -237,7 +242,10 @@ class Register:
             self._ended.add(_removal_key(self._entries[key]))
 
     def sweep(self) -> None:
-        """Remove old entries, once per SWEEP_SECONDS or when there are many."""
+        """Purge expired and deleted entries that are past their retention time or exceed `limits.prepared`.
+
+        Run at most once per SWEEP_SECONDS, unless the excess has reached MAX_EXCESS_ENTRIES.
+        """
         now, most = self._wall(), self._settings.limits.prepared
         self._expire(now)
         excess = max(0, len(self._entries) - len(self._active) - most)
@@ -272,26 +280,27 @@ network partition are all kept, and neither side can undo a revocation.
 """
 
 ALPHABET: Final = "abcdefghijkmnpqrstuvwxyz23456789"
-"""32 letters and digits that are hard to confuse, for five bits each."""
+"""Base-32 alphabet of invitation codes, without the easily confused characters l, o, 0 and 1."""
 ROOM_LETTERS: Final = 3
-"""Length of the id's prefix, which is a hash of the room. So the invitations of a room are adjacent in the register."""
+"""Length of the room hash that begins an invitation id. The hash keeps a room's invitations adjacent in the register."""
 ID_LETTERS: Final = 7
 CODE_LETTERS: Final = 18
-"""Length of id and secret. The secret has 55 bits: at a thousand guesses per second, finding
-a code takes half a million years."""
+"""Length of an invitation code, which is the id followed by a secret. The secret has 55 bits: at a thousand guesses per
+second, finding a code takes half a million years."""
 GUEST_LETTERS: Final = 10
 NODE_LETTERS: Final = 10
 
 MAX_PER_ROOM: Final = 1000
 """Maximum number of invitations per room."""
 REJOIN_SECONDS: Final = 4 * 3600.0
-"""Time after the expiry of an invitation in which its guests may join again, in seconds. A call can outlast its invitation."""
+"""Time for which known guests may rejoin after their invitation has expired, in seconds. A call can outlast the expiry."""
 MAX_CALL_SECONDS: Final = 24 * 3600.0
-"""Time before the expiry of an invitation from which all its guests are stored, in seconds. Earlier calls end in time."""
+"""Longest expected call, in seconds. Guests who join less than this time before an invitation expires are stored, so
+that they can rejoin after the expiry."""
 ENCODER_SUFFIX: Final = "whip-encoder"
 """Guest suffix that all encoders add to an invitation code, so that a reconnecting encoder replaces its earlier session."""
 CLAIMS_SECONDS: Final = 10 * 365 * 86_400
-"""Nominal lifetime of a guest's claims, in seconds. In fact they are valid for as long as the invitation is known."""
+"""Nominal lifetime of a guest's claims, in seconds. The invitation, which each join checks, sets the real limit."""
 
 _PASS: Final = re.compile(rf"([{ALPHABET}]{{{CODE_LETTERS}}})(?:~([\w-]{{8,64}}))?", re.ASCII)
 _IDENTITY: Final = re.compile(rf"guest-([{ALPHABET}]{{{ID_LETTERS}}})-([{ALPHABET}]{{{GUEST_LETTERS}}})")
@@ -312,23 +321,27 @@ class Record(Struct, frozen=True, omit_defaults=True):
 
 
 class StoredInvitation(NamedTuple):
-    """Stored invitation with its guests, whether or not it still admits new ones."""
+    """Invitation from the register with its guests. The invitation may be revoked, expired or used up."""
 
     id: str
     record: Record
     until: float | None
     guests: frozenset[str]
-    """Identity suffixes of the stored guests who have joined or been admitted. Empty once REJOIN_SECONDS have passed."""
+    """Identity suffixes of the stored guests, who have joined or been approved. Empty from REJOIN_SECONDS after the expiry."""
 
     @property
     def used(self) -> int:
         return len(self.guests) if self.record.uses is not None or self.record.knock else 0
 
     def admits_again(self, guest: str, why: str) -> bool:
-        """Return whether a guest may join although the invitation admits no new guests for the reason `why`."""
+        """Return whether a known guest may rejoin with an invitation that accepts no new guests.
+
+        `why` is the result of `unavailable_reason`. Known guests may rejoin if the invitation is used up or expired,
+        but not if it is revoked. WHIP encoders may not rejoin after the expiry.
+        """
         if why == "revoked" or guest not in self.guests:
             return False
-        # Everybody who has the code can use the pass of encoders, so that pass identifies no guest.
+        # Anybody with the code can append ENCODER_SUFFIX, so that suffix does not prove an earlier join.
         return why == "used" or guest != _letters_of(f"{self.record.code}~{ENCODER_SUFFIX}".encode(), GUEST_LETTERS)
 
     def unavailable_reason(self, now: float) -> str | None:
@@ -350,12 +363,16 @@ _encode: Final = msgspec.msgpack.encode
 
 
 class Invitations:
-    """Invitations to rooms. `wall()` returns seconds since the Unix epoch, `entropy(n)` n random bytes."""
+    """Rules for creating and revoking invitations to rooms, and for admitting their guests."""
 
     def __init__(
         self, register: Register, node: str, wall: Callable[[], float], entropy: Callable[[int], bytes]
     ) -> None:
-        """`node` is the name of this node, unique in the cluster."""
+        """Create the rules on top of `register`.
+
+        `node` is this node's name, unique in the cluster. `wall()` returns seconds since the Unix epoch, and
+        `entropy(n)` returns n random bytes.
+        """
         self._register = register
         self._guests_here = f".{_letters_of(node.encode(), NODE_LETTERS)}{GUESTS_SUFFIX}"
         self._wall = wall
@@ -364,15 +381,15 @@ class Invitations:
     # --- interface for moderators ---
 
     def find_repeated(self, room: str, request: CreateInvitation, by: str, rank: int) -> Invitation | None:
-        """Return the invitation that the same request has created before, or None."""
+        """Return the invitation that `by` has already created with the same idempotency key (`request.key`), or None."""
         known = None if request.key is None else self._find(_id_of(room, f"{by}\n{request.key}".encode()))
         return None if known is None else self._to_wire(known, rank)
 
     def create(self, room: str, request: CreateInvitation, by: str, rank: int) -> Invitation:
-        """Create an invitation.
+        """Create an invitation. `by` is the creator, and `rank` the rank of the creator's role.
 
-        Raise ProtocolError forbidden for a role above the creator's rank, limit, or unavailable if it cannot be
-        written.
+        Raise ProtocolError with `forbidden` if the invited role ranks above `rank`, `limit` if the room or the register
+        has too many invitations, or `unavailable` if the invitation cannot be written to disk.
         """
         if RANK[request.role] > rank:
             raise ProtocolError("forbidden", "you cannot invite guests to a role above your own", need="role")
@@ -396,10 +413,11 @@ class Invitations:
         return [self._to_wire(invitation, rank) for invitation in invitations if invitation.record.room == room]
 
     def revoke(self, room: str, id: str, rank: int) -> Invitation | None:
-        """Revoke an invitation.
+        """Revoke an invitation and return it. Guests who are in the room stay.
 
-        Return None if it already admitted nobody. Guests in the room stay. Raise ProtocolError not_found, forbidden for
-        a role above `rank`, or unavailable.
+        Return None if the invitation is already revoked, or has expired and has no guests who could rejoin. Raise
+        ProtocolError with `not_found` if the room has no such invitation, `forbidden` if the invited role ranks above
+        `rank`, or `unavailable` if the change cannot be written to disk.
         """
         invitation = self._find(id)
         if invitation is None or invitation.record.room != room:
@@ -417,10 +435,10 @@ class Invitations:
         return self._to_wire(invitation, rank)
 
     def admit(self, room: str, identity: str, rank: int) -> Invitation | None:
-        """Admit a guest who needs approval.
+        """Approve a guest whose invitation requires approval (`knock`), and return the invitation.
 
-        Return None if the identity is no such guest, or was admitted before. Raise ProtocolError invitation_over or
-        unavailable.
+        Return None if `identity` is not such a guest or is already approved. Raise ProtocolError with `invitation_over`
+        if the invitation accepts no new guests, or `unavailable` if the approval cannot be written to disk.
         """
         match = _IDENTITY.fullmatch(identity)
         invitation = self._find(match[1]) if match is not None else None
@@ -431,9 +449,9 @@ class Invitations:
     # --- interface for guests ---
 
     def claims_of(self, token: str) -> Claims | None:
-        """Return the claims of an invitation code with the guest's suffix, or None if the text has another form.
+        """Return the claims for a guest's token of the form `CODE~SUFFIX`, or None if `token` is not an invitation code.
 
-        Raise ProtocolError token_invalid if the invitation is unknown or the suffix is missing.
+        Raise ProtocolError with `token_invalid` if the invitation is unknown or the suffix is missing.
         """
         match = _PASS.fullmatch(token)
         if match is None:
@@ -466,10 +484,10 @@ class Invitations:
         )
 
     def check(self, claims: Claims) -> bool:
-        """Return whether a guest needs approval.
+        """Check a joining guest's invitation, and return whether the guest still needs a moderator's approval.
 
-        Holders of tokens never do. Raise ProtocolError invitation_over if the invitation does not admit this guest any
-        more.
+        Return False for claims without an invitation. Raise ProtocolError with `invitation_over` if the invitation no
+        longer admits this guest.
         """
         if not claims.invitation:
             return False
@@ -483,7 +501,11 @@ class Invitations:
         return invitation.record.knock and guest not in invitation.guests
 
     def count_guest(self, claims: Claims) -> None:
-        """Count a joining guest once. Raise ProtocolError invitation_over, or unavailable if the count cannot be written."""
+        """Store a joining guest, if the invitation has a limit of uses or expires within MAX_CALL_SECONDS.
+
+        For an invitation with a limit of uses, raise ProtocolError with `invitation_over` if no new guests are
+        accepted, or `unavailable` if the guest cannot be written to disk.
+        """
         invitation = self._find(claims.invitation) if claims.invitation else None
         if invitation is None:
             return
@@ -559,5 +581,5 @@ def _id_of(room: str, prefix: bytes) -> str:
 
 
 def _letters_of(text: bytes, count: int) -> str:
-    """Return a hash of the text in LETTERS."""
+    """Return a hash of `text` as `count` characters from ALPHABET."""
     return "".join(ALPHABET[byte % 32] for byte in blake2b(text, digest_size=count).digest())

@@ -1,6 +1,6 @@
 """LiveKit's AgentDispatchService, with which an application's server requests agents for rooms.
 
-A dispatch is a job of the room. The operations of the admin API find the node that owns the room.
+A LiveKit dispatch corresponds to one job of a room. Each method calls the admin API, which forwards to the room's owner.
 """
 
 from __future__ import annotations
@@ -32,7 +32,7 @@ class AgentDispatchService:
         }
 
     async def create_dispatch(self, request: api.CreateAgentDispatchRequest, claims: Claims) -> api.AgentDispatch:
-        """Request an agent. The room opens if necessary."""
+        """Request an agent for a room. Open the room if necessary."""
         require_admin(claims, request.room)
         restart = "never" if request.restart_policy == api.JRP_NEVER else "always"
         body = {"agent": request.agent_name or ROOM_AGENT, "metadata": request.metadata, "restart": restart}

@@ -1,4 +1,4 @@
-"""Conversations of agents, which LiveKit's AgentSession reports to the room over data channels."""
+"""Capture of the conversations that LiveKit's AgentSession reports over data channels, for replacement agents."""
 
 from __future__ import annotations
 
@@ -16,27 +16,27 @@ from palaver.rooms.room import Room
 
 TOPIC: Final = "lk.agent.session"
 MAX_STREAMS: Final = 1000
-"""Maximum number of unfinished streams on this node. The oldest are dropped first."""
+"""Maximum number of unfinished data streams with the topic TOPIC on this node. The oldest are dropped first."""
 MAX_SENDER_STREAMS: Final = 16
-"""Maximum number of unfinished streams of one participant, who could otherwise displace those of agents."""
+"""Maximum number of unfinished data streams per participant, so that no participant can evict the streams of agents."""
 MAX_STREAM_BYTES: Final = 256 * 1024
-"""Maximum size of a report, in bytes. The rest of a larger one is ignored."""
+"""Maximum size of the content of one data stream, in bytes. Chunks that exceed the limit are ignored."""
 MAX_CHAT: Final = 16 * 1024
 """Maximum length of a job's conversation, in characters. The oldest messages are dropped first."""
 ROLES: Final = {USER: "user", ASSISTANT: "assistant"}
 
 
 class AgentSessions:
-    """Reader of all packets between agents and those who monitor them."""
+    """Parser of the data streams with the topic `lk.agent.session`, which carry an agent's events and requests to the agent."""
 
     def __init__(self) -> None:
         self._streams: OrderedDict[tuple[str, str], bytearray] = OrderedDict()
         """Data of unfinished streams, by the peer id of the sender and the id of the stream."""
 
     def read(self, room: Room, sender: Participant, packet: DataPacket) -> bool:
-        """Return whether a packet belongs to a report of an AgentSession or to a request to one.
+        """Return whether a packet belongs to a data stream with the topic `lk.agent.session`.
 
-        If the sender has a job, store the conversation for the next agent of this job.
+        If the sender is an agent with a job, store the chat messages in the job, for a replacement agent.
         """
         match packet.WhichOneof("value"):
             case "stream_header" if packet.stream_header.topic == TOPIC:
@@ -62,7 +62,7 @@ class AgentSessions:
         return False
 
     def _finish(self, room: Room, sender: Participant, stream: str) -> bool:
-        """Forget a stream, and store what it reports. Return whether there was such a stream."""
+        """Remove a completed data stream, and store its chat message in the sender's job. Return whether the stream was known."""
         data = self._streams.pop((sender.peer, stream), None)
         job = room.jobs.get(sender.identity)
         if data is not None and job is not None and _store(job, bytes(data)):
@@ -71,7 +71,7 @@ class AgentSessions:
 
 
 def _inline_content(header: DataStream.Header) -> bytes:
-    """Return the content of a short stream, which has no chunks."""
+    """Return the decompressed content that a short data stream carries in its header instead of in chunks."""
     if header.compression != DataStream.DEFLATE_RAW:
         return header.inline_content
     try:
@@ -81,7 +81,7 @@ def _inline_content(header: DataStream.Header) -> bytes:
 
 
 def _store(job: Job, report: bytes) -> bool:
-    """Add a message of the conversation to a job. Return whether the report contains one."""
+    """Append the chat message in a serialized AgentSessionMessage to the job's chat. Return whether there was a message."""
     try:
         message = AgentSessionMessage.FromString(report).event.conversation_item_added.item.message
     except DecodeError:

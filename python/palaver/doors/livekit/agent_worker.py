@@ -7,7 +7,7 @@
 | availability | both | offer of a job, and whether the worker accepts the job |
 | assignment | node | token with which a process of the worker joins the room |
 | update_job | worker | progress of a job |
-| termination | node | order to stop the process of a job that another worker has got, or that has ended |
+| termination | node | request to stop the process of a job that has ended or that another worker has taken |
 | migrate_job | worker | jobs that still run after a reconnect |
 | ping, pong | worker, node | for workers that do not use the pings of WebSockets |
 
@@ -64,10 +64,10 @@ from palaver.signaling.ports import GOING_AWAY
 log = logging.getLogger(__name__)
 
 SILENT_SECONDS: Final = 15.0
-"""Time after which a worker that does not answer pings is disconnected, in seconds. A silent worker gets no offers before."""
+"""Time after which a silent worker is disconnected, in seconds. Job offers stop earlier, when pings go unanswered."""
 ANSWER_SECONDS: Final = 5.0
-"""Time that a worker has to answer an offer, in seconds. Other workers get the offer earlier, and the first to accept has the
-job."""
+"""Time that a worker has to answer a job offer, in seconds. Meanwhile other workers also get an offer, and the first
+worker to accept gets the job."""
 UNNAMED_AGENTS: Final = {
     agent.JT_ROOM: ROOM_AGENT,
     agent.JT_PARTICIPANT: PARTICIPANT_AGENT,
@@ -75,13 +75,13 @@ UNNAMED_AGENTS: Final = {
 }
 """Names under which workers without an agent name register, by their job type."""
 MAX_JOBS: Final = 10
-"""Number of jobs that an idle worker accepts at once, as for `palaver.worker`. Its load reduces the number."""
+"""Number of free job slots reported for an idle worker, as in `palaver.worker`. The number shrinks as the load rises."""
 MAX_RUNNING: Final = 1000
-"""Maximum number of jobs per worker that the node checks for a later agent."""
+"""Maximum number of running jobs per worker that the node tracks, to terminate jobs that another agent takes over."""
 CHAT: Final = "palaver.chat"
-"""Attribute of a job with the conversation so far, as a JSON list of objects with `role` and `content`."""
+"""Name of the job attribute that contains the conversation so far, as a JSON list of objects with `role` and `content`."""
 AGENT_STATE: Final = "lk.agent.state"
-"""Attribute by which LiveKit's components show what an agent does."""
+"""Name of the participant attribute from which LiveKit's UI components read an agent's state, such as "initializing"."""
 
 CreateToken = Callable[..., str]
 """Function that returns an agent's token for an identity, a room and further grants, or raises LookupError."""
@@ -93,7 +93,7 @@ class Conversation(Result):
 
 class SeatHolder(Result):
     number: int = 0
-    """Number of the offer whose agent has the seat of a job; 0 without a seat."""
+    """Number of the job offer with which the job's current agent joined, or 0 if the job has no agent in the room."""
 
 
 class AgentWorkerDoor:
@@ -117,7 +117,7 @@ class AgentWorkerDoor:
             Operation("GET", "/v1/rooms/{room}/agents/{job}/seat", "getAgentSeat",
                       "Get the offer whose agent has the seat of a job.", self._show_seat, SeatHolder),
         )  # fmt: skip
-        """Operations that nodes request from each other."""
+        """Internal admin operations that other nodes of the cluster call on this node."""
 
     def routes(self) -> list[web.RouteDef]:
         return [web.get("/agent", self._serve)]
@@ -133,14 +133,14 @@ class AgentWorkerDoor:
         return SeatHolder(0 if seat is None or seat.session.claims is None else seat.session.claims.job)
 
     async def _find_holder(self, room: str, job: str) -> int:
-        """Return the number of the offer whose agent has the seat of a job, or 0 if unknown."""
+        """Return the number of the job offer with which the job's current agent joined, or 0 if unknown."""
         try:
             return (await self._call("getAgentSeat", SeatHolder, room=room, job=job)).number
         except TwirpError:
             return 0
 
     async def _find_chat(self, room: str, job: str) -> list[ChatMessage]:
-        """Return the conversation of the previous agents from the node that owns the room."""
+        """Fetch the conversation of a job's previous agents from the node that owns the room. Return [] on failure."""
         try:
             return (await self._call("getAgentChat", Conversation, room=room, job=job)).messages
         except TwirpError as error:
@@ -185,7 +185,7 @@ class AgentWorkerDoor:
 
 
 class AgentWorker:
-    """Connection of an agent worker. `serve` handles its messages after `register`. The owner must await `close`."""
+    """WebSocket connection of one LiveKit agent worker. Call `register`, then `serve`, and always await `close`."""
 
     def __init__(
         self,
@@ -195,7 +195,11 @@ class AgentWorker:
         find_chat: Callable[[str, str], Awaitable[list[ChatMessage]]],
         find_holder: Callable[[str, str], Awaitable[int]],
     ) -> None:
-        """Create the connection. `find_chat` and `find_holder` ask the owner of a room about a job, as in AgentWorkerDoor."""
+        """Connect an in-process client for the worker.
+
+        `find_chat` and `find_holder` take a room and a job id. `find_chat` returns the job's conversation so far, and
+        `find_holder` the number of the job offer with which the current agent joined.
+        """
         self.id = f"AW_{secrets.token_hex(6)}"
         self.name = ""
         self._type = agent.JT_ROOM
@@ -210,18 +214,19 @@ class AgentWorker:
         self._registration = connect(self)
         self._status = agent.UpdateWorkerStatus()
         self._answers: dict[str, asyncio.Future[agent.AvailabilityResponse]] = {}
-        """Expected answers to offers, by LiveKit's job id."""
+        """Futures for the worker's pending answers to job offers, by LiveKit's job id."""
         self._accepted: dict[str, AcceptedJob] = {}
-        """Jobs whose process has not joined yet, by LiveKit's job id."""
+        """Accepted jobs whose agent process has not joined the room yet, by LiveKit's job id."""
         self._offered: set[tuple[str, int]] = set()
-        """Job id and attempt of the offers in progress. A slow worker would start a process for each repetition."""
+        """Job id and attempt of each offer in progress. Repeated offers are dropped, because a slow worker would start
+        a process for each one."""
         self._ponged = asyncio.Event()
         self._tasks: set[asyncio.Task[None]] = set()
 
     # --- the worker's messages ---
 
     async def register(self) -> bool:
-        """Add the worker to the registry that its first message names. Return whether the worker may stay."""
+        """Read the worker's `register` message, and join the registry room for its agent name. Return whether that succeeded."""
         message = await self._receive()
         if message is None or not message.HasField("register"):
             return False
@@ -269,7 +274,7 @@ class AgentWorker:
                     await self._send(pong=pong)
 
     async def close(self) -> None:
-        """Remove the worker from the registry. Others get the jobs whose processes have not joined."""
+        """Remove the worker from the registry. Accepted jobs whose agent process has not joined go to other workers."""
         self._registration.disconnect(GOING_AWAY)  # a worker that connects again has another id
         for job in [*self._accepted.values()]:
             job.client.disconnect()
@@ -320,14 +325,14 @@ class AgentWorker:
             self._start(self._offer(event)).add_done_callback(lambda _: self._offered.remove(key))
 
     def on_close(self, code: int, reason: str) -> None:
-        """Disconnect the worker, which registers again."""
+        """Close the worker's WebSocket after its session in the registry has ended, so that the worker registers again."""
         self._start(self._end())
 
     async def _end(self) -> None:
         await self._websocket.close(code=CloseCode.SHUTDOWN)
 
     async def _report(self) -> None:
-        """Report to the registry, and to the rooms of accepted jobs, whenever the worker answers a ping."""
+        """Ping the worker in a loop. After each pong, report its load to the registry and keep its accepted jobs alive."""
         while True:
             self._ponged.clear()
             await self._websocket.ping()
@@ -348,7 +353,7 @@ class AgentWorker:
         attributes = {AGENT_STORE: offer.state} if offer.state else {}
         if offer.attempt > 1 and (chat := await self._find_chat(offer.room, offer.job)):
             attributes[CHAT] = msgspec.json.encode(chat).decode()
-        # Workers confuse the answers to two offers with the same id. The number returns with the id in `migrate_job`.
+        # Workers mix up two offers with the same id. The id contains the offer number, because `migrate_job` returns the id.
         id = f"AJ_{secrets.token_hex(6)}_{offer.number}"
         job = agent.Job(
             id=id,
@@ -396,7 +401,10 @@ class AgentWorker:
             self._running[job.id] = job.room.name[:128], job.dispatch_id[:128], int(number[1])
 
     async def _terminate_replaced(self) -> None:
-        """Terminate the jobs whose seat a later agent has. A thawed process would otherwise try to rejoin for half a minute."""
+        """Tell the worker to terminate each job that a newer agent has taken over.
+
+        An agent process that continues after a stall would otherwise try to rejoin for half a minute.
+        """
         try:
             for id, (room, job, number) in [*self._running.items()]:
                 if await self._find_holder(room, job) > number:
@@ -406,24 +414,27 @@ class AgentWorker:
             self._is_checking = False
 
     def _release(self, id: str) -> None:
-        """Forget a job whose process has joined. Terminate the job if its seat is lost."""
+        """Remove an accepted job whose placeholder client has closed. Terminate the job unless its process has joined."""
         job = self._accepted.pop(id, None)
         if job is not None and not job.has_joined:
             self._start(self._terminate(id))
 
 
 class AcceptedJob:
-    """Seat of an agent between the worker's acceptance and the arrival of the process that runs the job."""
+    """Placeholder client that holds an agent's seat from the worker's acceptance of a job until the agent process joins."""
 
     def __init__(self, connect: Callable[[ClientListener], InProcessClient], released: Callable[[], None]) -> None:
-        """`released` is called when the seat has another connection or is lost."""
+        """Connect the client. `released` is called when the agent process takes over the session, or the connection ends."""
         self.client = connect(self)
         self.has_joined = False
-        """Whether the process has continued in the seat."""
+        """Whether the agent process has taken over the session."""
         self._released = released
 
     async def join(self, offer: events.JobOffered, response: agent.AvailabilityResponse) -> str:
-        """Take the seat, and return its ticket for the process. Raise RequestRefused if another agent has the job."""
+        """Join the room as the agent, and return the ticket with which the agent process resumes the session.
+
+        Raise RequestRefused if the job has ended or another agent has the job.
+        """
         attributes = dict(response.participant_attributes)
         if response.participant_metadata:
             attributes[LIVEKIT_METADATA] = response.participant_metadata

@@ -29,7 +29,8 @@ LOSSY: Final = "_lossy"
 DEFAULT_TOPIC: Final = "data"
 """Topic of messages that a LiveKit client has sent without one."""
 ATTEMPT_STEP: Final = 1_000_000
-"""Distance between the sequence numbers of successive agents of a job."""
+"""Offset added to data packet sequence numbers for each attempt of a job, so that receivers do not drop a replacement
+agent's packets as duplicates."""
 
 
 class DataPackets:
@@ -45,7 +46,7 @@ class DataPackets:
     def opened(self, room: Room, participant: Participant, label: str) -> None: ...
 
     def received(self, room: Room, participant: Participant, label: str, data: bytes, is_text: bool) -> None:
-        """Send a packet to its recipients, with the identity of its sender."""
+        """Forward a packet to its recipients, stamped with the sender's identity."""
         try:
             packet = DataPacket.FromString(data)
         except DecodeError:
@@ -58,10 +59,10 @@ class DataPackets:
             if identity in room.peer_of and identity != participant.identity
         ]
         if self._agent_sessions.read(room, participant, packet) and not is_moderator(participant.role):
-            # Reports contain the agent's instructions, and requests can change them.
+            # AgentSession streams reveal the agent's instructions and can change them, so only moderators get the streams.
             peers = [peer for peer in peers if is_moderator(room.participants[peer].role)]
         if packet.sequence and (job := room.jobs.get(participant.identity)) is not None:
-            # Receivers ignore numbers that they know from the previous agent in the same seat.
+            # Receivers would drop sequence numbers that the previous agent has used as duplicates.
             packet.sequence = (packet.sequence + job.attempts * ATTEMPT_STEP) % 2**32
         packet.participant_identity = participant.identity
         packet.participant_sid = participant_sid(participant.peer)
@@ -75,7 +76,7 @@ class DataPackets:
             self._send_message(participant.session, message)
 
     def send(self, room: Room, message: Message, to: Recipients) -> None:
-        """Send a message of another client to LiveKit clients (MessageListener)."""
+        """Forward a message of the signaling protocol to LiveKit clients as a user packet (MessageListener)."""
         label = LOSSY if isinstance(message, LossyMessage) else RELIABLE
         channels = room.media.data_channels(label)
         if not channels:

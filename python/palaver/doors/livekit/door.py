@@ -26,9 +26,9 @@ from palaver.signaling.plane import SignalingPlane
 log = logging.getLogger(__name__)
 
 AGENT_HEARTBEAT_SECONDS: Final = 1.5
-"""Interval of the pings that an agent with a job must answer, in seconds. Another worker continues the job of a silent one."""
+"""Interval of WebSocket pings to an agent, in seconds. If the agent does not answer, another worker takes over its job."""
 CORS: Final = {"Access-Control-Allow-Origin": "*"}
-"""Header for pages of any origin. Requests need a token, and cookies are ignored."""
+"""CORS header that allows any origin. This is safe because requests need a token and cookies are ignored."""
 
 
 class LiveKitDoor:
@@ -49,7 +49,7 @@ class LiveKitDoor:
         ]
 
     async def _join(self, request: web.Request) -> web.StreamResponse:
-        """Serve a client's WebSocket. Browsers cannot read a refusal, so SDKs then request /rtc/validate."""
+        """Serve a client's WebSocket. Browsers hide why an upgrade failed, so SDKs get the reason from /rtc/validate."""
         token, seat = split_seat(_token_of(request))
         room = claims_of(token).video.room
         if (refusal := self._refusal_of(request, room)) is not None:

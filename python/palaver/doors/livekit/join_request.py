@@ -12,7 +12,7 @@ from livekit.protocol.models import ClientInfo
 from livekit.protocol.rtc import ConnectionSettings, JoinRequest, WrappedJoinRequest
 
 MAX_JOIN_REQUEST_BYTES: Final = 256 * 1024
-"""Maximum size of an unpacked join request, in bytes. A first offer takes 10 KiB."""
+"""Maximum size of a decompressed join request, in bytes. A request with an initial SDP offer takes 10 KiB."""
 _GZIP: Final = 16 + zlib.MAX_WBITS
 
 
@@ -21,9 +21,9 @@ class BadJoinRequest(ValueError):
 
 
 def read_join_request(query: Mapping[str, str]) -> JoinRequest:
-    """Return the join request of a URL: its parameter `join_request`, or else the separate parameters that /rtc has.
+    """Parse the query parameter `join_request`, or else the separate query parameters that clients of /rtc send.
 
-    Raise BadJoinRequest.
+    Raise BadJoinRequest if `join_request` is malformed or too large.
     """
     wrapped = query.get("join_request")
     if wrapped is None:

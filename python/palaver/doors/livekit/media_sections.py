@@ -32,7 +32,7 @@ class SentTrack(NamedTuple):
 
 
 class ShownTrack(NamedTuple):
-    """Track that a client receives, as the node's SDP names it."""
+    """Track that a client receives, with the ids for the `a=msid` line in the node's SDP."""
 
     peer: str
     producer: str
@@ -85,7 +85,7 @@ def sent_tracks(offer: str) -> dict[str, SentTrack]:
 
 
 def shown_tracks(sdp: str) -> dict[str, str]:
-    """Return the producers that the node's last offer or answer has named, by mid."""
+    """Return the producer id of each sending media section in an SDP from the node, by mid."""
     tracks = {}
     for section in _SECTIONS.split(sdp)[1:]:
         mid, stream = _MID.search(section), _MSID.search(section)
@@ -95,9 +95,10 @@ def shown_tracks(sdp: str) -> dict[str, str]:
 
 
 def first_tracks(sdp: str) -> dict[str, str]:
-    """Return the first producer of each section that the node's last offer or answer contains, by mid.
+    """Return, by mid, the producer that each media section in an SDP from the node has carried from the start.
 
-    The value is empty if the section now has another track or none. See `ShownTrack.stream`.
+    The value is empty if the section has no track, or if its stream id ends with the track's sid, which marks a reused
+    section (see `ShownTrack.stream`).
     """
     tracks = {}
     for section in _SECTIONS.split(sdp)[1:]:
@@ -109,7 +110,7 @@ def first_tracks(sdp: str) -> dict[str, str]:
 
 
 def name_tracks(sdp: str, tracks: Mapping[str, ShownTrack]) -> str:
-    """Return the node's SDP with LiveKit's names for the tracks in its sections. Sections without a track become inactive."""
+    """Return the node's SDP with LiveKit's stream and track ids in `a=msid`. Sections without a track stop sending."""
     first, *sections = _SECTIONS.split(sdp)
     named = [first]
     for section in sections:
@@ -138,9 +139,9 @@ class ReceivingSections:
         self._shown: dict[str, str] = {}
         """Producer by mid in the last SDP that the client was sent."""
         self._may_request = False
-        """Whether a negotiation has followed the last request for an offer. Only one request may be pending."""
+        """Whether the node may request another offer. False from a request until the next negotiation."""
         self._offered = Counter[str]()
-        """Number of sections in the client's last offer, by kind."""
+        """Number of `recvonly` media sections in the client's last offer, by kind."""
         self._requested = Counter[str]()
         """Number of requested sections that no offer has contained yet, by kind. An offer can cross a request in transit."""
 

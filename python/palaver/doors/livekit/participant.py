@@ -60,12 +60,13 @@ TRANSPORT: Final = "livekit"
 SERVER_INFO: Final = ServerInfo(version="1.13.5", protocol=17, agent_protocol=1)
 """Version of LiveKit's server that this door imitates. With protocol 17, clients open their data channels themselves."""
 AGENT_STORE: Final = "palaver.state"
-"""Attribute in which an agent stores text for the next agent of its job. Other participants do not see it."""
+"""Name of the attribute in which an agent saves state for a replacement agent. Other participants do not see the value."""
 LEAVE_SECONDS: Final = 0.5
-"""Time between the end of a client's media connection and the request to join again, in seconds."""
+"""Delay between the failure of a client's transport and the request to rejoin, in seconds. A client that is leaving
+sends `leave` within this time."""
 DROPPABLE: Final = (events.ActiveSpeakers, events.PeerQuality)
 IGNORED: Final = frozenset({"trickle", "update_layers"})
-"""Requests that need no action. Candidates are useless because the node learns the client's address from ICE checks."""
+"""Request types that need no action. Trickled candidates are unused: the node learns the client's address from ICE checks."""
 
 _DISCONNECT, _RESUME = LeaveRequest.DISCONNECT, LeaveRequest.RESUME
 LEAVE_REASONS: Final[Mapping[int, DisconnectReason]] = {
@@ -82,22 +83,22 @@ REFUSALS: Final = {
     "too_large": RequestResponse.LIMIT_EXCEEDED,
     "invalid_params": RequestResponse.INVALID_REQUEST,
 }
-"""LiveKit's reason for a refused request, by the reason in the signaling protocol."""
+"""LiveKit's `RequestResponse` reason for each error code of the signaling protocol."""
 
 _unknown_requests: set[str] = set()
-"""Kinds of requests that have been logged as unknown."""
+"""Unsupported request types that have been logged, so that each type is logged only once."""
 
 
 class Announcement(NamedTuple):
     """Track that a client has announced with `add_track`. The track is published once an offer contains it."""
 
     id: str
-    """Id of the future producer."""
+    """Id that the producer gets when the track is published."""
     request: rtc.AddTrackRequest
 
 
 class LiveKitParticipant:
-    """One signaling connection of a LiveKit client. Call `enter`, and then `serve` if the client may stay.
+    """One signaling connection of a LiveKit client. Call `enter`, and then `serve` if `enter` returns True.
 
     A resume creates a new instance, possibly at another node. State that must outlast a connection is therefore restored from
     the room, from the client's `sync_state`, or from the `Seat` in the client's token.
@@ -121,25 +122,26 @@ class LiveKitParticipant:
             if has_two_connections
             else None
         )
+        """Subscriber peer connection, or None if the client publishes and receives on one peer connection."""
         self._view: RoomView | None = None
         self._early_events: list[events.Event] = []
         """Events that arrived before the result of the join was processed."""
         self._token = ""
         self._is_agent = False
-        """Whether the client has a job of the room."""
+        """Whether the client is an agent that has joined with the token of a job offer."""
         self._seat: Seat | None = None
-        """Seat in the last token that the client was sent."""
+        """Resume state in the last token that was sent to the client."""
         self._generation = 0
-        """Generation of the client's last offer."""
+        """Counter that increases with each SDP offer of the client, sent as `generation` in `sdpOffer`."""
         self._auto_subscribe = True
         self._syncs_tracks = True
         """Whether tracks may share a MediaStream for lip sync. Firefox cannot tell the ids of such tracks apart."""
         self._first_producers: dict[str, str] = {}
-        """First producer of each section, by mid."""
+        """Id of the first producer that each media section has carried, by mid. Used to detect reused sections."""
         self._announced: dict[str, Announcement] = {}
         """Announced tracks that no offer has contained yet, by the client's track id."""
         self._permission: rtc.SubscriptionPermission | None = None
-        """Participants who may receive the client's tracks; None for everybody."""
+        """Client's rule for who may subscribe to its tracks. None allows everybody."""
         self._subscriptions: Subscriptions | None = None
         self._handlers: dict[str, Callable[[Any], Awaitable[None]]] = {
             "offer": self._accept_offer,
@@ -166,9 +168,10 @@ class LiveKitParticipant:
         return self._subscriptions
 
     async def enter(self, room: str, token: str, seat: Seat | None, request: rtc.JoinRequest) -> bool:
-        """Join the room or resume a session, and queue the first messages. Return whether the client may stay.
+        """Join the room or resume a session, and queue the first messages.
 
-        Raise RequestRefused if the token is invalid, or if the client should try to resume at another node.
+        Return False if the client was sent a `leave` message instead. Raise RequestRefused if the token is invalid, or
+        if the client should try to resume at another node.
         """
         self._token = token
         claims = claims_of(token)
@@ -226,7 +229,7 @@ class LiveKitParticipant:
         self.subscriptions.update()
 
     async def _resume(self, room: str, seat: Seat, sid: str) -> bool:
-        """Resume a session. Return False if the client must join again, because missed events or its media are lost."""
+        """Resume a session. Return False if the client must rejoin: its session, missed events or transport are lost."""
         point = Resume(seat.ticket, seat.last_seq, seat.epoch)
         joined = await self.client.join(Join(room, token=self._token, resume=point))
         if participant_sid(joined.you.peer) != sid or not isinstance(joined.missed, list):
@@ -257,7 +260,7 @@ class LiveKitParticipant:
         return view
 
     def _restore_publishing(self, seat: Seat) -> None:
-        """Restore the announced tracks, and the permission for tracks that the client publishes from now on."""
+        """Restore the subscription permission and the announced but unpublished tracks of a resuming client."""
         # The last token may not have reached the client, so the allow-lists of published tracks count, too.
         allow_lists = [track.allow for track in self.view.tracks.values() if track.allow is not None]
         if seat.audience is not None:
@@ -282,7 +285,7 @@ class LiveKitParticipant:
         self._socket.finish()
 
     def _refresh_token(self) -> None:
-        """Send the client a token with the current seat, if the seat has changed."""
+        """Send the client a token with its current resume state (`Seat`), if that state has changed."""
         point = self.client.resume_point
         if point is None or point.epoch is None:
             return
@@ -452,7 +455,7 @@ class LiveKitParticipant:
         self._request_offer()
 
     async def _publish(self, sent: Mapping[str, SentTrack]) -> None:
-        """Publish announced tracks that an offer contains, and close producers whose section has another track or none."""
+        """Publish the announced tracks in an SDP offer, and close producers whose section was reused or has stopped sending."""
         view = self.view
         own = {track.mid: track for track in view.tracks.values() if track.peer == view.me}
         announced = {mid: self._announcement_of(track, mid in own) for mid, track in sent.items()}
@@ -510,9 +513,9 @@ class LiveKitParticipant:
                     raise
 
     def _allowed_for(self, producer: str | None) -> frozenset[str] | None:
-        """Return the identities that may receive one of the client's producers, or None if everybody may.
+        """Return the identities that may subscribe to one of the client's producers, or None if everybody may.
 
-        Without a producer, return the identities that may receive all of them.
+        If `producer` is None, return the identities that may subscribe to all of the client's producers.
         """
         if self._permission is None or self._permission.all_participants:
             return None
@@ -525,7 +528,11 @@ class LiveKitParticipant:
         ) - {""}
 
     def _announcement_of(self, sent: SentTrack, is_published: bool) -> Announcement | None:
-        """Return and forget the announcement of a track in an offer. Some browsers give tracks another id in offers."""
+        """Remove and return the `add_track` announcement for a track in an SDP offer, or return None.
+
+        Some browsers use a different track id in the offer. For an unpublished section with an unknown id, take the
+        oldest announcement of the same kind.
+        """
         if sent.id not in self._announced and not is_published:
             kind = int(sent.kind == "video")
             same_kind = (cid for cid, (_, request) in self._announced.items() if request.type == kind)

@@ -1,6 +1,6 @@
 """LiveKit's RoomService, with which an application's server manages rooms and participants.
 
-Each method corresponds to operations of the admin API, which find the node that owns the room.
+Each method calls the admin API, which forwards the request to the node that owns the room.
 """
 
 from __future__ import annotations
@@ -43,7 +43,7 @@ CODES: Final = {
     "unavailable": "unavailable",
     "node_draining": "unavailable",
 }
-"""Twirp's code for each reason of an admin API error. All other reasons are internal errors."""
+"""Twirp error code for each error code of the admin API. All other errors become `internal`."""
 WAIT_SECONDS: Final = 300
 """Time that a new room waits for its first participant by default, in seconds, as at LiveKit's server."""
 
@@ -79,7 +79,7 @@ class AdminApi:
         query: Mapping[str, str] | None = None,
         **path: str,
     ) -> T:
-        """Execute an operation. Raise TwirpError."""
+        """Execute an admin operation and decode its response as `result`. Raise TwirpError for an error response."""
         data = b"" if body is None else msgspec.json.encode(body)
         response = await self._administer(AdminRequest(operation, path, dict(query or {}), data))
         if response.status < 400:
@@ -89,7 +89,7 @@ class AdminApi:
 
 
 class AdminTokens:
-    """Verifier of tokens for LiveKit's server APIs. The token of a demoted moderator loses the grant roomAdmin."""
+    """Verifier of tokens for LiveKit's server APIs. The token of a demoted moderator loses the grant `roomAdmin`."""
 
     def __init__(self, plane: SignalingPlane, administer: Administer) -> None:
         self._verify = plane.auth.verify_server
@@ -99,7 +99,7 @@ class AdminTokens:
             Operation("GET", "/v1/rooms/{room}/demotions/{identity}", "getDemotion",
                       "Get the role that a participant was demoted to.", self._show_demotion, RoleRevocations),
         )  # fmt: skip
-        """Operations that nodes request from each other."""
+        """Internal admin operations that other nodes of the cluster call on this node."""
 
     def _show_demotion(self, call: OperationCall) -> RoleRevocations:
         room, identity = self._rooms.get(call.path["room"]), call.path["identity"]
@@ -238,7 +238,11 @@ class RoomService:
     async def mute_published_track(
         self, request: api.MuteRoomTrackRequest, claims: Claims
     ) -> api.MuteRoomTrackResponse:
-        """Mute or unmute a track. Unmuting a microphone or camera only asks the participant, who can also undo a mute."""
+        """Mute or unmute a track.
+
+        The participant can undo the mute. Unmuting a microphone or camera only sends the participant a request to
+        unmute.
+        """
         require_admin(claims, request.room)
         producer = producer_of(request.track_sid)
         await self._find_track(request, producer)
@@ -277,7 +281,7 @@ class RoomService:
 
 
 def _require(grant: bool, name: str) -> None:
-    """Raise TwirpError if a grant is missing, with the code that LiveKit's server uses."""
+    """Raise TwirpError `unauthenticated`, as LiveKit's server does, if a grant is missing."""
     if not grant:
         raise TwirpError("unauthenticated", f"the token lacks the grant {name}")
 
@@ -289,7 +293,10 @@ def require_admin(claims: Claims, room: str) -> None:
 
 
 def _require_rank(claims: Claims, participant: ParticipantView) -> None:
-    """Raise TwirpError if the participant outranks the token's holder. Tokens of servers have no identity and are exempt."""
+    """Raise TwirpError `permission_denied` if the participant has a higher role than the token's holder.
+
+    Tokens of application servers have no identity and are exempt.
+    """
     if claims.identity and RANK[participant.role] > RANK[claims.role]:
         raise TwirpError("permission_denied", "the participant has a higher role than the token")
 

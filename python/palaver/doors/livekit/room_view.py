@@ -41,10 +41,11 @@ from palaver.protocol.methods.session import JoinResult, PeerInfo
 from palaver.protocol.types import LIVEKIT_KIND, LIVEKIT_METADATA, Encoding, Kind, Resolution, Source, layer_sizes
 
 SPEAKING_LEVEL: Final = 0.5
-"""Audio level that is reported for every active speaker, from 0 to 1. The signaling protocol has only their order."""
+"""Fixed audio level reported for every active speaker, from 0 to 1. The signaling protocol ranks speakers without levels."""
 GOOD_SCORE: Final = 3.0
+"""Minimum mean opinion score (MOS) for the connection quality GOOD."""
 EXCELLENT_SCORE: Final = 4.0
-"""Minimum mean opinion scores of a good and an excellent connection."""
+"""Minimum mean opinion score (MOS) for the connection quality EXCELLENT."""
 MIME_TYPES: Final = {"audio": "audio/opus", "video": "video/VP8"}
 """Codecs that LiveKit clients must publish with, by kind of media."""
 QUALITIES: Final = (VideoQuality.LOW, VideoQuality.MEDIUM, VideoQuality.HIGH)
@@ -62,7 +63,7 @@ class Track(Struct):
     label: str = ""
     mid: str | None = None
     sizes: list[Resolution] = []
-    """Sizes of a video's simulcast layers, the smallest first. Empty if the publisher has not named them."""
+    """Resolutions of a video's simulcast layers, the smallest first. Empty if the publisher has not declared any."""
     encodings: list[Encoding] = []
     """Simulcast layers of the client's own video, the smallest first."""
     allow: frozenset[str] | None = None
@@ -97,7 +98,7 @@ class Track(Struct):
 
     @property
     def sync_group(self) -> str:
-        """Name that a camera shares with its microphone, and a shared screen with its audio."""
+        """Name of the track's lip-sync group: "camera" for camera and microphone, "screen" for a screen and its audio."""
         return "screen" if self.source.startswith("screen") else "camera"
 
     @property
@@ -182,7 +183,10 @@ class RoomView:
         return _update(self.participant(peer) for peer in peers if peer in self.participants)
 
     def departure(self, peer: str, identity: str) -> SignalResponse:
-        """Remove a participant, who may be unknown after a resume, and return the message about the departure."""
+        """Remove a participant and its tracks, and return the update that marks the participant as disconnected.
+
+        After a resume, the participant may already be missing from the view.
+        """
         self.participants.pop(peer, None)
         self.tracks = {id: track for id, track in self.tracks.items() if track.peer != peer}
         self.last_version = next(self._versions)

@@ -10,9 +10,9 @@ import msgspec
 from msgspec import Meta, Struct
 
 VERSION_STEP: Final = 100_000
+"""Amount added to `Seat.version` on a resume. Exceeds the number of participant updates sent since the last token."""
 GENERATION_STEP: Final = 1_000
-"""Increments of participant versions and offer generations at a resume. Both exceed the number of updates and offers that can
-follow the client's last token."""
+"""Amount added to `Seat.generation` on a resume. Exceeds the number of SDP offers made since the last token."""
 MAX_LIST_BYTES: Final = 1536
 """Maximum size of each list in a seat, in bytes. The token is part of a URL, which proxies limit to 8 KiB."""
 MAX_ANNOUNCED: Final = 32
@@ -21,7 +21,7 @@ MAX_ANNOUNCED: Final = 32
 T = TypeVar("T")
 
 SeatCounter = Annotated[int, Meta(ge=0, le=2**31)]
-"""Counter from a client, bounded so that it fits into LiveKit's 32-bit fields after an increment."""
+"""Counter read from a client's token, bounded so that it still fits LiveKit's 32-bit fields after a resume adds a step."""
 
 
 class Seat(Struct, frozen=True, array_like=True):
@@ -34,19 +34,19 @@ class Seat(Struct, frozen=True, array_like=True):
     last_seq: int
     epoch: int
     version: SeatCounter
-    """Highest version of a participant that the client may know."""
+    """Highest `ParticipantInfo.version` that the client had been sent when the token was issued."""
     generation: SeatCounter
-    """Generation of the client's last offer."""
+    """Counter of the client's SDP offers, as last sent in `generation` of `sdpOffer`."""
     joined_at: Annotated[int, Meta(ge=0, le=2**62)] = 0
     """Time of the join, in seconds since the Unix epoch."""
     audience: tuple[str, ...] | None = None
-    """Identities that may receive all tracks of the client, as far as they fit into a token. None: everybody."""
+    """Identities that may subscribe to all of the client's tracks, truncated to MAX_LIST_BYTES. None allows everybody."""
     announced: Annotated[tuple[tuple[str, bytes], ...], Meta(max_length=MAX_ANNOUNCED)] = ()
     """Producer id and serialized AddTrackRequest of each track that the client has announced but not offered yet."""
 
 
 def fit_into_token(items: Iterable[T]) -> tuple[T, ...]:
-    """Return the first items whose total size is at most MAX_LIST_BYTES."""
+    """Return the longest prefix of `items` whose encoded size is at most MAX_LIST_BYTES."""
     fitting, size = [], 0
     for item in items:
         size += len(msgspec.msgpack.encode(item))
@@ -57,12 +57,12 @@ def fit_into_token(items: Iterable[T]) -> tuple[T, ...]:
 
 
 def add_seat(token: str, seat: Seat) -> str:
-    """Return the token with the seat as its fourth part. LiveKit clients do not read their tokens."""
+    """Return the JWT with the encoded seat appended as a fourth segment. LiveKit clients treat tokens as opaque."""
     return f"{token}.{base64.urlsafe_b64encode(msgspec.msgpack.encode(seat)).decode().rstrip('=')}"
 
 
 def split_seat(token: str) -> tuple[str, Seat | None]:
-    """Return the token without its seat, and the seat. Return None for a missing or invalid seat."""
+    """Split a token into the plain JWT and the appended seat. The seat is None if it is missing or invalid."""
     if token.count(".") != 3:
         return token, None
     token, _, text = token.rpartition(".")

@@ -18,10 +18,11 @@ PING_SECONDS: Final = 5
 SILENT_SECONDS: Final = 15
 """Time after which a client that has sent nothing counts as disconnected, in seconds."""
 REQUESTS_PER_SECOND: Final = 200
+"""Maximum sustained request rate of one client. A client that exceeds the rate limit is disconnected."""
 REQUEST_BURST: Final = 1000
-"""Sustained rate and burst size of one client's requests. A client that exceeds them is disconnected."""
+"""Maximum number of requests that one client may send in a burst."""
 CLOSE_SECONDS: Final = 3.0
-"""Time that a client has to read the last messages, in seconds."""
+"""Time that a client has to read the queued messages before a closing socket is aborted, in seconds."""
 
 
 class SignalSocket:
@@ -80,12 +81,12 @@ class SignalSocket:
             return None
 
     def _admits_request(self, now: float) -> bool:
-        """Count a request. Return whether the client keeps to its limits."""
+        """Charge one request to the rate limiter, and return whether the client is within the limit."""
         self._paid_until = max(self._paid_until, now) + 1 / REQUESTS_PER_SECOND
         return self._paid_until <= now + REQUEST_BURST / REQUESTS_PER_SECOND
 
     def finish(self) -> None:
-        """Close the socket after the queued messages. `receive` then returns None."""
+        """Start closing the socket once the queued messages are sent, without waiting. `receive` then returns None."""
         self._is_closing = True
         self._has_work.set()
 

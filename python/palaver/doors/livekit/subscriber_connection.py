@@ -1,4 +1,4 @@
-"""Second peer connection of LiveKit clients such as phones, on which the node makes the offers."""
+"""Subscriber peer connection of LiveKit clients that use two connections, such as the mobile SDKs."""
 
 from __future__ import annotations
 
@@ -39,13 +39,13 @@ class SubscriberConnection:
         tracks_of: Callable[[Mapping[str, str]], dict[str, ShownTrack]],
         send: Callable[[SignalResponse], None],
     ) -> None:
-        """Start without an offer. `tracks_of` converts producers by mid to tracks by mid, and skips closed producers."""
+        """Create the connection state. `tracks_of` maps producers by mid to tracks by mid, and skips closed producers."""
         self._client = client
         self._sections = sections
         self._tracks_of = tracks_of
         self._send = send
         self.restart: Restart | None = None
-        """Part of the connection that the next offer restarts."""
+        """Kind of restart that the next offer performs, such as "ice", or None for no restart."""
         self._negotiation: asyncio.Task[None] | None = None
         self._offered: int | None = None
         """Generation of the unanswered offer, if any. Not all clients repeat the generation in their answer."""

@@ -51,7 +51,7 @@ class Subscriptions:
         auto_subscribe: bool,
         on_updated: Callable[[], None],
     ) -> None:
-        """Start without consumers. `on_updated` is called whenever the consumers match the preferences again."""
+        """Create the state without consumers. `on_updated` is called each time the consumers have been reconciled."""
         self._client = client
         self._view = view
         self._sections = sections
@@ -59,15 +59,15 @@ class Subscriptions:
         self._auto_subscribe = auto_subscribe
         self._on_updated = on_updated
         self._is_subscribed: dict[str, bool] = {}
-        """Explicit choices of the client, by producer. `auto_subscribe` applies to all other producers."""
+        """Explicit subscribe (True) and unsubscribe (False) requests, by producer. Other producers follow `auto_subscribe`."""
         self._is_paused: dict[str, bool] = {}
         self._layers: dict[str, PreferredLayers] = {}
         self._unapplied: set[str] = set()
-        """Producers whose consumer does not have the state in `_is_paused` and `_layers` yet."""
+        """Producers whose preferences in `_is_paused` and `_layers` have not been applied to their consumer yet."""
         self._task: asyncio.Task[None] | None = None
 
     def update(self) -> asyncio.Task[None]:
-        """Return the task that creates, changes and closes consumers. Start the task unless it is running."""
+        """Start the task that reconciles the consumers with the preferences, unless the task is running. Return the task."""
         if self._task is None or self._task.done():
             self._task = asyncio.get_running_loop().create_task(self._reconcile(), name="LiveKit subscriptions")
         return self._task

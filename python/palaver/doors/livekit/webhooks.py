@@ -14,7 +14,7 @@ from palaver.protocol.webhooks import EventName, TrackSource, TrackType, Webhook
 EVENTS: Final = frozenset[EventName](
     {"room_started", "room_finished", "participant_joined", "participant_left", "track_published", "track_unpublished"}
 )
-"""Events that exist in LiveKit. Applications made for LiveKit expect no others."""
+"""Names of the webhook events that LiveKit also has. Other events are not sent in LiveKit's format."""
 KINDS: Final = frozenset({"INGRESS", "EGRESS", "SIP", "AGENT"})
 DISCONNECT_REASONS: Final = {
     "left": "CLIENT_INITIATED",

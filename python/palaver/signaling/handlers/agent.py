@@ -1,4 +1,4 @@
-"""Reports of agents and of their workers, which prove twice a second that the process is alive."""
+"""Handler of `reportAgent`, the heartbeat that agents and agent workers send twice a second."""
 
 from __future__ import annotations
 
@@ -22,7 +22,7 @@ class AgentHandler:
         return {"reportAgent": self.report}
 
     def report(self, message: Message, params: ReportAgent) -> Empty:
-        """Store a report and the state of the caller's job. Only the state is replicated."""
+        """Record the caller's heartbeat and load, and save the job's state if given. Only the job's state is replicated."""
         room, participant = message.room_and_participant
         job = room.jobs.get(participant.identity)
         if not participant.grants.agent:

@@ -211,9 +211,9 @@ class SessionHandler:
         return self._add_participant(message, request, params)
 
     def _join_as_agent(self, message: Message, params: Join, claims: Claims) -> JoinResult:
-        """Give a job of the room to the caller, who continues in the seat of the previous agent if there was one.
+        """Join the caller as the agent of a job. The caller takes over the previous agent's seat, if there is one.
 
-        Raise ProtocolError not_found if the job has ended, or conflict if another agent has it.
+        Raise ProtocolError with `not_found` if the job has ended, or `conflict` if another agent has the job.
         """
         if params.offer is not None or params.producers:
             field = "offer" if params.offer is not None else "producers"
