@@ -18,7 +18,7 @@ from palaver.cluster import ClusterMember
 from palaver.core import ClusterDriver
 from palaver.gossip import member
 from palaver.settings import ClusterSettings
-from palaver.sharing import members as roster
+from palaver.sharing import roster
 
 
 async def test_nobody_waits_for_links_that_a_node_of_before_never_has(monkeypatch: pytest.MonkeyPatch) -> None:
