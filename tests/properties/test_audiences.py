@@ -33,7 +33,7 @@ def test_those_are_told_for_whom_an_event_is_visible(seed: int, monkeypatch: pyt
     tell_many = EventDispatcher._send_to_many
 
     def compare(telling: EventDispatcher, entry: LogEntry) -> None:
-        reached = {id(session) for session in telling._listeners(entry)}
+        reached = {id(session) for session in telling._recipients(entry)}
         for each in telling.participants.values():
             is_reached = id(each.session) in reached and each.peer != entry.but
             assert is_reached == telling.is_visible(entry, each) or is_told_late(entry, each), (entry, each.peer)
