@@ -30,7 +30,7 @@ from harness.video_measurements import NATIVE
 from palaver.client import Client, Event, connect, recording_folder
 from palaver.client.recording import RecordingError
 from palaver.client.room_recorder import RoomRecorder
-from palaver.rtc import peer_connection
+from palaver.rtc import fanout, peer_connection
 from palaver.rtc.patterns import TestPicture, TestTone, read_number
 
 
@@ -82,7 +82,11 @@ def sound(path: Path) -> tuple[float, float]:
     return ends[-1], max(later - end for end, (later, _) in zip(ends, frames[1:], strict=False))
 
 
-async def test_a_file_holds_what_a_participant_has_sent_as_it_was_sent(node: RunningNode, tmp_path: Path) -> None:
+async def test_a_file_holds_what_a_participant_has_sent_as_it_was_sent(
+    node: RunningNode, tmp_path: Path, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    # Senders skip frames that wait for a busy encoder. Here they skip none, so a missing frame is the recorder's fault.
+    monkeypatch.setitem(fanout._BACKLOG, "video", 100)
     async with participant(node, "alice") as alice, recorder(node, tmp_path / "call") as reports:
         picture = TestPicture()
         await alice.publish(TestTone())
