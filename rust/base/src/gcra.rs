@@ -32,12 +32,12 @@ impl Gcra {
         self.interval
     }
 
-    /// Return the burst tolerance in seconds: how far the due time of a bucket may be ahead of the current time.
+    /// Return the burst tolerance in seconds: how far a bucket's theoretical arrival time (`due`) may be ahead of the current time.
     pub fn tolerance(&self) -> f64 {
         self.tolerance
     }
 
-    /// Return a bucket's new due time after `count` simultaneous events, or None if they exceed the limit. A new bucket has `due` 0.
+    /// Return a bucket's new theoretical arrival time after `count` events at once, or None if they exceed the limit. `due` starts at 0.
     pub fn admit(&self, due: f64, now: f64, count: u32) -> Option<f64> {
         let due = due.max(now);
         let count = f64::from(count);
