@@ -86,7 +86,7 @@ pub(crate) fn count_or(default: usize, number: Option<&Bound<'_, PyAny>>, what: 
     number.map_or(Ok(default), |number| count(number, what))
 }
 
-/// Number argument. An int beyond the range of floats becomes infinite, and is rejected as such.
+/// Float argument. An int that is too large for a float becomes infinite, so that the range check of the caller rejects it.
 #[derive(Clone, Copy)]
 pub(crate) struct NumberArgument(pub(crate) f64);
 
@@ -144,7 +144,7 @@ fn entry(id: NodeId, row: &Bound<'_, PyAny>) -> CoreResult<MemberEntry> {
     Ok(MemberEntry { id, precedence, last_heartbeat: seconds(last_heartbeat)? })
 }
 
-/// Convert a Python dict of members to table entries. Also return the hashed ids, whose original text must be stored for display.
+/// Convert a Python dict of members to table entries. Also return the ids that are hashes of long names, so the caller can store the names.
 pub(crate) fn entries<'a>(members: &'a DictItems<'_>) -> CoreResult<(Vec<MemberEntry>, Vec<NamedId<'a>>)> {
     let (mut entries, mut names) = (Vec::with_capacity(members.0.len()), Vec::new());
     for (id, row) in &members.0 {
@@ -206,7 +206,7 @@ pub(crate) fn random<const N: usize>() -> PyResult<[u8; N]> {
     Ok(bytes)
 }
 
-/// Put fields of a struct into a dict by name.
+/// Copy the listed fields of a struct into a Python dict, with the field names as keys.
 macro_rules! set_fields {
     ($dict:ident, $struct:ident: $($name:ident),+) => {
         $($dict.set_item(stringify!($name), $struct.$name)?;)+
@@ -214,7 +214,7 @@ macro_rules! set_fields {
 }
 pub(crate) use set_fields;
 
-/// Replace a TypeError of PyO3 with one that states `rule`, and return other errors unchanged.
+/// Reword a TypeError of PyO3 as "`rule`, not (type of `got`)". Return other errors unchanged.
 pub(crate) fn with_rule(error: PyErr, rule: &str, got: &Bound<'_, PyAny>) -> PyErr {
     if error.is_instance_of::<PyTypeError>(got.py()) { wrong_type(rule, got) } else { error }
 }

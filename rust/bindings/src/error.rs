@@ -45,7 +45,7 @@ impl From<Error> for CoreException {
     }
 }
 
-/// Errors of files become OSErrors with errno and filename.
+/// Convert file errors to OSError with errno and filename.
 impl From<StorageError> for CoreException {
     fn from(failure: StorageError) -> Self {
         match failure.into_file_error() {

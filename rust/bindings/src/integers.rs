@@ -19,7 +19,7 @@ fn integer<T: TryFrom<u64>>(given: &Bound<'_, PyAny>, what: &'static str, max: u
     }
 }
 
-/// Define a `from_py_with` extractor for each integer argument. A second name defines a variant that also accepts None.
+/// Define a range-checked `from_py_with` extractor for each listed integer argument, and optionally a second one that also accepts None.
 macro_rules! integer_arguments {
     ($($name:ident $(, $optional:ident)?: $number:ty, $what:literal;)+) => {$(
         pub(crate) fn $name(given: &Bound<'_, PyAny>) -> PyResult<$number> {

@@ -9,7 +9,7 @@ use pyo3::types::{PyDict, PyString};
 use crate::convert::{NumberArgument, wrong_type};
 use crate::error::{CoreException, CoreResult};
 
-/// Elements of a sequence. Its length is not trusted, because `range(10**13)` and a false `__len__` are sequences, too.
+/// Sequence argument, copied to a Vec. The claimed length is not trusted: `range(10**13)` is a sequence, and `__len__` can be wrong.
 pub(crate) struct ListArgument<T>(pub(crate) Vec<T>);
 
 impl<'py, T: FromPyObjectOwned<'py>> FromPyObject<'_, 'py> for ListArgument<T> {

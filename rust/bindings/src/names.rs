@@ -22,7 +22,7 @@ static TEXTS: LazyLock<RwLock<LongNames>> = LazyLock::new(|| RwLock::new(HashMap
 /// Whether any long node name is stored. Most processes have none, and skip the lookup.
 static HAS_TEXTS: AtomicBool = AtomicBool::new(false);
 
-/// Node id argument, as a str or 16 bytes. For lookups only: the text of a long name is not stored.
+/// Node id argument, as a str or 16 bytes. For lookups only: a long name is hashed to an id, but not stored for converting the id back.
 pub(crate) struct IdArgument(pub(crate) NodeId);
 
 impl<'py> FromPyObject<'_, 'py> for IdArgument {
@@ -40,7 +40,7 @@ pub(crate) struct NamedId<'a> {
 }
 
 impl NamedId<'_> {
-    /// Store the original text of a hashed id, so that [`id_text`] can return it.
+    /// Store the long name from which this id was hashed, so that [`id_text`] can convert the id back.
     pub(crate) fn keep(&self, py: Python<'_>) -> CoreResult<()> {
         self.name.map_or(Ok(()), |name| remember(py, self.id, name))
     }

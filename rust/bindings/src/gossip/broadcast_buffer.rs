@@ -24,7 +24,7 @@ impl<'py> FromPyObject<'_, 'py> for PriorityArgument {
     }
 }
 
-/// Queue of changes to be spread by gossip, each for a limited number of times.
+/// Priority queue of membership changes to gossip, each of which is sent a limited number of times.
 #[pyclass(frozen, module = "palaver.core")]
 pub(crate) struct BroadcastBuffer(Locked<gossip::BroadcastBuffer>);
 

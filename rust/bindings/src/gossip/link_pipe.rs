@@ -26,14 +26,14 @@ thread_local! {
     static SCRATCH: Cell<Vec<u8>> = const { Cell::new(Vec::new()) };
 }
 
-/// Encrypted, batched message stream to and from one node, over two sockets.
+/// Encrypted, batched message stream between this node and another one, with one socket for each direction.
 #[pyclass(module = "palaver.core")]
 pub(crate) struct LinkPipe {
     pairwise: Py<PairwiseLinks>,
     wake: Py<PyAny>,
     writer: LinkWriter,
     reader: LinkReader,
-    /// File descriptors of the sockets for `writer` and `reader`.
+    /// File descriptor of the socket that `writer` sends on. `into` is the one that `reader` receives on.
     out: RawFd,
     into: RawFd,
     #[pyo3(get, set)]
@@ -110,7 +110,7 @@ impl LinkPipe {
         self.writer.close();
     }
 
-    /// Earlier name of `client_link`.
+    /// Return `client_link`, under its former name.
     #[getter]
     fn ferry(&self, py: Python<'_>) -> Option<Py<ClientLink>> {
         self.client_link.as_ref().map(|link| link.clone_ref(py))
@@ -205,8 +205,8 @@ impl LinkPipe {
     }
 }
 
-/// Pass messages to the `ClientLink`, up to the first that it does not handle. Return that one and all later messages. An exception for one
-/// message is reported to `sys.unraisablehook`, and does not affect the others.
+/// Pass received messages to the fast path (`ClientLink`) until one needs the slow path. Return that message and all later ones for Python.
+/// An exception for one message is reported to `sys.unraisablehook`, and does not affect the others.
 fn dispatch<'py>(
     py: Python<'py>,
     link: Option<&Bound<'py, ClientLink>>,

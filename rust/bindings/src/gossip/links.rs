@@ -116,7 +116,7 @@ impl PairwiseLinks {
     }
 }
 
-/// Decrypted packet from `sender_id`, unmodified and received for the first time.
+/// Decrypted packet from the node `sender_id`, authenticated and not a replay.
 #[pyclass(frozen, module = "palaver.core")]
 pub(crate) struct Opened(gossip::DecryptedPacket);
 

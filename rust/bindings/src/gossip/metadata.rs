@@ -1,4 +1,4 @@
-//! Python class for the location of a node.
+//! Python class for the region and availability zone of a node.
 
 use palaver_gossip as gossip;
 use pyo3::prelude::*;
@@ -6,7 +6,7 @@ use pyo3::prelude::*;
 use crate::convert::TextArgument;
 use crate::error::CoreResult;
 
-/// Location of a node: a frozen value, compared and hashed by its names.
+/// Region and availability zone of a node. Immutable, compared and hashed by value.
 #[pyclass(frozen, eq, hash, module = "palaver.core")]
 #[derive(PartialEq, Eq, Hash, Clone, Default)]
 pub(crate) struct NodeMetadata(pub(crate) gossip::NodeMetadata);

@@ -10,7 +10,7 @@ use crate::convert::{BytesOrText, DictItems, count_or, hasher, wrong_type};
 use crate::error::CoreResult;
 use crate::names::{NamedId, id_text};
 
-/// Return the owner of `key` among the nodes of `weights`, and its successors: at most `count` node ids.
+/// Return at most `count` node ids from `weights`: the owner of `key` by weighted rendezvous hashing, then its successors in order.
 #[pyfunction]
 #[pyo3(signature = (key, weights, count = None), text_signature = "(key, weights, count=1)")]
 pub(crate) fn rendezvous<'py>(

@@ -12,7 +12,7 @@ use crate::gossip::membership::MembershipTable;
 use crate::integers;
 use crate::lock::Locked;
 
-/// Persistent storage of the membership and the own incarnation, in a separate directory.
+/// Directory that stores a node's membership snapshot and incarnation number across restarts.
 #[pyclass(frozen, module = "palaver.core")]
 pub(crate) struct StateStore {
     store: Locked<StateDirectory>,

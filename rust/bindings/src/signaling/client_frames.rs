@@ -8,7 +8,7 @@ use pyo3::exceptions::PyValueError;
 use pyo3::prelude::*;
 use pyo3::types::PyBytes;
 
-/// Return the messages at the start of a WebSocket client's data: payloads, their total size, and the size of their frames.
+/// Unmask the complete WebSocket messages at the start of `buffer`. Return the payloads, their total size, and the bytes consumed.
 #[pyfunction]
 #[pyo3(signature = (buffer, size, opcode, max_payload, /))]
 pub(crate) fn take_messages<'py>(

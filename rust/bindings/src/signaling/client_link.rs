@@ -16,17 +16,17 @@ use crate::signaling::outbox::{FrameSink, Outbox};
 use crate::signaling::relay_copies::copy_relays;
 use crate::signaling::request_tracker::RequestTracker;
 
-/// Fast path for the link to another node: messages from and to clients, and relayed events for replicas.
+/// Fast path of a link to another node, which forwards client messages in both directions and applies relayed events to room replicas.
 #[pyclass(frozen, subclass, module = "palaver.core")]
 pub(crate) struct ClientLink {
     member: Py<PyAny>,
     pub(crate) send: Py<PyAny>,
     pub(crate) pipe: Option<Py<LinkPipe>>,
     copies: Py<PyDict>,
-    /// Clients of the other node in rooms of this one, by their number there.
+    /// Clients connected to the other node whose rooms this node owns, by the client number that the other node assigned.
     #[pyo3(get)]
     remote_clients: Py<PyDict>,
-    /// Clients of this node in rooms of the other one, by number.
+    /// Clients connected to this node whose rooms the other node owns, by client number.
     #[pyo3(get)]
     proxies: Py<PyDict>,
 }
@@ -85,7 +85,7 @@ impl ClientLink {
         }
     }
 
-    /// Process a message from a client of the other node, in a room of this one.
+    /// Process a message that the other node forwarded from its client to a room owned here. Return false if it needs the slow path.
     fn handle_message(&self, py: Python<'_>, client: u64, message: &[u8]) -> PyResult<bool> {
         let Some(remote) = self.remote_clients.bind(py).get_item(client)? else { return Ok(false) };
         let Ok(path) = remote.getattr(intern!(py, "fast_path"))?.cast_into::<FastPath>() else {
@@ -129,7 +129,7 @@ impl ClientLink {
     }
 }
 
-/// Fast path for a client whose room another node owns.
+/// Fast path that forwards the messages of a client connected here to the node that owns the client's room.
 #[pyclass(frozen, subclass, module = "palaver.core")]
 pub(crate) struct ClientProxy {
     link: Py<ClientLink>,

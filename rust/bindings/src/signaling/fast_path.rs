@@ -21,7 +21,7 @@ use crate::signaling::offer_answer::OfferAnswer;
 use crate::signaling::outbox::FrameSink;
 use crate::signaling::rate_limit::{RateLimit, charge};
 
-/// Rate limit, with the index at which each meter (a Python list of floats per account) stores the state of this limit.
+/// Rate limit, and the index of its leaky-bucket state in the Python list of floats that each client, address and identity has.
 pub(crate) type IndexedLimit = (Py<RateLimit>, usize);
 
 pub(crate) const SLOW_PATH: PyResult<FastPathOutcome> = Ok(FastPathOutcome::SlowPath);
@@ -133,7 +133,7 @@ struct PeerRoute {
     receiver: Py<Listener>,
 }
 
-/// Cache of a client's routes to other peers. On a miss, the Python callable `find` is asked.
+/// Cache of a client's routes to other peers. A cache miss calls the Python function `find`.
 struct PeerRoutes {
     find: Py<PyAny>,
     known: Vec<PeerRoute>,
@@ -263,7 +263,7 @@ impl FastPath {
         self.relay(py, shared, message, now)
     }
 
-    /// Relay a message. The checks have the same order as on the slow path (message handler, router, admission, transport handler, room).
+    /// Relay an offer, answer or ICE candidate. The checks run in the order of the slow path: handler, router, admission, transport, room.
     fn relay(
         &mut self,
         py: Python<'_>,

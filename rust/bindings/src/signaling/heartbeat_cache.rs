@@ -43,7 +43,7 @@ impl HeartbeatCaches {
     }
 }
 
-/// Cache that answers a client's heartbeats on behalf of the node that owns its room, unless they acknowledge new events.
+/// Cache that answers a client's heartbeats on behalf of the node that owns its room, except heartbeats that acknowledge new events.
 #[pyclass(subclass, module = "palaver.core")]
 pub(crate) struct HeartbeatCache {
     caches: Py<HeartbeatCaches>,

@@ -20,7 +20,7 @@ pub(crate) struct HeartbeatResponder {
 }
 
 impl HeartbeatResponder {
-    /// Answer a heartbeat if it changes only counters. The checks have the same order as on the slow path.
+    /// Answer a heartbeat, unless it acknowledges new events or otherwise needs the slow path. The checks run in the slow path's order.
     pub(crate) fn answer(
         &self,
         py: Python<'_>,
@@ -65,7 +65,7 @@ pub(crate) fn reply<'py>(
     Ok(reply.map(|reply| PyBytes::new(py, &reply)))
 }
 
-/// Return whether the room has already recorded the heartbeat's acknowledgement `seen` (see `SessionManager.acknowledge`).
+/// Return whether the room already knows that the client has received the events up to `seen` (see `SessionManager.acknowledge`).
 fn is_known(path: &FastPath, py: Python<'_>, seen: Option<u64>, last_seq: u64) -> PyResult<bool> {
     let Some(seen) = seen else { return Ok(true) };
     let sender = path.sender.bind(py);

@@ -46,7 +46,7 @@ impl Listener {
     }
 }
 
-/// Send event `seq` to all listeners except `but`, in 0.05 µs for each.
+/// Send room event `seq` to all listeners except `but` (0.05 µs each). Return the listeners that need the slow path instead.
 #[pyfunction]
 #[pyo3(signature = (listeners, but, seq, frame, droppable, frame_after=None, /))]
 pub(crate) fn tell_all<'py>(

@@ -22,7 +22,7 @@ pub(crate) struct LogTail {
 /// Offer/answer state of two peers for the room's replica: the key that identifies the pair, and the encoded state.
 pub(crate) type NegotiationUpdate<'a> = (&'a str, [u8; OfferAnswer::BYTES]);
 
-/// Dirty flag of a room's log. The first change after each `settle` appends the room's name to a Python list.
+/// Flag for changes of a room's log that need replication. The first change after `settle` adds the room's name to the list `names`.
 struct DirtyFlag {
     names: Py<PyList>,
     name: Py<PyString>,
@@ -30,7 +30,7 @@ struct DirtyFlag {
 }
 
 impl LogTail {
-    /// Append an encoded event, and return whether it was queued for the replica together with `changed`. If not, mark the log dirty.
+    /// Append an event. Return whether it was queued for the replica, with the offer/answer state `changed`, or else mark the log dirty.
     pub(crate) fn push_frame(
         &mut self,
         frame: &[u8],

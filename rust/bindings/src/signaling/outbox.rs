@@ -137,7 +137,7 @@ impl Outbox {
 
     #[pyo3(signature = (size, droppable, /))]
     fn admit_frame(&self, size: usize, droppable: bool) -> bool {
-        let _ = (size, droppable); // the subclass decides
+        let _ = (size, droppable); // the Python subclass overrides this method
         false
     }
 
@@ -182,7 +182,7 @@ impl Outbox {
     }
 }
 
-/// State that the outboxes of one event loop share: the ones due for writing, and counters.
+/// State that all client outboxes of one event loop share: the list of outboxes with frames to write, and counters.
 #[pyclass(module = "palaver.core")]
 pub(crate) struct Outboxes {
     wake: Py<PyAny>,
@@ -223,7 +223,7 @@ impl Outboxes {
                 left.push((handle.clone_ref(py), PyBytes::new(py, b"")));
             }
         }
-        // The owner of `descriptor` keeps it open while the outbox is clear, and runs on this thread.
+        // The connection runs on this thread, and keeps `descriptor` open while `is_clear` is set.
         let mut writes: Vec<_> = taken
             .iter()
             .map(|&(_, descriptor, ref what)| SocketWrite {

@@ -8,7 +8,7 @@ use pyo3::types::PyList;
 
 use crate::error::CoreResult;
 
-/// Rate limit with several leaky buckets (accounts), such as client, address and identity.
+/// Rate limit that charges each event to several leaky buckets at once, such as those of a client, its address and its identity.
 #[pyclass(frozen, module = "palaver.core")]
 pub(crate) struct RateLimit(signaling::RateLimit);
 
@@ -64,7 +64,7 @@ impl RateLimit {
     }
 }
 
-/// Consume rate limit: write the bucket states from [`RateLimit::check`] to index `place` of each account's Python list.
+/// Charge an allowed event: store the new bucket states from [`RateLimit::check`] at index `place` of the Python lists `meters`.
 pub(crate) fn charge(py: Python<'_>, due: &BucketStates, place: usize, meters: &[Py<PyList>]) -> PyResult<()> {
     due.iter().zip(meters).try_for_each(|(due, meter)| meter.bind(py).set_item(place, due))
 }

@@ -18,9 +18,9 @@ use crate::signaling::log_tail::LogTail;
 #[pyclass(module = "palaver.core")]
 pub(crate) struct RelayCopies {
     link: Py<ClientLink>,
-    /// Records buffered until `leave` is called. Only used if the link has no native pipe.
+    /// Relayed events, buffered until `leave` sends them. Only used if the link to the replica's node has no native `LinkPipe`.
     waiting: signaling::RelayBatcher,
-    /// Reusable buffer for the header of a record.
+    /// Reusable buffer for the header of one replicated event.
     head: Vec<u8>,
     has_news: bool,
 }

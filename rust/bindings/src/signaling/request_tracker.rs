@@ -1,4 +1,4 @@
-//! Python class `Dialogue`, which tracks the pending requests and the last event of a proxied client.
+//! Python class `Dialogue`, which tracks the pending requests and the last event of a client whose room another node owns.
 
 use palaver_signaling::{ClientMessage, ServerMessage, next_frame};
 use pyo3::prelude::*;

@@ -1,4 +1,4 @@
-//! Functions for SDP and message texts.
+//! Python functions that validate and filter SDP, and check or repair the encoding of client messages.
 
 use std::collections::HashSet;
 
@@ -38,7 +38,7 @@ pub(crate) fn narrow_sdp(sdp: &str, sends: HashSet<String>, receives: HashSet<St
 const ODD: u8 = 1;
 const DEEP: u8 = 2;
 
-/// Return flags for the checks that a JSON message needs when it is decoded; 0 for nearly all.
+/// Pre-scan a JSON message. Return the flags `ODD` if its strings need validation and `DEEP` if it may nest deeper than `levels`, or 0.
 #[pyfunction]
 #[pyo3(signature = (message, levels, /))]
 pub(crate) fn json_shape(message: &[u8], levels: usize) -> u8 {

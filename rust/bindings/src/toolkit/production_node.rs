@@ -185,7 +185,7 @@ impl ProductionNode {
     ) -> CoreResult<bool> {
         let now = convert::now(py, now)?;
         for node in [self, &*other] {
-            node.act(py, Some(NumberArgument(now.seconds())), |_, _| Ok(()))?; // after a fork, this starts a new run
+            node.act(py, Some(NumberArgument(now.seconds())), |_, _| Ok(()))?; // after a fork, this restarts the engine
         }
         Ok(py.detach(|| toolkit::gossip(self.local.mutex(), other.local.mutex(), now))?)
     }

@@ -44,7 +44,7 @@ impl FanoutStrategy {
     }
 }
 
-/// Selection of gossip peers that prefers the own zone.
+/// Selection of gossip peers that prefers nodes in the local availability zone.
 #[pyclass(frozen, module = "palaver.core")]
 pub(crate) struct GossipStrategy(Locked<toolkit::GossipStrategy>);
 

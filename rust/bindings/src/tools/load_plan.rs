@@ -53,7 +53,7 @@ read_by_name! {
     Tls { name, roots, verified }
 }
 
-/// Implement [`FromPlanAttribute`] for types that PyO3 can extract or convert from.
+/// Implement [`FromPlanAttribute`] for each pair `type: extracted`: PyO3 extracts the second type, which is converted to the first.
 macro_rules! read_as {
     ($($type:ty: $extracted:ty),+) => {$(
         impl FromPlanAttribute for $type {
