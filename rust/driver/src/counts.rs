@@ -1,8 +1,8 @@
-//! Counters of a driver, for metrics.
+//! Metrics counters of the thread that runs a cluster node.
 
 use palaver_gossip::engine::Counters;
 
-/// Counters of a driver. They only increase, except for `connections`.
+/// Metrics counters of the thread that runs a cluster node. All except `connections` only increase.
 #[derive(Debug, Clone, Copy, Default, PartialEq)]
 pub struct DriverCounters {
     /// Counters of the gossip engine.
@@ -13,7 +13,7 @@ pub struct DriverCounters {
     pub unsent: u64,
     /// Complete messages received over TCP.
     pub streams_received: u64,
-    /// TCP messages that were not delivered: refused, timed out, or too many at once.
+    /// Number of TCP messages not delivered, because the connection was refused or timed out, or too many were open.
     pub streams_failed: u64,
     /// Incoming connections closed before their message was complete.
     pub connections_dropped: u64,

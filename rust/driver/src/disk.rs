@@ -1,5 +1,5 @@
-//! Persistent state of a node. The reserved incarnation is written before anything is sent. A separate thread writes the membership to a
-//! log, and replaces a long log with a snapshot of the view.
+//! Persistent state of a node. The highest reserved incarnation number is written before anything is sent. A separate thread writes the
+//! membership to a log, and replaces a long log with a snapshot of the membership table.
 
 use std::path::Path;
 use std::sync::atomic::{AtomicBool, AtomicU64, AtomicUsize, Ordering::Relaxed};
@@ -20,7 +20,7 @@ const MAX_QUEUED: usize = 8 << 20;
 const MIN_REPLACED_LOG: u64 = 4 << 20;
 /// Maximum time until appended records are synced to the disk.
 const SYNC_INTERVAL: Duration = Duration::from_millis(200);
-/// Kind of log entries with membership records.
+/// Type byte of the write-ahead log entries that contain membership records.
 const RECORDS: u8 = 1;
 
 /// Reserved incarnation and membership records, as loaded from disk at the start.
@@ -43,7 +43,7 @@ pub(crate) struct Disk {
 /// Backlog and loss counters, shared between the node's thread and the disk writer thread.
 #[derive(Debug, Default)]
 struct QueueState {
-    /// Number of queued bytes of records. A queued snapshot counts as one.
+    /// Number of bytes waiting for the disk writer thread. A queued snapshot counts as one byte.
     queued_bytes: AtomicUsize,
     needs_snapshot: AtomicBool,
     lost_bytes: AtomicU64,
@@ -101,7 +101,7 @@ impl Disk {
         Ok((Self { store, queue, tasks: Some(tasks), writer: Some(writer) }, restored))
     }
 
-    /// Reserve incarnations up to `ceiling`, and sync them to the disk.
+    /// Persist `ceiling` as the highest incarnation number that the node may use, and sync it to the disk.
     pub(crate) fn reserve(&self, ceiling: u64) -> Result<(), StorageError> {
         locked(&self.store).reserve(ceiling)
     }
@@ -132,7 +132,6 @@ impl Disk {
         self.queue_task(DiskTask::View(view));
     }
 
-    /// Return the number of bytes of records that were not written.
     pub(crate) fn lost_bytes(&self) -> u64 {
         self.queue.lost_bytes.load(Relaxed)
     }
@@ -165,7 +164,6 @@ struct DiskWriter {
     store: Arc<Mutex<StateDirectory>>,
     queue: Arc<QueueState>,
     events: Arc<EventQueue>,
-    /// Size of the latest snapshot in bytes.
     snapshot_bytes: u64,
     failed: bool,
 }

@@ -192,7 +192,7 @@ impl Driver {
         self.call(|reactor| reactor.command(command))
     }
 
-    /// Join the cluster through other seeds.
+    /// Replace the seed addresses, and join the cluster through the new ones.
     pub fn join(&self, seeds: Vec<SocketAddr>) -> Result<Result<(), Error>, NodeStopped> {
         self.call(|reactor| reactor.join(seeds))
     }
@@ -253,7 +253,7 @@ impl Driver {
         let _ = self.call(Reactor::end); // fails if the node has already ended
         let mut thread = self.thread.lock().unwrap_or_else(PoisonError::into_inner); // a second caller waits here for the end, too
         if let Some(thread) = thread.take() {
-            let _ = thread.join(); // a panic has been reported in the last notice
+            let _ = thread.join(); // a panic has been reported in the `Stopped` event
         }
     }
 

@@ -1,8 +1,8 @@
 //! Bounded queue of events from the node's thread to the application.
 //!
-//! Membership changes are merged, so that at most one batch is queued, with one change for each member. So are suspicions. The number of
-//! broadcasts is limited; beyond the limit, an urgent one displaces an ordinary one, and others are dropped and counted. The latest
-//! [`MAX_LINKS`] links and [`MAX_OTHER_EVENTS`] other events are kept. A file descriptor is readable while the queue is not empty.
+//! Membership changes are merged, so that at most one batch is queued, with one change per member. Suspicions are merged likewise. At the
+//! limit of broadcasts, an urgent broadcast displaces an ordinary one, and others are dropped and counted. The latest [`MAX_LINKS`]
+//! incoming links and [`MAX_OTHER_EVENTS`] other events are kept. A file descriptor is readable while the queue is not empty.
 
 use std::collections::{BTreeMap, VecDeque};
 use std::io;
@@ -188,7 +188,7 @@ impl QueuedEvents {
         let mut taken = Vec::with_capacity(self.slots.len());
         let lost = take(&mut self.lost);
         if lost > 0 {
-            taken.push(DriverEvent::BroadcastsLost(lost)); // first, because later notices may depend on a dropped one
+            taken.push(DriverEvent::BroadcastsLost(lost)); // first, because later events may depend on a dropped broadcast
         }
         for entry in self.slots.drain(..) {
             match entry {

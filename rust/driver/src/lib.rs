@@ -1,7 +1,7 @@
 //! A cluster node on its own thread: sockets, clock and disk around the engine of palaver-gossip.
 //!
-//! To its peers, a busy application looks like a dead node. This thread shares only queues with the application, so it answers probes at
-//! any time. Notices for the application wait in the bounded `EventQueue`.
+//! Peers would mistake a busy application for a dead node. The node's thread shares only queues with the application, so the thread answers
+//! probes at any time. Events for the application wait in the bounded `EventQueue`.
 #![forbid(unsafe_code)]
 
 mod clock;

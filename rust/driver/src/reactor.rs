@@ -202,7 +202,7 @@ impl Reactor {
         taken
     }
 
-    /// Carry out the engine's output: log first, then messages, then events.
+    /// Carry out the engine's output: write its log records to disk, then send its messages, then queue its events.
     fn process_output(&mut self, output: &mut Output) {
         for record in output.log.drain(..) {
             let Some(disk) = &self.disk else { break };

@@ -38,7 +38,7 @@ pub struct Settings {
     pub leave_after: f64,
 }
 
-/// Reason why a driver did not start. Everything has been released.
+/// Reason why a cluster node did not start. Its sockets and files are closed again.
 #[derive(Debug)]
 pub enum StartError {
     /// No admission rules are set, so anybody could join, and other machines can reach this address.
@@ -108,7 +108,7 @@ impl Settings {
         Self::check_exposure(&self.config.admission, self.bind)
     }
 
-    /// Maximum value of `queue`. The longest broadcasts then take 55 MiB.
+    /// Maximum value of `queue`. A full queue of maximum-size broadcasts then takes 55 MiB.
     pub const MAX_QUEUE: usize = 1 << 16;
 
     pub(crate) fn check_exposure(admission: &Admission, bind: SocketAddr) -> Result<(), StartError> {

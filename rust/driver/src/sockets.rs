@@ -8,7 +8,7 @@ use socket2::SockRef;
 
 use crate::settings::StartError;
 
-/// Number of ports tried if the system chooses one, because it does not ensure that the port is free for both protocols.
+/// Maximum number of attempts to bind port 0, because the port that the system chooses may not be free for both UDP and TCP.
 const MAX_BIND_ATTEMPTS: usize = 32;
 
 /// Size of the receive buffer in bytes, for bursts in a large cluster. The system may allow less (net.core.rmem_max).

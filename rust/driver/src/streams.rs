@@ -1,9 +1,9 @@
 //! Messages over TCP. Each connection carries one message, preceded by its length (4 bytes, little-endian).
 //!
-//! A connection that starts with [`LINK_PREFIX`] instead is passed on to the application, if that accepts links.
+//! A connection that starts with [`LINK_PREFIX`] instead is a link for room traffic, and is passed to the application if it accepts links.
 //!
-//! The number and duration of connections are limited in each direction. If all places are taken, the oldest connection from the address
-//! with the most connections is closed. Memory is allocated as data arrives, and not according to the claimed length.
+//! The number and duration of connections are limited in each direction. At the limit, the oldest connection from the address with the most
+//! connections is closed. Memory is allocated as data arrives, and not according to the claimed length.
 
 use std::collections::HashMap;
 use std::io::{self, Read, Write};
@@ -21,7 +21,7 @@ const MAX_INBOUND: usize = 128;
 const MAX_OUTBOUND: usize = 64;
 /// Time limit for receiving a message, in seconds.
 const INBOUND_DEADLINE: f64 = 10.0;
-/// Time limit for sending a message, in seconds. After that, the engine has contacted another member.
+/// Time limit for sending a message, in seconds. By then, the engine has given up and contacted another member.
 const OUTBOUND_DEADLINE: f64 = 5.0;
 const MAX_ACCEPTS: usize = 64;
 const LENGTH: usize = 4;
@@ -57,7 +57,6 @@ struct OutboundStream {
 }
 
 pub(crate) enum ReceivedStream {
-    /// Complete message.
     Message(Vec<u8>),
     /// Connection that has started with [`LINK_PREFIX`], to be handed over to the application.
     Link(OwnedFd),
@@ -179,7 +178,7 @@ impl Streams {
             return None;
         }
         let arrival = if is_link {
-            let _ = registry.deregister(&mut inbound.socket); // closing does that for the others
+            let _ = registry.deregister(&mut inbound.socket); // other connections are deregistered by closing them
             ReceivedStream::Link(std::net::TcpStream::from(inbound.socket).into())
         } else {
             counts.streams_received += 1;

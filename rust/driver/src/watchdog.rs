@@ -20,7 +20,7 @@ pub(crate) enum WatchdogEvent {
     Expired(f64),
 }
 
-/// Maximum interval between checks in seconds. A longer one means that the whole process has stalled, and the excess does not count.
+/// Maximum interval between checks, in seconds. Any gap beyond twice this interval is a process stall, not blamed on the event loop.
 pub(crate) const CHECK_INTERVAL: f64 = 0.5;
 
 impl LoopWatchdog {
