@@ -84,8 +84,8 @@ pub(crate) fn with_path<T>(path: &Path, result: io::Result<T>) -> Result<T, File
     })
 }
 
-/// Open or create a file that only its owner can read. Permissions of others are removed. If that is not allowed, a group may keep them
-/// (Kubernetes assigns volumes to a group: fsGroup).
+/// Open or create a file that only its owner can read, and remove all other permissions. If the system refuses that, group permissions are
+/// tolerated, because Kubernetes assigns volumes to a group (fsGroup).
 pub(crate) fn open(path: &Path) -> Result<File, FileError> {
     let opened = OpenOptions::new().read(true).write(true).create(true).truncate(false).mode(0o600).open(path);
     let file = with_path(path, opened)?;
@@ -138,7 +138,7 @@ pub(crate) fn prepare(path: &Path, bytes: &[u8]) -> Result<TemporaryFile, FileEr
 }
 
 impl TemporaryFile {
-    /// Rename the file to its final path. If this fails, either file may be there after a crash.
+    /// Rename the file to its final path. After a failure and a crash, that path may hold either the old or the new file.
     pub(crate) fn commit(self) -> Result<File, FileError> {
         rename(&self.new, &self.path)?;
         Ok(self.file)
@@ -150,10 +150,10 @@ pub(crate) fn replace(path: &Path, bytes: &[u8]) -> Result<File, FileError> {
     prepare(path, bytes)?.commit()
 }
 
-/// Write the same bytes to a file again, and sync them.
+/// Overwrite a file with the `bytes` that it already contains, and sync it.
 ///
 /// After a failed fsync, the system treats pages that it could not write as clean: they can be read, but no later fsync writes them.
-/// Writing them again marks them as changed. A crash in between is harmless because nothing changes, and so is a full disk.
+/// Writing them again marks them as dirty. A crash or a full disk is harmless here, because the content does not change.
 pub(crate) fn write_again(path: &Path, bytes: &[u8]) -> Result<File, FileError> {
     let file = open(path)?;
     with_path(path, file.write_all_at(bytes, 0).and_then(|()| file.sync_all()))?;

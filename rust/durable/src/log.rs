@@ -42,7 +42,7 @@ pub struct Log {
     synced: u64,
     /// Time since which a change has been waiting for a sync.
     unsynced_since: Option<Instant>,
-    /// Whether a sync is running. The system reports an error only once, so a second sync could miss it.
+    /// Whether an fsync is running. The kernel reports a write error only once, so a concurrent second fsync could miss it.
     is_syncing: bool,
     /// Open file, or None after `close` or after a failure that makes the content uncertain.
     file: Option<Arc<File>>,
@@ -121,12 +121,12 @@ impl Log {
         &self.path
     }
 
-    /// Return the number of the next change.
+    /// Return the sequence number that the next appended change will get.
     pub fn next_seq(&self) -> u64 {
         self.writer.next_seq()
     }
 
-    /// Return the size of the valid part in bytes.
+    /// Return the size of the log's header and complete frames, in bytes.
     pub fn length(&self) -> u64 {
         self.length
     }
@@ -148,7 +148,7 @@ impl Log {
         (writer, writer.head().to_vec())
     }
 
-    /// Append all changes with one write. Return the number of the last one, or of the previous change if there are none.
+    /// Append all changes with one write. Return the sequence number of the last change in the log, even if `changes` is empty.
     pub fn append<C: AsRef<[u8]>>(&mut self, changes: &[C], kind: u8) -> Result<u64, StorageError> {
         self.open_file()?;
         let mut writer = self.writer;
@@ -211,7 +211,7 @@ impl Log {
         self.finish_sync(&written, sync_result)
     }
 
-    /// Return the range that must be synced, if any. The caller syncs it and then calls `finish_sync`.
+    /// Begin a sync: return the file and length to fsync, or None if nothing is pending. The caller then calls `finish_sync`.
     pub(crate) fn pending_sync(&mut self) -> Result<Option<PendingSync>, StorageError> {
         let file = self.open_file()?;
         let written = || PendingSync { file: Arc::clone(file), length: self.length, at: Instant::now() };
@@ -254,7 +254,7 @@ impl Log {
         if found == written { Ok(()) } else { Err(io::Error::other("somebody else has written to it")) }
     }
 
-    /// Replace the log with an empty one, because a saved state includes all changes. Synced when it returns.
+    /// Replace the log with an empty one, durably. Call this after saving a snapshot that includes all logged changes.
     pub fn reset(&mut self, salt: u64) -> Result<(), StorageError> {
         self.open_file()?;
         let (writer, bytes) = Self::fresh(salt, self.writer.next_seq());

@@ -38,7 +38,7 @@ impl StateDirectory {
         self.directory.join(name)
     }
 
-    /// Save the view durably, and keep the previous one.
+    /// Save a membership snapshot durably, and keep the previous snapshot as a fallback.
     pub fn save(&self, state: &SavedState) -> Result<(), StorageError> {
         self.check_open()?;
         let (current, previous) = (self.path("state"), self.path("state.previous"));
@@ -51,7 +51,7 @@ impl StateDirectory {
         Ok(())
     }
 
-    /// Return the saved view, and whether it is the previous one because the latest is damaged or missing.
+    /// Return the saved membership snapshot, and whether it is the previous snapshot because the latest is damaged or missing.
     pub fn load(&self) -> Result<Option<(SavedState, bool)>, StorageError> {
         let mut damaged = None;
         for (name, is_previous) in [("state", false), ("state.previous", true)] {
@@ -74,7 +74,7 @@ impl StateDirectory {
         self.lock = None;
     }
 
-    /// Reserve incarnations up to `ceiling` durably.
+    /// Persist `ceiling` as the highest incarnation number that the node may use.
     pub fn reserve(&mut self, ceiling: u64) -> Result<(), StorageError> {
         self.check_open()?;
         files::replace(&self.path("incarnation"), &encode_ceiling(ceiling))?;
