@@ -163,13 +163,13 @@ impl BroadcastBuffer {
 
     /// Add a change, which replaces an older one with the same key.
     ///
-    /// A full buffer drops the least urgent change that has been sent most often. Return false if all of them are more urgent than the new
-    /// one, which is then not added.
+    /// A full buffer evicts its least urgent, most often sent change. Return false, and add nothing, if the buffer is full and all queued
+    /// changes are more urgent than the new one.
     pub fn add_change(&mut self, key: ChangeKey, priority: Priority, bytes: &[u8]) -> Result<bool, Error> {
         self.add_limited_change(key, priority, bytes, u8::MAX)
     }
 
-    /// Like [`Self::add_change`], but send the change at most `times` times. For changes that anti-entropy or a repetition delivers anyway.
+    /// Add a change like [`Self::add_change`], but send it at most `times` times. For changes that anti-entropy or a resend also delivers.
     pub fn add_limited_change(
         &mut self,
         key: ChangeKey,
@@ -243,7 +243,7 @@ impl BroadcastBuffer {
                 }
             }
         }
-        // Only now, so that no change is in a packet twice.
+        // Requeue only now, so that no change is in one packet twice.
         let mut packet_slots = std::mem::take(&mut self.packet_slots);
         for slot in packet_slots.drain(..) {
             let change = &mut self.slab[slot as usize];

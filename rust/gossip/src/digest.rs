@@ -4,8 +4,8 @@
 //! id, contain the sums of the fingerprints modulo 2^128. The root is the sum of the buckets. The order of the rows does not matter.
 //!
 //! A single hash takes 77 ns, and sixteen together take 170 ns, because the processor computes them in parallel. So changed rows are queued
-//! until there are sixteen, or until a frequent reader settles them. Other readers hash the few queued rows on the fly, so no result
-//! depends on when the hashing is done.
+//! until there are sixteen, or until `hash_queued` is called. Until then, reads hash the few queued rows on the fly, so no result depends
+//! on when the hashing is done.
 
 use blake3::IncrementCounter;
 use blake3::platform::Platform;
@@ -120,8 +120,8 @@ fn bucket_of(id: &[u8]) -> usize {
 
 /// Return the first half of `blake3::keyed_hash(KEY, block)` for up to sixteen blocks.
 ///
-/// The crate has no documented way to hash several short inputs in parallel. This one is public but may change with a minor version, so
-/// Cargo.toml pins the version. The test below compares it with the documented function, which can replace it.
+/// The blake3 crate has no documented way to hash several short inputs in parallel. The function used here is public but may change with a
+/// minor version, so Cargo.toml pins the version. A test compares it with `keyed_hash`, which can replace it.
 fn fingerprints(blocks: &[HashInput]) -> [u128; LANES] {
     const CHUNK_START: u8 = 1; // the flags of §2.2 of the BLAKE3 paper: one block is a whole chunk and the root
     const CHUNK_END_AND_ROOT: u8 = 2 | 8;

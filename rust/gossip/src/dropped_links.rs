@@ -1,4 +1,4 @@
-//! State of dropped links, so that old packets are still recognized after a new handshake with the peer.
+//! Replay protection for dropped encrypted links, so that replays of old packets are still rejected after a new handshake with the peer.
 
 use std::collections::{HashMap, VecDeque};
 

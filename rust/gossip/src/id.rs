@@ -9,8 +9,8 @@ use crate::Error;
 /// Id of a node: the start of the BLAKE3 hash of its public key, or a short name padded with zeros.
 ///
 /// A name of 1 to 15 characters from `A-Z a-z 0-9 . _ : -` is its own text form. Every other id is written as 32 lower-case hex digits.
-/// Longer names are hashed ([`NodeId::of_long_name`]). Names are for tables without signatures: no public key hashes to one, so no
-/// signature is ever valid for one.
+/// Longer names are hashed ([`NodeId::of_long_name`]). Names only suit membership tables without signatures, because no public key hashes
+/// to a name.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct NodeId([u8; 16]);
 

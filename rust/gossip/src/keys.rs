@@ -37,7 +37,7 @@ impl std::fmt::Debug for KeyManager {
 }
 
 impl KeyManager {
-    /// Maximum number of earlier own keys that remain valid.
+    /// Maximum number of this node's rotated-out keys whose signatures remain valid.
     pub const MAX_RETIRED: usize = 4;
     /// Maximum number of trusted keys, and of revoked ones.
     pub const MAX_KEYS: usize = 1 << 16;
@@ -86,7 +86,7 @@ impl KeyManager {
         self.retired.truncate(Self::MAX_RETIRED);
     }
 
-    /// Return whether `signature` is valid for the node's own key or one of its predecessors.
+    /// Return whether `signature` is valid for the node's current key, or for an earlier key kept by [`Self::rotate`].
     #[must_use]
     pub fn verify_own(&self, data: &[u8], signature: &[u8]) -> bool {
         let Ok(signature) = signature.try_into() else { return false };

@@ -5,7 +5,7 @@
 //! packet number of a connection, so that packets cannot be omitted or come from another connection.
 //!
 //! Messages are written together at the end of an event loop iteration, with two exceptions: a full packet is written at once, while it is
-//! in the processor's cache, and so is a single message after a pause.
+//! in the CPU cache, and so is the first message on an idle connection.
 
 use std::collections::VecDeque;
 use std::mem;
@@ -20,7 +20,7 @@ const NUMBER: usize = 8;
 const NUMBER_AT: usize = LENGTH + PairwiseLinks::HEAD;
 /// Offset in a packet at which the message data starts, after length field, header and packet number.
 const DATA_OFFSET: usize = NUMBER_AT + NUMBER;
-/// Maximum size of a packet before encryption, in bytes. It is still in the processor's cache when the system copies it.
+/// Maximum size of a packet before encryption, in bytes. Small enough to be still in the CPU cache when the kernel copies it.
 const PACKET: usize = 64 << 10;
 /// Maximum size of a packet with its length field, in bytes.
 const MAX_PACKET_BYTES: usize = PACKET + PairwiseLinks::OVERHEAD;
@@ -224,11 +224,11 @@ impl LinkReader {
         begun
     }
 
-    /// Decrypt the packets in `bytes` in place, and return the messages in them. `bytes` must start as `make_room` has prepared it. After
-    /// an error, the connection cannot be used any more.
+    /// Decrypt the packets in `bytes` in place, and return the messages in them. `bytes` must start with the incomplete packet that
+    /// `make_room` has copied there. After an error, the connection cannot be used any more.
     ///
     /// # Errors
-    /// The data cannot be from the node.
+    /// The data is malformed or fails authentication, so the peer cannot have sent it.
     pub fn read_messages(
         &mut self,
         links: &mut PairwiseLinks,

@@ -14,7 +14,7 @@ impl<L> EpochLinks<L> {
         Self { latest: link, earlier: None, sends_to_earlier: false }
     }
 
-    /// Add the link of a restarted peer. The confirmed link is kept as the previous one, and an unconfirmed one is dropped.
+    /// Add the link to a restarted peer's new epoch. Keep the last link that decrypted a packet as the previous one, and drop any other.
     pub(crate) fn add_later(self, later: L) -> Self {
         let proven = self.earlier.unwrap_or_else(|| Box::new(self.latest));
         Self { latest: later, earlier: Some(proven), sends_to_earlier: false }

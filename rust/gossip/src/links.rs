@@ -1,9 +1,9 @@
 //! Encrypted packets between two nodes after a handshake: X25519, then ChaCha20-Poly1305 (RFC 7748, RFC 8439).
 //!
-//! A packet is the header of an envelope with algorithm 2, which is authenticated, then the encrypted payload and a tag of 16 bytes. Each
-//! direction has its own key, derived from the shared secret and both handshake messages, so it is valid only for these two nodes in these
-//! epochs. The nonce is the sequence number. One counter for all peers never repeats during an epoch, even if a link is dropped and
-//! established again.
+//! A packet is the authenticated header of an envelope (algorithm 2), the encrypted payload, and a 16-byte tag. Each direction has its own
+//! key, derived from the shared secret and both handshake messages, so a key is valid only until one of the two nodes restarts (a new
+//! epoch). The nonce is the sequence number, from one counter for all peers, so it never repeats within an epoch, even if a link is dropped
+//! and established again.
 //!
 //! The X25519 keys are random for each epoch and stay in memory only: stealing a node's identity key does not reveal earlier traffic.
 //! docs/internals/pairwise-links.md describes the threat model.
@@ -43,7 +43,7 @@ struct Link {
     forged: u64,
 }
 
-/// Encrypted links from this node to all peers. Never encrypt with two copies of this value: they would use the same nonces.
+/// Encrypted links from this node to all peers. Never encrypt with two copies of this struct (after a fork): nonces would repeat.
 #[derive(Clone)]
 pub struct PairwiseLinks {
     secret: Zeroizing<[u8; 32]>,
@@ -68,11 +68,11 @@ impl PairwiseLinks {
     pub const OVERHEAD: usize = HEAD + TAG;
     /// Default maximum number of peers. Each takes about 500 bytes.
     pub const DEFAULT_MAX_PEERS: usize = 1 << 16;
-    /// Maximum number of forged packets for one key, the limit of RFC 9001 §6.6 for this cipher. After that, the peer needs a later epoch.
+    /// Maximum number of forged packets for one key (RFC 9001 §6.6). After that, the peer needs a new key, which it gets by restarting.
     pub const MAX_FORGED: u64 = 1 << 36;
 
     /// Create an empty set of links. `secret` is the X25519 private key. It must be random, be used only once and never be stored: two
-    /// values with the same secret would reuse nonces.
+    /// `PairwiseLinks` with the same secret would reuse nonces.
     pub fn new(
         keys: &KeyManager,
         cluster: ClusterTag,
@@ -101,14 +101,14 @@ impl PairwiseLinks {
         &self.hello
     }
 
-    /// Process the handshake message of a peer that the caller has admitted. The same message again changes nothing, one of a later epoch
-    /// replaces the link, and an earlier or different one of the same epoch is rejected.
+    /// Establish a link from the handshake message of a peer that the caller has admitted. A repeated message changes nothing, and a
+    /// message of a later epoch replaces the link. A message of an earlier epoch, or a different one of the same epoch, is rejected.
     pub fn establish(&mut self, theirs: &Hello) -> Result<(), Error> {
         self.link(theirs, Hello::verify, false)
     }
 
-    /// Process a handshake message from a verified node record. A later epoch replaces the link only when one of its packets has been
-    /// decrypted. Until then there are both, and packets are encrypted for the one established last.
+    /// Establish a link from a verified node record. The link of a later epoch replaces the old link only after it has decrypted a packet.
+    /// Until then both links exist, and outgoing packets use the one established last.
     pub(crate) fn establish_from_record(&mut self, theirs: &Hello) -> Result<(), Error> {
         self.link(theirs, |_| true, true)
     }
@@ -211,7 +211,7 @@ impl PairwiseLinks {
         let (header, sender) = PacketHeader::read(head, PAIRWISE, self.cluster)?;
         let runs = self.links.get_mut(&sender).ok_or(Error::NoLink)?;
         let (epoch, seq) = (header.epoch, header.seq);
-        // No such link means an earlier run, or one without a handshake so far.
+        // Without such a link, the packet is of an earlier epoch, or of one without a handshake so far.
         let link = runs.find_mut(|link| link.hello.epoch() == epoch).ok_or(Error::NoLink)?;
         if link.forged >= Self::MAX_FORGED {
             return Err(Error::NoLink);
@@ -238,8 +238,8 @@ impl PairwiseLinks {
         true
     }
 
-    /// Return whether a packet of the node has been decrypted. A handshake message can be a replay; a packet proves that the node is there
-    /// and has received ours.
+    /// Return whether a packet from `peer` has been decrypted. A handshake message can be a replay, but a packet proves that the peer is
+    /// running and has received this node's handshake message.
     pub fn is_confirmed(&self, peer: &NodeId) -> bool {
         self.links.get(peer).is_some_and(|runs| runs.latest.received.is_some())
     }

@@ -83,7 +83,7 @@ impl MembershipTable {
         Ok(table)
     }
 
-    /// Return the id of the node that has this view.
+    /// Return the id of the local node, which owns this table.
     pub fn self_id(&self) -> NodeId {
         self.rows[OWN].id
     }
@@ -110,9 +110,9 @@ impl MembershipTable {
 
     /// Merge entries received from other nodes. Return the entries whose incarnation or status has advanced, with their new values.
     ///
-    /// The operation is commutative, associative and idempotent for a fixed `now`. A heartbeat counts as max(own, min(theirs, now)). A node
-    /// accused in its own table refutes that with the next incarnation; one that has left stays left. If the table would become too large,
-    /// nothing is merged.
+    /// The operation is commutative, associative and idempotent for a fixed `now`. The last heartbeat becomes max(own, min(theirs, now)).
+    /// The local node refutes a failure report about itself with the next incarnation, unless it has left. If the table would become too
+    /// large, nothing is merged.
     pub fn merge(&mut self, incoming: &[MemberEntry], now: Time) -> Result<Vec<MemberEntry>, Error> {
         self.reserve(incoming)?;
         // Usually nothing is new, and no list is needed. Creating one in advance would cause a store-forwarding stall when it is returned.
@@ -138,8 +138,8 @@ impl MembershipTable {
 
     /// Set a member's status from local knowledge, by the same rules as [`Self::merge`]. Return whether the status was new.
     ///
-    /// Without `incarnation`, the known one or 0 is used. Without `last_heartbeat`, a node that is alive gets `now`, and others keep their
-    /// value. Declaring this node as left makes it leave, if the statement is accepted.
+    /// `incarnation` defaults to the known one, or 0. `last_heartbeat` defaults to `now` for the status alive, and is otherwise unchanged.
+    /// Setting the local node to left makes it leave the cluster, unless `incarnation` is outdated.
     pub fn update(
         &mut self,
         id: NodeId,
@@ -175,7 +175,7 @@ impl MembershipTable {
         gone
     }
 
-    /// Forget one member. This node always stays.
+    /// Remove a member from the table. The local node is never removed.
     pub(crate) fn forget(&mut self, id: &NodeId) {
         if let Some(row) = self.find(id).filter(|&row| row != OWN) {
             self.remove(row);

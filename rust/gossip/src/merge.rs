@@ -60,7 +60,7 @@ impl MembershipTable {
     }
 
     /// Parse `bytes`, and return the records that are new to the table. This is the first step of [`merge_bytes`](Self::merge_bytes), for
-    /// callers that must not lock the table while signatures are verified. Changes in between only make more records outdated.
+    /// callers that must not lock the table while signatures are verified. Concurrent changes of the table are harmless.
     pub fn read_news(&self, bytes: &[u8]) -> Result<UnverifiedRecords, Error> {
         let (mut entries, mut fresh, mut reports) = (Vec::new(), Vec::new(), Vec::new());
         for part in record::split(bytes) {
@@ -110,7 +110,7 @@ impl MembershipTable {
         Ok(UnverifiedRecords { entries, fresh, vitals: reports })
     }
 
-    /// Merge verified records. If there is not enough room, nothing is merged.
+    /// Merge verified records. If the new members would exceed the table's limit, nothing is merged.
     pub fn join_checked(&mut self, checked: VerifiedRecords, now: Time) -> Result<MergeResult, Error> {
         let VerifiedRecords(UnverifiedRecords { entries, fresh, vitals }) = checked;
         self.reserve(&entries)?;
@@ -180,12 +180,12 @@ impl MembershipTable {
     }
 }
 
-/// Encode bucket sums as 256 little-endian numbers of 16 bytes.
+/// Encode the 256 bucket hashes of a membership table for anti-entropy, as little-endian numbers of 16 bytes.
 pub fn write_buckets(buckets: &[u128; 256]) -> Vec<u8> {
     buckets.iter().flat_map(|bucket| bucket.to_le_bytes()).collect()
 }
 
-/// Parse bucket sums in the format of [`write_buckets`].
+/// Parse the bucket hashes of a membership table in the format of [`write_buckets`].
 pub fn read_buckets(bytes: &[u8]) -> Result<[u128; 256], Error> {
     let bytes: &[u8; 256 * 16] = Error::check_length("list of bucket sums", bytes)?;
     let mut buckets = [0; 256];

@@ -109,7 +109,7 @@ impl NodeRecord {
         Self::sign_run(keys, precedence, issued_at, name, address, metadata, None, None)
     }
 
-    /// Sign the record of a running node, with its key exchange and ticket.
+    /// Sign the record of a running node, including its handshake fields (epoch, X25519 key) and admission ticket.
     #[expect(clippy::too_many_arguments, reason = "the fields of the record, each once")]
     pub(crate) fn sign_run(
         keys: &KeyManager,

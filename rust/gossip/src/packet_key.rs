@@ -50,8 +50,8 @@ mod assembly {
 
     use super::{TAG, nonce};
 
-    /// Key without ring's precomputed state, which ring does not erase from memory. Computing it for each packet costs no more than copying
-    /// it.
+    /// Raw ChaCha20-Poly1305 key, zeroed on drop. The `ring` crate does not erase its own key object from memory, so that object is rebuilt
+    /// for each packet, which costs no more than a copy.
     #[derive(Clone)]
     pub(crate) struct PacketKey(Zeroizing<[u8; 32]>);
 

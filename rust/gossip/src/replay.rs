@@ -63,7 +63,7 @@ impl ReplayGuard {
 }
 
 impl ReplayWindow {
-    /// Create the window of a sender whose first packet is this one. The packet itself is not recorded.
+    /// Create an empty replay window that starts at packet `seq` of `epoch`. That packet itself is not recorded.
     pub(crate) fn starting_at(epoch: u64, seq: u64) -> Self {
         Self { epoch, newest: seq, received: [0; WORDS] }
     }

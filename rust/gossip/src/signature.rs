@@ -181,8 +181,8 @@ fn decompress(bytes: &[u8; 32]) -> Option<EdwardsPoint> {
     CompressedEdwardsY(*bytes).decompress()
 }
 
-/// Return whether a canonical y, with any sign of x, belongs to one of the eight points of small order. Comparing bytes is a hundred times
-/// faster than multiplying the point by eight.
+/// Return whether a canonically encoded point, with either sign of x, is one of the eight curve points of small order. Comparing bytes is a
+/// hundred times faster than multiplying the point by eight.
 fn is_of_small_order(bytes: &[u8; 32]) -> bool {
     // 0, 1 and p - 1, then the two of the points of order eight
     const Y: [[u8; 32]; 5] = [

@@ -86,8 +86,8 @@ impl SignedVitals {
         }
     }
 
-    /// Return whether this report replaces another one of the same node. Of two with the same number, the one with the greater bytes wins,
-    /// so that all nodes agree.
+    /// Return whether this report replaces `other`, a report of the same node. At equal incarnation and sequence number, the greater
+    /// encoding wins, so that all nodes agree.
     pub fn is_later_than(&self, other: &Self) -> bool {
         let order = |report: &Self| (report.incarnation(), report.seq());
         (order(self), self.body.as_bytes()) > (order(other), other.body.as_bytes())

@@ -10,7 +10,7 @@ const SUM: usize = 32;
 /// Membership snapshot on disk, with the number of the last write-ahead log entry that it includes.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct SavedState {
-    /// Records from `snapshot_bytes`.
+    /// Encoded membership table, from `MembershipTable::snapshot_bytes`.
     pub snapshot: Vec<u8>,
     /// Number of the last log entry that the snapshot includes.
     pub seq: u64,

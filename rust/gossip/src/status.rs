@@ -99,7 +99,7 @@ impl Precedence {
         Status::ALL[(self.0 & 7) as usize]
     }
 
-    /// Return the answer of a running node to this report about itself: alive at the next incarnation if reported as failed (SWIM §4.2).
+    /// Return what a running node stores for this report about itself: alive at the next incarnation if reported as failed (SWIM §4.2).
     pub fn refuted(self) -> Self {
         match self.status() {
             Status::Alive | Status::Banned => self,
@@ -108,7 +108,7 @@ impl Precedence {
         }
     }
 
-    /// Return the answer of a departed node to this report about itself: the status "left" at the same incarnation.
+    /// Return what a departed node stores for this report about itself: the status "left" at the same incarnation.
     pub fn departed(self) -> Self {
         Self::new(self.incarnation(), Status::Left).map_or(self, |left| self.max(left))
     }

@@ -36,7 +36,7 @@ impl Admission {
         Self::Open { administrators: Vec::new() }
     }
 
-    /// Create rules from three lists of public keys: either authorities alone, or administrators and the keys that may join (None for all).
+    /// Build the admission policy from public keys: either `authorities` alone, or `administrators` and `members` (None admits all keys).
     ///
     /// # Errors
     /// The authorities are empty, so nobody could join, or given together with another list.

@@ -31,7 +31,7 @@ const VITALS_INTERVAL: f64 = 5.0;
 #[derive(Debug, Clone)]
 pub(super) struct BroadcastTracker {
     seen: MessageCache,
-    /// Sequence numbers by origin, which reveal old broadcasts that the cache has forgotten.
+    /// Replay windows by origin node, which reject old broadcasts whose ids the duplicate cache has evicted.
     pub(super) replay_guard: ReplayGuard,
     next_seq: u64,
 }
@@ -44,7 +44,7 @@ impl BroadcastTracker {
 }
 
 impl Engine {
-    /// Broadcast a payload. Fails if it would displace other changes that have not been sent yet.
+    /// Sign an application payload and queue it for gossip to all members. Fails if the payload is too long or the gossip buffer is full.
     pub(super) fn broadcast(&mut self, priority: Priority, payload: &[u8]) -> Result<(), Error> {
         let max = EngineConfig::MAX_BROADCAST;
         if payload.len() > max {

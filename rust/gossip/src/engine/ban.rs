@@ -1,8 +1,8 @@
 //! Bans and their effects: other members forget the node's record, and the banned node receives the ban and stops.
 //!
-//! A banned node gets no more answers, and would regard all others as unreachable. So it is sent the ban: once by its observers when they
-//! receive the ban, and then whenever it introduces itself, at most once a second. The packet is shorter than the one received, and goes to
-//! the address in the node's signed record. The banned node verifies the ban like any other, logs it, notifies its application and stops.
+//! A banned node gets no more answers, and would regard all others as unreachable. So the members that monitor it (its observers) send it
+//! the ban once, and any member repeats the ban, at most once a second, when the node sends its record. That reply is shorter than the
+//! request, and goes to the address in the signed record. The banned node verifies and logs the ban, notifies its application and stops.
 
 use super::contact::MemberContact;
 use super::gossip::NO_LIMIT;

@@ -1,7 +1,7 @@
 //! Limits on invalid signatures from each source: verification takes about 35 µs of CPU time, and a forgery costs the sender nothing.
 //!
-//! Only invalid signatures count, so joining is free. Members are charged for the records that they forward, because they have verified
-//! these themselves. Strangers are charged by source address, and also all together, because addresses can be forged. Once a source has
+//! Only invalid signatures count, so a valid join is not charged. A member is charged for the records that it forwards, because it must
+//! verify them first. Non-members are charged by source address, and also all together, because addresses can be forged. Once a source has
 //! exceeded its limit, everything that would need verification is rejected unread. Packets of members with a known record need no signature
 //! and are still accepted.
 

@@ -7,7 +7,7 @@
 //! | 24–… | for each accuser in ascending order of id: public key (32), signature (64) |
 //!
 //! The idea is from Rapid (Suresh et al., 2018), whose view changes need reports of many observers. Certificates with different accusers
-//! prove the same. So they are not a part of the state, and views with different certificates are still equal.
+//! prove the same status, so certificates are not part of the membership hash that nodes compare.
 
 use super::Accusation;
 use crate::{Error, NodeId, record};

@@ -1,7 +1,7 @@
 //! Verification of signatures, with a shared cache for simulations.
 //!
-//! A single node verifies each record once, because the table contains the known ones. A thousand simulated nodes in one process would
-//! verify each record a thousand times with the same result, so they share a cache. The verification itself is the same.
+//! A single node verifies each record once, because its membership table keeps verified records. A thousand simulated nodes in one process
+//! would verify each record a thousand times with the same result, so they share a cache. The checks are the same.
 
 use std::cell::Cell;
 use std::collections::HashMap;

@@ -23,11 +23,11 @@ pub struct EngineConfig {
     pub gossip_interval: f64,
     /// Number of members that receive each gossip message.
     pub gossip_fanout: usize,
-    /// Maximum random delay before a new change is first gossiped. With 0, the change waits for the next `gossip_interval`.
+    /// Maximum random delay before a new change is first gossiped, in seconds. With 0, the change waits for the next `gossip_interval`.
     pub quick_gossip: f64,
     /// Number of members, chosen by rendezvous hashing, that probe a member when another one suspects it.
     pub observers: usize,
-    /// Number of members that must accuse a member before it counts as unreachable. Fewer malicious members have no effect.
+    /// Number of members that must accuse a member before it counts as unreachable, so that fewer malicious members cannot evict it.
     pub quorum: usize,
     /// Factor α of Lifeguard: time from unreachable to dead, in units of log10(cluster size) × `probe_interval`.
     pub dead_factor: f64,
@@ -45,7 +45,7 @@ pub struct EngineConfig {
     /// Maximum difference between the signing time of a record and now. Older records are rejected, and dead members with such records are
     /// forgotten.
     pub record_age: f64,
-    /// Time for which forgotten members leave a tombstone. Must exceed twice `record_age`.
+    /// Time for which a removed member's tombstone is kept to reject its old records. Must exceed twice `record_age`.
     pub tombstone_age: f64,
     /// Maximum lateness of a timer. A later timer means that this process has stalled, and the delay is not blamed on other members.
     pub pause_limit: f64,
@@ -59,7 +59,7 @@ pub struct EngineConfig {
     pub leave_timeout: f64,
     /// Time for which a member that has recovered from a failure must answer before the application sees it as alive.
     pub return_hold: f64,
-    /// Number of failures within about a minute above which a returning member is shown as unreachable until it has been stable.
+    /// Number of failures within about a minute above which a member is flapping, and is shown as unreachable until it has been stable.
     pub flaps_allowed: f64,
     /// Maximum number of members. A record takes about 500 bytes.
     pub max_members: usize,
@@ -85,7 +85,7 @@ impl EngineConfig {
     /// Lowest and highest supported version of the protocol.
     pub const VERSIONS: (u8, u8) = (1, 1);
 
-    /// Return the default settings with these admission rules.
+    /// Return the default settings for the cluster with this name and admission policy.
     pub fn new(cluster: &str, admission: Admission) -> Self {
         Self {
             cluster: cluster.to_owned(),
@@ -195,10 +195,10 @@ impl EngineConfig {
     }
 }
 
-/// Minimum of settings that are times, in seconds. A timer that expires more often than a thread can wake would block everything else.
+/// Minimum value of time settings, in seconds. A timer that expires more often than a thread can wake would block everything else.
 const MIN_SECONDS: f64 = 0.001;
 
-/// Maximum of settings that are times: ten years. No process runs longer, and clock arithmetic is still exact.
+/// Maximum value of time settings: ten years, in seconds. No process runs longer, and clock arithmetic is still exact.
 const MAX_SECONDS: f64 = 3_652.0 * 86_400.0;
 
 const MAX_FACTOR: f64 = 10_000.0;
@@ -208,8 +208,8 @@ const MAX_FACTOR: f64 = 10_000.0;
 pub enum PacketEncryption {
     /// X25519 and ChaCha20-Poly1305, for all real networks.
     Pairwise,
-    /// Model for simulations of thousands of nodes: the same sizes, headers and replay windows, but a checksum instead of encryption. It
-    /// protects nothing.
+    /// Stand-in for simulations of thousands of nodes: the same sizes, headers and replay windows, but a checksum instead of encryption.
+    /// Provides no security.
     Model,
 }
 
@@ -218,9 +218,9 @@ pub enum PacketEncryption {
 pub enum DetectionProtocol {
     /// Palaver's protocol: several observers probe a suspected member, and a quorum of them signs a failure certificate.
     Observers,
-    /// Model of memberlist's LAN settings: one member suspects, all are informed, with Lifeguard.
+    /// Simulation of HashiCorp memberlist's LAN settings: one member's suspicion is gossiped to all, with Lifeguard's timeouts.
     Memberlist,
-    /// Model of plain SWIM: one member suspects, with a fixed timeout, no local health and no TCP fallback.
+    /// Simulation of plain SWIM: one member's suspicion is enough, with a fixed timeout, no local health score and no TCP fallback.
     Swim,
 }
 
@@ -257,7 +257,7 @@ pub struct ProtocolRules {
     pub brake: bool,
     /// Contact dead members periodically, so that partitions heal.
     pub heal: bool,
-    /// Start anti-entropy when views differ.
+    /// Start an anti-entropy exchange when a peer's membership hash differs.
     pub anti_entropy: bool,
     /// Deliver each broadcast once.
     pub deduplicate: bool,

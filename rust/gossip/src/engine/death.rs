@@ -1,7 +1,7 @@
 //! Transition of a member from unreachable to dead: Lifeguard's timeout, its suspension during partitions, and an operator's override.
 //!
-//! A member that a certificate (`suspicion.rs`) has made unreachable is dead after the timeout, unless it has refuted that with its next
-//! incarnation, or so many members are unreachable that the network must be at fault.
+//! A member that a quorum's failure certificate (`suspicion.rs`) has made unreachable is dead after the timeout, unless the member refutes
+//! the certificate with its next incarnation, or so many members are unreachable that the network must be at fault.
 
 use std::f64::consts::LN_10;
 
@@ -11,7 +11,7 @@ use super::timers::Timer;
 use crate::rng::ln;
 use crate::{NodeId, Precedence, Status};
 
-/// Random delay of death timeouts after a suspected partition, in seconds, so that the first node's gossip spares the others the work.
+/// Maximum random delay of death timeouts after a suspected partition, in seconds, so that one node declares a death and gossips it.
 const SUSPENDED_DEATHS_SPREAD: f64 = 4.0;
 
 /// Lower bound of log10(cluster size) in the death timeout. With it, a process that stalls for five seconds (a debugger, a VM snapshot)
@@ -31,7 +31,7 @@ impl Engine {
         let confirmations = accusers.saturating_sub(1).min(needed) as f64;
         let confirmed = if needed == 0 { 1.0 } else { ln(1.0 + confirmations) / ln(1.0 + needed as f64) };
         let factor = most - (most - 1.0) * confirmed;
-        // Slightly random, so that the first node to finish informs the others.
+        // Jitter lets one node time out first and gossip the death to the others.
         let jitter = if self.is_other_protocol() { 1.0 } else { 1.0 + 0.2 * self.rng.unit() };
         let wait = least * self.time_scale() * factor * jitter;
         self.timers.set(self.clock.after(wait), Timer::DeathTimeout(*subject, incarnation));

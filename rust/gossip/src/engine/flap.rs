@@ -1,5 +1,5 @@
-//! Damping of unstable members: a returning member is shown as alive after a moment, and one that fails repeatedly only after it has been
-//! stable for a while. The idea is BGP's route flap damping (RFC 2439), which also forgives unreachable routes more slowly (§ 4.2).
+//! Flap damping: a recovered member is shown as alive after a short hold time, and one that fails repeatedly only after it has been stable
+//! for a while. The idea is BGP's route flap damping (RFC 2439), whose penalty also decays more slowly while a route is down (§ 4.2).
 
 use std::collections::{HashMap, HashSet};
 
@@ -69,16 +69,16 @@ impl FlapDamping {
 impl Engine {
     /// Update a member's flap penalty after a status change. A recovered member is shown as unreachable for a hold time.
     pub(super) fn record_flap(&mut self, id: &NodeId, before: Option<Status>, after: Status) {
-        let gone = |status: Status| matches!(status, Status::Unreachable | Status::Dead);
-        let failed = before == Some(Status::Alive) && gone(after);
-        let returned = before.is_some_and(gone) && after == Status::Alive;
+        let is_failed = |status: Status| matches!(status, Status::Unreachable | Status::Dead);
+        let failed = before == Some(Status::Alive) && is_failed(after);
+        let returned = before.is_some_and(is_failed) && after == Status::Alive;
         if !failed && !returned {
             return;
         }
         let (now, allowed) = (self.clock.now, self.config.flaps_allowed);
         let new = FlapState { penalty: 0.0, at: now, is_down: returned, is_hidden: false, returns: 0 };
         let flap = self.flaps.by_member.entry(*id).or_insert(new);
-        // Limited to what a minute of stability forgives.
+        // The cap keeps the hold time bounded, however often the member fails.
         let penalty = (flap.penalty(now) + f64::from(u8::from(failed))).min(allowed + 0.5);
         let returns = flap.returns + u64::from(returned);
         let damped = if penalty > allowed { (penalty - allowed / 2.0) * PENALTY_DECAY } else { 0.0 };

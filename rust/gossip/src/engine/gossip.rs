@@ -14,15 +14,15 @@ pub(super) struct GossipSchedule {
     round: Vec<NodeId>,
 }
 
-/// Maximum cluster size in which gossip targets are chosen round-robin. Random selection would miss a member in one of a thousand changes
-/// there, because changes are repeated so few times.
+/// Maximum cluster size for choosing gossip targets round-robin. Small clusters retransmit a change so few times that random targets would
+/// miss a member for one in a thousand changes.
 const MAX_ROUND_ROBIN: usize = 64;
 
 /// Number of times that each member forwards a record that was merely re-signed. One member in e^5 ≈ 150 misses the record (Demers 1987,
 /// §1.4) and gets it by anti-entropy, hours before the old one expires.
 pub(super) const RENEWAL_SENDS: u8 = 5;
 
-/// Transmission limit that leaves the number of retransmissions to the cluster size.
+/// Value of `times` that sets no limit of its own, so that the cluster size alone determines how often a record is gossiped.
 pub(super) const NO_LIMIT: u8 = u8::MAX;
 
 impl Engine {
@@ -54,7 +54,7 @@ impl Engine {
     /// Send a round of gossip if the scheduled time has come.
     pub(super) fn gossip(&mut self) {
         if self.gossip_schedule.next.is_none_or(|next| next > self.clock.now) {
-            return; // an earlier timer has done it already
+            return; // an earlier timer has already sent this round
         }
         self.gossip_now();
     }
@@ -83,7 +83,7 @@ impl Engine {
             && self.unreachable_count() > 0
             && let Some(lost) = self.random_member(false)
         {
-            // Most important are the proofs against the member, so that it can refute them.
+            // The failure reports about the member matter most, because it must refute them.
             let news = records.len();
             self.write_evidence(&lost, &mut records);
             if records.len() > self.record_space(0) {

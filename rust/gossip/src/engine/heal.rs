@@ -135,8 +135,8 @@ impl Engine {
             .is_some_and(|id| self.address(id) == Some(*seed) && self.order.members().binary_search(id).is_ok())
     }
 
-    /// Re-sign this node's record before it expires, unless it was signed recently. After a partition all nodes have just signed, and
-    /// renewals have so low a priority that they would keep the views different for long.
+    /// Re-sign this node's record before it expires, unless it was signed recently. All nodes re-sign after a partition, and further
+    /// renewals, gossiped at low priority, would delay the convergence of the membership tables.
     pub(super) fn renew_record(&mut self) {
         let interval = self.config.resign_interval;
         let jitter = 0.9 + 0.2 * self.rng.unit();
@@ -152,7 +152,7 @@ impl Engine {
         }
     }
 
-    /// Forget dead and departed members with old records, and other outdated state.
+    /// Remove dead and departed members whose records have expired, and other outdated state.
     pub(super) fn sweep(&mut self) {
         let now = self.clock.now;
         self.renew_if_older(2.0 * self.config.resign_interval); // timers do not advance while a machine sleeps

@@ -17,7 +17,7 @@ pub struct Identity {
     pub address: SocketAddr,
     /// Region and zone of the node.
     pub place: NodeMetadata,
-    /// First incarnation number, from [`crate::first_incarnation`]. Also the epoch in packet headers until the process ends.
+    /// First incarnation number, from [`crate::first_incarnation`]. Also serves as this process's epoch (restart counter) in packets.
     pub incarnation: u64,
     /// Highest incarnation number that is already reserved on disk, if any.
     pub ceiling: Option<u64>,

@@ -8,7 +8,7 @@
 //! | ban | signed by an administrator; never expires |
 //! | vitals, broadcast | signed by their origin, which is a member |
 //!
-//! Accepted and new records go into the table, into the log, and on to other members. A node accepts nothing about itself, but answers.
+//! Accepted new records are merged, logged and gossiped on. A node never accepts a report about itself, but refutes it.
 
 use std::sync::Arc;
 
@@ -19,12 +19,12 @@ use crate::record::{self, RawRecord};
 use crate::signed_body::SignedBody;
 use crate::{ChangeKey, Error, MemberEntry, NodeId, NodeRecord, Precedence, Priority, SignedVitals, Status, Time};
 
-/// Minimum cluster size assumed for the number of retransmissions. The usual 4 in a cluster of nine would miss a member in one of 200
-/// changes, and anti-entropy does not repair broadcasts.
+/// Minimum cluster size assumed when computing how often a change is gossiped. The 4 transmissions of a cluster of nine would miss a member
+/// for one in 200 changes, and anti-entropy does not repair lost broadcasts.
 const MIN_ASSUMED_MEMBERS: usize = 1_000;
 
 impl Engine {
-    /// Merge records up to the first malformed one, which is the sender's fault.
+    /// Validate and merge received records. Stop with an error at the first malformed record, for which the sender is at fault.
     pub(super) fn ingest(&mut self, records: &[u8]) -> Result<(), Error> {
         for part in record::split(records) {
             self.handle_record(&part?)?;
@@ -51,7 +51,7 @@ impl Engine {
         Ok(())
     }
 
-    /// Merge a node record. Only a forged or malformed one is an error, not one that is known, old or not admitted.
+    /// Merge a node record. Return an error if the record is forged or malformed; ignore one that is known, expired or not admitted.
     pub(super) fn handle_node_record(&mut self, body: &[u8]) -> Result<(), Error> {
         let id = SignedBody::signer_of(body)?;
         if id == self.id {
@@ -117,15 +117,15 @@ impl Engine {
         let rules = &self.config.rules;
         let certified =
             self.certificates.get(subject).is_some_and(|stored| stored.incarnation() == precedence.incarnation());
-        let rival = self.is_other_protocol();
+        let is_other_protocol = self.is_other_protocol();
         let known = current.is_some_and(|stored| stored.incarnation() == precedence.incarnation());
         if *subject == self.id && known && precedence.status() == Status::Dead {
             self.refute_unverified(precedence.incarnation());
             return;
         }
         let believed = match precedence.status() {
-            Status::Dead => (certified || rival || !rules.certified_deaths) && known,
-            Status::Suspect => rival && known,
+            Status::Dead => (certified || is_other_protocol || !rules.certified_deaths) && known,
+            Status::Suspect => is_other_protocol && known,
             Status::Alive => !rules.own_revival_only && current.is_some_and(|stored| precedence > stored),
             Status::Unreachable | Status::Left | Status::Banned => false,
         } || (!rules.own_incarnation_only && current.is_some_and(|stored| precedence > stored));
@@ -235,8 +235,8 @@ impl Engine {
         }
     }
 
-    /// Log and gossip a node record. One that only has a newer signing time is sent less often, because it is most of the traffic in an
-    /// idle cluster.
+    /// Log and gossip a node record. A mere renewal (same content, newer signing time) is sent less often, because renewals are most of the
+    /// traffic in an idle cluster.
     pub(super) fn log_and_gossip_node(
         &mut self,
         contact: &MemberContact,

@@ -43,7 +43,7 @@ pub enum Command {
     /// Contact these seeds until one answers, and again whenever the node is alone. An empty list makes the node a cluster of its own.
     /// Replaces an earlier list; only the first [`super::EngineConfig::MAX_SEEDS`] are used.
     Join(Vec<SocketAddr>),
-    /// Restore records of an earlier run, from [`super::Engine::snapshot`] or the log. Must precede `Join`.
+    /// Restore membership records saved before a restart, from [`super::Engine::snapshot`] or the log. Must precede `Join`.
     Restore(Vec<u8>),
     /// Leave the cluster. [`super::Event::Stopped`] follows when enough members have acknowledged that.
     Leave,
@@ -51,7 +51,7 @@ pub enum Command {
     /// their caches remember it. Fails while the gossip buffer is full. Members that are unreachable or join later do not receive it, so
     /// the application must repeat what is still relevant then.
     Broadcast {
-        /// [`Priority::Application`], or [`Priority::Gone`] for revocations and bans. Others count as the first.
+        /// [`Priority::Application`], or [`Priority::Gone`] for revocations and bans. Other values count as `Application`.
         priority: Priority,
         /// Payload.
         payload: Vec<u8>,

@@ -1,4 +1,4 @@
-//! The engine as a whole: its parts, its start, and the dispatch of inputs.
+//! State of the gossip engine, its construction, and the dispatch of inputs to its parts.
 
 use std::collections::HashMap;
 use std::net::SocketAddr;
@@ -220,7 +220,7 @@ impl Engine {
             self.health.record_failures(1);
             self.output.events.push(Event::Paused(seconds));
         }
-        self.reserve_incarnation(); // the very first one, too
+        self.reserve_incarnation(); // also reserves the first incarnation after the start
         let mut result = Ok(());
         match input {
             Input::Datagram { from, bytes } => self.receive(from, bytes, false),

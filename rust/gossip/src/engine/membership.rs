@@ -1,4 +1,4 @@
-//! Members as the application sees them.
+//! Queries for the members of the cluster, as the application sees them.
 
 use std::net::SocketAddr;
 

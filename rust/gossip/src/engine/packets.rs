@@ -1,7 +1,7 @@
 //! Incoming and outgoing packets: order of checks, handshake between unknown nodes, and rejection of old records and other versions.
 //!
-//! A packet is encrypted for one member with a key that follows from both records, so two nodes that have each other's record can
-//! communicate at once. A sender that the receiver may not know puts its record in front:
+//! A packet is encrypted for one member with a key derived from both nodes' signed records, so two nodes that have each other's record can
+//! communicate at once. If the receiver may not know the sender, the packet is prefixed with the sender's record:
 //!
 //! | bytes | field |
 //! |---|---|
@@ -13,9 +13,9 @@
 //! | 14–… | the body of the sender's node record |
 //! | … | an encrypted packet, or padding |
 //!
-//! A greeting is sent to an address whose owner is unknown: a seed. The answer is never longer, is sent to the address in the signed record
-//! instead of the source address, and changes no state: a record counts only after a packet encrypted with its key has been received. So a
-//! replayed greeting has no effect.
+//! A greeting is a handshake request to an unknown node, such as a seed. The answer is never longer, is sent to the address in the signed
+//! record instead of the source address, and changes no state: a record counts only after a packet encrypted with its key has been
+//! received. So a replayed greeting has no effect.
 
 use std::net::SocketAddr;
 use std::sync::Arc;
@@ -105,7 +105,7 @@ impl Engine {
             }
             return Err(Error::StaleHello);
         }
-        // If a later run of the node is known, a replayed or relayed packet of an earlier one gets no answer.
+        // If the node is known to have restarted, a replayed or relayed packet of its earlier epoch gets no answer.
         if let Err(error) = self.links.establish(&contact, self.cluster) {
             if error == Error::StaleHello {
                 self.send_later_record(&contact, bytes.len());
@@ -127,7 +127,7 @@ impl Engine {
             }
             Ok(_) => Ok(()),
             Err(error) => {
-                // The packet was encrypted for an earlier run of this node, so the sender needs the new record.
+                // The packet was encrypted for an earlier epoch of this node, so the sender needs the new record.
                 self.answer_greeting(&contact, bytes.len());
                 Err(error)
             }
@@ -203,8 +203,8 @@ impl Engine {
         }
     }
 
-    /// Answer a packet whose sender uses an outdated record with the newest record of the same key. The sender can then detect that another
-    /// process uses its key, or that it has lost its saved incarnation.
+    /// Send the newest known record of a node key to a sender that uses an outdated record of that key. The sender can then detect that
+    /// another process uses its key, or that it has lost its saved incarnation.
     fn send_later_record(&mut self, earlier: &MemberContact, received: usize) {
         let Some(later) = self.contacts.get(&earlier.id).map(Arc::clone) else { return };
         let Some(address) = earlier.address else { return };
@@ -247,7 +247,7 @@ impl Engine {
     pub(super) fn send_as(&mut self, to: &NodeId, message: &Message<'_>, stream: bool, introduce: bool) {
         let Some(contact) = self.contacts.get(to).map(Arc::clone) else { return };
         let Some(address) = contact.address else { return };
-        // Needed even if there is a link, which may belong to an earlier run.
+        // Needed even if there is a link, which may belong to an earlier epoch.
         if self.links.establish(&contact, self.cluster).is_err() {
             return;
         }

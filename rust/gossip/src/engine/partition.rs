@@ -22,8 +22,8 @@ impl PartitionDetector {
         self.unreachable = self.unreachable.saturating_sub(is_counted(before)) + is_counted(after);
     }
 
-    /// Return the earliest time for declaring a member dead, or None if that is allowed now. A suspected partition prevents it for
-    /// `longest` seconds at most, and for `grace` seconds after its end, in which unreachable members can answer.
+    /// Return the earliest time for declaring a member dead, or None if that is allowed now. A suspected partition suspends deaths for at
+    /// most `longest` seconds, and for `grace` seconds after it ends, so that unreachable members can answer.
     pub(super) fn deaths_suspended_until(&self, now: Time, longest: f64, grace: f64) -> Option<Time> {
         let end = |from: Option<Time>, seconds| from.map_or(0.0, |from| from.seconds() + seconds);
         let suspected = end(self.since, longest).min(now.seconds() + grace); // the partition may end at this moment

@@ -82,7 +82,7 @@ impl Engine {
         }
         let millis = (interval * 1000.0) as u64;
         let now = self.clock.unix_millis;
-        // Offset by half a period, so that a timer that fires slightly early still gets its own number.
+        // Offset by half a period, so that a timer that fires slightly early still computes the right period number.
         let base = *self.probes.base.get_or_insert(now % millis.max(1) + millis / 2);
         let number = (now + 2 * millis - base.min(now)) / millis.max(1);
         if let Some(target) = self.order.next(number, &mut self.rng) {
@@ -157,7 +157,7 @@ impl Engine {
         let wait = if self.is_other_protocol() {
             self.config.probe_interval - direct
         } else {
-            self.ping(&target, nonce, false, true); // the first ping may have been lost, or encrypted for an earlier run
+            self.ping(&target, nonce, false, true); // the first ping may have been lost, or encrypted for an earlier epoch
             helpers.iter().map(|id| self.direct_timeout(id)).fold(direct, f64::max) + direct
         };
         self.timers.set(self.clock.after(wait * self.health.factor()), Timer::ProbeTimeout(nonce));

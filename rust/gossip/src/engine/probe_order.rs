@@ -3,8 +3,8 @@
 //! In plain SWIM, each node goes through a shuffled list of its own. The time until somebody probes a crashed member is then exponentially
 //! distributed: one period on average, but five periods in one of a hundred cases. Here, all nodes follow a common order: members sorted by
 //! id form a ring, and in period p each node probes the one `offset(p)` places further on. So every member is probed once in each period,
-//! each time by another one, and all pairs occur within n − 1 periods. The number of the period follows from the wall clock. If clocks or
-//! views differ, the order is random, with no other effect.
+//! each time by a different node, and all pairs occur within n − 1 periods. The number of the period follows from the wall clock. If clocks
+//! or membership tables differ, the order merely becomes random.
 
 use crate::NodeId;
 use crate::rng::Rng;
@@ -65,8 +65,8 @@ impl ProbeOrder {
     }
 }
 
-/// Return the distance on the ring of members from this node to its probe target in period `number`. Each distance occurs once in `others`
-/// periods, in an order that changes with each round.
+/// Return the distance on the ring of members from this node to its probe target in period `number`. Each distance occurs once in every
+/// `others` periods (the number of other members), in an order that changes with each round.
 fn offset(number: u64, others: usize) -> usize {
     let others = others as u64;
     let (round, step) = (number / others, number % others);

@@ -1,9 +1,9 @@
 //! Prompt recheck of suspected members that still send packets.
 //!
-//! A packet of a member does not show that the member receives packets, because links can fail in one direction. So a packet of a suspected
-//! member only triggers a ping, and the answer clears the suspicion. One answer also triggers pings to the other suspected members, because
-//! this node may have been the one without connection. A member that is proven to be unreachable may not know that, so it receives the
-//! proof and can refute it.
+//! A packet from a member does not show that the member receives packets, because links can fail in one direction. So a packet from a
+//! suspected member only triggers a ping, and the ack clears the suspicion. One ack also triggers pings to the other suspected members,
+//! because this node itself may have been disconnected. A member that a quorum has declared unreachable may not know, so it is sent the
+//! failure certificate to refute.
 
 use super::Engine;
 use super::probe::NO_PROBE;

@@ -9,7 +9,7 @@ struct RttEstimate {
     variation: f64,
 }
 
-/// Round-trip time estimates by zone. Zones above the limit share one.
+/// Round-trip time estimates by availability zone. Zones beyond [`MAX_ZONES`] share one estimate.
 #[derive(Debug, Clone)]
 pub(super) struct RttEstimator {
     min: f64,

@@ -1,8 +1,8 @@
-//! From a failed probe to a certificate: suspicions, accusations and observers. `death.rs` has the step from there to dead.
+//! Failure detection from a failed probe to the failure certificate that makes a member unreachable. `death.rs` then declares it dead.
 //!
 //! 1. A member whose probe has failed is suspected by the prober only. The prober signs an accusation and sends it to the subject's
-//!    observers, which follow from rendezvous hashing. It gossips nothing.
-//! 2. The observers probe at once, with all means. Those that fail, too, sign accusations and exchange them.
+//!    observers, the members that rendezvous hashing selects to verify the suspicion. Nothing is gossiped yet.
+//! 2. The observers probe at once, also indirectly and over TCP. Each observer whose probe fails, too, signs and shares an accusation.
 //! 3. A node with a quorum of accusations combines them into a certificate and gossips it: the subject is unreachable.
 
 use super::recheck::MAX_EXTRA_PINGS;
@@ -42,7 +42,7 @@ impl Engine {
     /// Suspect a member after its direct and indirect probes have failed: sign an accusation, and send it to the member's observers.
     pub(super) fn suspect(&mut self, subject: &NodeId, incarnation: u64) {
         if Precedence::new(incarnation, Status::Suspect).is_err() {
-            return; // the subject could not refute the last incarnation
+            return; // at the maximum incarnation, the subject could not refute the accusation
         }
         if !self.suspicions.is_own(subject) {
             let accusation = Accusation::sign(&self.identity.keys, subject, incarnation);
@@ -70,8 +70,8 @@ impl Engine {
         }
     }
 
-    /// Return the members that verify suspicions against `subject`. They are the same on all nodes with equal views, and from two zones if
-    /// there are two.
+    /// Return the members that probe `subject` when another member suspects it. These observers are the same on all nodes with equal
+    /// membership tables, and span two zones if possible.
     pub(super) fn observers(&self, subject: &NodeId) -> Vec<NodeId> {
         let members = self.order.members().iter().copied().chain([self.id]);
         let candidates = members.filter(|id| id != subject && self.is_alive(id));
@@ -121,7 +121,7 @@ impl Engine {
         let (subject, incarnation) = (accusation.subject(), accusation.incarnation());
         let Some(current) = self.precedence_of(&subject) else { return Ok(()) };
         if subject == self.id || current.incarnation() < incarnation {
-            return Ok(()); // receiving this packet disproves it, or the subject's new record is still on its way
+            return Ok(()); // this node is evidently alive, or the subject's new record has not arrived yet
         }
         if current.incarnation() > incarnation || current.status() >= Status::Unreachable {
             self.send_missed_records(sender, &subject);
@@ -229,7 +229,7 @@ impl Engine {
         }
     }
 
-    /// Refute an accusation whose proof this node cannot verify, because it may not know the accusers after a long partition. Limited, so
+    /// Refute a failure report that this node cannot verify, because it may not know the accusers after a long partition. Rate-limited, so
     /// that a malicious member cannot keep the cluster busy.
     pub(super) fn refute_unverified(&mut self, incarnation: u64) {
         if self.clock.allows(&mut self.own.last_unverified_refutation, UNPROVEN_ANSWER_INTERVAL) {

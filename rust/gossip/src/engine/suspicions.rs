@@ -67,7 +67,7 @@ impl Suspicions {
         self.by_subject.get(subject).map_or(0, |suspicion| suspicion.accusations.len())
     }
 
-    /// Append the accusations against `subject`.
+    /// Append the accusations against `subject` to `out` as gossip records.
     pub(super) fn write(&self, subject: &NodeId, out: &mut Vec<u8>) {
         let accusations = self.by_subject.get(subject).into_iter().flat_map(|suspicion| &suspicion.accusations);
         accusations.for_each(|accusation| accusation.write(out));
@@ -93,7 +93,7 @@ impl Suspicions {
         true
     }
 
-    /// Drop old accusations. Return the members that this node itself still suspects after this time, in order of id.
+    /// Drop other members' accusations after [`SUSPICION_AGE`]. Return the members that this node has suspected for that long, by id.
     pub(super) fn sweep(&mut self, own: &NodeId, now: Time) -> Vec<NodeId> {
         let mut again = Vec::new();
         self.by_subject.retain(|subject, suspicion| {

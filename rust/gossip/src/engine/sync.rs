@@ -1,4 +1,4 @@
-//! Anti-entropy: pings and acks carry a hash of the view, and if the hashes differ for a while, two nodes exchange the differing records.
+//! Anti-entropy: pings and acks carry a hash of the membership table. If two nodes' hashes keep differing, the nodes exchange records.
 //!
 //! The node that notices the difference sends its 256 bucket sums. The other one answers with its records in the differing buckets. The
 //! first one merges them and returns the records that the other lacks. All messages use streams. If many records were exchanged, as after a
@@ -189,8 +189,8 @@ impl Engine {
         rows
     }
 
-    /// Encode the records of these members in chunks for streams. The members' own records come first, because proofs count only if their
-    /// signers are known.
+    /// Encode the records of these members in chunks, one per stream message. Node records come first, because a failure certificate counts
+    /// only if the receiver already knows its signers.
     fn chunks(&self, rows: &[MemberEntry]) -> Vec<Vec<u8>> {
         let mut chunks = Vec::new();
         let mut records = Vec::new();

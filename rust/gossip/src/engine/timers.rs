@@ -14,7 +14,6 @@ pub(super) enum Timer {
     ProbeTimeout(u32),
     /// Timeout of an indirect probe on behalf of another member: send that member a nack.
     IndirectProbeTimeout(u32),
-    /// Send gossip.
     Gossip,
     /// Declare an unreachable member dead.
     DeathTimeout(NodeId, u64),

@@ -1,4 +1,4 @@
-//! Batching of view changes, so that the failure of a rack is one event for the application and not forty.
+//! Batching of membership changes, so that the failure of a rack is one event for the application and not forty.
 
 use super::timers::Timer;
 use super::{Engine, Event, MemberChange};
