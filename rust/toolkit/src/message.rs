@@ -6,7 +6,7 @@ use palaver_gossip::{ClusterTag, Error, GossipEnvelope, KeyManager, MemberEntry,
 /// Type of envelopes that contain a [`GossipMessage`].
 pub const MESSAGE_KIND: u8 = 1;
 
-/// Signed membership snapshot. Times of heartbeats are local, so they are not sent and read as zero.
+/// Signed membership snapshot. Heartbeat times are local to each node, so they are omitted and decode as zero.
 #[derive(Debug, Clone, PartialEq)]
 pub struct GossipMessage {
     envelope: GossipEnvelope,

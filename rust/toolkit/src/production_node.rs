@@ -1,7 +1,7 @@
 //! Engine of a cluster node without sockets, clock and thread. The caller takes packets and events from its queues.
 //!
-//! All operations take the current time; an earlier one than before counts as the latest. A node that has left rejects them with
-//! [`Error::Stopped`].
+//! All operations take the current time, and a time that goes backwards is treated as unchanged. After the node has left the cluster,
+//! operations fail with [`Error::Stopped`].
 
 use std::collections::VecDeque;
 use std::mem;
@@ -34,7 +34,7 @@ pub struct Packet {
 /// New status and load of the local node. None leaves a field unchanged.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
 pub struct LocalMemberUpdate {
-    /// Alive, or left for good. Only other nodes can set the other statuses.
+    /// New status: alive, or left, which is final. Only other nodes can set the remaining statuses.
     pub status: Option<Status>,
     /// See [`Vitals::load`].
     pub load: Option<u16>,
@@ -48,7 +48,7 @@ pub struct LocalMemberUpdate {
 #[derive(Debug)]
 pub struct ProductionNode {
     engine: Engine,
-    /// Unix time in milliseconds at time zero.
+    /// Unix time in milliseconds at which the caller's monotonic clock was zero.
     unix_at_zero: f64,
     latest: Time,
     outbox: VecDeque<Packet>,
@@ -62,7 +62,7 @@ pub struct ProductionNode {
 }
 
 impl ProductionNode {
-    /// Create a node that knows no others. Its incarnation follows from `unix`, the Unix time in seconds, and not from `identity`.
+    /// Create a node that knows no others. Its incarnation is derived from `unix`, the Unix time in seconds, and not taken from `identity`.
     pub fn new(
         config: EngineConfig,
         identity: Identity,
@@ -208,7 +208,7 @@ impl ProductionNode {
     fn handle(&mut self, input: Input<'_>, now: Time) -> Result<(), Error> {
         self.latest = self.latest.max(now);
         let moment = self.moment(self.latest);
-        let mut output = Output::default(); // the log is not needed, because each run derives its incarnation from the clock
+        let mut output = Output::default(); // the log is not needed, because each start derives its incarnation from the clock
         let result = self.engine.handle(input, moment, &mut output);
         let packet = |stream| move |sent: OutgoingMessage| Packet { to: sent.to, bytes: sent.bytes, stream };
         self.outbox.extend(output.datagrams.into_iter().map(packet(false)));

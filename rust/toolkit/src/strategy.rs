@@ -49,11 +49,11 @@ impl FanoutStrategy {
         Ok(waiting_times.into_iter().map(|(_, index)| index).collect())
     }
 
-    /// Return `k` distinct indices of `local`, which marks the nodes of the own zone: one index from another zone, the others from the own
-    /// one. `weights` apply to both groups as in [`select_weighted`](Self::select_weighted).
+    /// Select `k` distinct gossip targets as indices into `local`, which is true for nodes in the local zone: one target from another zone,
+    /// the others from the local zone. `weights` apply to both groups as in [`select_weighted`](Self::select_weighted).
     ///
-    /// So a change spreads within the zone, and also leaves it each time. If one side has too few nodes, the other side provides more.
-    /// Takes O(n) time.
+    /// A change thus spreads within the zone, and also reaches another zone in each round. If one group has too few nodes, the other group
+    /// fills in. Takes O(n) time.
     pub fn select_zoned(&mut self, local: &[bool], k: usize, weights: Option<&[f64]>) -> Result<Vec<usize>, Error> {
         weights.map_or(Ok(()), |weights| check_weights(weights, local.len()))?;
         let eligible = (0..local.len()).filter(|&index| weights.is_none_or(|weights| weights[index] > 0.0));
@@ -71,7 +71,7 @@ impl FanoutStrategy {
     fn split(&mut self, near: &[usize], far: &[usize], k: usize) -> (usize, usize) {
         let remote_count = match k {
             0 => 0,
-            // Always staying would isolate zones, and always leaving would cost most.
+            // Always picking the local zone would isolate zones, and always picking another would maximize cross-zone traffic.
             1 => usize::from(near.is_empty() || self.rng.below(REMOTE_DIVISOR) == 0),
             _ => 1,
         };
@@ -91,7 +91,7 @@ fn check_weights(weights: &[f64], n: usize) -> Result<(), Error> {
     }
 }
 
-/// A selection of a single target picks another zone once in this many times.
+/// Inverse of the probability with which a selection of a single gossip target picks another zone.
 const REMOTE_DIVISOR: usize = 4;
 
 /// Selection of gossip targets for a node with a location, based on [`FanoutStrategy`].
@@ -112,8 +112,8 @@ impl GossipStrategy {
         &self.place
     }
 
-    /// Return `k` different indices below `n`. If the node has a zone, all but one are in it. `weights` contains one weight for each index.
-    /// `is_at` tells whether the node of an index is at a location; it is called only if zones matter, for all indices.
+    /// Select `k` distinct gossip targets as indices below `n`, all but one from the local zone if this node has one. `weights` has one
+    /// weight per index. `is_at` returns whether the node at an index is at a location, and is called for every index if zones matter.
     pub fn select_peers(
         &mut self,
         n: usize,
