@@ -1,9 +1,9 @@
-//! The bandwidth estimator for one receiver, which also sets the pace of its packets.
+//! Send-side bandwidth estimator for one subscriber, based on transport-wide feedback. Also sets the rate of the subscriber's pacer.
 //!
-//! The estimate is the rate that was *seen to arrive*. It falls to the rate of recent arrivals when a queue builds up on the path or many
-//! packets are lost. A longer delay alone is no queue: if it does not shrink while less is sent, it becomes the new base delay of the path.
-//! The estimate rises only by probing: for a moment the stream is padded to the bitrate of the next layer, and the layer changes after that
-//! has arrived. So no viewer notices a failed probe.
+//! The estimate is a measured arrival rate. The estimate falls to the recent arrival rate when a queue builds up on the path or many
+//! packets are lost. A delay that does not shrink while less is sent is no queue, and becomes the new base delay of the path. The estimate
+//! rises by probing: the stream is briefly padded to the bitrate of the next layer, and the layer changes only after the padding has
+//! arrived at that rate. A failed probe is therefore invisible to the viewer.
 //!
 //! ```text
 //! let stamp = estimator.stamp(now);                   // for each packet, before it is written
@@ -20,22 +20,21 @@ use crate::rtcp::CLOCK_PERIOD;
 const SECOND: i64 = 1_000_000;
 /// Initial estimate in bits per second.
 const INITIAL_ESTIMATE: f64 = 300e3;
-/// Pace in bits per second until the path was congested for the first time.
+/// Minimum pacing rate until the first congestion on the path, in bits per second.
 const INITIAL_PACE: f64 = 2e6;
 /// Minimum estimate in bits per second.
 const MIN_ESTIMATE: f64 = 50e3;
-/// Maximum number of packets in flight, and the time after which a packet is regarded as lost.
+/// Maximum number of sent packets remembered for matching with feedback. Packets older than `LOST_AFTER` are forgotten, too.
 const MAX_IN_FLIGHT: usize = 4096;
 const LOST_AFTER: i64 = 2 * SECOND;
-/// Number of latest packets whose shortest transit time is the current delay: a burst delays only its own end, and jitter only some
-/// packets. On a slow path fewer packets count, because those that arrived more than `RECENT_WINDOW` before the last one say nothing about
-/// the present.
+/// Number of latest packets whose minimum transit time gives the current delay. The minimum filters out bursts and jitter. On a slow path
+/// fewer packets count, because packets that arrived more than `RECENT_WINDOW` before the last one are outdated.
 const RECENT_PACKETS: usize = 8;
 const MIN_RECENT_PACKETS: usize = 3;
 const RECENT_WINDOW: i64 = SECOND * 6 / 100;
-/// Window for the base delay. The path is assumed to be empty at some time within it, and clocks drift by less than a millisecond.
+/// Window whose minimum transit time is the base delay, in microseconds. Long enough for queues to empty; clocks drift less than 1 ms.
 const BASE_DELAY_WINDOW: i64 = 10 * SECOND;
-/// Windows for measuring the arrival rate, with a queue on the path and without one.
+/// Window for measuring the arrival rate during congestion, in microseconds. `CALM_RATE_WINDOW` applies without congestion.
 const RATE_WINDOW: i64 = SECOND / 10;
 const CALM_RATE_WINDOW: i64 = SECOND * 4 / 10;
 /// Queueing delay that means congestion at once, in microseconds.
@@ -44,36 +43,35 @@ const QUEUE: f64 = 60e3;
 const QUEUE_LASTING: f64 = 25e3;
 /// Queueing delay below which the path counts as having no queue, in microseconds.
 const EMPTY: f64 = 10e3;
-/// Loss within a second that means congestion, and the number of packets needed to tell.
+/// Share of packets lost within a second above which the path is congested, provided that more than `ENOUGH_SENT` packets were reported.
 const CONGESTED_LOSS: f64 = 0.1;
 const ENOUGH_SENT: u32 = 20;
-/// Time that a reduced rate needs to take effect. Feedback about packets sent within this time is not acted on.
+/// Time that a reduced rate needs to take effect, in microseconds. Feedback about packets sent within this time causes no reaction.
 const SETTLING: i64 = SECOND * 2 / 10;
 /// Share of the measured capacity that is used while a queue drains.
 const DRAINING: f64 = 0.7;
 const PROBE_DURATION: i64 = SECOND * 4 / 10;
 const FIRST_PROBE: i64 = SECOND / 5;
-/// Pause after a failed probe, which doubles each time.
+/// Initial backoff after a failed bandwidth probe, in microseconds. The backoff doubles with each failure, up to `LONGEST_PAUSE`.
 const PAUSE: i64 = 2 * SECOND;
 const LONGEST_PAUSE: i64 = 4 * SECOND;
-/// Time without congestion after a successful probe, after which the pause between probes is reset.
+/// Time without congestion after a successful probe that resets the probe backoff, in microseconds.
 const PROVEN: i64 = 20 * SECOND;
-/// Time after a successful probe within which congestion counts as a failure of that probe.
+/// Time after a successful probe within which congestion counts as a failure of that probe, in microseconds.
 const SOON: i64 = 5 * SECOND;
 /// Rate of a probe, relative to the bitrate of the next layer.
 const MARGIN: f64 = 1.2;
-/// Burst of the pacer on a path without congestion. At 1.5 times the bitrate, an ordinary frame of a video with 30 frames a second leaves
-/// at once.
+/// Burst allowance of the pacer without congestion. Long enough to send a typical frame of a 30 fps video at once.
 const FRAME_BURST: Duration = Duration::from_millis(25);
-/// Burst of the pacer during a probe, while a queue drains, and without transport-wide feedback, which alone would show a queue.
+/// Burst allowance of the pacer during a probe, while a queue drains, and for receivers without transport-wide feedback.
 const SHORT_BURST: Duration = Duration::from_millis(5);
 
 pub(crate) struct BandwidthEstimator {
     start: Instant,
-    /// Packets in flight, and the sequence number of the first one.
+    /// Recently sent packets, oldest first. `first` is the transport-wide sequence number of the oldest.
     sent: VecDeque<Sent>,
     first: u64,
-    /// Minimum transit time within each of the last seconds, as the difference between both clocks.
+    /// Start and minimum transit time of each recent second, in microseconds. Transit times include the offset of the receiver's clock.
     shortest: VecDeque<(i64, i64)>,
     /// Arrival and transit times of the latest packets.
     transits: VecDeque<(i64, i64)>,
@@ -84,9 +82,9 @@ pub(crate) struct BandwidthEstimator {
     estimate: Estimate,
     /// Time of the latest report.
     last_feedback: i64,
-    /// Total bitrate of the streams that are sent at present, in bits per second.
+    /// Total bitrate of the streams that are currently sent, in bits per second.
     needed: f64,
-    /// Latest result of `budget`. None if the receiver was silent at that time.
+    /// Latest result of `budget`, or None if the receiver had sent no feedback for a second at that time.
     allocated: Option<Budget>,
     /// Queueing delay in microseconds.
     delay: f64,
@@ -95,7 +93,7 @@ pub(crate) struct BandwidthEstimator {
     lowered: i64,
     suspicion: Option<SuspectedQueue>,
     probe: Option<Probe>,
-    /// Burst of the pacer while there is neither a probe nor congestion.
+    /// Burst allowance of the pacer while there is neither a probe nor congestion.
     burst: Duration,
 }
 
@@ -110,31 +108,31 @@ struct Sent {
 struct Estimate {
     /// Estimate in bits per second.
     rate: f64,
-    /// Minimum pace in bits per second. Until the path was congested for the first time, a key frame is sent at once.
+    /// Minimum pacing rate in bits per second. High until the first congestion, so that the first key frames leave quickly.
     floor: f64,
-    /// Time of a successful probe, until the higher rate is proven.
+    /// Time of the latest successful probe. None once the higher rate has caused congestion or has lasted for `PROVEN`.
     raised: Option<i64>,
     next_probe: i64,
-    /// Time until the next probe after a failed one.
+    /// Backoff after the next failed probe, in microseconds.
     pause: i64,
 }
 
-/// Suspected queue on the path. Until it has drained, less is sent than the path can carry.
+/// State of a suspected congestion: the delay has risen, so the sender stays below the estimated capacity to drain the queue on the path.
 ///
-/// A queue shrinks while less is sent. If the delay stays, the route has become longer instead (another network, a handover between cells),
-/// and the estimate from before the suspicion is still right.
+/// If the delay does not shrink, the cause was no queue but a longer route (another network, a handover between cells), and the earlier
+/// estimate is restored.
 #[derive(Clone, Copy)]
 struct SuspectedQueue {
-    /// Maximum delay since the suspicion arose, in microseconds.
+    /// Maximum queueing delay since the congestion was first suspected, in microseconds.
     peak: f64,
-    /// Delay that has been stable recently, in microseconds, and the sending time of the first packet with it.
+    /// Value at which the queueing delay has levelled off, in microseconds. `level_at` is the send time of the first packet at that level.
     level: f64,
     level_at: i64,
-    /// Estimate from before the suspicion.
+    /// Estimate before the rate was reduced, which is restored after a false alarm.
     before: Estimate,
-    /// Whether a probe has caused the delay. Without its padding, the path carries as much as before.
+    /// Whether the padding of a bandwidth probe has caused the delay, in which case the previous estimate still holds.
     is_from_probe: bool,
-    /// Whether streams must use less at once. Otherwise, only the pace is lower until the queue shrinks.
+    /// Whether the videos must switch to lower layers at once. Otherwise only the pacing rate is reduced until the queue shrinks.
     is_urgent: bool,
 }
 
@@ -196,7 +194,7 @@ impl BandwidthEstimator {
 
     // --- sending ---
 
-    /// Return the stamp of a packet that is sent now.
+    /// Return the transport-wide sequence number and abs-send-time for a packet that is sent now.
     pub(crate) fn stamp(&self, now: Instant) -> SendStamp {
         let time = (self.micros(now) << 18) / SECOND;
         SendStamp { count: self.next() as u16, time: time as u32 & 0xff_ffff }
@@ -217,7 +215,7 @@ impl BandwidthEstimator {
         self.sent.push_back(Sent { at, size: size as u32 });
     }
 
-    /// Return whether a probe is running, so that idle time must be filled with padding. End a probe that the receiver does not report on.
+    /// Return whether a bandwidth probe is running, so that idle time must be filled with padding. Abort a probe without feedback.
     pub(crate) fn is_probing(&mut self, now: Instant) -> bool {
         let now = self.micros(now);
         if self.probe.take_if(|probe| now > probe.until + SECOND).is_some() {
@@ -226,7 +224,7 @@ impl BandwidthEstimator {
         self.probe.is_some()
     }
 
-    /// Return the pace: above the bitrate of the streams, so that key frames pass quickly, but not while a queue drains.
+    /// Return the pacer's limits: above the bitrate of the streams, so that key frames pass quickly, but lower while a queue drains.
     pub(crate) fn pace(&self) -> Pace {
         let Estimate { rate, floor, .. } = self.estimate;
         match self.probe {
@@ -340,7 +338,7 @@ impl BandwidthEstimator {
         shortest(0, half).zip(shortest(half, all)).is_some_and(|(before, after)| after as f64 > before as f64 + EMPTY)
     }
 
-    /// End a suspicion after the queue has drained: keep the lower rate, or restore the previous one if only a probe had caused the queue.
+    /// Handle a drained queue: restore the previous estimate if only a probe had caused the queue, and otherwise keep the lower rate.
     fn end_suspicion(&mut self, suspicion: SuspectedQueue) {
         if suspicion.is_urgent {
             self.suspicion = None;
@@ -379,7 +377,7 @@ impl BandwidthEstimator {
         self.arrivals(RATE_WINDOW).map_or(0.0, |(bytes, took, (size, gap))| to_rate(bytes - size, took - gap))
     }
 
-    /// Return the bytes that arrived within this time and their duration, then the size of the packet after the longest gap and that gap.
+    /// Return (bytes, duration, (packet size, gap)) for the last `within` microseconds of arrivals. The inner pair is the longest gap.
     fn arrivals(&self, within: i64) -> Option<(u32, i64, (u32, i64))> {
         let &(last, _) = self.arrived.back()?;
         let from = self.arrived.partition_point(|&(at, _)| at + within < last);
@@ -390,7 +388,7 @@ impl BandwidthEstimator {
         Some((bytes, last - self.arrived[from].0, gaps.max_by_key(|&(_, gap)| gap)?))
     }
 
-    /// Reduce the rate to the arrival rate, or in proportion to the loss, until it is clear whether there is a queue.
+    /// Reduce the estimate to the arrival rate, or in proportion to the loss, and record a `SuspectedQueue`.
     fn lower(&mut self, loss: f64, is_urgent: bool, now: i64) {
         let before = self.suspicion.map_or(self.estimate, |suspicion| suspicion.before);
         let is_from_probe = self.probe.take().is_some();
@@ -424,7 +422,7 @@ impl BandwidthEstimator {
 
     // --- allocation ---
 
-    /// Return the budget for all streams, which take `needed` bits per second at present, and keep that much unless a queue is certain.
+    /// Return the bitrate budget, which is at least the streams' current bitrate `needed` (bits per second) unless congestion is certain.
     pub(crate) fn budget(&mut self, needed: f64, now: Instant) -> Budget {
         self.needed = needed;
         let budget = self.current_budget(now);
@@ -450,7 +448,7 @@ impl BandwidthEstimator {
         }
     }
 
-    /// Set the pace in bits per second for a receiver that does not report arrival times.
+    /// Set the minimum pacing rate to `pace`, in bits per second, for a receiver that sends no transport-wide feedback.
     pub(crate) fn set_fixed_pace(&mut self, needed: f64, pace: f64) {
         (self.needed, self.estimate.floor, self.burst) = (needed, pace, SHORT_BURST);
     }
@@ -473,8 +471,8 @@ impl BandwidthEstimator {
 }
 
 impl SuspectedQueue {
-    /// Record the delay of a report, and return whether it has grown. `newest` is the sending time of the latest packet that has arrived,
-    /// and `lowered` the time of the reduction. Earlier packets say nothing about the lower rate.
+    /// Record the queueing delay of a report, and return whether the delay exceeds its previous peak. `newest` is the send time of the
+    /// latest packet that has arrived. Packets sent before `lowered`, the time of the rate reduction, cannot show a stable delay.
     fn note(&mut self, delay: f64, newest: i64, lowered: i64) -> bool {
         let has_grown = delay > self.peak + EMPTY;
         if newest <= lowered || (delay - self.level).abs() > EMPTY {

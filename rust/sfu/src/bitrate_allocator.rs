@@ -1,7 +1,7 @@
 //! The bitrate allocator, which divides the bandwidth of one receiver among the videos that the receiver wants.
 //!
-//! Each video has steps: its lowest simulcast layer with few frames, with more, with all, and then the higher layers. The lowest layers of
-//! all videos come first, and a reduced frame rate comes before no video. After that, videos with a higher rank get higher layers first.
+//! Each video has quality steps: the lowest simulcast layer at rising frame rates, then the higher layers. All videos first get their
+//! lowest layer, at a reduced frame rate if necessary. The remaining bandwidth goes to higher layers, in the order of the videos' rank.
 
 use crate::bandwidth::Budget;
 
@@ -30,8 +30,8 @@ pub(crate) struct Allocation {
     pub(crate) next: Option<f64>,
 }
 
-/// Divide the budget. The video with the highest rank gets its first step even if that does not fit. So does every video whose first step
-/// takes no more than an equal share, because the videos take turns in the pacer and cannot displace each other.
+/// Divide the bitrate budget among the videos. The video with the highest rank gets its lowest quality even beyond the budget, as does each
+/// video whose lowest quality needs at most an equal share: the pacer serves videos round-robin, so none can starve another.
 pub(crate) fn allocate(budget: Budget, demands: &[VideoDemand]) -> Allocation {
     let mut order: Vec<usize> = (0..demands.len()).collect();
     order.sort_by_key(|&index| std::cmp::Reverse(demands[index].rank)); // stable sort: videos of the same rank keep their order

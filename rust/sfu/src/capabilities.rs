@@ -31,7 +31,7 @@ const EXTENSIONS: [(u8, Extension); 6] = [
     (11, Extension::RepairedRtpStreamId),
 ];
 
-/// Restrict a connection to these codecs and extensions. Codecs are in order of preference.
+/// Restrict a str0m configuration to the codecs and header extensions that the node supports, with codecs in order of preference.
 pub(crate) fn negotiable(settings: RtcConfig) -> RtcConfig {
     let mut extensions = ExtensionMap::empty();
     for (id, extension) in EXTENSIONS {

@@ -4,7 +4,7 @@ use std::time::{Duration, Instant, SystemTime};
 
 use str0m::rtp::rtcp::SenderInfo;
 
-/// Maximum difference between capture and arrival. A greater one means that the publisher has changed its clock.
+/// Maximum plausible time between capture and arrival of a packet. A greater difference means that the publisher has reset its clock.
 const LONGEST_WAY: Duration = Duration::from_secs(5);
 
 /// Mapping from the RTP times of all streams of one publisher to the node's clock.
@@ -14,7 +14,7 @@ const LONGEST_WAY: Duration = Duration::from_secs(5);
 /// receivers can synchronise them.
 #[derive(Default)]
 pub(crate) struct PublisherClock {
-    /// The same moment by the publisher's clock and by the node's.
+    /// Reference point for converting times: one moment, as the publisher's wall-clock time and as the node's monotonic time.
     anchor: Option<(SystemTime, Instant)>,
 }
 

@@ -20,9 +20,9 @@ pub(crate) const MAX_MESSAGE_BYTES: u32 = 64 << 10;
 pub(crate) const MAX_CHANNELS: usize = 8;
 /// Maximum rate at which the application accepts messages of one peer, in bytes per second: a file at 32 Mbit/s, or 4,000 small messages.
 const RATE: u64 = 4 << 20;
-/// Size added to each message for the rate, in bytes, because the application needs about the same time for a short message as for 1 KiB.
+/// Bytes that the rate limit charges per message on top of the payload, because handling a message costs about as much as 1 KiB of data.
 const MESSAGE_COST: u64 = 1 << 10;
-/// Time for which a peer may exceed the rate after a pause.
+/// Burst allowance of the rate limit: how far a peer may run ahead of `RATE`.
 const BURST: Duration = Duration::from_secs(1);
 /// Total size of messages, in bytes, that the application may leave unhandled before the SFU accepts no more.
 const UNHANDLED: usize = 4 << 20;
@@ -30,12 +30,12 @@ const UNHANDLED: usize = 4 << 20;
 /// Maximum number of bytes that SCTP buffers in a channel for a slow peer.
 pub(crate) const MAX_BUFFERED_BYTES: usize = 64 << 10;
 /// Maximum size of the messages queued for the reliable channels of one slow peer, in bytes: several seconds of a file that another peer
-/// sends at the maximum rate. The peer's slowest channel is closed beyond this, because it would never catch up.
+/// sends at the maximum rate. The channel whose message exceeds the limit is closed, because the peer would never catch up.
 const QUEUED: usize = 8 << 20;
-/// Length of a reader's queue, in bytes, for which a message costs its sender once more. So senders adapt to the slowest reader: at 1 Mbit/s,
-/// about 2 MiB wait.
+/// Unit of backpressure, in bytes. The sender's rate limit is charged a message's size once more for each such unit in the longest receiver
+/// queue. Senders thus slow down to the slowest receiver, whose queue settles at about 2 MiB at 1 Mbit/s.
 const QUEUE_STEP: usize = 64 << 10;
-/// Size added to each queued message, in bytes, so that small messages cannot take much more memory than they count.
+/// Memory overhead counted for each queued message, in bytes, so that the queue limit also bounds many small messages.
 const QUEUED_COST: usize = 64;
 
 /// Message of a data channel.
@@ -47,7 +47,7 @@ pub struct Data {
     pub bytes: Vec<u8>,
 }
 
-/// Messages that wait until a slow peer has read earlier ones, by reliable channel. Peers share the messages that are for several.
+/// Outgoing messages for one slow peer, by reliable channel, that SCTP cannot buffer yet. Receivers of one message share its memory.
 #[derive(Default)]
 pub(crate) struct SendQueues {
     by_channel: HashMap<ChannelId, VecDeque<Arc<Data>>>,
@@ -96,7 +96,7 @@ struct Channel {
 #[derive(Default)]
 struct Channels {
     open: Vec<Channel>,
-    /// Time at which the messages so far would have arrived at the maximum rate.
+    /// State of the peer's leaky bucket: the time at which all bytes charged so far will have drained at `RATE`.
     paid_until: Option<Instant>,
 }
 
@@ -105,7 +105,7 @@ impl Channels {
         self.paid_until.is_some_and(|until| until > now + BURST)
     }
 
-    /// Count bytes that the peer has sent.
+    /// Charge bytes to the peer's rate limit.
     fn charge(&mut self, bytes: u64, now: Instant) {
         let paid_until = self.paid_until.map_or(now, |until| until.max(now));
         self.paid_until = Some(paid_until + Duration::from_nanos(bytes * 1_000_000_000 / RATE));
@@ -125,19 +125,19 @@ impl DataChannels {
         if open.len() >= MAX_CHANNELS {
             return None;
         }
-        let is_news = open.iter().all(|other| other.label != label);
+        let is_first = open.iter().all(|other| other.label != label);
         open.push(Channel { id, label: label.clone(), is_reliable });
-        is_news.then_some(Event::Channel(peer, label, true))
+        is_first.then_some(Event::Channel(peer, label, true))
     }
 
     pub(crate) fn closed(&mut self, peer: PeerId, id: ChannelId) -> Option<Event> {
         let open = &mut self.by_peer.get_mut(&peer)?.open;
         let Channel { label, .. } = open.remove(open.iter().position(|other| other.id == id)?);
-        let is_news = open.iter().all(|other| other.label != label);
-        is_news.then_some(Event::Channel(peer, label, false))
+        let was_last = open.iter().all(|other| other.label != label);
+        was_last.then_some(Event::Channel(peer, label, false))
     }
 
-    /// Return whether to ignore the data of a peer for now. SCTP sends it again, and slows down.
+    /// Return whether to drop a peer's data channel packets for now, as backpressure. The peer's SCTP retransmits and slows down.
     pub(crate) fn is_paused(&self, peer: PeerId, now: Instant) -> bool {
         self.by_peer.get(&peer).is_some_and(|channels| self.unhandled >= UNHANDLED || channels.is_too_fast(now))
     }
@@ -156,8 +156,8 @@ impl DataChannels {
         Some(Event::Data(peer, label, Data { is_text: !data.binary, bytes: data.data }))
     }
 
-    /// Send a message to each of these peers that has an open channel with this label. Slow down the peer that the message comes from if
-    /// others read too slowly. Return events about channels that had to be closed.
+    /// Send a message to each peer in `to` that has an open channel with this label. Throttle the sender `from` if receivers read too
+    /// slowly. Return events about channels that had to be closed.
     pub(crate) fn send(
         &mut self,
         from: Option<PeerId>,

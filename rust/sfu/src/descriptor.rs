@@ -10,7 +10,7 @@ const HAS_TEMPORAL: u8 = 0x20;
 const HAS_KEY: u8 = 0x10;
 const LONG: u8 = 0x80;
 const SYNCS: u8 = 0x20;
-/// Bit in the first byte of a VP8 frame that depends on earlier frames.
+/// Inverse key frame flag (P) in the first byte of a VP8 frame, set if the frame depends on earlier frames.
 const INTER: u8 = 0x01;
 const VP9_HAS_PICTURE: u8 = 0x80;
 const VP9_IS_INTER_PREDICTED: u8 = 0x40;
@@ -29,13 +29,13 @@ pub(crate) struct Descriptor {
     /// Offsets of `picture` and `base` in the payload.
     picture_at: u8,
     base_at: u8,
-    /// Whether picture ids must stay continuous where the node drops frames. Frames of VP9 refer to others by the difference of their ids,
-    /// so gaps must remain there.
+    /// Whether picture ids must be renumbered without gaps when the node drops frames. False for VP9, whose frames refer to other frames by
+    /// the difference of their ids.
     pub(crate) closes_gaps: bool,
     /// Counter of the frames in the lowest temporal layer (TL0PICIDX).
     pub(crate) base: Option<u8>,
     pub(crate) temporal: u8,
-    /// Whether a receiver of lower temporal layers can switch up to this layer here.
+    /// Whether the frame is a switching point, at which a receiver of lower temporal layers can start to decode this temporal layer.
     pub(crate) syncs: bool,
     pub(crate) begins_picture: bool,
     pub(crate) begins_keyframe: bool,

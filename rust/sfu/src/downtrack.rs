@@ -1,4 +1,4 @@
-//! The downtrack: what one section of a subscriber receives of its source. Its simulcast layer changes at key frames.
+//! Downtrack: the subscription of one SDP media section to a published track (its source). Switches simulcast layers at key frames.
 
 use crate::packet::Packet;
 use crate::tracks::Section;
@@ -38,14 +38,14 @@ pub struct LayerStatus {
     pub reason: LayerReason,
 }
 
-/// Treatment of a packet when it leaves the queue.
+/// Treatment of a packet when it leaves the subscriber's send queue.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Action {
     /// Send the packet as the first one after a change of source or layer, or after a pause.
     Start,
     /// Send the packet.
     Forward,
-    /// Drop the packet, and close the gap in the numbering.
+    /// Drop the packet without leaving a gap in the outgoing sequence numbers.
     Skip,
 }
 
@@ -53,9 +53,9 @@ pub(crate) enum Action {
 pub(crate) struct Downtrack {
     pub(crate) source: Section,
     pub(crate) preference: LayerPreference,
-    /// Whether a key frame has started the layer. If not, the downtrack waits for one.
+    /// Whether forwarding of the current layer has started. Forwarding starts with a key frame.
     pub(crate) is_started: bool,
-    /// Whether the source sends to this downtrack.
+    /// Whether the subscription to `source` is still active.
     pub(crate) is_subscribed: bool,
     /// Layer to change to at its next key frame, or None for no video.
     pub(crate) target: Option<u8>,
@@ -65,9 +65,9 @@ pub(crate) struct Downtrack {
     pub(crate) temporal: u8,
     /// Highest temporal layer that the subscriber's bandwidth allows.
     pub(crate) temporal_limit: u8,
-    /// Status that the application was notified of last.
+    /// Layer status that was last reported to the application.
     pub(crate) reported: Option<LayerStatus>,
-    /// Whether the subscriber has not negotiated the codec of the source. It receives nothing then.
+    /// Whether the subscriber has not negotiated the codec of the source, and therefore receives nothing.
     pub(crate) lacks_codec: bool,
 }
 

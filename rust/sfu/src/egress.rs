@@ -1,9 +1,9 @@
 //! The outgoing media of one peer: audio is sent at once, video at the pace that the peer's bandwidth allows, and outdated video is
 //! dropped.
 //!
-//! str0m has no part in this, because only one side may number and encrypt the packets of a stream. A packet is queued until the end of the
-//! batch that it arrived in; video then waits for the pacer. It gets its sequence number when it leaves, so queued packets can be dropped
-//! without a gap. Sent packets are kept for a while for retransmission.
+//! The egress bypasses the WebRTC library str0m, because only one component may number and encrypt the packets of a stream. A packet is
+//! queued until its batch of incoming datagrams is processed; video then waits for the pacer. Sequence numbers are assigned on sending, so
+//! dropping queued packets leaves no gap. Sent packets are kept for a while for retransmission.
 
 use std::collections::VecDeque;
 use std::sync::Arc;
@@ -30,9 +30,9 @@ const MAX_RETRANSMISSIONS: usize = 256;
 const MAX_VIDEO_AGE: Duration = Duration::from_secs(1);
 /// Time allowed for sending the packets queued behind a large key frame. Another key frame would take just as long.
 const CATCH_UP_TIME: Duration = Duration::from_secs(4);
-/// Maximum time in the queue under any circumstances, which bounds the size of the queue.
+/// Hard limit on the time that a video packet stays queued, even behind a key frame. Bounds the size of the queue.
 const MAX_QUEUE_TIME: Duration = Duration::from_secs(8);
-/// Time after a key frame during which further requests are ignored: receivers repeat them until the key frame has arrived.
+/// Time after sending a key frame during which key frame requests are ignored, because receivers repeat requests until the frame arrives.
 const KEYFRAME_TRANSIT: Duration = Duration::from_millis(300);
 
 pub(crate) struct Egress {
@@ -58,7 +58,7 @@ struct QueuedPacket {
     action: Action,
 }
 
-/// Video packets that wait for the pacer. The sections take turns, so a large key frame of a screen share does not hold up a camera.
+/// Video packets that wait for the pacer. Media sections are served round-robin, so a screen's large key frame does not delay a camera.
 #[derive(Default)]
 struct VideoQueue {
     sections: Vec<SectionQueue>,
@@ -71,7 +71,7 @@ struct VideoQueue {
 struct SectionQueue {
     mid: Mid,
     packets: VecDeque<QueuedPacket>,
-    /// RTP time of the latest key frame, and the time at which the latest of its packets was sent.
+    /// RTP timestamp of the latest key frame. `keyframe_sent` is the time at which a packet of that frame was last sent.
     keyframe: Option<u32>,
     keyframe_sent: Option<Instant>,
 }
@@ -225,8 +225,8 @@ impl Egress {
         }
     }
 
-    /// Choose the quality of each video, as its number of `VideoDemand::steps`. `audio` and `needed` are the present bitrates of all
-    /// audio and all video, in bits per second.
+    /// Choose the quality of each video, as a position in `VideoDemand::steps` from 1, or 0 for no video. `audio` and `needed` are the
+    /// current bitrates of all audio and of all video, in bits per second.
     pub(crate) fn allocate(&mut self, audio: f64, needed: f64, demands: &[VideoDemand], now: Instant) -> Vec<usize> {
         if !self.streams.values().any(Stream::has_transport_feedback) {
             let mut budget = self.loss_control.budget(audio + needed, now);
@@ -251,7 +251,7 @@ impl Egress {
 
     // --- feedback ---
 
-    /// Process an encrypted RTCP packet. Return None if the peer has not sent it, or while there are no keys.
+    /// Decrypt and process an SRTCP packet. Return None if authentication fails, or while there are no keys.
     pub(crate) fn receive_rtcp(&mut self, encrypted: &[u8], now: Instant) -> Option<Feedback> {
         let (_, decryptor) = self.ciphers.as_mut()?;
         let bytes = decryptor.report(encrypted)?;
@@ -308,7 +308,6 @@ impl VideoQueue {
         self.len += 1;
     }
 
-    /// Return the next packet to send, and remove it.
     fn pop(&mut self, now: Instant) -> Option<QueuedPacket> {
         let count = self.sections.len();
         let mut turns = (1..=count).map(|offset| (self.turn + offset) % count);
@@ -322,7 +321,6 @@ impl VideoQueue {
         Some(queued)
     }
 
-    /// Drop all packets of a section.
     fn clear(&mut self, mid: Mid) {
         for section in self.sections.iter_mut().filter(|section| section.mid == mid) {
             self.len -= section.packets.len();
@@ -336,7 +334,7 @@ impl VideoQueue {
 }
 
 impl SectionQueue {
-    /// Return whether the oldest packet has waited for too long, unless a key frame is the reason.
+    /// Return whether the oldest packet has been queued for too long. The limit is higher while the queue catches up after a key frame.
     fn is_late(&self, now: Instant) -> bool {
         let Some(oldest) = self.packets.front().map(|queued| queued.packet.arrived) else { return false };
         now >= oldest + MAX_QUEUE_TIME

@@ -1,4 +1,4 @@
-//! Packets of video frames that wait for the end of their frame, so that each subscriber gets the frame in one message to the kernel.
+//! Buffer that holds video packets until their frame is complete, so that the frame is sent to each subscriber in one UDP GSO message.
 //!
 //! No receiver can show a frame before its last packet, so waiting for that packet does not delay the video. The kernel takes several
 //! packets as one message only if they have equal sizes (UDP GSO), so packets that are slightly shorter than the others are padded.
@@ -10,7 +10,7 @@ use crate::tracks::Section;
 
 /// Maximum time that a packet waits for the end of its frame.
 const MAX_WAIT: Duration = Duration::from_millis(3);
-/// Maximum number of packets that wait together, which is what the kernel takes in one message.
+/// Maximum number of packets buffered for one frame, which is what fits into one UDP GSO message.
 const MAX_PACKETS: usize = 48;
 /// Maximum padding of one packet, in bytes. Browsers split a frame into parts that differ by the size of some header extensions.
 const MAX_PADDING: usize = 32;

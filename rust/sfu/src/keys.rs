@@ -27,7 +27,7 @@ pub(crate) static CRYPTO: LazyLock<Arc<CryptoProvider>> =
     LazyLock::new(|| Arc::new(CryptoProvider { dtls_provider: &KeyExportingProvider, ..from_feature_flags() }));
 
 thread_local! {
-    /// Slot of the connection that this thread has created last.
+    /// Key slot of the connection that this thread has created last. Passes the slot from the DTLS provider to `with_key_slot`.
     static NEWEST: RefCell<KeySlot> = RefCell::default();
 }
 

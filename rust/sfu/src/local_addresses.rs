@@ -1,13 +1,13 @@
 //! Local addresses at which a peer reaches the SFU: the advertised candidates, and the addresses that a NAT translates them to.
 //!
-//! str0m answers only requests to its own candidates, and sends the answers from there. So an address behind NAT becomes a candidate with
-//! the first datagram that arrives there. Offers and answers do not contain such addresses, because nobody outside can use them.
+//! str0m answers only STUN requests to its own candidates, and replies from the same address. A private address behind NAT therefore
+//! becomes a candidate when the first datagram arrives at that address. SDP omits such candidates, because peers cannot reach them.
 
 use std::net::SocketAddr;
 
 use str0m::{Candidate, Rtc};
 
-/// Maximum number of addresses behind NAT. A host may own a whole IPv6 prefix.
+/// Maximum number of unadvertised local addresses that become candidates. The limit is needed because a host may own a whole IPv6 prefix.
 const MAX_TRANSLATED: usize = 8;
 
 pub(crate) struct LocalAddresses {
@@ -32,7 +32,7 @@ impl LocalAddresses {
             self.translated.push(local);
             return local;
         }
-        let same_family = |each: &&SocketAddr| each.is_ipv4() == local.is_ipv4();
+        let same_family = |address: &&SocketAddr| address.is_ipv4() == local.is_ipv4();
         self.advertised.iter().find(same_family).copied().unwrap_or(local)
     }
 

@@ -1,7 +1,7 @@
-//! Congestion control for receivers that do not report when each packet arrives (RFC 8834 § 7).
+//! Loss-based congestion control for receivers that send no transport-wide feedback (RFC 8834 § 7).
 //!
-//! Such receivers report the share of lost packets, and some send their own bandwidth estimate (REMB). The rate falls to what has arrived.
-//! It rises by sending more, so viewers notice a failed attempt; after each one, the next attempt waits longer.
+//! Such receivers report the share of lost packets, and some send their own bandwidth estimate (REMB). On congestion the rate falls to the
+//! received bitrate. The rate rises by trying a higher layer, so viewers notice a failed attempt. Each failure doubles the backoff.
 
 use std::collections::HashMap;
 use std::time::{Duration, Instant};
@@ -9,20 +9,20 @@ use std::time::{Duration, Instant};
 use crate::bandwidth::Budget;
 use crate::rtcp::Reception;
 
-/// Maximum rate in bits per second. A new receiver starts with all layers.
+/// Initial and maximum rate in bits per second, so that a new receiver starts with the highest layers.
 const HIGHEST: f64 = 10e6;
 const LOWEST: f64 = 50e3;
 /// Share of lost packets that means congestion (draft-ietf-rmcat-gcc-02 § 6).
 const CONGESTED_LOSS: f64 = 0.1;
 /// Minimum number of packets for a meaningful loss rate.
 const ENOUGH: u32 = 20;
-/// Approximate interval between reports. A report within this time after a reduction describes the time before it.
+/// Approximate interval between receiver reports. Reports within this time after a rate reduction are outdated, and are ignored.
 const REPORTED: Duration = Duration::from_millis(1_000);
-/// Threshold for receiver estimates: a REMB below this share of the sent bitrate means congestion. Otherwise the receiver's estimate just follows the sent bitrate.
+/// Share of the sent bitrate below which a REMB means congestion. Without congestion, a REMB just follows the sent bitrate.
 const BELOW: f64 = 0.9;
 /// Factor of spare bandwidth for the next layer, whose bitrate varies.
 const MARGIN: f64 = 1.2;
-/// Time after a rise within which congestion means that the higher rate was too high.
+/// Time after a rate increase within which congestion counts as a failure of that increase.
 const TRIED: Duration = Duration::from_secs(10);
 const FIRST_PAUSE: Duration = Duration::from_secs(4);
 const LONGEST_PAUSE: Duration = Duration::from_secs(64);
@@ -34,11 +34,11 @@ pub(crate) struct LossControl {
     needed: f64,
     /// Highest sequence number reported for each SSRC.
     highest: HashMap<u32, u32>,
-    /// Number of reported packets since the latest evaluation, and how many of them were lost.
+    /// Number of packets covered by receiver reports since the loss rate was last evaluated. `lost` counts the lost ones among them.
     expected: u32,
     lost: f64,
     lowered: Option<Instant>,
-    /// Time of the latest rise, and the rate before it, which had caused no congestion.
+    /// Time of the latest rate increase, and the previous rate to fall back to, in bits per second.
     raised: Option<(Instant, f64)>,
     next_probe: Option<Instant>,
     pause: Duration,
@@ -91,9 +91,9 @@ impl LossControl {
         }
         let mut rate = self.rate.min(rate).max(LOWEST);
         match self.raised.take() {
-            Some((at, fine)) if now < at + TRIED => {
+            Some((at, previous_rate)) if now < at + TRIED => {
                 self.pause = (2 * self.pause).min(LONGEST_PAUSE);
-                rate = rate.max(fine);
+                rate = rate.max(previous_rate);
             }
             _ if self.lowered.is_none_or(|at| now >= at + TRIED) => self.pause = FIRST_PAUSE,
             _ => {}
@@ -108,7 +108,7 @@ impl LossControl {
         Budget { rate: self.rate, may_rise: self.next_probe.is_none_or(|at| now >= at) }
     }
 
-    /// Raise the rate so that all streams can take `wanted` bits per second, if an attempt is due.
+    /// Raise the rate to allow a total bitrate of `wanted` bits per second, unless the backoff is still running.
     pub(crate) fn probe_for(&mut self, wanted: f64, now: Instant) {
         if self.next_probe.is_none_or(|at| now >= at) {
             (self.raised, self.next_probe) = (Some((now, self.rate)), Some(now + FIRST_PAUSE));
@@ -116,7 +116,7 @@ impl LossControl {
         }
     }
 
-    /// Return the pace for the packets, in bits per second.
+    /// Return the pacing rate in bits per second.
     pub(crate) fn pace(&self) -> f64 {
         (MARGIN * self.rate).min(HIGHEST)
     }

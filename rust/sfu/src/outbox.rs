@@ -54,7 +54,7 @@ impl Outbox {
         self.datagrams.push((route, self.bytes.len()));
     }
 
-    /// Add one datagram that `write` appends to its second argument; the first is scratch space. `write` returns None if it has appended nothing.
+    /// Add the datagram that `write(scratch, out)` appends to `out`. The callback returns None if it has appended nothing.
     pub(crate) fn write<T>(
         &mut self,
         route: Route,

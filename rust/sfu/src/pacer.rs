@@ -10,7 +10,7 @@ pub(crate) const PACKET_BITS: f64 = 1200.0 * 8.0;
 pub(crate) struct Pace {
     /// Bitrate in bits per second.
     pub(crate) rate: f64,
-    /// Maximum idle time that is made up for by sending packets back to back.
+    /// Burst allowance: the maximum idle time that the pacer makes up for by sending packets back to back.
     pub(crate) burst: Duration,
 }
 

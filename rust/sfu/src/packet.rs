@@ -12,7 +12,7 @@ use crate::{h264, h265, red};
 
 /// RTP clock rate of G.722, which differs from its sampling rate of 16 kHz (RFC 3551 § 4.5.2).
 const G722_CLOCK: u32 = 8_000;
-/// Bits of the AV1 aggregation header (RTP payload format for AV1 § 4.4): the packet continues an OBU, and it starts a video sequence.
+/// Z bit of the AV1 aggregation header (RTP payload format for AV1 § 4.4): the packet continues an OBU. The N bit starts a video sequence.
 const AV1_CONTINUES: u8 = 0x80;
 const AV1_STARTS_SEQUENCE: u8 = 0x08;
 

@@ -23,15 +23,15 @@ use crate::local_addresses::LocalAddresses;
 use crate::packet::Packet;
 use crate::stream::{Ssrcs, Stream};
 
-/// SSRC that no stream has, for feedback that only reveals where str0m sends to.
+/// SSRC of no stream, for the dummy PLI that makes str0m reveal the nominated address pair.
 const UNUSED_SSRC: u32 = 0;
 
-/// Maximum number of addresses remembered for one peer until data arrives from one of them.
+/// Maximum number of source addresses whose ICE connectivity checks are remembered for one peer, for `nominate_early`.
 const CHECKS: usize = 32;
-/// Maximum size of a connectivity check in bytes. Its user name has up to 513.
+/// Maximum size of a STUN connectivity check in bytes. The user name alone can have 513 bytes.
 const STUN_SIZE: usize = 1024;
 
-/// Stream of the data channel in offers without media. Clients number their own channels from 0.
+/// SCTP stream id of the placeholder data channel in offers without media. Clients number their own channels from 0.
 const UNUSED_STREAM: u16 = 65_534;
 
 /// Peer id, chosen by the application and never reused.
@@ -54,10 +54,9 @@ pub(crate) struct Peer {
     rtc: Rtc,
     addresses: LocalAddresses,
     pub(crate) egress: Egress,
-    /// Pending offer with its SDP.
     pending: Option<(SdpPendingOffer, String)>,
     pub(crate) state: Option<State>,
-    /// Time of the next call that str0m has asked for.
+    /// Time of str0m's next timeout for this connection.
     pub(crate) due: Option<Instant>,
     /// Whether str0m may have output to poll.
     pub(crate) needs_poll: bool,
@@ -67,13 +66,13 @@ pub(crate) struct Peer {
     pub(crate) is_paced: bool,
     /// Whether the node sends connectivity checks to the peer's candidates. A lite agent only answers checks.
     pub(crate) is_full_agent: bool,
-    /// Whether the peer has sent media. The sender reports of other peers describe nothing.
+    /// Whether the peer has sent media. RTCP sender reports of a peer that has sent no media are ignored.
     pub(crate) is_publisher: bool,
     /// Latest connectivity check from each address since ICE started or restarted. None once data has arrived.
     checks: Option<Vec<Check>>,
     /// Messages for reliable data channels that SCTP does not buffer yet.
     unsent: SendQueues,
-    /// Whether `UNUSED_STREAM` exists.
+    /// Whether the placeholder data channel on `UNUSED_STREAM` has been created.
     has_unused_stream: bool,
 }
 
@@ -84,7 +83,7 @@ struct Check {
 }
 
 impl Peer {
-    /// Create a connection. The node is an ICE-lite agent (RFC 8445 § 2.5) unless the peer is one: one of the two has to send checks.
+    /// Create a connection. The node is an ICE-lite agent (RFC 8445 § 2.5) unless `is_full_agent`, which an ICE-lite peer requires.
     pub(crate) fn new(certificate: &DtlsCert, candidates: &[Candidate], is_full_agent: bool, now: Instant) -> Self {
         let builder = Rtc::builder()
             .set_crypto_provider(CRYPTO.clone())
@@ -185,8 +184,8 @@ impl Peer {
         self.rtc.media(mid).is_some_and(|media| media.direction() == Direction::SendOnly)
     }
 
-    /// Give the outgoing streams to str0m while it reads or writes a description. At other times str0m must not have them: it would send
-    /// RTCP for them, and encrypt a second packet with the same key and nonce.
+    /// Register the outgoing streams with str0m while str0m reads or writes SDP. At other times str0m must not know the streams, or str0m
+    /// would send RTCP for them and reuse an SRTP key and nonce.
     fn lend_streams(&mut self) {
         for (&mid, stream) in &self.egress.streams {
             if self.rtc.media(mid).is_some() {
@@ -196,7 +195,7 @@ impl Peer {
         }
     }
 
-    /// Take back the outgoing streams of all existing sections and of those in this description.
+    /// Undo `lend_streams`: unregister the outgoing streams from str0m, and create or update the egress stream of each section.
     fn take_streams(&mut self, description: &str) {
         let new = description.lines().filter_map(|line| line.strip_prefix("a=mid:")).map(Mid::from);
         let mids: HashSet<Mid> = new.chain(self.egress.streams.keys().copied()).collect();
@@ -214,7 +213,7 @@ impl Peer {
         }
     }
 
-    /// Return whether the peer has negotiated the codec of this packet for the section, or None while it cannot receive there.
+    /// Return whether the peer has negotiated this packet's codec for a section, or None while the section is not ready to receive.
     pub(crate) fn has_codec(&mut self, mid: Mid, packet: &Packet) -> Option<bool> {
         if !self.egress.is_open() {
             return None;
@@ -249,12 +248,11 @@ impl Peer {
         }
     }
 
-    /// Send to the address that the peer's first data comes from, before the peer nominates it.
+    /// Treat the address of the peer's first DTLS packet as nominated, without waiting for the peer's own ICE nomination.
     ///
-    /// Browsers start DTLS as soon as the node has answered a check. Towards a lite agent they nominate the pair of addresses only with
-    /// their next check, up to a second later, and str0m sends nothing before. So the first data counts as the nomination if the peer has
-    /// checked this address since ICE began or was restarted. str0m receives that check once more with USE-CANDIDATE, and the peer ignores
-    /// the second response (RFC 8489 § 6.3.3).
+    /// Browsers start DTLS as soon as the node has answered a check. Towards a lite agent they nominate the address pair only with their
+    /// next check, up to a second later, and str0m sends nothing until then. If the peer has checked the address since ICE started or
+    /// restarted, this method replays that check to str0m with USE-CANDIDATE. The peer ignores the extra response (RFC 8489 § 6.3.3).
     pub(crate) fn nominate_early(&mut self, protocol: Protocol, from: SocketAddr, to: SocketAddr, now: Instant) {
         let is_known_source = |check: &&Check| (check.protocol, check.from) == (protocol, from);
         let Some(user) = self.checks.iter().flatten().find(is_known_source).map(|check| check.user.clone()) else {
@@ -267,7 +265,7 @@ impl Peer {
         let hmac = |key: &[u8], parts: &[&[u8]]| CRYPTO.sha1_hmac_provider.sha1_hmac(key, parts);
         let Ok(length) = check.to_bytes(Some(password.as_bytes()), &mut bytes, hmac) else { return };
         if let Ok(received) = Receive::new(protocol, from, to, &bytes[..length]) {
-            let _ = self.handle(Input::Receive(now, received)); // after a failure the peer's own nomination counts
+            let _ = self.handle(Input::Receive(now, received)); // on failure, the peer nominates the pair later
         }
     }
 
@@ -293,7 +291,7 @@ impl Peer {
         let _ = guarded(|| self.rtc.close()); // the peer is removed in any case
     }
 
-    /// Return whether the section sends video, or may do so later.
+    /// Return whether a section is a video section, or is not negotiated yet and so may become one.
     pub(crate) fn may_send_video(&self, mid: Mid) -> bool {
         self.rtc.media(mid).is_none_or(|media| media.kind().is_video())
     }
@@ -304,7 +302,7 @@ impl Peer {
         }
     }
 
-    /// Return whether a data channel of the client delivers all messages, or None for the node's own channel.
+    /// Return whether a data channel that the client has opened is reliable, or None for the node's placeholder channel.
     pub(crate) fn is_reliable(&mut self, id: ChannelId) -> Option<bool> {
         let channel = self.rtc.channel(id)?;
         let config = channel.config()?;
@@ -319,8 +317,7 @@ impl Peer {
         });
     }
 
-    /// Send a message on a reliable data channel once the peer has read earlier ones. Close the channel if that is impossible, and return
-    /// the reason.
+    /// Queue a message on a reliable data channel. If the queue overflows or the write fails, close the channel and return the reason.
     pub(crate) fn write_reliably(&mut self, id: ChannelId, data: Arc<Data>) -> Result<(), String> {
         self.unsent.push(id, data);
         if self.unsent.is_too_long() {
@@ -330,7 +327,7 @@ impl Peer {
         self.write_unsent(id)
     }
 
-    /// Pass as many queued messages to SCTP as it may buffer. Return why the channel had to be closed, if so.
+    /// Pass queued messages to SCTP until its buffer is full. If a write fails, close the channel and return the reason.
     pub(crate) fn write_unsent(&mut self, id: ChannelId) -> Result<(), String> {
         let (rtc, unsent) = (&mut self.rtc, &mut self.unsent);
         let written = guarded(|| {
@@ -350,7 +347,7 @@ impl Peer {
         })
     }
 
-    /// Return the total size of messages that wait for the peer to read earlier ones, in bytes.
+    /// Return the total size of the messages queued for the peer's reliable data channels, in bytes.
     pub(crate) fn unsent_bytes(&self) -> usize {
         self.unsent.bytes()
     }

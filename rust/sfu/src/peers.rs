@@ -17,12 +17,12 @@ pub(crate) struct Peers {
     by_id: HashMap<PeerId, Box<Peer>>,
     timers: BinaryHeap<Reverse<(Instant, PeerId)>>,
     to_poll: Vec<PeerId>,
-    /// Peers whose egress has queued packets, and since when the first one waits.
+    /// Peers with packets to send, in order of scheduling. `scheduled_at` is the time at which this queue became non-empty.
     scheduled: VecDeque<PeerId>,
     pub(crate) scheduled_at: Option<Instant>,
     /// Approximate number of queued packets.
     pub(crate) packets: usize,
-    /// Peers whose pacer is busy, and the time of the next attempt.
+    /// Peers whose packets wait for the pacer. The peers are scheduled again at `next_tick`.
     paced: Vec<PeerId>,
     pub(crate) next_tick: Option<Instant>,
 }
@@ -73,7 +73,7 @@ impl Peers {
         Some(id)
     }
 
-    /// Mark a peer whose egress has about this number of new packets to send.
+    /// Schedule a peer for sending. `packets` is the approximate number of packets newly queued for the peer.
     pub(crate) fn schedule(&mut self, id: PeerId, packets: usize, now: Instant) {
         self.packets += packets;
         if let Some(peer) = self.by_id.get_mut(&id)
@@ -105,7 +105,7 @@ impl Peers {
         }
     }
 
-    /// Replace the time at which str0m wants to be called for a peer.
+    /// Set the time of str0m's next timeout for a peer, in place of the previous one.
     pub(crate) fn set_timer(&mut self, id: PeerId, due: Instant) {
         if let Some(peer) = self.by_id.get_mut(&id).filter(|peer| peer.due != Some(due)) {
             peer.due = Some(due);
@@ -117,7 +117,7 @@ impl Peers {
         self.timers.peek().map(|Reverse((due, _))| *due)
     }
 
-    /// Mark the peers whose timer or pacing interval has expired.
+    /// Schedule the paced peers for sending if the tick is due, and mark peers with an expired str0m timeout for polling.
     pub(crate) fn wake(&mut self, now: Instant) {
         if self.next_tick.is_some_and(|due| due <= now) {
             self.next_tick = None;

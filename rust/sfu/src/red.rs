@@ -1,6 +1,6 @@
 //! Redundant audio data (RED, RFC 2198): packets that repeat earlier ones.
 
-/// Size of the header of a redundant copy in bytes. That of the primary payload has one byte.
+/// Size of the block header of a redundant payload, in bytes. The header of the primary payload has one byte.
 const COPY: usize = 4;
 
 /// Return the offset of the primary payload behind the redundant copies, or None if the packet is malformed or has another codec.
@@ -11,8 +11,8 @@ pub(crate) fn primary(payload: &[u8], codec: u8) -> Option<usize> {
             return None;
         }
         if first & 0x80 == 0 {
-            let starts_keyframe = at + 1 + copies;
-            return (starts_keyframe <= payload.len()).then_some(starts_keyframe);
+            let offset = at + 1 + copies;
+            return (offset <= payload.len()).then_some(offset);
         }
         let &[_, high, low, ..] = rest else { return None };
         copies += usize::from(u16::from_be_bytes([high, low]) & 0x3ff);

@@ -40,8 +40,8 @@ impl Routes {
         }
     }
 
-    /// Return the peer that a datagram claims to be from, and whether this peer is known to use the address. If not, the datagram must pass
-    /// authentication before `admit`. For a STUN request the user name counts, not the address, because NATs reassign ports.
+    /// Return the peer that a datagram claims to be from, and whether that peer is known to use the source address. An unknown address
+    /// needs authentication before `admit`. A STUN request is matched by user name instead of address, because NATs reassign ports.
     pub(crate) fn find(&self, protocol: Protocol, from: SocketAddr, bytes: &[u8]) -> Option<(PeerId, bool)> {
         let known = self.addresses.get(&(protocol, from)).copied();
         let id = self.find_by_ufrag(bytes).or(known)?;
@@ -73,7 +73,7 @@ impl Routes {
         }
     }
 
-    /// Accept responses from an address that the node itself checks. An address that another peer already uses stays with that peer.
+    /// Add the target address of one of the node's own connectivity checks, so that responses are routed. Skip an address already in use.
     pub(crate) fn expect(&mut self, protocol: Protocol, from: SocketAddr, id: PeerId) {
         if !self.addresses.contains_key(&(protocol, from)) {
             self.admit(protocol, from, id);

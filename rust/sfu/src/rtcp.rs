@@ -11,7 +11,7 @@ const RECEIVER_REPORT: u8 = 201;
 const GOODBYE: u8 = 203;
 const TRANSPORT_FEEDBACK: u8 = 205;
 const PAYLOAD_FEEDBACK: u8 = 206;
-/// Feedback message types: for `TRANSPORT_FEEDBACK`, then for `PAYLOAD_FEEDBACK`.
+/// Feedback message types (FMT). `NACK` and `ARRIVALS` belong to `TRANSPORT_FEEDBACK`, the other three to `PAYLOAD_FEEDBACK`.
 const NACK: u8 = 1;
 const ARRIVALS: u8 = 15;
 const PICTURE_LOSS: u8 = 1;
@@ -19,16 +19,16 @@ const FULL_INTRA: u8 = 4;
 const APPLICATION: u8 = 15;
 /// Seconds from the NTP epoch (1900) to the Unix epoch (1970).
 const NTP_OFFSET: u64 = 2_208_988_800;
-/// Units of arrival times in transport-wide feedback, in microseconds: of differences, and of the reference time.
+/// Unit of the receive deltas in transport-wide feedback, in microseconds. `REFERENCE_MICROS` is the unit of the reference time.
 const TICK_MICROS: i64 = 250;
 const REFERENCE_MICROS: i64 = 64_000;
-/// Time after which the reference time of arrivals, which has 24 bits, starts at 0 again: 12.4 days, in microseconds.
+/// Period after which the 24-bit reference time of transport-wide feedback wraps, in microseconds (12.4 days).
 pub(crate) const CLOCK_PERIOD: i64 = REFERENCE_MICROS << 24;
-/// The same moment by the monotonic and by the wall clock. All streams must use one mapping to be in sync; its accuracy matters less.
+/// Reference point that maps monotonic time to wall-clock time in sender reports. All streams share one mapping to stay in sync.
 static START: LazyLock<(Instant, SystemTime)> = LazyLock::new(|| (Instant::now(), SystemTime::now()));
 /// Maximum number of packets in one transport-wide feedback. Receivers send several a second, so a greater number is invalid.
 const MOST: usize = 4_096;
-/// Size of a report block (RFC 3550 § 6.4.1), and of the sender information before the blocks of a sender report, in bytes.
+/// Size of a report block (RFC 3550 § 6.4.1) in bytes. `SENDER_INFO` is the size of the sender information in a sender report.
 const BLOCK: usize = 24;
 const SENDER_INFO: usize = 20;
 

@@ -6,11 +6,11 @@ use std::time::{Duration, Instant};
 use crate::descriptor::Patch;
 use crate::packet::Packet;
 
-/// Initial sequence number of an outgoing stream. The number is far below 65,536, so that the receiver and SRTP start with the same rollover counter.
+/// Initial outgoing sequence number. Far below 65,536, so that sender and receiver start with the same SRTP rollover counter.
 const FIRST: u64 = 1_000;
-/// Difference between RTP clock and capture time from one packet to the next that shows that the sender has reset its clock.
+/// Jump of the RTP timestamp between two packets, beyond the elapsed time, above which the publisher's clock counts as reset.
 const LEAP: Duration = Duration::from_secs(5);
-/// Number of gaps remembered for packets that arrive out of order.
+/// Maximum number of past offsets (`Run`) that are kept to renumber packets that arrive out of order.
 const RUNS: usize = 64;
 
 /// Maps sequence numbers, timestamps and picture ids of changing sources to those of one outgoing stream.
@@ -30,7 +30,7 @@ pub(crate) struct RtpRewriter {
     skipped_picture: Option<u16>,
 }
 
-/// Offsets for packets of the source from sequence number `from` on.
+/// Offsets to add to the sequence numbers and picture ids of source packets, from the source sequence number `from` on.
 #[derive(Clone, Copy)]
 struct Run {
     from: u64,
@@ -54,7 +54,7 @@ pub(crate) struct Rewritten {
 }
 
 impl RtpRewriter {
-    /// Start a new run: the next packet comes from another source, or after a pause.
+    /// Discard the offsets, because the next packet comes from another source or follows a pause.
     pub(crate) fn reset(&mut self) {
         self.runs.clear();
     }
@@ -67,8 +67,8 @@ impl RtpRewriter {
         Some(last.ours.wrapping_add(behind).wrapping_sub(ahead))
     }
 
-    /// Return the numbers for the next packet, or None if it is older than the run. The first one after `reset` must start a key
-    /// frame.
+    /// Return the outgoing sequence number, timestamp and picture id of a packet, or None if the packet predates all known offsets. The
+    /// first packet after `reset` must start a key frame.
     pub(crate) fn next(&mut self, packet: &Packet) -> Option<Rewritten> {
         if self.runs.is_empty() {
             self.begin(packet);
@@ -91,7 +91,7 @@ impl RtpRewriter {
         let picture = descriptor.picture.map_or(0, |id| id.wrapping_add(run.pictures) & 0x7fff);
         let base = descriptor.base.map_or(0, |base| base.wrapping_add(self.base_shift));
         if is_newest {
-            // B-frames are sent after a later frame, and that later frame counts.
+            // A B-frame has an earlier timestamp than the frame before it, and must not move `last` backwards.
             if self.last.is_none_or(|last| time.wrapping_sub(last.ours).cast_signed() >= 0) {
                 let (source, captured, clock) = (packet.time, packet.captured, packet.clock());
                 self.last = Some(Times { source, ours: time, captured, clock });
@@ -115,7 +115,7 @@ impl RtpRewriter {
         (self.newest, self.skipped_picture) = (packet.seq, None);
     }
 
-    /// Drop a packet, and close the gap in the numbering. A packet that arrives out of order leaves its gap.
+    /// Drop a packet without leaving a gap in the outgoing sequence numbers. Only a packet that arrives out of order leaves a gap.
     pub(crate) fn skip(&mut self, packet: &Packet) {
         let Some(&run) = self.runs.back() else { return };
         if packet.seq <= self.newest {
@@ -138,7 +138,7 @@ impl RtpRewriter {
 }
 
 impl Times {
-    /// Return the RTP time for the first packet of another source, which is always later than the last one.
+    /// Return the outgoing RTP timestamp for the first packet of a new source: the last timestamp plus the elapsed time, at least 1.
     fn after(self, packet: &Packet) -> u32 {
         let passed = packet.captured.saturating_duration_since(self.captured);
         self.ours.wrapping_add(ticks(passed, packet.clock()).max(1))

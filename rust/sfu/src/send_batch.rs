@@ -28,8 +28,7 @@ pub(crate) struct Receiver {
 }
 
 impl SendBatch {
-    /// Write the packets that the pacers allow into `outbox`. Call `send`, which must send and clear it, whenever it is full and at the
-    /// end.
+    /// Write the packets that the pacers allow into `outbox`. Call `send` when the outbox is full and at the end; `send` must empty it.
     pub fn run(&mut self, now: Instant, outbox: &mut Outbox, mut send: impl FnMut(&mut Outbox)) {
         for receiver in &mut self.receivers {
             receiver.interrupted = receiver.peer.egress.drop_stale(now);

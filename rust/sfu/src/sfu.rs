@@ -196,8 +196,8 @@ impl Sfu {
         self.flush(now);
     }
 
-    /// Set the total size of data channel messages, in bytes, that were taken from `events` and are not handled yet. If it is large, peers have
-    /// to wait before they can send more. Call this with empty `events`.
+    /// Set the total size of the data channel messages that the application has taken from `events` but not handled yet, in bytes. The SFU
+    /// throttles all senders while this backlog is large. `events` must be empty at the time of the call.
     pub fn set_unhandled_data(&mut self, bytes: usize) {
         self.channels.unhandled = bytes;
     }
@@ -209,7 +209,7 @@ impl Sfu {
 
     // --- event loop ---
 
-    /// Process a datagram. One that belongs to no known peer is dropped after a hash lookup.
+    /// Process an incoming datagram. A datagram from an unknown peer is dropped at the cost of one hash lookup.
     pub fn receive(&mut self, datagram: &Datagram<'_>, now: Instant) {
         let &Datagram { protocol, from, bytes, .. } = datagram;
         let Some((id, is_known_source)) = self.routes.find(protocol, from, bytes) else { return };
@@ -282,7 +282,7 @@ impl Sfu {
         [self.peers.scheduled_at, self.peers.next_tick, self.tracks.deadline()].into_iter().flatten().min()
     }
 
-    /// Run all due timers and write queued packets. Stop when `outbox` is full and stay due, so that the caller can send it first.
+    /// Run all due timers and write queued packets. Stop when `outbox` is full; `deadline` then stays due until the rest is written.
     pub fn wake(&mut self, now: Instant) {
         self.peers.wake(now);
         self.tracks.wake(&mut self.peers, now);
@@ -348,7 +348,7 @@ impl Sfu {
         }
     }
 
-    /// Poll all peers that may have output. Processing one can add others.
+    /// Poll all peers that may have output, including peers that get output while others are polled.
     fn flush(&mut self, now: Instant) {
         while let Some(id) = self.peers.next_to_poll() {
             let Some(peer) = self.peers.get(id) else { continue };

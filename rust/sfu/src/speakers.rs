@@ -20,11 +20,11 @@ const SPEECH: i8 = -40;
 /// Number of loud slots among the last eight (`RECENT_SLOTS`) with which a participant starts to speak.
 const MIN_LOUD_SLOTS: u32 = 4;
 const RECENT_SLOTS: u32 = 0xff;
-/// Mask of the slots of the last second.
+/// Bit mask that selects the 20 time slots of the last second in `Microphone::slots`.
 const SECOND: u32 = (1 << 20) - 1;
 /// Decrease of a track's loudness per second since its latest packet, in dB.
 const FADING: f32 = 10.0;
-/// Difference in dB from which a track counts as louder than another, so that two similar ones do not keep changing places.
+/// Hysteresis in dB: a track counts as louder than another only by this margin, so that similar tracks do not keep swapping places.
 const LOUDER: f32 = 6.0;
 /// Maximum number of audio tracks that are forwarded in a room. With more, listeners understand nobody.
 const MAX_FORWARDED: usize = 5;
@@ -50,7 +50,7 @@ pub(crate) enum AudioDecision {
 struct Microphone {
     room: Arc<str>,
     speaker: Arc<str>,
-    /// Loud slots as bits. The lowest bit is the newest slot.
+    /// Bit map of recent 50 ms time slots, with a bit set for each slot at speech level. The lowest bit is the newest slot.
     slots: u32,
     /// Start of the newest slot.
     newest: Instant,
@@ -64,7 +64,7 @@ struct Microphone {
 struct Room {
     microphones: usize,
     forwarded: Vec<Section>,
-    /// Tracks that were loud within the last second. Those of active speakers are in the order of reports.
+    /// Tracks that were loud within the last second. The tracks of active speakers are in the order in which the speakers are reported.
     recently_loud: Vec<Section>,
     reported: Vec<Arc<str>>,
     reported_at: Option<Instant>,

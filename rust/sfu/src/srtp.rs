@@ -13,11 +13,11 @@ const INDEX: usize = 4;
 /// Flag in the SRTCP index that marks an encrypted packet.
 const ENCRYPTED: u32 = 1 << 31;
 const BLOCK: usize = 16;
-/// Labels for key derivation (RFC 3711 § 4.3): the first label for RTP, and the first for RTCP.
+/// First key derivation label for SRTP (RFC 3711 § 4.3). `REPORTS` is the first label for SRTCP.
 const PACKETS: u8 = 0;
 const REPORTS: u8 = 3;
 
-/// Encryption of what is sent to the peer.
+/// Encryptor for the RTP and RTCP packets to one peer.
 pub(crate) struct SrtpEncryptor {
     packets: Cipher,
     reports: Cipher,
@@ -25,7 +25,6 @@ pub(crate) struct SrtpEncryptor {
     index: u32,
 }
 
-/// Decryption of the peer's reports.
 pub(crate) struct SrtcpDecryptor {
     reports: Cipher,
 }
@@ -103,7 +102,7 @@ impl SrtpEncryptor {
 }
 
 impl SrtcpDecryptor {
-    /// Decrypt an RTCP packet. Return None if the peer has not sent it. There is no replay protection, because an old report does no harm.
+    /// Decrypt an SRTCP packet. Return None if authentication fails. There is no replay protection, because an old report does no harm.
     pub(crate) fn report(&mut self, encrypted: &[u8]) -> Option<Vec<u8>> {
         let head = encrypted.get(..REPORT_HEAD)?;
         let ssrc = u32::from_be_bytes([head[4], head[5], head[6], head[7]]);

@@ -22,12 +22,12 @@ const HISTORY: usize = 512;
 const RESEND_INTERVAL: Duration = Duration::from_millis(20);
 /// Interval between sender reports.
 const REPORT_INTERVAL: Duration = Duration::from_secs(1);
-/// Size of the RTP header without extensions, and of the word before the extensions, in bytes.
+/// Size of the fixed RTP header in bytes. `PREFIX` is the size of the profile and length fields before the header extensions.
 const FIXED: usize = 12;
 const PREFIX: usize = 4;
 /// Maximum size of an RTP header in bytes, with audio level, transport-wide sequence number and `mid`.
 const HEADER: usize = FIXED + PREFIX + 24;
-/// Flag in the first byte of the RTP header.
+/// Padding bit (P) in the first byte of the RTP header.
 const HAS_PADDING: u8 = 0x20;
 /// Profile of extensions with a one-byte header (RFC 8285 § 4.2).
 const ONE_BYTE: [u8; 2] = [0xbe, 0xde];
@@ -46,17 +46,17 @@ pub(crate) struct Stream {
     pub(crate) ssrcs: Ssrcs,
     mid: Mid,
     extensions: Extensions,
-    /// The subscriber's payload types for the format of a source. The `Format` is None if the subscriber has not negotiated the codec.
+    /// Cached mapping from a source and its payload type to the subscriber's payload types (None if the codec is not negotiated).
     format: Option<(Section, Pt, Option<Format>)>,
     rewriter: RtpRewriter,
-    /// Sent packets for retransmission, at the index sequence number modulo `HISTORY`. Empty for audio.
+    /// Ring buffer of sent packets for retransmission, indexed by sequence number modulo `HISTORY`. Empty for audio.
     sent: Vec<Option<Sent>>,
     /// Latest sequence number of the RTX stream.
     resent: u64,
     packets: u32,
     octets: u32,
     reported: Option<Instant>,
-    /// Whether the receiver has reported on the stream. It then no longer needs the `mid` extension.
+    /// Whether the receiver has sent a report about this SSRC, after which packets no longer need the `mid` extension.
     pub(crate) is_known: bool,
 }
 

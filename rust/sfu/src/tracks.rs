@@ -20,15 +20,15 @@ use crate::peers::Peers;
 
 /// Minimum interval between key frame requests for one layer, however many subscribers wait for one.
 const REQUEST_INTERVAL: Duration = Duration::from_millis(500);
-/// Minimum interval while all waiting subscribers still see another layer. Browsers drop frames to make up for the size of key frames: with
-/// a key frame every 0.5 s, a small layer freezes for 0.4 s each time.
+/// Minimum interval between key frame requests that only serve a layer switch. Browsers drop frames to make up for the size of key frames:
+/// with a key frame every 0.5 s, a small layer freezes for 0.4 s each time.
 const SWITCH_INTERVAL: Duration = Duration::from_millis(1_000);
 /// Interval at which the layers of a track are checked for activity.
 const REVIEW_INTERVAL: Duration = Duration::from_millis(250);
-/// A layer is inactive after this time without a packet, if the other layers have also sent `SILENT_FRAMES` frames since.
+/// Time without a packet after which a layer is inactive, provided that the other layers have sent `SILENT_FRAMES` frames meanwhile.
 const SILENT: Duration = Duration::from_millis(500);
 const SILENT_FRAMES: u64 = 8;
-/// Length of a gap after which a publisher no longer retransmits lost packets, so that receivers need a key frame.
+/// Duration of a packet loss beyond which the publisher no longer retransmits, so that subscribers need a key frame.
 const MAX_GAP: Duration = Duration::from_millis(500);
 /// Bitrate assumed for the lowest layer until the bitrate has been measured, in bits per second.
 const ASSUMED_BITRATE: f64 = 150e3;
@@ -36,9 +36,9 @@ const ASSUMED_BITRATE: f64 = 150e3;
 const LAYER_FACTOR: f64 = 3.3;
 /// Maximum number of simulcast layers of one section.
 const MAX_LAYERS: usize = 8;
-/// Number of subscribers from which the packets of a frame wait for its last one. Smaller calls get each packet at once.
+/// Minimum number of subscribers at which packets are buffered until their frame is complete. Smaller calls get each packet at once.
 const MANY_SUBSCRIBERS: usize = 8;
-/// Maximum time between the first packets of key frames that show the same picture, so that their sizes can be compared.
+/// Maximum time between key frames of different layers that count as the same captured frame, so that their sizes can be compared.
 const SAME_FRAME: Duration = Duration::from_millis(200);
 
 /// One media section of a peer's session description. It sends or receives one track.
@@ -59,7 +59,7 @@ struct Track {
     /// Number of frames received in all layers.
     frames: u64,
     downtracks: Vec<Section>,
-    /// Index of the subscriber that received the latest packet first.
+    /// Index in `downtracks` at which the latest fan-out started. The index rotates, so that no subscriber is always served last.
     first: usize,
     reviewed: Option<Instant>,
 }
@@ -75,7 +75,7 @@ struct Layer {
     newest: u64,
     /// Bitrate without key frames.
     meter: BitrateMeter,
-    /// RTP time of the latest key frame, and the bytes received of it.
+    /// RTP timestamp of the latest key frame. `keyframe_bytes` counts the received bytes of that frame.
     keyframe: Option<u32>,
     keyframe_bytes: usize,
     /// Pixels of a frame, if the node can read the resolution from the codec.
@@ -109,7 +109,7 @@ pub(crate) struct Tracks {
     pub(crate) forwarded: u64,
     /// Time of the next call of `request_keyframes`.
     next_request: Option<Instant>,
-    /// Subscribers' sections whose layer has changed, until the SFU reports them.
+    /// Layer changes by subscriber section that the SFU has not yet emitted as events.
     pub(crate) layer_changes: Vec<(Section, LayerStatus)>,
     /// Peers that speak at the moment.
     pub(crate) speaking: HashSet<PeerId>,
@@ -138,7 +138,7 @@ impl Tracks {
         }
     }
 
-    /// Set the sections that receive a source, in place of the previous ones.
+    /// Replace the list of subscriber sections that receive the published track `source`.
     pub(crate) fn subscribe(&mut self, source: Section, downtracks: &[Section], peers: &mut Peers, now: Instant) {
         let track = self.by_source.entry(source).or_default();
         for removed in track.downtracks.iter().filter(|section| !downtracks.contains(section)) {
@@ -158,7 +158,7 @@ impl Tracks {
         self.request_keyframes(peers, now);
     }
 
-    /// Set what a subscriber wants from its source.
+    /// Set the highest layers and the priority that a subscriber wants for one downtrack.
     pub(crate) fn set_preference(
         &mut self,
         downtrack: Section,
@@ -275,8 +275,8 @@ impl Tracks {
                         && peers.get(section.peer)?.egress.is_open();
                     waits.then_some(downtrack.is_started)
                 });
-                let all_see_another = waiting.reduce(|all, sees| all && sees);
-                let (last, pause) = match all_see_another {
+                let all_are_switching = waiting.reduce(|all, is_started| all && is_started);
+                let (last, pause) = match all_are_switching {
                     None if !layer.is_wanted => continue,
                     Some(true) if !layer.is_wanted => (layer.requested.max(layer.began), SWITCH_INTERVAL),
                     _ => (layer.requested, REQUEST_INTERVAL),
@@ -331,7 +331,7 @@ impl Tracks {
         }
     }
 
-    /// Start all subscribers of a source anew with its next packet, after a pause.
+    /// Restart forwarding of a paused source, so that its subscribers see no gap in the sequence numbers.
     pub(crate) fn resume(&mut self, source: Section) {
         for section in self.by_source.get(&source).into_iter().flat_map(|track| &track.downtracks) {
             if let Some(downtrack) = self.downtracks.get_mut(section) {
@@ -485,7 +485,7 @@ impl Track {
         packet.marker && self.layers[usize::from(packet.layer)].keyframe == Some(packet.time)
     }
 
-    /// Sort the layers in ascending order if key frames of the same picture show that they are not. Publishers may describe layers in any
+    /// Sort the simulcast layers by ascending resolution, judged by simultaneous key frames, because publishers may list layers in any
     /// order (RFC 8853 § 5.2). Return the previous position of each layer if the order has changed.
     fn sort_layers(&mut self) -> Option<Vec<usize>> {
         let layers = &self.layers;
@@ -510,8 +510,8 @@ impl Track {
         Some(order)
     }
 
-    /// Return the qualities that a subscriber can receive at present, in ascending order: the lowest layer with more and more temporal
-    /// layers, then the higher simulcast layers. A subscriber that wants less than the lowest active layer gets that one.
+    /// Return the qualities that a subscriber can receive now, in ascending order: the lowest simulcast layer at rising frame rates, then
+    /// the higher layers. The lowest active layer is included even if it exceeds the subscriber's preference.
     fn steps(&self, preference: LayerPreference, now: Instant) -> Vec<VideoStep> {
         let active: Vec<usize> =
             (0..self.layers.len()).filter(|&index| self.is_active(&self.layers[index], now)).collect();
