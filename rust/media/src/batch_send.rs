@@ -1,9 +1,9 @@
-//! Sending of an outbox over UDP.
+//! Batched sending of the SFU's outgoing datagrams (`Outbox`) over UDP.
 
 use palaver_datagrams::{DatagramSocket, Outgoing};
 use palaver_sfu::{Outbox, Protocol, Route};
 
-/// Send the datagrams that belong to this socket, from the addresses that their receivers know. Those that the kernel refuses are lost.
+/// Send the outbox's datagrams that are routed through this socket, each from its route's local address. Refused datagrams are lost.
 pub(crate) fn send(socket: &DatagramSocket, outbox: &Outbox) {
     let own = outbox.iter().filter(|(route, _)| leaves_through(socket, route));
     socket.send(own.map(|(route, bytes)| Outgoing { from: Some(route.from.ip()), to: route.to, bytes }));

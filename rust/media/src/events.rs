@@ -43,8 +43,8 @@ impl EventQueue {
         waiting.events.push(event);
     }
 
-    /// Return the total size of the queued data channel messages in bytes. The SFU slows peers down if there are too many, so that peers
-    /// cannot fill the memory while the event loop is busy.
+    /// Return the total size of the queued data channel messages in bytes. The SFU throttles senders when this backlog is large, so that
+    /// peers cannot fill the memory while Python's event loop is busy.
     pub(crate) fn data_bytes(&self) -> usize {
         self.waiting.lock().unwrap_or_else(PoisonError::into_inner).bytes
     }

@@ -1,6 +1,6 @@
 //! Framing of packets over TCP: each packet is preceded by its length in two bytes (RFC 4571).
 
-/// Maximum size of a packet in bytes. Those of WebRTC are smaller, so a larger one means another protocol.
+/// Maximum size of a packet in bytes. WebRTC packets are smaller, so a larger length means that the client speaks another protocol.
 const PACKET: usize = 2048;
 
 /// Call `take` for each complete packet, and leave the rest in `received`. Return false if the data is not WebRTC.

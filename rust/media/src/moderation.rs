@@ -1,23 +1,23 @@
-//! Moderation of wake-ups: a busy reactor pauses briefly after control packets, so that it reads the next ones together.
+//! Wake-up coalescing, like interrupt moderation: a busy reactor pauses briefly after RTCP or STUN, to read further packets in a batch.
 //!
 //! Hundreds of receivers send reports and consent checks, each at its own time, and waking up costs more than processing one of them.
 
 use std::time::{Duration, Instant};
 
-/// Number of peers from which the reactor pauses. Packets of a few calls are always read at once.
+/// Minimum number of peers at which the reactor pauses. With fewer peers, packets are always read at once.
 const MANY_PEERS: usize = 64;
-/// Pause while media, messages or requests arrive, which is the most that they are delayed by.
+/// Pause while there is also media, data channel or Python traffic. The pause delays such traffic by at most this time.
 const ACTIVE_PAUSE: Duration = Duration::from_millis(2);
-/// Pause while only control packets arrive.
+/// Pause while only control packets (RTCP and STUN) arrive.
 const IDLE_PAUSE: Duration = Duration::from_millis(20);
 /// Time with control packets alone after which the reactor counts as idle.
 const IDLE_AFTER: Duration = Duration::from_secs(1);
 
-/// Decides after each round of the reactor whether to pause.
+/// Policy that decides after each iteration of the reactor's loop whether to pause.
 pub(crate) struct Moderation {
-    /// Whether a control packet has arrived in this round.
+    /// Whether RTCP or STUN has arrived in this iteration.
     has_control: bool,
-    /// Whether other input has arrived in this round.
+    /// Whether media, a data channel message or a request from Python has arrived in this iteration.
     has_urgent: bool,
     last_urgent: Instant,
 }
@@ -27,13 +27,13 @@ impl Moderation {
         Self { has_control: false, has_urgent: false, last_urgent: now }
     }
 
-    /// Record a packet or a request from Python.
+    /// Record one input. `is_control` is true for RTCP and STUN, and false for other packets and for requests from Python.
     pub(crate) fn record(&mut self, is_control: bool) {
         self.has_control |= is_control;
         self.has_urgent |= !is_control;
     }
 
-    /// End a round. Return how long to pause before the next one.
+    /// Finish an iteration of the reactor's loop. Return the time to pause before the next iteration.
     pub(crate) fn end_round(&mut self, peers: usize, now: Instant) -> Duration {
         let has_control = std::mem::take(&mut self.has_control);
         if std::mem::take(&mut self.has_urgent) {

@@ -21,19 +21,19 @@ use crate::sockets::AddressSockets;
 use crate::tcp::TcpConnections;
 
 pub(crate) const WAKER: Token = Token(0);
-/// Token of the first UDP socket. Each local address has two tokens: UDP, then TCP.
+/// `mio` token of the first UDP socket. Each local address has two tokens: UDP, then TCP.
 const FIRST_SOCKET: usize = 1;
-/// Maximum number of full inboxes read from a socket before timers and requests get their turn.
+/// Maximum number of `recvmmsg` batches read from a socket before timers and requests get their turn.
 const INBOXES: usize = 2;
-/// Maximum number of full outboxes sent before more input is read.
+/// Maximum number of batches of outgoing datagrams sent before more input is read.
 const OUTBOXES: usize = 64;
-/// Interval of the search for silent TCP connections.
+/// Interval of the check for idle TCP connections.
 const SWEEP: Duration = Duration::from_secs(1);
 
-/// Pause after a panic, so that repeated ones do not take the processor from other threads.
+/// Pause after a panic, so that a crash loop does not starve other threads of CPU time.
 const AFTER_FAULT: Duration = Duration::from_millis(100);
 
-/// Counters for metrics. They also show a firewall that blocks either UDP or TCP.
+/// Packet counters for metrics. Separate counts for UDP and TCP reveal a firewall that blocks one of the two.
 #[derive(Default)]
 pub(crate) struct Counts {
     pub(crate) forwarded: AtomicU64,
@@ -106,7 +106,7 @@ impl Reactor {
     fn work(&mut self) {
         let mut events = Events::with_capacity(256);
         let mut swept = Instant::now();
-        let mut waiting = vec![true; self.sockets.len()]; // true at first, because sockets may have unread datagrams after a panic, and epoll reports them only once
+        let mut waiting = vec![true; self.sockets.len()]; // epoll does not report datagrams again that a panic left unread
         while !self.is_closed {
             let now = Instant::now();
             let due = self.sfu.deadline().map_or(SWEEP, |due| due.saturating_duration_since(now)).min(SWEEP);
@@ -220,7 +220,6 @@ impl Reactor {
     }
 }
 
-/// Return the message of a panic.
 fn panic_message(fault: &(dyn Any + Send)) -> String {
     let message = fault.downcast_ref::<&str>().map(|message| (*message).to_owned());
     message.or_else(|| fault.downcast_ref::<String>().cloned()).unwrap_or_else(|| "a panic".to_owned())

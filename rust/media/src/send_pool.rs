@@ -34,7 +34,6 @@ pub(crate) struct SendPool {
     finished: Receiver<(SendBatch, Outcome)>,
 }
 
-/// State of one thread.
 struct Worker {
     queue: Arc<Queue>,
     finished: Sender<(SendBatch, Outcome)>,

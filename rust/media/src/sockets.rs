@@ -18,17 +18,17 @@ const TRIES: usize = 16;
 pub(crate) struct AddressSockets {
     pub(crate) udp: DatagramSocket,
     pub(crate) tcp: TcpListener,
-    /// Candidate addresses for peers.
+    /// Addresses that are advertised to peers as ICE candidates for these sockets.
     pub(crate) advertised: Vec<SocketAddr>,
 }
 
-/// Open a port at all `addresses`, or at all local addresses if others are `advertised`, as behind NAT and in containers.
+/// Bind UDP and TCP sockets to `port` at each of `addresses`, or at the wildcard address if `advertised` names public addresses (NAT).
 pub(crate) fn open(addresses: &[IpAddr], advertised: &[IpAddr], port: u16) -> io::Result<Vec<AddressSockets>> {
     let wanted: Vec<(IpAddr, Vec<IpAddr>)> = if advertised.is_empty() {
         addresses.iter().map(|&address| (address, vec![address])).collect()
     } else {
-        let (old, new): (Vec<IpAddr>, Vec<IpAddr>) = advertised.iter().partition(|address| address.is_ipv4());
-        let all = [(IpAddr::V4(Ipv4Addr::UNSPECIFIED), old), (IpAddr::V6(Ipv6Addr::UNSPECIFIED), new)];
+        let (v4, v6): (Vec<IpAddr>, Vec<IpAddr>) = advertised.iter().partition(|address| address.is_ipv4());
+        let all = [(IpAddr::V4(Ipv4Addr::UNSPECIFIED), v4), (IpAddr::V6(Ipv6Addr::UNSPECIFIED), v6)];
         all.into_iter().filter(|(_, advertised)| !advertised.is_empty()).collect()
     };
     let mut tries = if port == 0 { TRIES } else { 1 };
