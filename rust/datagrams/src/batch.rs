@@ -91,7 +91,7 @@ impl<'a> Batch<'a> {
         refused
     }
 
-    /// Send a refused message in a simpler form. Return how many of its datagrams the kernel still refused.
+    /// Resend a refused message without GSO, or else without its source address. Return how many datagrams the kernel still refused.
     fn retry(&mut self, socket: RawFd, message: &Message, error: &io::Error) -> usize {
         if message.payloads.len() > 1 {
             // EIO means that the device has no checksum offload. Other errors, such as a small MTU, concern one route only.

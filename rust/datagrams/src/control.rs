@@ -57,7 +57,7 @@ pub(crate) fn local_address(header: &msghdr) -> Option<IpAddr> {
 #[repr(C, align(8))] // alignment of a cmsghdr
 pub(crate) struct Control {
     pub(crate) bytes: [u8; CAPACITY],
-    /// Number of bytes in use.
+    /// Length of the control messages written so far, in bytes.
     pub(crate) length: usize,
 }
 

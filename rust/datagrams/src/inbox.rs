@@ -49,7 +49,7 @@ impl Inbox {
         self.datagrams.len() == CAPACITY
     }
 
-    /// Replace the datagrams with the next ones of a socket that is bound to `bound`.
+    /// Replace the content of the inbox with the next datagrams of a socket. `bound` is the address that the socket is bound to.
     pub(crate) fn fill(&mut self, socket: RawFd, bound: IpAddr) -> io::Result<()> {
         self.datagrams.clear();
         // SAFETY: these C structures are valid with all bytes zero.
