@@ -1,4 +1,4 @@
-//! Fast path for complete, unfragmented data frames of WebSocket clients, which are most of what they send. The rest goes to `FrameParser`.
+//! Fast path for complete, unfragmented WebSocket data frames, which are most client traffic. `FrameParser` handles all other frames.
 
 use crate::FastPathOutcome;
 use crate::frame_parser::{BINARY, FrameHeader, unmask};
@@ -53,7 +53,7 @@ pub struct ProcessedFrames {
 /// Pass each complete WebSocket frame at the start of `bytes` to `take`. Stop at the first frame that needs the slow path.
 ///
 /// # Errors
-/// Those of `take`.
+/// Any error that `take` returns.
 pub fn process_frames<E>(
     bytes: &[u8],
     opcode: u8,

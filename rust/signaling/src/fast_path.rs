@@ -23,7 +23,7 @@ pub struct Negotiation {
     pub progress: OfferAnswer,
     /// Whether ICE candidates have arrived before their offer, and are buffered until it arrives.
     pub has_early: bool,
-    /// Whether each SDP must be checked against the peers' media rights, which needs the slow path.
+    /// Whether each SDP must be checked against the peers' permissions to send and receive media, which needs the slow path.
     pub is_guarded: bool,
 }
 
@@ -51,15 +51,15 @@ pub fn negotiation_key(transport: &str, from: &str, to: &str) -> (Side, String) 
 /// Position up to which a client has acknowledged the log of its room.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct AcknowledgedPosition {
-    /// Latest event number that the client has acknowledged.
+    /// Sequence number of the latest event that the client has acknowledged.
     pub seen: u64,
-    /// Latest log entry up to which the client has received everything.
+    /// Sequence number up to which the log has nothing more for the client. Exceeds `seen` if the later entries were for others.
     pub done: u64,
 }
 
 impl AcknowledgedPosition {
-    /// Return whether the room already has this acknowledgement of event `seen`. If `seen` is the last event sent to the client
-    /// (`last_seq`), it also acknowledges the log up to its end (`log_seq`), because the later entries were for others.
+    /// Return whether acknowledging event `seen` would leave this position unchanged. If `seen` is the last event sent to the client
+    /// (`last_seq`), the acknowledgement extends to the end of the log (`log_seq`), because the later entries were for others.
     pub fn covers(&self, seen: u64, last_seq: u64, log_seq: u64) -> bool {
         let up_to = if seen == last_seq { log_seq } else { seen };
         seen == self.seen && up_to <= self.done

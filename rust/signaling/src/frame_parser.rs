@@ -21,7 +21,7 @@ const LENGTH_16: u8 = 126;
 const LENGTH_64: u8 = 127;
 
 const MAX_CONTROL_BYTES: usize = 125;
-/// Maximum size of a frame header in bytes: two bytes, a size of eight, and a mask.
+/// Maximum size of a frame header in bytes: 2 fixed bytes, 8 for the extended payload length, and 4 for the masking key.
 const MAX_HEAD_BYTES: usize = 14;
 
 /// Limits for one message of a client.
@@ -194,13 +194,13 @@ impl FrameParser {
         self.head_bytes == 0 && self.fragments == 0
     }
 
-    /// Pass the messages that `bytes` complete to `take`, up to the first control frame. Return the number of processed bytes and the
-    /// control frame. The rest belongs to the next call.
+    /// Parse `bytes` up to the first control frame, and pass each completed message to `take`. Return the number of consumed bytes and the
+    /// control frame. The caller must pass the remaining bytes to the next call.
     ///
     /// # Errors
     ///
-    /// The client has violated a rule, and the parser must not be used again. An error after a complete message is only reported by the
-    /// next call, because the message may raise the limits.
+    /// The client has violated the protocol or a limit, and the parser must not be used again. An error after a complete message is only
+    /// reported by the next call, because handling that message may raise the limits.
     pub fn parse(
         &mut self,
         bytes: &[u8],

@@ -18,7 +18,7 @@ pub(crate) fn header(encoding: Encoding, size: u16) -> ([u8; 4], usize) {
     if size <= MAX_SHORT.into() { ([first, low, 0, 0], 2) } else { ([first, 126, high, low], 4) }
 }
 
-/// Encode a JSON-RPC reply as a complete WebSocket frame. `result` writes the `fields` fields of the result. Return None above 64 KiB.
+/// Encode a JSON-RPC reply as a WebSocket frame, or return None above 64 KiB. `result` writes a result object with `fields` members.
 pub(crate) fn reply(
     encoding: Encoding,
     id: RequestId<'_>,

@@ -1,13 +1,13 @@
-//! Answers to heartbeats of clients whose room is on another node, without asking that node.
+//! Cache that lets a node answer the heartbeats of a client whose room another node owns, without a round trip to the owner.
 //!
-//! The owner of the room receives a heartbeat of each client now and then, and at once if it contains news.
+//! A heartbeat is still forwarded to the owner at intervals, and at once if the client's acknowledged or last sent event has changed.
 
 /// Limits on how often a client's heartbeats are forwarded to the node that owns its room, in seconds.
 #[derive(Clone, Copy, Debug, PartialEq)]
 pub struct HeartbeatIntervals {
     /// Maximum interval between forwarded heartbeats.
     pub max_interval: f64,
-    /// Heartbeats that follow each other faster than this are all forwarded, so that the owner's rate limit applies to them.
+    /// Minimum interval between heartbeats that are answered locally. Faster ones are forwarded, so that the owner's rate limit applies.
     pub min_interval: f64,
 }
 

@@ -4,7 +4,7 @@ use std::collections::VecDeque;
 
 use crate::frame_tail::FrameRingBuffer;
 
-/// Log of a room. An entry is an object of the caller (`E`), or a frame with its receiver (`R`).
+/// Bounded event log of a room. An entry is an arbitrary object (`E`), or an encoded WebSocket frame with its recipient (`R`).
 #[derive(Debug)]
 pub struct LogTail<R, E> {
     epoch: u64,
@@ -35,7 +35,7 @@ pub enum LogEntry<'a, R, E> {
 }
 
 impl<R, E> LogTail<R, E> {
-    /// Create an empty log. `seq` is the number before that of the first entry.
+    /// Create an empty log whose first entry will have the sequence number `seq + 1`.
     pub fn new(epoch: u64, seq: u64, max_entries: usize, max_bytes: usize) -> Self {
         let (entries, frames) = (VecDeque::new(), FrameRingBuffer::default());
         Self { epoch, seq, entries, frames, bytes: 0, max_entries, max_bytes, replicated_seq: None }
@@ -91,13 +91,13 @@ impl<R, E> LogTail<R, E> {
         is_replicated
     }
 
-    /// Remove all entries. The next one follows the number `seq`.
+    /// Remove all entries. The next entry will have the sequence number `seq + 1`.
     pub fn restart_after(&mut self, seq: u64) {
         self.shorten(0);
         self.seq = seq;
     }
 
-    /// Remove the oldest entries until there are at most `entries`, within the size limit. The memory is released with the last one.
+    /// Remove the oldest entries until at most `entries` remain and the size limit holds. An empty log releases its memory.
     pub fn shorten(&mut self, entries: usize) {
         while self.entries.len() > entries || self.bytes > self.max_bytes {
             let Some(oldest) = self.entries.pop_front() else { return };

@@ -6,8 +6,8 @@ use memchr::memchr;
 use crate::plain::Encoding;
 use crate::sdp::utf16_unit;
 
-/// Return the message with U+FFFD for each lone surrogate, or None if it has none. Its length and any other errors stay the same. Takes
-/// O(bytes) time.
+/// Return the message with U+FFFD for each lone surrogate, or None if there is none. The message keeps its length, and other encoding
+/// errors are not repaired. Takes O(bytes) time.
 pub fn mend_text(message: &[u8], encoding: Encoding) -> Option<Vec<u8>> {
     let (offsets, replacement): (Vec<usize>, &[u8]) = match encoding {
         Encoding::Json => (lone_json_surrogates(message), br"\ufffd"),
@@ -38,8 +38,8 @@ fn lone_json_surrogates(message: &[u8]) -> Vec<usize> {
     offsets
 }
 
-/// Return the offsets of encoded surrogates, which some encoders produce. Return None if the message is truncated. Elements of arrays and
-/// maps simply follow their header.
+/// Return the offsets of surrogates encoded as UTF-8, which some MessagePack encoders produce, or None if the message is truncated. The
+/// scan needs no recursion, because the elements of arrays and maps directly follow their header.
 fn lone_msgpack_surrogates(message: &[u8]) -> Option<Vec<usize>> {
     let (mut offsets, mut at) = (Vec::new(), 0);
     while let Some(&first) = message.get(at) {

@@ -33,7 +33,7 @@ impl ClientMessage {
 pub enum ServerMessage {
     /// Event with this sequence number.
     Event(u64),
-    /// Reply to the request with this id, except replies to a join.
+    /// Reply to the request with this id. The reply to a successful `join` needs the slow path instead.
     Reply(u64),
 }
 

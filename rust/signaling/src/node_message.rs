@@ -1,8 +1,8 @@
 //! Fast-path codec for the most frequent messages between nodes: a client's message for the owner of its room, frames for a client, and
 //! relayed events for a room's replica.
 //!
-//! Relays for replicas start with a byte that starts no MessagePack array. The others are `ClientMessages` and `ClientFrames` of
-//! `palaver/sharing/wire.py` as MessagePack arrays; `tests/unit/sharing/test_client_links.py` compares the two.
+//! Messages with relayed events start with a byte that no MessagePack array starts with. The other two are `ClientMessages` and
+//! `ClientFrames` of `palaver/sharing/wire.py` as MessagePack arrays; `tests/unit/sharing/test_client_links.py` compares the codecs.
 
 use crate::frame_writer::MessageEncoder;
 use crate::msgpack::MsgpackCursor;
@@ -19,9 +19,9 @@ const ARRAY_OF_ONE: u8 = 0x91;
 pub enum NodeMessage<'a> {
     /// Relayed offers, answers and candidates for a room's replica: see [`ReplicatedRelay::read`](crate::ReplicatedRelay::read).
     Relays(&'a [u8]),
-    /// Message from a client, with the client's number at the node that it is connected to.
+    /// Message from a client, with the id that the client's own node has assigned to the client.
     ClientMessage(u64, &'a [u8]),
-    /// Server frames for a client, with the client's number.
+    /// WebSocket frames for a client, with the id that the client's own node has assigned to the client.
     ClientFrames(u64, &'a [u8]),
 }
 

@@ -25,7 +25,7 @@ pub(crate) trait FastPathParser<'a>: Sized {
 
     fn number(&mut self) -> Option<u64>;
 
-    /// Parse a Boolean. The position does not change if the value is another one.
+    /// Parse a Boolean. The read position does not change if the next value has another type.
     fn boolean(&mut self) -> Option<bool>;
 
     /// Parse an object. `read` must parse the value for each key.

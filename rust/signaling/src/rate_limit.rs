@@ -32,7 +32,7 @@ impl RateLimit {
     /// None if an account is exhausted. `dues` provides the present due times, and is not read beyond an exhausted account.
     ///
     /// # Errors
-    /// Those of `dues`.
+    /// The first error that `dues` yields.
     pub fn admit<E>(
         &self,
         dues: impl IntoIterator<Item = Result<f64, E>>,

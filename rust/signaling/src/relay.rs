@@ -18,7 +18,7 @@ const MAX_CANDIDATE: usize = 1024;
 const MAX_MID: usize = 128;
 const MAX_LINE_INDEX: u64 = 65_535;
 const MAX_FRAGMENT: usize = 256;
-/// Maximum payload size in bytes, so that the forwarded frame has a size of 16 bits.
+/// Maximum payload size in bytes, so that the length of the forwarded WebSocket frame fits into 16 bits.
 const MAX_PAYLOAD: usize = 48 * 1024;
 
 /// Signaling method of a message that is relayed to another peer.

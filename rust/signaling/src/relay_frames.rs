@@ -45,8 +45,8 @@ pub struct EventPosition {
 }
 
 impl RelayContent {
-    /// Return the event for the receiver, which must use the same encoding. `message` is the message that this was parsed from. `from` is
-    /// the sender's peer id, at most 128 characters of which JSON escapes none. Return None above 64 KiB.
+    /// Return the event frame for the receiver, who must use the sender's encoding, or None above 64 KiB. `message` is the request that
+    /// `self` was parsed from. `from` is the sender's peer id: at most 128 characters, none of which needs a JSON escape.
     pub fn notification<'a>(&self, message: &'a [u8], from: &str, at: EventPosition) -> Option<RelayEventFrame<'a>> {
         let (transport, payload) = (&message[self.transport.clone()], &message[self.payload.clone()]);
         let event: &[u8] = match self.method {

@@ -38,7 +38,7 @@ impl<'a> CommonFields<'a> {
     }
 }
 
-/// Set a field. Return None if it is repeated, which needs the slow path.
+/// Store a parsed value in an empty field. Return None if the field was already set, because a duplicate key needs the slow path.
 pub(crate) fn set<T>(field: &mut Option<T>, value: T) -> Option<()> {
     field.replace(value).is_none().then_some(())
 }
