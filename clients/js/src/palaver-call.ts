@@ -185,7 +185,7 @@ export class Transport {
     return this.pc.localDescription?.sdp ?? "";
   }
 
-  /** Queue new local ICE candidates until `release`. Drop the queued candidates, which are outdated or part of the next description. */
+  /** Buffer new local ICE candidates until `release`. Discard unsent ones, which are outdated or part of the next description. */
   hold(): void {
     this.#isHolding = true;
     this.#localCandidates = [];

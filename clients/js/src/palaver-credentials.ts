@@ -8,7 +8,7 @@ import type { Palaver } from "./palaver.js";
 /** A JWT, an invitation code, or a function that returns either. The client calls a function for each join, reconnect and renewal. */
 export type Token = string | (() => string | Promise<string>);
 
-/** Return a key of a JWT's identity and room, which stays equal when the token is renewed. Return any other text unchanged. */
+/** Return a string that identifies a JWT's identity and room, and so survives a renewal. Return a token that is no JWT unchanged. */
 export function holderOf(token: string): string {
   const { sub, video } = decodeJwtPart(token.split(".")[1]);
   return sub ? JSON.stringify([sub, video?.room]) : token;
@@ -20,7 +20,7 @@ export class Credentials {
   /** Latest token of the application. `#token` differs after the node has renewed or refused this token. */
   #supplied: Token = "";
   #token: Token = "";
-  /** Passes by invitation code. */
+  /** Guest passes (invitation code plus guest id) by invitation code. */
   readonly #passes = new Map<string, Promise<Pass>>();
   #latest = { text: "", at: -Infinity };
   #servers: readonly RTCIceServer[] | null = null;
@@ -61,7 +61,7 @@ export class Credentials {
     if (token && typeof this.#token === "string") this.#token = token;
   }
 
-  /** Handle the event `youToken`: store the token that the node has renewed, or without one, get a new token from the application. */
+  /** Handle the event `youToken`: store the token that the node has renewed. If the node sent none, ask the application for one. */
   async handleExpiry(client: Palaver, token?: string): Promise<void> {
     if (token || typeof this.#token === "string") this.store(token);
     else await this.renew(client);

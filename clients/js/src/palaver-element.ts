@@ -163,7 +163,7 @@ export class PalaverCall extends ElementBase {
   readonly devices = new Devices();
   #token: Token | null = null;
   #visit: Visit | null = null;
-  /** Whether the latest `join` has succeeded at some time. Decides the message for an expired token. */
+  /** Whether the latest `join` succeeded. An expired token gets a different error message before and after the join. */
   #hasJoined = false;
   #panel: Panel | null = null;
   /** Error message for the latest failure to open a device. */

@@ -117,7 +117,7 @@ async function activateLayers(sender: RTCRtpSender, top: number): Promise<void> 
   await sender.setParameters(parameters).catch(() => {}); // the connection was closed
 }
 
-/** Simulcast state of the videos sent to the SFU: whether the SFU accepts simulcast, and which layers the room knows. */
+/** Simulcast state of the videos sent to the SFU: whether the SFU accepts simulcast, and which layers were announced to the room. */
 export class SentLayers {
   #isAccepted = false;
   /** Layers that were last announced to the room for each track. */

@@ -28,7 +28,7 @@ interface Consumer {
   recv: Transport | null;
   /** Whether the event `track` was emitted for this subscription. */
   live: boolean;
-  /** Received video track, and the requester of its simulcast layer. */
+  /** Received video track, and the controller that requests the simulcast layer for its displayed size. */
   video?: { preference: Preference; track: MediaStreamTrack };
 }
 

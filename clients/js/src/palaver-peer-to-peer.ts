@@ -220,7 +220,7 @@ export class PeerToPeerCall extends Call {
     return this.#connect(peer, offerer);
   }
 
-  /** Return whether a peer's source may be played, since no SFU enforces mutes. Once announced, a source needs an unpaused producer. */
+  /** Return whether to play a peer's source. With no SFU, receivers enforce mutes: an announced source needs an unpaused producer. */
   #maySend(peer: string, source: Source): boolean {
     const participant = this.client.peers.get(peer);
     if (!participant || participant.role === "observer") return false;

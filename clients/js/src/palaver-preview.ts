@@ -54,7 +54,7 @@ const WORDS: Record<string, string> = {
   busy: "Another program may be using your {devices}. Close it, and try again.",
 };
 
-/** Key in `WORDS` by the name of a `getUserMedia` error. */
+/** Key of the user-visible error text in `WORDS`, by the name of a `getUserMedia` error. */
 const ERROR_KEYS: Record<string, string> = {
   NotAllowedError: "denied", NotFoundError: "missing", OverconstrainedError: "missing", NotReadableError: "busy", AbortError: "busy",
 };

@@ -6,12 +6,12 @@ import type { Route } from "./palaver-route.js";
 
 /** Maximum random delay of the first attempt, in ms. Many clients may have lost the same node. */
 const INITIAL_JITTER_MS = 100;
-/** Initial and maximum backoff after all nodes were tried, in ms. Full jitter spreads the clients of a restarted node. */
+/** Initial backoff after all nodes were tried, in ms; doubles up to `BACKOFF_LIMIT_MS`. Full jitter spreads the reconnecting clients. */
 const BACKOFF_MS = 500;
 const BACKOFF_LIMIT_MS = 10_000;
 /** Interval at which a guest asks to be admitted to a locked room, in ms. */
 const KNOCK_MS = 900;
-/** Base and maximum delay before a join is repeated after a transient error, in ms. */
+/** Base delay before a join is repeated after a transient error, in ms. The node may ask for more, up to `RETRY_LIMIT_MS`. */
 const RETRY_MS = 3000;
 const RETRY_LIMIT_MS = 10_000;
 /** Reasons of transient errors, after which a client with `wait: true` repeats the join. */
@@ -32,7 +32,7 @@ export interface Attempt {
   url: string;
 }
 
-/** Backoff state for one lost connection. Call `open` until the session resumes. A delay comes only before each round over all nodes. */
+/** Backoff state for one lost connection. Call `open` until the session resumes. Waits once per pass over all nodes, not per node. */
 export class Reconnector {
   /** End the current backoff delay early, as after a network change. */
   wake = (): void => {};
@@ -43,7 +43,7 @@ export class Reconnector {
     route.lost(loss);
   }
 
-  /** Open a socket to the next node that answers. `cause` is the error of the previous attempt; see `openFirst` for the rest. */
+  /** Open a socket to the next node that answers. `cause` is the error of the previous attempt; `race` and `Socket` go to `openFirst`. */
   async open(cause: Error, race: AbortController, Socket?: SocketClass): Promise<Opened> {
     const isNewRound = !this.route.left.length;
     const waitMs = isNewRound ? this.#nextBackoffMs() : 0;

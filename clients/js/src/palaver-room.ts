@@ -68,7 +68,7 @@ export class Room {
   }
 
   /**
-   * Return whether the node will accept a message to these receivers. A refusal can be reported on the WebSocket, but not a data channel.
+   * Return whether the node will accept a message to these receivers. Needed for the data channel, on which the node reports no errors.
    */
   acceptsMessage(to: readonly string[] | string | null | undefined): boolean {
     const hasReceiver = !to || to === "moderators" || [...to].some((peer) => this.peers.has(peer) || peer === this.you?.peer);

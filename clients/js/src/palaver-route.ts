@@ -27,7 +27,7 @@ export function alternatives(reason: string, home: string): string[] {
 export class Route {
   readonly home: string;
   current: string;
-  /** Addresses not yet tried in this round. */
+  /** Addresses not yet tried in the current pass over all nodes. */
   left: string[] = [];
   #candidates: string[];
   /** Addresses of the node that has the session and of the other nodes in its cluster. */

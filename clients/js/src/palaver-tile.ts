@@ -34,7 +34,7 @@ const STYLES = sheet(`
 :where(palaver-tile [hidden]) { display: none }
 `);
 
-/** Pass a property that the page set before the custom element was defined through the element's setter. */
+/** Run the setter for a property that the page assigned before the custom element was defined, and that therefore hides the setter. */
 export function upgradeProperty<Name extends string>(element: { [Key in Name]: unknown }, name: Name): void {
   const descriptor = Object.getOwnPropertyDescriptor(element, name);
   if (descriptor && Reflect.deleteProperty(element, name)) element[name] = descriptor.value;

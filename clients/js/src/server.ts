@@ -317,7 +317,7 @@ function unquote(text: string): string {
   return inner?.includes(trimmed[0]!) === false ? inner.trim() : trimmed;
 }
 
-/** Return the secret without quotes and white space, which signs, then as given, which also verifies. Same as in `shared_secrets.py`. */
+/** Return the accepted forms of a secret: unquoted and trimmed (used for signing), then as given. Mirrors `shared_secrets.py`. */
 function secretVariants(secret: string): [string, ...string[]] {
   const stripped = unquote(secret);
   const isTooShort = !stripped || (bytesOf(stripped).length < 32 && bytesOf(secret).length >= 32);
