@@ -14,7 +14,7 @@ Token = str | Callable[[], str | Awaitable[str]]
 
 _log = logging.getLogger(__name__)
 _INVITATION_CODE = re.compile(r"\w{18}", re.ASCII)
-"""Code of an invitation. Since several guests may share a code, each client appends a random text of its own."""
+"""Pattern of a guest invitation code, used in place of a token. Guests may share a code, so each client adds a random suffix."""
 _EXPIRY = re.compile(r"(\d+):")
 """Expiry time at the start of the username of time-limited TURN credentials (draft-uberti-behave-turn-rest-00)."""
 
@@ -33,14 +33,15 @@ class Credentials:
         return f"{token}~{self._guest_suffix}" if _INVITATION_CODE.fullmatch(token) else token
 
     def update_token(self, token: str | None) -> None:
-        """Replace a fixed token by a newer one. A token function stays in use."""
+        """Store a renewed token, unless the application has provided a function that returns tokens."""
         if token is not None and isinstance(self._token, str):
             self._token = token
 
     def handle_renewal(self, token: str | None) -> bool:
         """Handle the event `youToken`, which the node sends at half of the token's lifetime.
 
-        Return whether to call `send_token`: the node has issued no new token, but the token function may.
+        Return True if the event has no new token but the application's token function can provide one. The caller must then call
+        `send_token`.
         """
         self.update_token(token)
         return token is None and not isinstance(self._token, str)

@@ -1,9 +1,9 @@
-"""Repair of recorded files whose recorder has crashed: without an end, they have no duration and players cannot seek.
+"""Repair of media files that a crashed recorder left unfinished: they have no duration, and players cannot seek in them.
 
     python -m palaver.client.file_repair FOLDER…
 
-Nodes start this module as a process for the recordings that they find at startup, and a recorder
-for the folder that it continues.
+A node runs this module as a process for the recordings that it finds at startup. A recorder does so for a folder in which it
+continues a recording.
 """
 
 from __future__ import annotations
@@ -25,7 +25,7 @@ from palaver.client.media_file import OPTIONS
 from palaver.client.recording_folder import INDEX, RESERVED_BYTES, read_index
 
 NICENESS: Final = 10
-"""Process priority below that of calls."""
+"""Nice value of the repair process, so that the repair does not take CPU time from live calls."""
 
 
 async def start_repair(folders: Sequence[Path]) -> asyncio.subprocess.Process:
@@ -40,8 +40,8 @@ async def start_repair(folders: Sequence[Path]) -> asyncio.subprocess.Process:
 
 
 def repair_folder(folder: Path) -> list[Path]:
-    """Repair the files of a recording that no process writes any more. Return those that needed it."""
-    return [path for each in read_index(folder).files if repair_file(path := folder / each.file)]
+    """Repair the files of a recording that no process writes any more. Return the paths of the repaired files."""
+    return [path for entry in read_index(folder).files if repair_file(path := folder / entry.file)]
 
 
 def repair_file(path: Path) -> bool:
@@ -84,7 +84,7 @@ def _is_complete(path: Path) -> bool:
 def _copy_packets(path: Path, copy: Path) -> None:
     container = {".webm": "webm", ".mkv": "matroska"}[path.suffix]
     with av.open(str(path)) as torn, av.open(str(copy), "w", format=container, options=OPTIONS) as whole:
-        streams = {each.index: whole.add_stream_from_template(each) for each in torn.streams}
+        streams = {stream.index: whole.add_stream_from_template(stream) for stream in torn.streams}
         for packet in _readable_packets(torn):
             packet.stream = streams[packet.stream.index]
             whole.mux_one(packet)

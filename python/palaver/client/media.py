@@ -1,7 +1,7 @@
 """Media connections with the media node: publishing, subscribing, and recovery after failures.
 
-One peer connection sends, and one receives for each 32 tracks. If one fails, or the session was lost, all are replaced, and
-everything is published and subscribed again. Other participants notice only a pause, because producers keep their ids.
+The client sends on one peer connection and receives up to 32 tracks on each further one. If a connection fails or the session is
+lost, all connections are replaced, and all tracks restored. Others notice only a pause, because producers keep their ids.
 """
 
 from __future__ import annotations
@@ -30,9 +30,8 @@ if TYPE_CHECKING:
 RETRY_SECONDS = (1.0, 2.0, 4.0, 8.0, 15.0)
 """Delays before a failed connection is replaced, in seconds, by the number of failures."""
 MAX_TRACKS_PER_CONNECTION = 32
-"""Maximum number of tracks received over one peer connection, which may need this many audio and as many video sections. A node
-accepts 64 sections.
-"""
+"""Maximum number of tracks received over one peer connection. A node accepts 64 media sections, and a connection may come to need
+32 for audio and 32 for video."""
 KEEP_ENDED_SECONDS = 0.5
 """Time for which a track stays published after its end, in seconds, so that receivers get its last frames."""
 DEFAULT_SOURCES = {"audio": "microphone", "video": "camera"}
@@ -187,7 +186,7 @@ class Media:
             publication.attach(outlet)
 
     def _assign_outlet(self, publication: Publication, transport: NodeTransport) -> SenderTrack:
-        """Return the sender track for a publication: its current one, an unused one of the same kind, or a new transceiver's."""
+        """Return the RTP sender's track for a publication. Reuse an idle sender of the same kind, or else add a transceiver."""
         owned = {owner: outlet for outlet, owner in self._outlets.items() if owner is not None}
         if publication.id in owned:
             return owned[publication.id]
@@ -314,7 +313,7 @@ class Media:
             self._restart_soon(is_certain=True)
 
     def _restart_soon(self, *, is_certain: bool = False) -> None:
-        """Replace the connections after a delay. If the node itself reports the loss, the first attempt starts immediately."""
+        """Replace all peer connections after a backoff. With `is_certain` (the node reported the loss), skip the first delay."""
         wait = RETRY_SECONDS[min(self._failures, len(RETRY_SECONDS) - 1)]
         if is_certain and not self._failures:
             wait = 0.0
@@ -327,10 +326,10 @@ class Media:
             self._restart(fresh=False)
 
     def _restart(self, *, fresh: bool) -> None:
-        """Replace all connections.
+        """Replace all peer connections, and publish and subscribe again in the background.
 
-        Close the old consumers first, unless the session is a `fresh` one, which has none. The old connections are out
-        of use immediately, so concurrent requests use the new ones.
+        `fresh` means that the session is new, so the node has no old consumers to close. The old connections are out of use
+        immediately, so concurrent requests use the new ones.
         """
         if self._closed:
             return
@@ -347,7 +346,7 @@ class Media:
         try:
             await asyncio.gather(self._republish(), self._resubscribe(received, fresh))
         finally:
-            # Not earlier, because the node would report the closure under a name that the new connection shares.
+            # Close the old connections last: the node would report their end under names that the new ones share.
             await asyncio.gather(*(transport.close() for transport in old))
 
     def _replace_send_transport(self, old: NodeTransport, outlets: dict[SenderTrack, str | None]) -> None:
@@ -355,7 +354,7 @@ class Media:
         self._send = NodeTransport(self.client, old.name, "send", self._on_transport_state, old.generation)
         sections = [(outlet.kind, owner) for outlet, owner in outlets.items()]
         if (position := old.data_section) is not None and position < len(sections):
-            sections.insert(position, ("audio", None))  # The new connection adds its own section for data last.
+            sections.insert(position, ("audio", None))  # placeholder; the new data section comes last
         for kind, owner in sections:
             replacement = SenderTrack(kind)
             self._send.pc.addTransceiver(replacement, "sendonly")
@@ -413,7 +412,7 @@ class Media:
         return NodeTransport(self.client, name, direction, self._on_transport_state)
 
     async def _negotiate(self, transport: NodeTransport) -> bool:
-        """Negotiate a transport (see `NodeTransport.negotiate`). The first one also gets the data channel for lossy messages."""
+        """Run an offer/answer exchange, and return False if the transport has ended. Add a data channel if none exists."""
         if self.client.room.has_data_channels and not self._has_data_channel:
             self._has_data_channel = True
             self.client.open_data_channel(transport.pc)
@@ -483,5 +482,5 @@ class Media:
 
 
 def _new_id() -> str:
-    """Return an id chosen by the client, which makes a creating request repeatable."""
+    """Return a random id for a producer or consumer. The client chooses the id, so that the create request is idempotent."""
     return secrets.token_hex(12)

@@ -13,9 +13,9 @@ MAX_URLS = 8
 
 
 def redirect_urls(reason: str, home: str) -> list[str]:
-    """Return the URLs in the reason of a close with code 4001, best first.
+    """Return the node URLs in the reason of a WebSocket close with code 4001 (redirect), best first.
 
-    If `home` is encrypted, unencrypted URLs are ignored, so that no node can make the client reveal its token.
+    If the original URL `home` is encrypted, unencrypted URLs are ignored, so that no node can make the client reveal its token.
     """
     return _allowed_urls(reason.split(" "), home)
 

@@ -21,7 +21,7 @@ if TYPE_CHECKING:
 
 
 _SOURCES_BY_SECTION = {"audio": ("microphone", "screenAudio"), "video": ("camera", "screen")}
-"""Source that a peer sends in its first and in its second media section, by kind."""
+"""Track sources assumed for a peer's first and second media section of each kind (audio, video)."""
 
 
 class _Candidate(Struct, frozen=True):
@@ -60,13 +60,13 @@ class PeerCall:
         self.ended = asyncio.Event()
         self.lock = asyncio.Lock()
         self.yielded = False
-        """Whether the local offer lost a glare, so that the peer's offer must be answered."""
+        """Whether both sides sent an offer at once (glare) and the peer's offer won, so that this side must answer it."""
         self.has_peer_offered = False
         """Whether the peer has sent an offer since this call began."""
         self._media = media
         self._on_close = drop
         self.generation = 0
-        """Generation of the last offer from either side."""
+        """Sequence number of the last SDP offer from either side, by which stale offers and answers are detected."""
         self._sent: list[tuple[MediaStreamTrack, SenderTrack | None]] = []
         self._on_transport = frozenset({0})
         self._early_candidates: list[_Candidate] = []
@@ -96,7 +96,7 @@ class PeerCall:
             raise MediaEnded(f"the call with {self.peer} did not connect in {seconds:g} s") from None
 
     def send(self, *tracks: MediaStreamTrack) -> None:
-        """Send tracks, each in a free media section of its kind. Without another offer, there is one section for each kind."""
+        """Send tracks, each in a free media section of its kind. A call starts with one audio and one video section."""
         self._sent += [(track, None) for track in tracks]
         self._attach_tracks()
 
@@ -220,7 +220,7 @@ class PeerCall:
 
     def _may_send(self, source: str) -> bool:
         room = self._media.client.room
-        # The screen replaces the camera, because this client does not announce support for more sections.
+        # A peer sends its screen in the camera's section, because this client announces no support for more sections.
         return room.may_send(self.peer, source) or (source == "camera" and room.has_unpaused(self.peer, "screen"))
 
     async def _on_peer_closed(self, pc: RTCPeerConnection) -> None:

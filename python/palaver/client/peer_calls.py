@@ -25,8 +25,7 @@ TRANSPORT = "p2p"
 
 RESTART_SECONDS = 60.0
 """Timeout of `iceRestart`, which asks a peer to repeat its offer, in seconds. The node allows five such requests a minute, so a
-sixth has to wait that long.
-"""
+sixth may wait for a minute."""
 
 CallHandler = Callable[[PeerCall], Sequence[MediaStreamTrack]]
 
@@ -40,7 +39,7 @@ class PeerCalls:
         self._media = media
         self._handler: CallHandler | None = None
         self._generations: dict[str, int] = {}
-        """Generation of the last offer in ended calls, by peer id. A new call continues from this number."""
+        """Sequence number of the last SDP offer in an ended call, by peer id. A new call with the peer continues from it."""
         self._event_tasks: dict[str, asyncio.Task[None]] = {}
         client = media.client
         self._remove_listeners = [
@@ -105,7 +104,7 @@ class PeerCalls:
                     return
                 except RequestRefused as error:
                     if error.reason == "stale_generation":
-                        # From an earlier call, or because of the peer's offer.
+                        # The node knows a higher generation, from an earlier call or from the peer's offer.
                         call.generation = error.data["generation"]
                         continue
                     if error.reason != "conflict":

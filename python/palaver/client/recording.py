@@ -197,7 +197,7 @@ class Recorder:
         if kind not in FORMATS[self._path.suffix.lower()]:
             return None
         groups = self._track_groups.setdefault(peer, [])
-        tracks = next((each for each in groups if kind not in each.live), None)
+        tracks = next((group for group in groups if kind not in group.live), None)
         if tracks is None:
             groups.append(tracks := _TrackGroup())
         tracks.live.add(kind)
@@ -207,7 +207,7 @@ class Recorder:
             files[kind] = waiting or asyncio.get_running_loop().create_future()
             if waiting is None:
                 await asyncio.sleep(TRACK_WAIT_SECONDS)
-                self._open(files[kind], [each for each in files if files[each] is files[kind]])
+                self._open(files[kind], [other for other in files if files[other] is files[kind]])
         return await files[kind]
 
     def _open(self, file: asyncio.Future[Recording], kinds: list[Kind]) -> None:

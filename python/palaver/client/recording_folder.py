@@ -103,11 +103,11 @@ class RecordingFolder:
     @property
     def size(self) -> dict[str, float]:
         """Size of the recording: seconds, files, bytes."""
-        files = [self.path / each.file for each in self.index.files]
+        files = [self.path / entry.file for entry in self.index.files]
         return {
             "seconds": self.index.seconds,
             "files": len(files),
-            "bytes": sum(each.stat().st_size for each in files if each.exists()),
+            "bytes": sum(file.stat().st_size for file in files if file.exists()),
         }
 
     def open_file(
@@ -119,7 +119,7 @@ class RecordingFolder:
         codec: str,
         size: tuple[int, int],
     ) -> MediaFile:
-        """Create the next file of a participant. `sources` are those that share a file."""
+        """Create the next file of a participant. `sources` names the video source and the audio source that the file records."""
         stem = re.sub(r"[^\w.@-]+", "_", identity).strip("._")[:60] or "participant"
         if sources[0] != "camera":
             stem += f"-{sources[0]}"
@@ -159,7 +159,7 @@ class RecordingFolder:
         return self.size
 
     def _merge_stored_index(self) -> None:
-        """Adopt what other recorders have written about their files."""
+        """Merge the index on disk into the index in memory, to keep the entries of other recorders in the same folder."""
         try:
             stored = read_index(self.path)
         except (FileNotFoundError, msgspec.DecodeError):
@@ -171,7 +171,7 @@ class RecordingFolder:
 
     def _unused_path(self, stem: str) -> Path:
         """Return a path whose name is unused, whatever the suffix."""
-        taken = {each.stem for each in self.path.iterdir()}
+        taken = {path.stem for path in self.path.iterdir()}
         number = 1
         name = stem
         while name in taken:

@@ -106,11 +106,10 @@ class Room:
         self.own: set[str] = _own_producers(reply)
         """Ids of the client's own producers."""
         self._announced: set[tuple[str, str]] = set()
-        """Pairs of a peer id and a source for which that peer has ever created a producer."""
+        """Pairs of a peer id and a track source, such as "camera", for which that peer has ever created a producer."""
         self._message_ids: dict[str, None] = {}
         """Ids of the last messages, used as an ordered set."""
         self.leases = Leases()
-        """Leases by name."""
         self._set_room_state(reply)
         self._set_members(reply)
         self.leases.replace(reply["room"].get("leases", {}))
@@ -141,7 +140,7 @@ class Room:
         self._announced |= {(producer.peer, producer.source) for producer in self.producers.values()}
 
     def resumed(self, reply: Mapping[str, Any]) -> None:
-        """Apply the reply to a resume that lists the missed events. Peers and producers are left for those events to update."""
+        """Apply the room-level state in the reply to a resume. The replayed events then update peers and producers."""
         self._set_room_state(reply)
 
     def replace(self, reply: Mapping[str, Any]) -> list[Event]:
@@ -185,7 +184,7 @@ class Room:
         return events
 
     def _state_changes(self, before: dict[tuple[str, str], dict[str, Any]]) -> Iterator[Event]:
-        """Yield events for state that differs from before. New peers are excluded, because `peerJoined` describes them."""
+        """Yield an event for each difference from the earlier state `before`. Skip new peers, which `peerJoined` describes."""
         peers = {peer for _, peer in before}
         for (name, peer), params in self._state_as_events().items():
             if peer in peers and before.get((name, peer)) != params:
@@ -284,7 +283,10 @@ class Room:
         return has_receiver and bool(self.grants.get("canPublishData", True))
 
     def may_send(self, peer: str, source: str) -> bool:
-        """Return whether a peer may send a source peer-to-peer. A source that was ever announced needs an open producer."""
+        """Return whether a peer may send a track source, such as "camera", in a peer-to-peer call.
+
+        Observers may not. A source that ever had a producer needs an unpaused one; any other source must not be muted.
+        """
         known = self.peers.get(peer)
         if known is None or known.role == "observer":
             return False

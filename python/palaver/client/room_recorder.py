@@ -90,7 +90,7 @@ class RoomRecorder:
         self._streams: dict[tuple[str, str, int], StreamRecorder] = {}
         """Stream recorders by identity, video source and index. The index separates several tracks of the same source."""
         self._recorded: dict[tuple[str, str, int], dict[str, str]] = {}
-        """Id of the latest producer of each source in a stream recorder, by the same key as `_streams`."""
+        """Id of the latest producer of each track source, for each stream recorder. Has the same keys as `_streams`."""
         self._tasks: set[asyncio.Task[None]] = set()
         self._loop = asyncio.get_running_loop()
         self._end_reason: asyncio.Future[str] = self._loop.create_future()
@@ -167,14 +167,14 @@ class RoomRecorder:
     async def _record(self, producer: Producer) -> None:
         peer = self.client.room.peers[producer.peer]
         recorder = self._stream_for(peer, producer)
-        is_picture = producer.kind == "video"
-        if is_picture and not producer.paused:
+        is_video = producer.kind == "video"
+        if is_video and not producer.paused:
             recorder.expects_video = True
         with contextlib.suppress(MediaStreamError, MediaEnded):
             subscription = await self.client.subscribe(producer.id)
             while True:
                 packet = cast("Packet[Any]", await subscription.track.recv())
-                self._submit(partial(recorder.write, packet, is_picture))
+                self._submit(partial(recorder.write, packet, is_video))
 
     def _stream_for(self, peer: Peer, producer: Producer) -> StreamRecorder:
         """Return the participant's first stream recorder that has no other live producer of the same source.

@@ -65,7 +65,7 @@ class StreamRecorder:
         self._unmatched.append((packet, is_video))
 
     def flush_overdue(self) -> None:
-        """Write the packets that were already waiting at the previous call, if no packet of the other kind has arrived since."""
+        """Write the packets that have waited since the previous call for a packet of the other kind (audio or video)."""
         for _ in range(self._overdue):
             self._write(*self._unmatched.popleft())
         self._overdue = len(self._unmatched)
@@ -141,7 +141,7 @@ class StreamRecorder:
         if self._file is not None and self._file.codec == self._codec:
             self._flush()
         else:
-            self._buffered = [(packet, is_picture) for packet, is_picture in self._buffered if not is_picture]
+            self._buffered = [(packet, is_video) for packet, is_video in self._buffered if not is_video]
 
     def _buffer(self, packet: Packet[Any], is_video: bool) -> None:
         """Buffer a packet, and start a file once the video size is stable or no video is expected any more."""
@@ -165,9 +165,9 @@ class StreamRecorder:
     def _flush(self) -> None:
         """Write the buffered packets in the order of their timestamps."""
         assert self._file is not None, "there is a file for it"
-        held, self._buffered, self._codec, self._size = self._buffered, [], "", (0, 0)
-        for packet, is_picture in sorted(held, key=lambda each: _seconds(each[0])):
-            self._file.write(packet, is_picture)
+        packets, self._buffered, self._codec, self._size = self._buffered, [], "", (0, 0)
+        for packet, is_video in sorted(packets, key=lambda entry: _seconds(entry[0])):
+            self._file.write(packet, is_video)
 
 
 def _seconds(packet: Packet[Any]) -> float:

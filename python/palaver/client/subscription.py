@@ -18,7 +18,7 @@ if TYPE_CHECKING:
 BACKLOG = {"audio": 100, "video": 30}
 """Maximum number of decoded frames buffered for a slow reader, at most two seconds. Beyond that, the oldest are dropped."""
 ENCODED_BACKLOG = 1000
-"""Maximum number of buffered packets without decoding. Packets are small, and a dropped one damages the following frames."""
+"""Maximum number of buffered packets if the client does not decode. Generous, because a dropped packet damages later frames."""
 
 
 class Subscription:
@@ -78,7 +78,7 @@ class Subscription:
     # --- for Media ---
 
     def attach(self, section: FanOut) -> None:
-        """Receive frames from this media section from now on."""
+        """Feed the subscription's track from `section`, the reader of a received media section, from now on."""
         self.detach()
         self._section = section
         section.forward_to(frozenset([self._track]))

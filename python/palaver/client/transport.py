@@ -28,7 +28,7 @@ if TYPE_CHECKING:
     from palaver.client.client import Client
 
 CHECK_SECONDS = 0.75
-"""Minimum timeout of a connectivity check, in seconds. The second packet of the check is sent after 0.5 s."""
+"""Minimum timeout of an ICE connectivity check, in seconds. Allows for one STUN retransmission, which is sent after 0.5 s."""
 
 
 def new_connection(client: Client) -> RTCPeerConnection:
@@ -67,7 +67,7 @@ class NodeTransport:
     ) -> None:
         """Create a peer connection that is not negotiated yet.
 
-        `generation` is that of the last offer with this transport name.
+        `generation` is the sequence number of the last SDP offer of an earlier connection with the same `name`.
         """
         self.name = name
         self.pc = new_connection(client)
@@ -92,7 +92,7 @@ class NodeTransport:
     def is_answered(self) -> bool:
         """Whether the node has answered an offer of this connection.
 
-        Until then, its reports concern the previous connection with the same name.
+        Until then, the node's state events for this transport name refer to the previous connection.
         """
         return self._completed > 0
 
@@ -173,7 +173,7 @@ class NodeTransport:
         self.mids_by_consumer = dict(answer.get("consumers", {}))
 
     def stop_media(self) -> None:
-        """Stop all callbacks and received media, because another connection may take over the name. `close` is still required."""
+        """Stop callbacks and received media, so that a new connection can reuse the transport name. `close` is still required."""
         self.closed = True
         for section in self._sections.values():
             section.stop()

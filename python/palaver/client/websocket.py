@@ -25,8 +25,8 @@ from palaver.settings.addresses import can_bind
 MAX_MESSAGE_BYTES = 64 * 1024 * 1024
 """Maximum size of a received message, in bytes. Fits the snapshot of a thousand participants with maximal attributes."""
 _KEEPALIVE_OPTIONS = {"TCP_KEEPIDLE": 2, "TCP_KEEPINTVL": 1, "TCP_KEEPCNT": 3, "TCP_USER_TIMEOUT": 5000}
-"""TCP options, where the system supports them, that close a connection after five seconds without a sign of the other machine.
-The default timeouts are a quarter of an hour, but a session survives only for ten seconds."""
+"""TCP options that close a connection after five seconds without a packet from the server, where the system supports them. The
+default timeouts are a quarter of an hour, but a node keeps a disconnected session only for ten seconds."""
 CLOSE_SECONDS = 2.0
 """Timeout for the other side's CLOSE frame, in seconds."""
 _picows_log = logging.getLogger("palaver.client.picows")
