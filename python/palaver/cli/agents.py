@@ -13,7 +13,7 @@ from palaver.cli.view import TableView, show
 from palaver.cli.view import watch as show_live
 
 REGISTRY: Final = "agents:"
-"""Copy of palaver.rooms.jobs.REGISTRY, because importing that module would slow down the command."""
+"""Name prefix of the rooms in which agent workers wait for jobs. Copied from palaver.rooms.jobs, which is slow to import."""
 COLUMNS: Final = TableLayout(
     ("room", "agent", "identity", "state", "takeovers"),
     right=frozenset({"takeovers"}),

@@ -182,7 +182,7 @@ def list_keys(
         print_text(f"key   {key.id}  {key.state:<9} {_format_date(key.created)}  {key.public_key}")
     for node in ledger.nodes:
         state = "banned" if node.banned else "ended" if node.not_after < time.time() else "admitted"
-        # Ledgers of earlier releases can contain other names.
+        # Ledgers of earlier releases can contain names with control characters.
         name = node.name if node.name.isprintable() else ascii(node.name)
         print_text(f"node  {node.node_id}  {state:<9} until {_format_date(node.not_after)}  {name}")
 

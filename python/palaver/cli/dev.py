@@ -155,7 +155,7 @@ def claim_state_dir(directory: Path) -> Path:
 
 
 def with_node_number(node: NodeSettings, node_directory: Path) -> NodeSettings:
-    """Return the node settings with the claimed state directory. The node in `node-2` gets the name suffix "-2", and so on."""
+    """Return the node settings with `node_directory` as state directory. A directory `node-N` adds "-N" to the node's name."""
     from msgspec.structs import replace
 
     number = node_directory.name.removeprefix("node-") if node_directory != Path(node.state_dir) else ""
@@ -281,7 +281,7 @@ def information_text(info: dict[str, Any], command: str = "palaver") -> str:
 
 
 def own_command() -> str:
-    """Return how the user can run this command again: "palaver" if the shell finds it, or the path of this call."""
+    """Return the command to print in hints: "palaver" if it is on PATH, otherwise the path by which it was started."""
     run = sys.argv[0]
     return run if Path(run).name == "palaver" and shutil.which("palaver") is None else "palaver"
 

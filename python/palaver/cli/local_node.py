@@ -1,7 +1,7 @@
 """Discovery of the node that a command queries, and a client for that node's admin API.
 
-A running node stores its side port's URL and its admin token in a private file of its state directory. Commands of the same user
-on the same machine therefore need no options.
+A running node stores its admin token and the URL of its side port (the HTTP port for admin API, health and metrics) in a private
+file of its state directory. Commands of the same user on the same machine therefore need no options.
 """
 
 from __future__ import annotations
@@ -69,10 +69,10 @@ class NodeError(PalaverError):
 def store_connection_info(
     directory: str, http: str, token: str, certificate: str = "", gateway: str = ""
 ) -> Iterator[Callable[[str, str], None]]:
-    """Keep running.json in the state directory while the context is active. `token` is empty without an admin API.
+    """Publish a node's URLs and admin token for local commands in the file running.json, while the context is active.
 
-    `gateway` is the URL for clients, and `certificate` the PEM certificate of the side port, or empty. The context provides a
-    function that must be called with the new certificate and token after each reload.
+    `token` is empty without an admin API. `gateway` is the URL for clients, and `certificate` the PEM certificate of `http`, or
+    empty. The context provides a function that must be called with the new certificate and token after each reload.
     """
     from palaver.private_file import write_private
 
@@ -115,7 +115,7 @@ def find_node(url: str | None, token: str | None, state_dir: Path | None) -> Loc
 
 
 def missing_node_error(directory: Path, advice: str) -> NodeError:
-    """Return the error for a state directory without running.json. Includes `advice` if no node has locked the directory."""
+    """Return the error for a state directory in which no node has published its URL. Includes `advice` if no node runs there."""
     from palaver.doctor.system_processes import locker_of
     from palaver.node.state_lock import LOCK_FILE
 
@@ -128,7 +128,7 @@ def missing_node_error(directory: Path, advice: str) -> NodeError:
 
 
 def find_admin_node(directory: Path, url: str | None = None, token: str | None = None) -> LocalNode | None:
-    """Return the first running node of a state directory that has an admin API and, if given, the side port `url`."""
+    """Return the first running node of a state directory that has an admin API, at `url` if that is given."""
     for node in running_nodes(directory, token):
         if node.has_token and (url is None or side_port(url) == node.url):
             return node
@@ -157,7 +157,7 @@ class LocalNode:
     """Blocking HTTP client for the admin API and the health checks of one node."""
 
     def __init__(self, url: str, token: str, certificate: str = "") -> None:
-        """`certificate` is the PEM certificate to pin for the side port. Empty: verify with the system's authorities."""
+        """`certificate` is the PEM certificate to pin for `url`. Empty: verify with the system's certificate authorities."""
         self.url = side_port(url)
         self.timeout = TIMEOUT_SECONDS
         """Timeout of each request, in seconds."""
@@ -247,7 +247,7 @@ class LocalNode:
         return bool(self.get("/v1/node")["settings"]["cluster"]["enabled"])
 
     def _tls_context(self) -> ssl.SSLContext | None:
-        """Return a TLS context for a local node, which accepts its certificate with any issuer, name or expiry date."""
+        """Return a TLS context that pins the node's certificate, whatever its issuer, name or expiry. None without one."""
         return pinned_tls_context(self._certificate) if self._certificate else None
 
 

@@ -21,7 +21,7 @@ if TYPE_CHECKING:
 GARBAGE_THRESHOLDS: Final = (10_000, 10, 20)
 """Number of new objects before a collection of the youngest generation, and ratios for the older ones (gc.set_threshold)."""
 LARGE_BYTES: Final = 64 * 1024
-"""Size from which malloc uses mmap, so that freed blocks return to the system, in bytes. Matters for rooms' event logs."""
+"""Block size from which malloc uses mmap, in bytes, so that freed blocks such as a room's event log return to the system."""
 M_MMAP_THRESHOLD: Final = -3
 """Number of the mallopt(3) parameter that sets the mmap threshold."""
 
@@ -160,7 +160,7 @@ def gateway_url(settings: Settings, address: tuple[str, int]) -> str:
 
 
 def side_port_url(settings: Settings, address: tuple[str, int]) -> str:
-    """Return the URL at which local clients reach a side port that is bound to `address`."""
+    """Return the URL at which local clients reach the HTTP port for admin API and web pages, which is bound to `address`."""
     return f"{'https' if settings.http.tls_certificate else 'http'}://{local_address(address)}"
 
 

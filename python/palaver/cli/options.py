@@ -24,7 +24,7 @@ def _set_verbose(value: bool) -> bool:
 
 
 def without_surplus(value: str | None) -> str | None:
-    """Return the value without surrounding line breaks and quotes, for options that an environment variable can set."""
+    """Strip surrounding line breaks and quotes from an option's value, which may come from an environment variable."""
     from palaver.settings.keys import normalize_secret
 
     return value and normalize_secret(value)

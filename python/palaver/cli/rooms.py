@@ -147,7 +147,7 @@ def _is_unopened(room: Mapping[str, Any]) -> bool:
 
 
 def _schedule(prepared: Mapping[str, Any]) -> str:
-    """Return the scheduled start and end of a prepared room."""
+    """Return the scheduled start and end of a room that an operator has configured in advance."""
     times = ((what, prepared.get(f"{what}At")) for what in ("opens", "ends"))
     return ", ".join(
         [

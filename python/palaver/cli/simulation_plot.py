@@ -12,7 +12,7 @@ MAX_POINTS: Final = 100
 
 
 def simulation_plot(figures: dict[str, Any]) -> str:
-    """Return an SVG document that plots view sizes over time and, if measured, the spread of a rumour."""
+    """Return an SVG document that plots how many members the nodes see over time and, if measured, how fast gossip spreads."""
     samples = thin_out(figures["samples"])
     spread = thin_out(figures["spread"])
     name = f"{figures['title']}: {figures['nodes']} nodes, seed {figures['seed']}, rules of {figures['rules']}"

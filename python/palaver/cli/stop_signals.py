@@ -16,7 +16,7 @@ from typing import Final
 GRACEFUL: Final = 1
 IMMEDIATE: Final = 2
 SUPERVISOR_SIGNALS: Final = {GRACEFUL: signal.SIGUSR1, IMMEDIATE: signal.SIGUSR2}
-"""Signals from a supervisor to its workers, by urgency."""
+"""Signal that the supervisor sends to its worker processes for a graceful stop, and for an immediate stop."""
 
 Listener = Callable[[int], object]
 """Callback for a stop request, with its urgency. Runs as a signal handler: in the main thread, between any two bytecodes."""
@@ -38,7 +38,7 @@ class StopSignals:
             signal.signal(number, lambda *_: self._count_signal())
 
     def handle_supervisor_signals(self) -> None:
-        """Accept stop requests from the supervisor. Each has a fixed urgency, which an additional SIGTERM does not raise."""
+        """Stop gracefully on SIGUSR1 and immediately on SIGUSR2. These signals from the supervisor do not add up with SIGTERM."""
         signal.signal(SUPERVISOR_SIGNALS[GRACEFUL], lambda *_: self._request_stop(GRACEFUL))
         signal.signal(SUPERVISOR_SIGNALS[IMMEDIATE], lambda *_: self._request_stop(IMMEDIATE))
 

@@ -16,7 +16,7 @@ from palaver.cli.view import TableView, show, watch
 
 ALWAYS_SHOWN = ("sent", "received", "sent_bytes", "received_bytes", "probes")
 GAUGES = frozenset({"connections"})
-"""Names in the diagnostics counters that are gauges, for which no rate is shown."""
+"""Names of a node's gossip statistics that are gauges and not counters, so that no rate is shown for them."""
 
 
 def top(
@@ -62,7 +62,7 @@ def top(
 
 
 def headline(rates: Mapping[str, float]) -> str:
-    """Format the rates per second as one line, with ALWAYS_SHOWN first so that their positions are stable."""
+    """Format the rates per second as one line. The counters that are always shown come first, so that they keep their place."""
     others = sorted(name for name, rate in rates.items() if rate and name not in ALWAYS_SHOWN)
     parts = [f"{name.replace('_', ' ')} {rates.get(name, 0):g}" for name in (*ALWAYS_SHOWN, *others)]
     return "per second: " + ", ".join(parts)

@@ -35,7 +35,7 @@ from palaver.settings.workers import GOSSIP_HOST, gossip_port, rulings_file, sid
 log = logging.getLogger(__name__)
 
 MIN_RESTART_SECONDS: Final = 0.5
-"""Initial delay before a crashed worker is restarted, in seconds. Doubles until a worker runs for STABLE_SECONDS."""
+"""Initial delay before a crashed worker is restarted, in seconds. Doubles with each crash until a worker runs stably."""
 MAX_RESTART_SECONDS: Final = 30.0
 STABLE_SECONDS: Final = 60.0
 STACK_DUMP_SECONDS: Final = 5.0
@@ -68,7 +68,7 @@ def supervise(
     process_stop.install_handlers()
     lock = StateLock.of(Path(settings.node.state_dir))
     asyncio.run(lock.wait_and_acquire())
-    # Created before the workers start, because they open it at the same time.
+    # Create the database before the workers start, because they all open it at the same time.
     SqliteLedger(rulings_file(settings)).close()
     manager = ServiceManager(os.environ)
     with ExitStack() as stack:
@@ -77,7 +77,7 @@ def supervise(
 
 
 def _workers(settings: Settings, listeners: Sequence[socket.socket], stack: ExitStack) -> list[Worker]:
-    """Reserve ports and create sockets for all workers, and return each worker's share. `stack` releases them."""
+    """Reserve ports and create sockets, and return those of each worker process. Closing `stack` releases all of them."""
     gateway, http, cluster = settings.gateway, settings.http, settings.cluster
     numbers = range(1, gateway.workers + 1)
     descriptors = tuple(listener.fileno() for listener in listeners)
@@ -151,7 +151,7 @@ def reserve_gossip_port(stack: ExitStack, host: str, port: int) -> int:
 
 
 def _worker_inboxes(count: int, stack: ExitStack) -> Iterator[tuple[int, ...]]:
-    """Yield each worker's sockets for handing over clients: the read end of its own inbox, the write ends of the others."""
+    """Yield each worker's Unix sockets for passing client connections: one to receive on, and one to each other worker."""
     pairs = [socket.socketpair(socket.AF_UNIX, socket.SOCK_SEQPACKET) for _ in range(count)]
     for reads, writes in pairs:
         stack.enter_context(reads)
