@@ -1,4 +1,4 @@
-"""Client of the signaling protocol inside the node, without a socket. Doors send their translated requests through it."""
+"""Socketless client of the signaling protocol, through which the WHIP and LiveKit adapters (doors) act inside the node."""
 
 from __future__ import annotations
 
@@ -83,7 +83,7 @@ class ClientListener(Protocol):
 
 
 class InProcessClient(Outbox):
-    """Signaling connection without a socket, through which a door acts for one external client.
+    """Signaling connection without a socket, through which a protocol adapter (door) acts for one WHIP or LiveKit client.
 
     The class implements signaling's Connection, so the rules, limits and forwarding to other nodes are those of a WebSocket
     client. The gateway counts the connection, and closes it during a drain.
@@ -138,8 +138,8 @@ class InProcessClient(Outbox):
         self.fast_path: FastPathHandler | None = None
         self.is_open = True
         self.seen: int | None = None
-        """Sequence number that heartbeats acknowledge. The room keeps later events for a resume. None acknowledges the
-        last delivered event."""
+        """Event sequence number that heartbeats acknowledge, or None for the last delivered event. The room keeps later events
+        for a resume."""
         self.wheel_slot = -1
         self._can_resume = can_resume
         self._gateway = gateway

@@ -1,4 +1,4 @@
-"""Construction of the doors that a node's settings enable."""
+"""Construction of the adapters for other protocols (doors) that a node's settings enable: WHIP, WHEP and LiveKit."""
 
 from __future__ import annotations
 
@@ -17,7 +17,7 @@ from palaver.signaling.plane import SignalingPlane
 
 
 class Doors:
-    """Enabled doors of a node, behind one HTTP server. Start the doors before the gateway, and close them after the gateway."""
+    """Enabled protocol adapters of a node, behind one HTTP server. Start them before the gateway, and close them after it."""
 
     def __init__(
         self,

@@ -1,4 +1,4 @@
-"""Parts of HTTP requests that all doors read in the same way."""
+"""Parts of HTTP requests that the WHIP and LiveKit adapters read in the same way: token, client address and host."""
 
 from __future__ import annotations
 
@@ -37,7 +37,7 @@ class Video(Struct, frozen=True):
 
 
 class TokenClaims(Struct, frozen=True):
-    """Claims that a door reads before the join verifies the token."""
+    """Claims that a protocol adapter reads from a still unverified token. The join verifies the token later."""
 
     iss: str = ""
     sub: str = ""
@@ -47,12 +47,12 @@ class TokenClaims(Struct, frozen=True):
 
     @property
     def job_offer(self) -> int:
-        """Number of the job offer in an agent's token. 0 for other tokens, in which applications may use `job` freely."""
+        """Number of the job offer for which an agent's token was issued. 0 for other tokens, whatever their claim `job` says."""
         return self.job if self.video.agent is True and isinstance(self.job, int) else 0
 
     @property
     def ticket(self) -> str:
-        """Ticket with which an agent process resumes the session that `AcceptedJob` holds, or an empty string."""
+        """Resume ticket with which an agent process takes over the session that was reserved for it, or an empty string."""
         return self.seat if self.job_offer and isinstance(self.seat, str) else ""
 
 

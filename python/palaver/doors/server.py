@@ -1,4 +1,4 @@
-"""HTTP server of the doors, on the gateway's port."""
+"""HTTP server of the WHIP and LiveKit adapters (doors), on the gateway's port."""
 
 from __future__ import annotations
 
@@ -24,10 +24,10 @@ CLOSE_SECONDS: Final = 1.0
 
 
 class DoorServer:
-    """HTTP server without a listening socket. The gateway hands over each connection whose request path belongs to a door.
+    """HTTP server without a listening socket. The gateway hands over each connection that requests a WHIP or LiveKit path.
 
-    A connection serves one request, because the gateway limits the number and the duration of connections that have not joined
-    a room. A WebSocket whose client has joined leaves these limits with `DoorRequest.release`.
+    A connection serves one request, because the gateway limits the number and the duration of connections that have not joined a
+    room. `DoorRequest.release` exempts a WebSocket from these limits once its client has joined.
     """
 
     def __init__(self, paths: Iterable[str], routes: Iterable[web.AbstractRouteDef]) -> None:
@@ -45,7 +45,7 @@ class DoorServer:
         await self._runner.cleanup()
 
     def serves(self, head: bytes) -> bool:
-        """Return whether the path of a request belongs to a door."""
+        """Return whether the request's path belongs to an enabled protocol adapter, such as WHIP."""
         _, _, rest = head.partition(b" ")
         path = rest.partition(b" ")[0].partition(b"?")[0]
         return b"/" + path[1:].partition(b"/")[0] in self._paths
@@ -65,7 +65,7 @@ class DoorServer:
 
 
 class DoorRequest(web.RequestHandler):
-    """HTTP connection to a door. Notifies the gateway when the connection is closed or released."""
+    """HTTP connection that the gateway has handed over. Notifies the gateway when the connection is closed or released."""
 
     def __init__(self, server: web.Server, released: Callable[[], None]) -> None:
         super().__init__(

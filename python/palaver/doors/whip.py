@@ -47,7 +47,7 @@ CORS: Final = {
 }
 """CORS headers that allow any origin. This is safe because requests need a token and cookies are ignored."""
 TRANSPORT: Final = "whip"
-"""Id of the only transport of each session."""
+"""Transport id in the signaling requests of a WHIP or WHEP session, which has only one peer connection."""
 SOURCES: Final[Mapping[str, tuple[Source, ...]]] = {
     "audio": ("microphone", "screenAudio"),
     "video": ("camera", "screen"),
@@ -101,7 +101,7 @@ class MediaSession:
         self._available: dict[str, Producer] = {}
         """Producers of the room by id, the oldest first."""
         self._consumers: dict[str, str] = {}
-        """Ids of the player's consumers by producer."""
+        """Consumer id by producer id, for the tracks that a WHEP player receives."""
         self._selection = asyncio.Lock()
 
     async def publish(self, room: str, token: str, offer: str) -> JoinResult:
@@ -128,7 +128,7 @@ class MediaSession:
 
     async def watch(self, room: str, token: str, offer: str) -> JoinResult:
         """Join the room and receive as many producers as the offer has sections. Raise RequestRefused and SdpError."""
-        if "~" not in token:  # one link may be embedded for many viewers
+        if "~" not in token:  # viewers may share an invitation code, so each gets a random suffix
             token = f"{token}~{secrets.token_urlsafe(12)}"
         grants = await self._authorize(room, token, "Player")
         if not grants["canSubscribe"]:

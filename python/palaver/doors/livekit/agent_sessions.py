@@ -1,4 +1,4 @@
-"""Capture of the conversations that LiveKit's AgentSession reports over data channels, for replacement agents."""
+"""Capture of the chat history that LiveKit agents send over data channels, so that a replacement agent can continue it."""
 
 from __future__ import annotations
 
@@ -16,7 +16,7 @@ from palaver.rooms.room import Room
 
 TOPIC: Final = "lk.agent.session"
 MAX_STREAMS: Final = 1000
-"""Maximum number of unfinished data streams with the topic TOPIC on this node. The oldest are dropped first."""
+"""Maximum number of unfinished `lk.agent.session` data streams on this node. The oldest are dropped first."""
 MAX_SENDER_STREAMS: Final = 16
 """Maximum number of unfinished data streams per participant, so that no participant can evict the streams of agents."""
 MAX_STREAM_BYTES: Final = 256 * 1024

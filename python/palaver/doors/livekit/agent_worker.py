@@ -75,7 +75,7 @@ UNNAMED_AGENTS: Final = {
 }
 """Names under which workers without an agent name register, by their job type."""
 MAX_JOBS: Final = 10
-"""Number of free job slots reported for an idle worker, as in `palaver.worker`. The number shrinks as the load rises."""
+"""Number of free job slots reported for a worker without load, as in `palaver.worker`. A loaded worker gets fewer."""
 MAX_RUNNING: Final = 1000
 """Maximum number of running jobs per worker that the node tracks, to terminate jobs that another agent takes over."""
 CHAT: Final = "palaver.chat"
@@ -93,7 +93,7 @@ class Conversation(Result):
 
 class SeatHolder(Result):
     number: int = 0
-    """Number of the job offer with which the job's current agent joined, or 0 if the job has no agent in the room."""
+    """Number of the job offer that the job's current agent accepted, or 0 if no agent of the job is in the room."""
 
 
 class AgentWorkerDoor:
@@ -133,7 +133,7 @@ class AgentWorkerDoor:
         return SeatHolder(0 if seat is None or seat.session.claims is None else seat.session.claims.job)
 
     async def _find_holder(self, room: str, job: str) -> int:
-        """Return the number of the job offer with which the job's current agent joined, or 0 if unknown."""
+        """Return the number of the job offer that the job's current agent accepted, or 0 if unknown."""
         try:
             return (await self._call("getAgentSeat", SeatHolder, room=room, job=job)).number
         except TwirpError:
@@ -226,7 +226,7 @@ class AgentWorker:
     # --- the worker's messages ---
 
     async def register(self) -> bool:
-        """Read the worker's `register` message, and join the registry room for its agent name. Return whether that succeeded."""
+        """Read the worker's `register` message, and join the room in which its jobs are offered. Return True on success."""
         message = await self._receive()
         if message is None or not message.HasField("register"):
             return False
@@ -265,7 +265,7 @@ class AgentWorker:
                         self._remember(running)
                 case "update_job" if message.update_job.status in (agent.JS_SUCCESS, agent.JS_FAILED):
                     self._running.pop(message.update_job.job_id, None)
-                    # An agent that has joined shows the end of its job in the room.
+                    # Only a placeholder client needs closing. An agent that has joined ends its job in the room.
                     if (job := self._accepted.get(message.update_job.job_id)) is not None:
                         job.client.disconnect()
                 case "ping":
@@ -274,7 +274,7 @@ class AgentWorker:
                     await self._send(pong=pong)
 
     async def close(self) -> None:
-        """Remove the worker from the registry. Accepted jobs whose agent process has not joined go to other workers."""
+        """Unregister the worker. Accepted jobs whose agent process has not joined go to other workers."""
         self._registration.disconnect(GOING_AWAY)  # a worker that connects again has another id
         for job in [*self._accepted.values()]:
             job.client.disconnect()
@@ -325,21 +325,21 @@ class AgentWorker:
             self._start(self._offer(event)).add_done_callback(lambda _: self._offered.remove(key))
 
     def on_close(self, code: int, reason: str) -> None:
-        """Close the worker's WebSocket after its session in the registry has ended, so that the worker registers again."""
+        """Close the worker's WebSocket after its session for job offers has ended, so that the worker registers again."""
         self._start(self._end())
 
     async def _end(self) -> None:
         await self._websocket.close(code=CloseCode.SHUTDOWN)
 
     async def _report(self) -> None:
-        """Ping the worker in a loop. After each pong, report its load to the registry and keep its accepted jobs alive."""
+        """Ping the worker in a loop. After each pong, report its load for job scheduling, and keep its accepted jobs alive."""
         while True:
             self._ponged.clear()
             await self._websocket.ping()
             await self._ponged.wait()
             status = self._status
             is_full = status.status == agent.WS_FULL or status.draining
-            load = max(0.0, min(1.0, status.load))  # in this order, a load that is no number counts as 1
+            load = max(0.0, min(1.0, status.load))  # in this order, NaN becomes 1
             free = 0 if is_full else max(1, math.ceil((1 - load) * MAX_JOBS))
             self._start(_report(self._registration, ReportAgent(jobs=status.job_count, free=free)))
             for job in self._accepted.values():
@@ -421,7 +421,7 @@ class AgentWorker:
 
 
 class AcceptedJob:
-    """Placeholder client that holds an agent's seat from the worker's acceptance of a job until the agent process joins."""
+    """Placeholder client that joins a room as the agent when a worker accepts a job, until the agent process takes over."""
 
     def __init__(self, connect: Callable[[ClientListener], InProcessClient], released: Callable[[], None]) -> None:
         """Connect the client. `released` is called when the agent process takes over the session, or the connection ends."""

@@ -62,7 +62,7 @@ class DataPackets:
             # AgentSession streams reveal the agent's instructions and can change them, so only moderators get the streams.
             peers = [peer for peer in peers if is_moderator(room.participants[peer].role)]
         if packet.sequence and (job := room.jobs.get(participant.identity)) is not None:
-            # Receivers would drop sequence numbers that the previous agent has used as duplicates.
+            # Receivers would drop packets as duplicates if they repeated the previous agent's sequence numbers.
             packet.sequence = (packet.sequence + job.attempts * ATTEMPT_STEP) % 2**32
         packet.participant_identity = participant.identity
         packet.participant_sid = participant_sid(participant.peer)

@@ -95,10 +95,10 @@ def shown_tracks(sdp: str) -> dict[str, str]:
 
 
 def first_tracks(sdp: str) -> dict[str, str]:
-    """Return, by mid, the producer that each media section in an SDP from the node has carried from the start.
+    """Return the id of the producer in each media section of the node's SDP, by mid, if it is the section's first producer.
 
-    The value is empty if the section has no track, or if its stream id ends with the track's sid, which marks a reused
-    section (see `ShownTrack.stream`).
+    The value is empty for a section without a track, and for a reused section, whose stream id ends with the track's sid (see
+    `ShownTrack.stream`).
     """
     tracks = {}
     for section in _SECTIONS.split(sdp)[1:]:

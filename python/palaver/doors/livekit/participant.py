@@ -58,7 +58,7 @@ log = logging.getLogger(__name__)
 TRANSPORT: Final = "livekit"
 """Id of the transport on which clients publish. Clients with one peer connection also receive on it."""
 SERVER_INFO: Final = ServerInfo(version="1.13.5", protocol=17, agent_protocol=1)
-"""Version of LiveKit's server that this door imitates. With protocol 17, clients open their data channels themselves."""
+"""LiveKit server version that the node reports to clients. With protocol 17, clients open their data channels themselves."""
 AGENT_STORE: Final = "palaver.state"
 """Name of the attribute in which an agent saves state for a replacement agent. Other participants do not see the value."""
 LEAVE_SECONDS: Final = 0.5

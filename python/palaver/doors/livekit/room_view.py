@@ -206,8 +206,8 @@ class RoomView:
     def catch_up(self, missed: list[Any], own: list[OwnProducer]) -> Iterator[SignalResponse]:
         """Yield the messages that bring a resuming client up to date.
 
-        `missed` and `own` are the missed events and the client's producers from the result of the join. The view already has
-        the current participants and tracks, so only events whose effect a join result lacks are replayed.
+        `missed` are the events that the client has missed, and `own` its producers. The view already has the current participants
+        and tracks, so only departures, active speakers, requested layers and mutes are replayed.
         """
         speakers: list[str] | None = None
         wanted: dict[str, events.ProducerWanted] = {}

@@ -10,24 +10,24 @@ import msgspec
 from msgspec import Meta, Struct
 
 VERSION_STEP: Final = 100_000
-"""Amount added to `Seat.version` on a resume. Exceeds the number of participant updates sent since the last token."""
+"""Jump of the participant version counter on a resume. Large enough to pass all versions sent since the token was issued."""
 GENERATION_STEP: Final = 1_000
-"""Amount added to `Seat.generation` on a resume. Exceeds the number of SDP offers made since the last token."""
+"""Jump of the SDP offer counter on a resume. Large enough to pass all offers made since the token was issued."""
 MAX_LIST_BYTES: Final = 1536
-"""Maximum size of each list in a seat, in bytes. The token is part of a URL, which proxies limit to 8 KiB."""
+"""Maximum size of each list in the resume state, in bytes. The state travels in a URL, which proxies limit to 8 KiB."""
 MAX_ANNOUNCED: Final = 32
 """Maximum number of tracks that a client has announced but not offered yet. The oldest ones are forgotten first."""
 
 T = TypeVar("T")
 
 SeatCounter = Annotated[int, Meta(ge=0, le=2**31)]
-"""Counter read from a client's token, bounded so that it still fits LiveKit's 32-bit fields after a resume adds a step."""
+"""Counter in the resume state from a client, bounded so that it still fits LiveKit's 32-bit fields after a resume raises it."""
 
 
 class Seat(Struct, frozen=True, array_like=True):
-    """State that a client needs to resume its session.
+    """State that a LiveKit client needs to resume its session.
 
-    A seat is not signed: the ticket works only with a token of the same identity, and the other fields affect only that client.
+    The state is not signed: the ticket works only with a token of the same identity, and other fields affect only that client.
     """
 
     ticket: str
@@ -57,12 +57,12 @@ def fit_into_token(items: Iterable[T]) -> tuple[T, ...]:
 
 
 def add_seat(token: str, seat: Seat) -> str:
-    """Return the JWT with the encoded seat appended as a fourth segment. LiveKit clients treat tokens as opaque."""
+    """Return the JWT with the encoded resume state appended as a fourth segment. LiveKit clients treat tokens as opaque."""
     return f"{token}.{base64.urlsafe_b64encode(msgspec.msgpack.encode(seat)).decode().rstrip('=')}"
 
 
 def split_seat(token: str) -> tuple[str, Seat | None]:
-    """Split a token into the plain JWT and the appended seat. The seat is None if it is missing or invalid."""
+    """Split a token into the plain JWT and the appended resume state, which is None if it is missing or invalid."""
     if token.count(".") != 3:
         return token, None
     token, _, text = token.rpartition(".")

@@ -86,7 +86,6 @@ class Subscriptions:
         self._unapplied.discard(producer)
 
     def subscribe(self, request: rtc.UpdateSubscription) -> None:
-        """Subscribe to the tracks of a request, or unsubscribe from them."""
         sids = [*request.track_sids, *(sid for tracks in request.participant_tracks for sid in tracks.track_sids)]
         self._is_subscribed |= dict.fromkeys(self._known_producers(sids), request.subscribe)
         self.update()
