@@ -18,7 +18,7 @@ from palaver.rooms.session_manager import SessionManager
 from palaver.signaling.administration import Administration
 
 WAIT_SECONDS: Final = 300.0
-"""Time that a room waits for its first participant if the request for an agent has opened the room, in seconds."""
+"""Time for which an empty room that an agent request has opened stays open for its first participant, in seconds."""
 
 
 class AgentBody(Params, forbid_unknown_fields=True):

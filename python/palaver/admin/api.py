@@ -47,7 +47,7 @@ class AdminApi:
         self._operations_by_id = {operation.id: operation for operation in self.operations}
 
     async def execute(self, request: AdminRequest) -> AdminResponse:
-        """Execute a request here or at the node that owns its room, and log changes. Never raises."""
+        """Execute a request here or at the node that owns its room, and write changes to the audit log. Never raises."""
         operation = self._operations_by_id[request.operation]
         try:
             call = decode_request(operation, request)

@@ -101,7 +101,7 @@ class ClusterApi:
             try:
                 self._cluster.take_notice(notice)
                 accepted += 1
-            except ProtocolError as error:  # all trusted keys sign the same statement, and one known key suffices
+            except ProtocolError as error:  # all notices say the same, each signed by another key; one suffices
                 last_error = error
         if last_error is not None and not accepted:
             raise last_error

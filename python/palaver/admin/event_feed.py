@@ -20,7 +20,7 @@ POLL_SECONDS: Final = 1.0
 HEARTBEAT_SECONDS: Final = 10.0
 """Idle time after which the stream sends a keepalive comment, in seconds. Proxies close idle connections."""
 MAX_ABSENT_NODES: Final = 32
-"""Maximum number of former members whose cursors stay in a stream position, so that events continue after a node restarts."""
+"""Maximum number of departed nodes whose event cursors the stream keeps, so that no event is missed when a node returns."""
 CHUNK_BYTES: Final = 32 * 1024
 """Size at which a batch of encoded events is written to the stream, in bytes."""
 STREAM_START: Final = b"retry: 1000\n\n"
@@ -94,7 +94,6 @@ class EventFeed:
         return answers
 
     def _encode_chunks(self, answers: EventsByNode) -> Iterator[bytes]:
-        """Yield the encoded events of several nodes in chunks."""
         chunk = bytearray()
         for event in self._encode_events(answers):
             chunk += event

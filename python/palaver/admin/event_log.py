@@ -25,7 +25,7 @@ class EventLog(Protocol):
         """Wait until the journal contains an event whose number is greater than `number`."""
 
     async def events(self, after: int, limit: int, most_bytes: float = ...) -> tuple[list[tuple[int, bytes]], int]:
-        """Return number and JSON body of the events after number `after`, and the number of the oldest stored event.
+        """Return the events after event number `after` as (number, JSON body), and the number of the oldest stored event.
 
         The page ends at `limit` events, or when its size reaches `most_bytes`.
         """
@@ -38,11 +38,10 @@ class EventLog(Protocol):
 
 
 async def read_new_events(query: StreamQuery, log: EventLog, node: str) -> NewEvents:
-    """Return the events of this node after the reader's position. A reader without a position starts with the next event.
+    """Return this node's events after the stream position `query.after`. Raises ProtocolError invalid_params for a bad position.
 
-    If the last event that the reader has seen is no longer stored, some events may be lost. The reader is notified and
-    continues with the next event. The same applies if the position does not contain this node. Raises ProtocolError
-    invalid_params for an invalid position.
+    If the position is empty, lacks this node, or names an event that is no longer stored, return no events and a cursor at the
+    newest event. In the last two cases, the result has `missed` set.
     """
     cursor = parse_position(query.after).get(node_key(node))
     if cursor is None:

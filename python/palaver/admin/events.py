@@ -70,7 +70,7 @@ class EventsApi:
         return await read_new_events(call.query, self._stored_events(), self._nodes.this_node().id)
 
     async def room_log(self, call: OperationCall) -> RoomLog:
-        """Return the stored events of one epoch of a room, by default the newest, merged from all nodes."""
+        """Return the stored events of one incarnation (opening to closing) of a room, by default the newest, from all nodes."""
         room, query = call.path["room"], call.query
         if room in self._rooms and not query.life:
             incarnation = self._rooms[room].incarnation

@@ -41,7 +41,7 @@ class ClusterNodes(Protocol):
     async def ask_owner(self, room: str, request: bytes, is_wanted: bool = False) -> AdminResponse | None:
         """Forward an encoded request to the room's owner and return the response, or None if this node is the owner.
 
-        With `is_wanted`, a room without an owner is assigned one. Raises ProtocolError unavailable.
+        With `is_wanted`, the cluster assigns an owner if the room has none. Raises ProtocolError unavailable.
         """
 
     async def ask_others(self, request: bytes) -> list[tuple[NodeRef, AdminResponse | None]]:

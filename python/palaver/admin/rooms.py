@@ -133,7 +133,7 @@ class RoomsApi:
         return RoomPage(views, cursor=cursor if query.order == "name" else None, total=total)
 
     def _names(self, query: RoomQuery, after: str) -> Iterator[str]:
-        """Return the names of open and prepared rooms.
+        """Return the names of open rooms, and of prepared rooms, which an operator has configured in advance.
 
         Without `query.cluster`, prepared rooms that another node would own are omitted.
         """
@@ -148,11 +148,11 @@ class RoomsApi:
         return merge(opened, unopened) if is_by_name else chain(opened, unopened)
 
     def _is_unopened(self, id: str) -> bool:
-        """Return whether a room is prepared but not open."""
+        """Return whether an operator has configured the room in advance, and the room is not open."""
         return id not in self._sessions.rooms and self._administration.prepared.get(id) is not None
 
     def _view(self, id: str) -> RoomView:
-        """Return the state of an open or prepared room. Raises ProtocolError not_found."""
+        """Return the state of a room that is open or configured in advance. Raises ProtocolError not_found."""
         prepared = self._administration.prepared.get(id)
         if prepared is not None and id not in self._sessions.rooms:
             return unopened_view(prepared)

@@ -12,7 +12,7 @@ from msgspec import Struct
 from palaver.protocol.errors import ProtocolError
 
 SINGLE_NODE: Final = "0"
-"""Node key in stream positions of a node without a cluster."""
+"""Placeholder for the node id in a stream position, used by a node that is not in a cluster."""
 NODE_KEY_DIGITS: Final = 12
 """Number of leading hex digits of a node id that identify the node in a stream position."""
 MAX_POSITION_LENGTH: Final = 8_000

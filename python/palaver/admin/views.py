@@ -52,7 +52,7 @@ def first_page(in_order: Iterable[T], key: Callable[[T], str], limit: int) -> tu
 
 
 def room_sort_key(order: Order, id: str, participants: int, epoch: int) -> tuple[int, str]:
-    """Return the sort key of a room. Prepared rooms that are not open come last."""
+    """Return the sort key of a room in a list. Except by name, rooms that are configured but not open come last."""
     match order:
         case "name":
             return 0, id
@@ -80,7 +80,7 @@ def prepared_view(room: PreparedRoom) -> PreparedView:
 
 
 def unopened_view(room: PreparedRoom) -> RoomView:
-    """Return the state of a prepared room that is not open."""
+    """Return the state of a room that an operator has configured in advance, and that is not open."""
     prepared = prepared_view(room)
     return RoomView(
         id=room.id,

@@ -20,7 +20,7 @@ from palaver.protocol.errors import ProtocolError
 log = logging.getLogger(__name__)
 
 MAX_BODY_BYTES: Final = 256 * 1024
-"""Maximum size of a request body, in bytes, as for WebSocket messages. Sufficient for a lock with all admitted identities."""
+"""Maximum size of a request body, in bytes, as for WebSocket messages. Fits a room lock that lists all admitted identities."""
 BODY_TIMEOUT_SECONDS: Final = 10.0
 PREFIX: Final = "/v1/"
 
