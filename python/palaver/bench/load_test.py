@@ -45,7 +45,7 @@ class RunProgress(Struct, frozen=True):
 
     @property
     def messages(self) -> int:
-        """Number of completed deliveries and joins, the divisor for the server's CPU time per message."""
+        """Number of delivered messages plus completed joins. The server's CPU time is divided by this number."""
         return self.arrived + self.cycles
 
 
@@ -65,7 +65,7 @@ class StageReport(Struct, frozen=True):
     undrained: int
     """Number of deliveries and replies that were still outstanding when the drain phase ended."""
     limited: tuple[int, int] | None
-    """Time from the start of the measurement to the first rejected or lost message in ns, and the arrivals after it."""
+    """Onset of rate limiting: ns into the measurement of the first rejected or lost message, and the deliveries since."""
     overdue: int
     """Number of messages (or bursts) that a fixed-rate stage should have sent by the end of the measurement, but had not."""
     left_out: int
@@ -167,8 +167,8 @@ class LoadTestRun:
     def run_round(self) -> RunMeasurement:
         """Run one more warm-up, measurement and drain (`Timing.rounds`), and return the results of that round.
 
-        The server is sampled when polling notices the start of the measurement, and at the end of the round. If polling is too
-        slow, the sample from before the round replaces the first one, so messages always arrive between the two.
+        The server's resource usage is sampled at the start of the measurement and at the end of the round. If polling misses the
+        start, a sample from before the round is used, so that messages always arrive between the two samples.
         """
         self._first = self._sample(self._progress().messages)
         self._run.go()

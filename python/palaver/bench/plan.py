@@ -46,7 +46,7 @@ class Client(Struct, frozen=True):
     target: str
     """Path and query of the upgrade request."""
     headers: str = ""
-    """Additional header lines, each with a final CRLF."""
+    """Additional HTTP header lines of the upgrade request, each with a final CRLF."""
     opening: tuple[OpeningStep, ...] = ()
     goodbye: Message | None = None
     """Message that makes the server close the connection when the client leaves. None: the client sends a close frame."""
@@ -63,11 +63,11 @@ class Client(Struct, frozen=True):
 
 
 class Stage(Struct, frozen=True):
-    """Group of flows that are measured together.
+    """Group of message flows that are measured together.
 
-    With a `window`, each flow has this number of messages (or bursts) in progress. With a `rate`, this number is sent per second
-    over all flows in turn, and latency counts from the time when a message was due. A stage in which clients join and leave has
-    no flows: clients join at the rate, or immediately after they have left.
+    With `window` (closed loop), each flow keeps that many messages or bursts in flight. With `rate` (open loop), the flows take
+    turns to send that many per second in total, and latency counts from a message's scheduled time. A `churn` stage has no flows:
+    its clients join at `rate`, or again as soon as they have left.
     """
 
     name: str
@@ -84,7 +84,7 @@ class LossInquiry(Struct, frozen=True):
     fenced: bytes
     """Marker in the first 256 bytes that identifies the reply to `fence`."""
     requests: tuple[Message, ...] = ()
-    """The flow's messages with request ids, sent after a loss to get an error reply. Empty if the flow sends requests anyway."""
+    """Notifications of the flow as requests, sent after a loss so that the server replies with the error. Empty if not needed."""
 
 
 class Flow(Struct, frozen=True):
@@ -107,7 +107,7 @@ class Flow(Struct, frozen=True):
     limit: int | None = None
     """Number of bursts after which the flow stops. None: unlimited."""
     inquiry: LossInquiry | None = None
-    """Requests that detect lost messages. None: the flow waits for overdue messages."""
+    """Requests that find out whether an overdue message was dropped. None: the flow keeps waiting for the message."""
 
 
 class Tls(Struct, frozen=True):

@@ -49,14 +49,14 @@ EVENT_NUMBER_PREFIX: Final = b'"seq":'
 RESUME_SUPPORT: Final = ResumeSupport(
     codes=(1006, CloseCode.SHUTDOWN, CloseCode.STATE_GAP), ticket=b'"ticket":"', never=b'"retry":"never"'
 )
-"""Resume rules of a node. Clients only reconnect after close codes whose cause would not recur."""
+"""Rules by which simulated clients resume their sessions. The close codes are those after which a reconnect can succeed."""
 ACKNOWLEDGEMENT: Final = Message((b'{"jsonrpc":"2.0","method":"heartbeat","params":{"t":0,"seqSeen":', None, b"}}"))
 """Heartbeat that acknowledges received events, so that the node can drop them from its resume log."""
 FENCE_REPLY: Final = b'"id":"fence"'
 FENCE_REQUEST: Final = Message((b'{"jsonrpc":"2.0",' + FENCE_REPLY + b',"method":"heartbeat","params":{"t":0}}',))
-"""Barrier request without side effects (`LossInquiry.fence`). An error reply serves the purpose, too."""
+"""Barrier request without side effects. Any reply, even an error, shows that the node has processed all earlier messages."""
 TWO_BYTE_LETTER: Final = "ж"
-"""Padding character of two bytes in UTF-8, so that a lock's message (at most 1,024 characters) can reach 2 KiB."""
+"""Padding character of two bytes in UTF-8, so that a room lock's message (at most 1,024 characters) can reach 2 KiB."""
 JOIN_TOKENS: Final = 20_000
 """Number of tokens for clients that join repeatedly. Exceeds the node's cache (`CACHED_TOKENS`), so each join verifies one."""
 MAX_CONNECTIONS_PER_ADDRESS: Final = 20_000
@@ -195,7 +195,7 @@ class _PlanBuilder:
         return list(range(first, first + size))
 
     def _tokens_per_client(self, load: JoinsStage) -> int:
-        """Return the number of tokens per client for joins at a fixed rate: twice the average, because joins are uneven."""
+        """Return how many tokens a client needs for joins at a fixed rate: twice its average share, because shares are uneven."""
         seconds = self._scenario.warm_up + self._scenario.seconds
         due = (load.rate or 0.0) * seconds
         return math.ceil(min(2 * due, JOIN_TOKENS) / load.clients) + 1
@@ -206,7 +206,7 @@ class _PlanBuilder:
             yield f"{self._run}-{index}.{join_number}" if join_number else f"{self._run}-{index}"
 
     def _source_address(self, index: int) -> str | None:
-        """Return another loopback address for each 20,000 clients, so that ephemeral ports suffice. None: the default."""
+        """Return a client's source IP, or None for the default. It changes every 20,000 clients, so that ports suffice."""
         address_index = index // MAX_CONNECTIONS_PER_ADDRESS
         return f"127.0.0.{address_index + 1}" if address_index and self._target.is_loopback else None
 
@@ -259,7 +259,7 @@ def trickle_flow(pair: Sequence[int], size: int, burst: int) -> Flow:
 
 
 def heartbeat_flow(client: int) -> Flow:
-    """Return a flow of heartbeats. Their replies count as arrivals."""
+    """Return a flow in which one client sends heartbeats. Each reply of the node counts as a delivered message."""
     request = _message_with_placeholders("heartbeat", {"t": _NUMBER}, id=_NUMBER)
     return Flow(sender=client, receivers=(client,), messages=(request,), arrival=b'"serverTime"')
 
@@ -290,13 +290,13 @@ def _broadcast_flow(room: Sequence[int], verb: str, params: dict[str, Any], arri
 
 _NUMBER, _TEXT_NUMBER, _PEER, _TOKEN = "\x00number", "\x00text", "\x00peer", "\x00token"
 _TICKET, _SEEN_NUMBER = "\x00ticket", "\x00seen"
-"""Markers for placeholders in params. They contain NUL, whose escaped form in JSON occurs nowhere else."""
+"""Markers for values that the load generator fills into a request. Each starts with NUL, which the JSON has nowhere else."""
 
 
 def _message_with_placeholders(
     method: str, params: dict[str, Any], peer: int | None = None, id: int | str | None = None
 ) -> Message:
-    """Return a message that is split at its placeholders. `peer` is the client whose peer id replaces _PEER."""
+    """Return a JSON-RPC message template, split at the placeholders. `peer` is the client whose peer id replaces _PEER."""
     head: dict[str, Any] = {"jsonrpc": "2.0"} if id is None else {"jsonrpc": "2.0", "id": id}
     message = {**head, "method": method, "params": params}
     text = json.dumps(message, separators=(",", ":"), ensure_ascii=False).encode()

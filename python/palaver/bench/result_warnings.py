@@ -37,7 +37,7 @@ HIGH_LIMITS: Final = {
     "limits.received_bytes_per_second": 1_000_000_000,
     "limits.received_burst_bytes": 1_000_000_000,
 }
-"""Values for a node's limits that no load test reaches, by setting. benches/gateway.toml has the same values."""
+"""Values so high that no load test reaches them, by the name of a node's limit setting. Same as in benches/gateway.toml."""
 
 REQUEST_LIMITS: Final = ("limits.requests_per_second", "limits.request_burst")
 CANDIDATE_LIMITS: Final = ("limits.candidates_per_second", "limits.candidate_burst")
@@ -90,8 +90,7 @@ UNSENT_SHARE: Final = 0.01
 """Fraction of a fixed-rate stage's scheduled messages that may remain unsent without a warning."""
 LIMITS_HINT: Final = "benches/gateway.toml sets all limits that high (docs/load-testing.md)"
 ABRUPT_CLOSES: Final = {"closed by the server", "connection reset"}
-"""Failure reasons of the load generator for a connection that the server closed or reset during the join, without an error reply.
-"""
+"""Failure reasons that the load generator reports if the server drops a connection during the join without an error reply."""
 LARGE_BYTES: Final = 4096
 """Message size from which a node also applies limits.received_bytes_per_second, in bytes."""
 SPARE_FILES: Final = 64

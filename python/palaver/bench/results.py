@@ -55,7 +55,7 @@ class StageResults(Struct, frozen=True, rename="camel"):
     limited_after: float | None
     """Seconds from the start of the measurement until the node first rejected or dropped a message; None if it never did."""
     limited_per_second: float | None
-    """Messages per second that arrived after `limited_after`."""
+    """Messages per second that arrived after the node had first rejected or dropped a message."""
     cut: int = 0
     """Number of deliveries and replies that were lost because the sender was disconnected."""
 
@@ -63,7 +63,7 @@ class StageResults(Struct, frozen=True, rename="camel"):
 class ServerUsage(Struct, frozen=True, rename="camel"):
     pids: list[int]
     cpu_share: float | None
-    """Average number of processor cores in use by all processes during the measurement (for a storm, until all joined)."""
+    """Average number of cores that the server's processes used during the measurement (in a join storm, until all joined)."""
     cpu_micros_per_message: float | None
     memory_before: int
     memory_after: int
@@ -96,7 +96,7 @@ class LoadTestResults(Struct, frozen=True, rename="camel"):
     """Time until all clients had joined and all join events had been delivered, in ms."""
     server: ServerUsage | None
     load_cpu_share: float | None
-    """Fraction of a core that the load generator's thread used during the measurement (for a storm, until all joined)."""
+    """Fraction of a core that the load generator's thread used during the measurement (in a join storm, until all joined)."""
     load_waited_share: float | None
     """Fraction of the measurement in which the load generator's thread waited for a core."""
     refusals: list[RejectionSummary]
@@ -221,7 +221,7 @@ def _memory_per_session(
 ) -> float | None:
     """Return the server's memory growth per session in bytes, or None for a scenario with repeated joins.
 
-    For slow readers, the result is the growth up to the peak, per slow client.
+    In a test of clients that never read their socket, return the growth up to the peak, per such client.
     """
     kinds = [type(stage) for stage in scenario.stage]
     if kinds == [SlowReaderStage]:

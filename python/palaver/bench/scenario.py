@@ -219,7 +219,7 @@ def with_options(scenario: Scenario, where: str, **changes: Any) -> Scenario:
         try:
             scenario = msgspec.convert(raw, Scenario)
         except msgspec.ValidationError as error:
-            # The rest is a path that does not occur in a user's file.
+            # After " - at ", msgspec names an internal path that does not occur in the user's file.
             rule = str(error).partition(" - at ")[0]
             raise ScenarioError(f"{where}: {key} ({value}): {rule}") from None
     return scenario

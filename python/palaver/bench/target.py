@@ -48,8 +48,8 @@ def parse_target(url: str, authorities: Path | None = None) -> NodeUnderTest:
 def check_reachable(target: NodeUnderTest) -> NodeUnderTest:
     """Connect once and send a request, to detect a missing server or a wrong scheme before the test. Raises TargetError.
 
-    Returns the target with the server's certificate if OpenSSL trusts it. Clients of palaver use OpenSSL as well, while the load
-    generator would reject some of these certificates. An untrusted certificate leads to errors in the test.
+    If OpenSSL trusts the server's certificate, the returned target pins it, because the load generator rejects some certificates
+    that palaver's clients accept with OpenSSL. An untrusted certificate leads to errors in the test.
     """
     address = f"{target.host}:{target.port}"
     try:
