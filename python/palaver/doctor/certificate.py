@@ -32,9 +32,9 @@ def _findings(target: CheckTarget) -> Iterator[Finding]:
 def _check_certificate(
     target: CheckTarget, group: str, settings: GatewaySettings | HttpSettings, url: str
 ) -> Iterator[Finding]:
-    """Check the TLS certificate of the gateway or the side port. `url` is where a running node serves it.
+    """Check the TLS certificate in the settings group "gateway" or "http". `url` is where a running node serves it.
 
-    The certificate of the side port is not checked for its name and issuer, because only operators need to trust it.
+    The "http" certificate is not checked for its name and issuer, because only operators need to trust it.
     """
     file, what = settings.tls_certificate, f"{group}.tls_certificate ({settings.tls_certificate})"
     if not file:

@@ -23,7 +23,7 @@ class RunningNode(Struct, frozen=True):
     report: NodeReport
     ask: AdminQuery
     side_port: str
-    """URL of the node's side port."""
+    """URL of the node's HTTP port for the admin API, health checks and metrics."""
 
     @property
     def reports_issues(self) -> bool:

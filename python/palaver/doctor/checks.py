@@ -53,7 +53,7 @@ LOCAL_CHECKS: Final = frozenset(
 )
 """Checks that only use this machine and have no timeout."""
 MAX_SEQUENTIAL_REQUESTS: Final = 3
-"""Maximum number of requests that a check makes one after another. Times --timeout, this is the timeout of a check."""
+"""Maximum number of requests that a check makes one after another. A whole check may take this many times --timeout."""
 PROGRESS_SECONDS: Final = 3.0
 """Interval of messages about checks that are still running, in seconds."""
 CHECK_BY_ISSUE: Final = {

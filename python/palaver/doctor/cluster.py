@@ -112,7 +112,7 @@ def check_ticket(end: float | None, now: float) -> Iterator[Finding]:
 
 
 def check_own_key(listed: Sequence[str], own: str) -> Iterator[Finding]:
-    """Report if the node's public key `own` is missing in cluster.keys, because nodes with this list reject it."""
+    """Warn if the node's public key `own` is missing in the allow-list cluster.keys: nodes with the same list reject the node."""
     if own not in map(str.lower, listed):
         yield warning(
             "the key of this node is missing in cluster.keys, so nodes with the same list refuse this node: add "

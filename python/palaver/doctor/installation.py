@@ -1,4 +1,4 @@
-"""Check for a second installation under palaver's former name. Uninstalling that one with pip would delete files of this one."""
+"""Check for a second installation under palaver's former package name, whose removal by pip would delete shared files."""
 
 from __future__ import annotations
 

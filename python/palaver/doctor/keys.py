@@ -33,7 +33,7 @@ async def check(target: CheckTarget) -> list[Finding]:
 
 
 async def _key_set_error(auth: AuthSettings, seconds: float) -> str:
-    """Return the reason why the only key set in these settings is unusable, or an empty string."""
+    """Load the one JSON Web Key Set in `auth.jwks`, and return why it is unusable, or an empty string."""
     from palaver.http import KeySets  # imported here, because this takes 0.1 s and is rarely needed
 
     url = urlsplit(auth.jwks[0])

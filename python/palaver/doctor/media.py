@@ -68,7 +68,7 @@ async def _check_addresses(target: CheckTarget) -> Iterable[Finding]:
     try:
         async with asyncio.timeout(target.timeout):
             address, _ = await resolve_host(urlsplit(url).hostname or "", 443)
-    except (OSError, ValueError):  # reported by the check "way in"
+    except (OSError, ValueError):  # reported by the check of gateway.url
         return []
     return check_reachability(url, address, media.advertise or media_addresses(media.addresses), media)
 

@@ -20,7 +20,7 @@ LINK_SECONDS: Final = 1.0
 RECENT_SECONDS: Final = 3_600.0
 """Age up to which cluster events, such as a refused node, are still reported, in seconds."""
 CLOCK_TOLERANCE_SECONDS: Final = 2.0
-"""Apparent clock difference that is tolerated, in seconds, because nodes may take this long to answer."""
+"""Maximum tolerated clock offset between nodes, in seconds. The measured offset includes the time that a node takes to answer."""
 
 
 async def check(target: CheckTarget) -> list[Finding]:
@@ -67,7 +67,7 @@ async def check(target: CheckTarget) -> list[Finding]:
 
 
 async def _query_members(ask: AdminQuery) -> tuple[dict[str, str], dict[str, Any]]:
-    """Return the members that have no link to this node, and then the response of /v1/nodes for the whole cluster."""
+    """Return the names of members that do not answer this node (by id), and the cluster-wide response of /v1/nodes."""
     return await _members_without_link(ask), await run_in_daemon_thread(ask, "/v1/nodes", cluster="true")
 
 
@@ -127,7 +127,7 @@ def is_alone(reachability: dict[str, Any]) -> bool:
 
 
 async def _check_unjoined_seeds(names: Sequence[str], seconds: float) -> list[Finding]:
-    """Report seeds that are reachable over TCP although the node is alone."""
+    """Report seed nodes that accept TCP connections although this node has not joined them, as when UDP is blocked."""
     reachable = await reachable_seeds(await run_in_daemon_thread(BootstrapConfig(names).get_seed_nodes), seconds)
     if not reachable:
         return []

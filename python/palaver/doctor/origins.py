@@ -12,7 +12,7 @@ from palaver.settings import GatewaySettings, HttpSettings
 from palaver.settings.addresses import LOCAL_HOSTS
 
 PROXY_SECONDS: Final = 60
-"""Idle timeout of nginx, HAProxy's examples and large cloud load balancers, in seconds."""
+"""Typical time after which a reverse proxy closes an idle connection (nginx, HAProxy, cloud load balancers), in seconds."""
 
 
 async def check(target: CheckTarget) -> list[Finding]:

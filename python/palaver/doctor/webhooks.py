@@ -1,4 +1,4 @@
-"""Checks of auth.ask and webhooks.urls: whether the applications are reachable and have accepted the last request."""
+"""Checks of the application servers in auth.ask (join authorization) and webhooks.urls: reachability and last failure."""
 
 from __future__ import annotations
 
@@ -14,7 +14,7 @@ from palaver.doctor.finding import Finding
 
 
 async def check(target: CheckTarget) -> list[Finding]:
-    """Check that the servers accept TCP connections. Sends no HTTP request, which an application would take for an event."""
+    """Check that the application servers accept TCP connections. Sends no HTTP request, which they would take for an event."""
     settings = target.settings
     receiver_problems, authorizer_problems = await asyncio.gather(
         _unreachable_servers(target, "webhooks.urls", settings.webhooks.urls),
@@ -39,7 +39,10 @@ async def check(target: CheckTarget) -> list[Finding]:
 
 
 async def _unreachable_servers(target: CheckTarget, path: str, urls: Iterable[str]) -> list[str]:
-    """Describe each unreachable server among `urls`, or else the running node's last failure for the setting `path`."""
+    """Return a message for each unreachable server in `urls`. If all are reachable, report the node's last refused request.
+
+    `path` is the name of the setting that contains the URLs.
+    """
     addresses = list(dict.fromkeys(_addresses(urls)))
     reasons = await asyncio.gather(*(_connection_error(*address, target.timeout) for address in addresses))
     problems = [
