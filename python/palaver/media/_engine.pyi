@@ -38,10 +38,10 @@ class Engine:
         port: int = 0,
         advertised: Sequence[IPv4Address | IPv6Address] = ...,
     ) -> Engine:
-        """Open the port and start the thread, or raise OSError.
+        """Open the port and start the thread, or raise OSError. Port 0 selects a free port.
 
-        Peers receive `addresses`, at which the engine listens, as candidates. With `advertised` they receive those and
-        the engine listens at all local addresses. Port 0 is any free one.
+        The engine listens at `addresses` and offers them as ICE candidates. If `advertised` is given, the engine offers these
+        addresses instead, and listens at all local addresses.
         """
 
     @property
@@ -69,7 +69,7 @@ class Engine:
 
     def accept(self, request: int, peer: int, answer: str) -> None: ...
     def plug(self, peer: int, mid: str, outlets: Sequence[tuple[int, str]]) -> None:
-        """Set the sections (peer, mid) that receive a source, in place of the previous ones."""
+        """Forward the media that `peer` sends on `mid` to exactly the outgoing sections `outlets`, each given as (peer, mid)."""
 
     def listen(self, peer: int, mid: str, room: str, speaker: str) -> None:
         """Treat a section as a participant's microphone. In a large room, only the loudest microphones are forwarded."""

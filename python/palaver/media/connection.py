@@ -128,7 +128,6 @@ class MediaConnection(ABC):
         return mid in self.downtracks and mid in self._receiving
 
     def report_state(self, state: TransportState) -> None:
-        """Process a new state of the connection."""
         if state not in ("new", "connecting"):
             self._deadline.cancel()
         if not self._closed and state != self.state:
@@ -136,7 +135,6 @@ class MediaConnection(ABC):
             self._on_state(self, state)
 
     def report_data_channel(self, label: str, is_open: bool) -> None:
-        """Process a data channel that the client has opened or closed."""
         if is_open:
             self.data_channels[label] = None
         else:
@@ -176,7 +174,7 @@ class MediaConnection(ABC):
     # --- details ---
 
     def _store_negotiation(self, negotiated: NegotiatedSections, remote: Description) -> None:
-        """Store the result of a successful negotiation."""
+        """Store the media sections and the client's ICE and DTLS identity after a successful negotiation."""
         self._negotiated = negotiated
         self._receiving = {s.mid for s in remote.sections if s.direction in ("recvonly", "sendrecv")}
         self.identity = remote.identity

@@ -24,7 +24,7 @@ DEFAULT_PORT: Final = MediaSettings().port
 
 
 def is_at_first_worker(settings: MediaSettings) -> bool:
-    """Return whether only the first worker process runs the media engine, because the native engine's port cannot be shared."""
+    """Return whether the native engine is used. Only the first worker process runs it, because its port cannot be shared."""
     return settings.engine != "aiortc" and find_spec("palaver.media._engine") is not None
 
 

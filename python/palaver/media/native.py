@@ -138,7 +138,7 @@ class EngineClient:
         self._loop: asyncio.AbstractEventLoop | None = None
         self._closed = False
         self.failed: float | None = None
-        """Time of the engine's last restart after a failure."""
+        """Time at which the engine was last restarted after a crash, in monotonic seconds. None if it never crashed."""
 
     def new_peer(self, connection: NativeConnection) -> int:
         if self._loop is None:
@@ -206,7 +206,7 @@ class EngineClient:
                     self._reply(request, BadSdp(f"the description cannot be applied: {why}"))
 
     def _fail_all(self, why: str) -> None:
-        """Answer all pending requests after a restart of the engine, whose peers have all failed. Clients will connect again."""
+        """Fail all pending requests after the engine has crashed and restarted without its peers. Clients will connect again."""
         self.failed = time.monotonic()
         log.error("the media engine has crashed and was restarted; all calls reconnect: %s", why)
         for request in self._requests:
@@ -327,7 +327,7 @@ class NativeConnection(MediaConnection):
         return self._has_open_offer
 
     def _is_current_peer(self, identity: tuple[str, ...]) -> bool:
-        """Return whether the certificate is the same. New ICE credentials alone are an ICE restart of this connection."""
+        """Return whether the client's DTLS certificate is unchanged. New ICE credentials alone are only an ICE restart."""
         return _certificates(identity) == _certificates(self.identity)
 
     def _check_open(self) -> None:
@@ -352,7 +352,6 @@ class NativeConnection(MediaConnection):
 
 
 def _log_fields(handle: TransportHandle) -> dict[str, str]:
-    """Return the log fields that identify a transport."""
     return {"room": handle.room, "peer": handle.peer, "transport": handle.transport}
 
 

@@ -61,9 +61,9 @@ class Transport:
         self._pending_candidates: list[Candidate] = []
 
     def assign(self) -> None:
-        """Assign a section to each producer and consumer, as far as the connection has suitable ones.
+        """Assign a media section to each producer and consumer, as far as the connection has suitable sections.
 
-        Assigned sections do not change. The others get free sections of their kind in order of creation.
+        Existing assignments stay. Producers and consumers without a section get a free one of their kind, the oldest first.
         """
         sources = self.connection.sources if self.connection is not None else {}
         downtracks = self.connection.downtracks if self.connection is not None else {}
@@ -95,7 +95,7 @@ class Transport:
         return find_section(kind, sync_group, self.sections(), streams, self._sections_in_use) is not None
 
     def close_consumer(self, consumer: Consumer) -> None:
-        """Release the section of a closed consumer. `assign` can then give it to another one."""
+        """Remove a consumer, and free its media section for another consumer."""
         self.consumers.pop(consumer.id, None)
         self._sections_in_use.pop(consumer.mid or "", None)
 
