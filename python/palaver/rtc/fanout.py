@@ -1,8 +1,8 @@
 """Distribution of one media source to any number of senders.
 
 A `FanOut` reads a track continuously, because aiortc would buffer unread frames without limit, and passes each frame to all
-connected `SenderTrack` tracks, from which the senders read. A paused sender track is disconnected and gets no frames, so the
-sender never sends old ones later, except for the last video frame.
+connected `SenderTrack` tracks, from which the senders read. A paused sender track is disconnected, so frames do not pile up. When
+it is connected again, it can get the last video frame.
 """
 
 from __future__ import annotations

@@ -17,7 +17,7 @@ from av.frame import Frame
 
 WINDOW_SECONDS: Final = 10.0
 TOLERANCE_SECONDS: Final = 0.02
-"""Deviation below which the clock offset of a source is not corrected, in seconds."""
+"""Minimum change of a source's estimated clock offset that is applied, in seconds. Smaller changes are ignored."""
 JITTER_BUFFER_SECONDS: Final = {"audio": 0.08, "video": 0.0}
 """Time that aiortc buffers a received packet, in seconds. Audio waits until four more packets have arrived."""
 
@@ -33,7 +33,7 @@ class ClockOffsetEstimator:
         self._window_start = 0.0
 
     def offset(self, source: float, now: float) -> float:
-        """Return the offset from the packet's time at its source to its time on the timeline, in seconds."""
+        """Return the seconds to add to a source's timestamps for timeline time, given a packet's timestamp and arrival."""
         if now - self._window_start > WINDOW_SECONDS:
             self._previous_min_delay, self._min_delay, self._window_start = self._min_delay, math.inf, now
         self._min_delay = min(self._min_delay, now - self._jitter_buffer_seconds - source)

@@ -30,7 +30,7 @@ MIN_AIORTC_VERSION = "1.17.2"
 """Minimum version of aiortc. With 1.17.0, peer connections remain in the state "connecting" without an error."""
 
 ESTIMATOR = "_RTCRtpReceiver__remote_bitrate_estimator"
-"""Private attribute of aiortc's receivers with the estimator for their REMB messages."""
+"""Name of the private attribute in which an aiortc receiver keeps the bandwidth estimator for its REMB messages."""
 
 MAX_KNOWN_SOURCES = 1024
 """Maximum number of SSRCs per connection in the RTP routing table. Browsers use a few for each media section."""
@@ -129,7 +129,7 @@ def require_release(installed: str) -> None:
 require_release(aiortc.__version__)
 rtcdtlstransport.RtpRouter = _MidRtpRouter  # type: ignore[misc]  # replaces a class
 rtcicetransport.parse_stun_turn_uri = _read_ice_url
-rtcrtpreceiver.get_decoder = _decoder  # type: ignore[attr-defined]  # an import of that module
+rtcrtpreceiver.get_decoder = _decoder  # type: ignore[attr-defined]  # not a public name of that module
 
 # Payload types that can be assigned to any codec, including 35 to 63 if RTP and RTCP share a port (RFC 5761 § 4). Otherwise
 # aiortc would answer with a payload type that the peer does not know.
