@@ -48,7 +48,7 @@ class NegotiatedSections(Struct, frozen=True):
 
     @property
     def is_plain(self) -> bool:
-        """Whether client and engine have the same sections."""
+        """Whether the client's SDP and the media engine have the same media sections, so that no mapping is needed."""
         return self.client_sections == tuple((s.mid, s.kind, s.is_live) for s in self.engine)
 
     @staticmethod

@@ -1,7 +1,7 @@
 """Selection of the formats in an offered media section that an engine supports, and their parameters.
 
-The engine receives its own parameters for each codec, because it can decode other H.264 profiles than those it declares. The
-answer contains the client's parameters again (RFC 6184 § 8.2.2).
+The offer passed to the engine has the engine's own format parameters, because the engine can decode more H.264 profiles than it
+declares. The answer to the client has the client's parameters again (RFC 6184 § 8.2.2).
 
 Opus is stereo if the offer requests this for a section (RFC 7587 § 6.1), as clients do for the audio of a shared screen. A
 microphone stays mono, which takes half of the bitrate.

@@ -36,7 +36,7 @@ def best_encoding(offered: ParsedMediaSection) -> Iterator[str]:
 
 
 def _offered_rids(offered: ParsedMediaSection) -> list[str]:
-    """Return the offered encodings in order, with "~" before paused ones. Of alternatives, only the first is included."""
+    """Return the offered simulcast rids in order, with "~" before paused ones. Of alternatives ("a,b"), keep only the first."""
     if not _extension(offered):
         return []
     words = " ".join(values(offered.attributes, "simulcast")[:1]).split()

@@ -13,7 +13,7 @@ from collections.abc import Mapping
 from typing import Final
 
 CROWDED_SECTIONS: Final = 48
-"""Number of media sections from which a track takes any free section, giving up lip sync. An offer can have at most 64."""
+"""Number of media sections at which a connection gives up lip sync to reuse any free section. An offer can have at most 64."""
 _MSID = re.compile(r"(a=(?:ssrc:\d+ )?msid:)\S+")
 
 
@@ -48,7 +48,7 @@ def join_stream(mid: str, group: str, streams: dict[str, str], taken: Mapping[st
 
 
 def assign_streams(sections: Mapping[str, str], streams: dict[str, str], taken: Mapping[str, str]) -> None:
-    """Give every media section a MediaStream id. Free audio and video sections share one, for later tracks in lip sync."""
+    """Give every media section a MediaStream id. Unused audio and video sections get one id per pair, for later lip sync."""
     for mid, kind in sections.items():
         if mid in streams:
             continue

@@ -16,7 +16,7 @@ MAX_SECTIONS = 64
 DIRECTIONS = ("sendrecv", "sendonly", "recvonly", "inactive")
 
 PLAIN_SESSION = ("v=0", "o=- 0 0 IN IP4 0.0.0.0", "s=-", "t=0 0")
-"""First lines of a session, with the minimum content (RFC 8866 § 5)."""
+"""Minimal session-level lines with which an SDP begins (RFC 8866 § 5)."""
 
 Attributes = Mapping[str, Sequence[str]]
 """Attribute values by name. Flags such as a=rtcp-mux have an empty value."""
