@@ -19,7 +19,7 @@ class BrokenRule(NamedTuple):
     paths: tuple[str, ...]
     message: str
     lacks: str = ""
-    """Path of a required setting that is missing, or empty. The error then names other sources that could provide it."""
+    """Path of the required setting whose absence causes the error, or empty. The message then says where else it can be set."""
 
 
 ANY_ADDRESS: Final = ("0.0.0.0", "::")  # noqa: S104 - only compared with, never bound
@@ -107,7 +107,7 @@ def normalize_origin(origin: str) -> str | None:
 
 
 def is_origin_entry(text: str) -> bool:
-    """Return whether the text is a valid entry of gateway.origins: ORIGIN_RULE, or the origin of pages without an address."""
+    """Return whether the text is a valid entry of gateway.origins: scheme://host[:port], "*", "null" or "file://"."""
     return text in ("*", *_PAGES_WITHOUT_ADDRESS) or _ENTRY.fullmatch(text.lower()) is not None
 
 

@@ -20,12 +20,11 @@ ADMISSION_ADVICE: Final = (
     "a new node needs cluster.invitation (`palaver cluster invite`) or cluster.keys; one that was invited before needs "
     'cluster.admission = "authorities", or its state directory (PALAVER_STATE_DIR)'
 )
-"""Advice in the error for open admission on an address that other machines can reach."""
+"""Advice in the error for a cluster that would admit any node although other machines can reach its gossip address."""
 _SEED = re.compile(r"(?:\[(?P<six>[0-9A-Fa-f:.]+)\]|(?P<host>[^\s:\[\]/]+))(?::(?P<port>[0-9]{1,5}))?")
 
 
 def is_cluster_name(text: str) -> bool:
-    """Return whether a cluster name follows NAME_RULE."""
     return _NAME.match(text) is not None
 
 

@@ -61,7 +61,7 @@ class Setting(Struct, frozen=True):
 
     @property
     def may_be_empty(self) -> bool:
-        """Whether an empty text is a valid value. An empty number, switch or choice counts as unset."""
+        """Whether an empty string is a valid value. For a number, Boolean or enumeration, an empty string means unset."""
         return self.is_list or self.is_table or isinstance(self.kind, inspect.StrType)
 
 

@@ -46,12 +46,12 @@ def lan_http_settings(http: HttpSettings, directory: Path) -> HttpSettings:
 
 
 def gateway_url(http: HttpSettings, path: str) -> str:
-    """Return the gateway's URL for clients on the network. It contains the side port, which forwards WebSockets."""
+    """Return the gateway's URL for clients on the local network. The URL has the HTTP port, which forwards WebSockets."""
     return f"wss://{url_host(lan_host(http))}:{http.port}{path}"
 
 
 def lan_host(http: HttpSettings) -> str:
-    """Return the host under which other machines on the network reach the side port."""
+    """Return the host under which other machines on the local network reach the node's HTTP port."""
     return lan_address() if http.host in ANY_ADDRESS else http.host
 
 
@@ -114,7 +114,7 @@ def dev_settings(
 
 
 def _avoid_used_ports(settings: Settings) -> Settings:
-    """Replace default ports that another node on this machine uses, so that a second node needs only one flag."""
+    """Replace ports that are in use by free ones: the gossip port and, if seeds are set, the default gateway and HTTP ports."""
     gateway, http, cluster = settings.gateway, settings.http, settings.cluster
     if cluster.enabled and cluster.port and is_port_in_use(cluster.host, cluster.port):
         cluster = replace(cluster, port=0)

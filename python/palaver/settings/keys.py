@@ -30,7 +30,7 @@ MAX_FILE_BYTES: Final = 1 << 20
 
 
 class TextFileError(ValueError):
-    """A text file cannot be read or parsed. The message follows the file's name; `line` is the line number, if known."""
+    """Error for a text file that cannot be read or parsed. The caller prefixes the file's name; `line` is the line, if known."""
 
     def __init__(self, message: str, line: int | None = None) -> None:
         super().__init__(message)
@@ -180,7 +180,7 @@ def public_key_error(text: str) -> str:
 
 
 def _can_sign(key: bytes) -> bool:
-    """Return whether the key is a curve point and not of small order, like the native core (rust/gossip/src/signature.rs)."""
+    """Return whether an Ed25519 public key is a curve point and not of small order, as in rust/gossip/src/signature.rs."""
     y = int.from_bytes(key, "little") % 2**255  # without the sign bit of x
     if y >= _P:
         return False
@@ -198,9 +198,9 @@ CREDENTIALS: Final = Path("cluster/credentials")
 
 
 def state_dir(flag: str | Path | None = None, *, environ: Mapping[str, str], settings: Settings | None = None) -> Path:
-    """Return the state directory: flag > PALAVER_STATE_DIR > node.state_dir > $XDG_STATE_HOME > ~/.local/state.
+    """Return the state directory: flag > PALAVER_STATE_DIR > node.state_dir > $XDG_STATE_HOME/palaver > ~/.local/state/palaver.
 
-    In the last two, it is the subdirectory `palaver`. Raises SettingsError if there is no home directory.
+    Raises SettingsError if there is no home directory.
     """
     chosen = (
         flag or normalize_secret(environ.get("PALAVER_STATE_DIR", "")) or (settings.node.state_dir if settings else "")

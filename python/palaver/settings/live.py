@@ -60,7 +60,7 @@ PRESENCE_SETTINGS: Final = {
     "tls_certificate": "tls_certificate",
     "tls_key": "tls_certificate",
 }
-"""Settings that a reload can change but cannot turn on or off, each mapped to the setting that is non-empty when it is on."""
+"""Settings that a reload can change only while their feature stays on, each mapped to the setting that enables the feature."""
 
 
 class Reload(NamedTuple):

@@ -38,7 +38,7 @@ class Source(Struct, frozen=True):
 
 CREDENTIALS_VARIABLE: Final = "CREDENTIALS_DIRECTORY"
 CREDENTIALS_PREFIX: Final = "palaver_"
-"""Prefix that systemd adds to file names for a whole directory: LoadCredential=palaver:/etc/palaver/secrets."""
+"""Prefix that systemd adds to the name of each credential file with LoadCredential=palaver:/etc/palaver/secrets."""
 
 
 class CredentialFile(NamedTuple):
@@ -391,7 +391,7 @@ def settings_of_node(report: Mapping[str, Mapping[str, Any]]) -> Settings:
 
 
 def _with_authority_admission(settings: Settings, state: str | Path | None, environ: Mapping[str, str]) -> Settings:
-    """Set admission by authorities if the node has an invitation, or credentials from an earlier one in its state directory."""
+    """Change cluster.admission from "open" to "authorities" if the node has an invitation, or stored credentials from one."""
     cluster = settings.cluster
     if not cluster.enabled or cluster.admission != "open" or settings.gateway.workers > 1:
         return settings
@@ -464,7 +464,7 @@ class _SettingsReader:
             self.override(Override(variable, path, environ[variable]))
 
     def _single_underscore(self, variable: str, text: str) -> None:
-        """Report variables such as PALAVER_GATEWAY_PORT, unless Kubernetes has set them for a service named palaver-gateway."""
+        """Report a variable with "_" in place of "__", such as PALAVER_GATEWAY_PORT, unless it is a Kubernetes service URL."""
         for setting in self._settings.values():
             if variable == setting.env.replace("__", "_") and not text.startswith(("tcp://", "udp://")):
                 self._problem(variable, None, f"is not read; did you mean {setting.env}?")

@@ -21,7 +21,7 @@ _PLACEHOLDER: Final = re.compile(r"\$\{[^}]*\}|\$\([^)]*\)|\{\{.*\}\}|\$[A-Z_][A
 
 
 MIN_DISTINCT_CHARACTERS: Final = 8
-"""Number of distinct characters below which a secret counts as guessable. Random hex fails 1 time in 10 million."""
+"""Number of distinct characters below which a secret counts as guessable. One random hex secret in 10 million has fewer."""
 
 
 def remarks(settings: Settings) -> Iterator[str]:

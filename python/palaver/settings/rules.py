@@ -225,7 +225,7 @@ def _is_resolvable(host: str) -> bool:
 
 
 def _network_hint(text: str) -> str:
-    """Return a hint for values like 10.1.2.3/8, which are ambiguous. A wrong guess could trust too many addresses."""
+    """Return a hint for a CIDR value with host bits, such as 10.1.2.3/8. Guessing its meaning could trust too many addresses."""
     try:
         network = ipaddress.ip_network(text, strict=False)
     except ValueError:

@@ -17,7 +17,7 @@ PORT_STRIDE: Final = 10
 """Difference between the ports of consecutive workers."""
 MAX_PORT: Final = 65_535
 GOSSIP_HOST: Final = "127.0.0.1"
-"""Gossip address of workers that form a separate cluster."""
+"""Gossip address of worker processes that form a cluster among themselves, because the settings configure none."""
 
 
 class Worker(Struct, frozen=True):
@@ -29,7 +29,7 @@ class Worker(Struct, frozen=True):
     own_ports: tuple[int, ...]
     """Individual gateway port of each worker, in order."""
     side_ports: tuple[int, ...]
-    """Side port of each worker, in order."""
+    """HTTP port (admin API, health, metrics) of each worker, in order."""
     gossip_ports: tuple[int, ...] = ()
     """Gossip port of each worker, in order."""
     invitation: str = ""
@@ -77,7 +77,7 @@ def worker_port(settings: Settings, number: int) -> int:
 
 
 def side_port(settings: Settings, number: int) -> int:
-    """Return the side port of a worker. 0 selects a free port."""
+    """Return the HTTP port (admin API, health, metrics) of a worker. 0 selects a free port."""
     return settings.http.port and settings.http.port + PORT_STRIDE * (number - 1)
 
 
