@@ -136,7 +136,7 @@ class Node:
     ) -> Node: ...
     node_id: Final[str]
     incarnation: Final[int]
-    """Version of the node's statements about itself. Only the node itself increases it (SWIM 2002, §4.2)."""
+    """Incarnation number (SWIM 2002, §4.2). Only the node itself increases the number, for example to refute a suspicion."""
     status: Final[Status]
     @property
     def last_heartbeat(self) -> float:
@@ -152,7 +152,7 @@ class LoadRun:
     ``plan`` has the attributes of ``palaver.bench.plan.Plan``. The thread ends by itself, because every phase has a deadline,
     except for the waiting phase of a plan in rounds.
 
-    Deleting the object ends the run immediately, without goodbyes. Raise ArgumentError for an invalid plan.
+    Deleting the object ends the run immediately, without graceful disconnects. Raise ArgumentError for an invalid plan.
     """
 
     def __new__(cls, plan: Any) -> LoadRun: ...
@@ -177,7 +177,10 @@ class LoadRun:
         """
 
     def stop(self) -> None:
-        """Disconnect the clients now. The report covers the time until then. A second call does not wait for their goodbyes."""
+        """End the load test early and disconnect its clients gracefully. A second call does not wait for the disconnects.
+
+        The report covers the time until the first call.
+        """
 
     def is_finished(self) -> bool:
         """Return whether ``finish`` would return immediately."""
@@ -211,7 +214,7 @@ class MembershipTable:
     def members(self) -> Members:
         """All members, the own node first: a new dict each time, ``{id: (incarnation, status, last_heartbeat)}``."""
     def snapshot(self) -> Members:
-        """Return the same dict as ``members``, for ``merge`` on another node."""
+        """Return all members as ``{id: (incarnation, status, last_heartbeat)}``, for ``merge`` on another node."""
     def get(self, node_id: str | bytes) -> Row | None:
         """Return ``(incarnation, status, last_heartbeat)`` of one member, or None if it is unknown."""
     def merge(self, incoming: Members, *, now: float | None = None) -> Members:
@@ -247,11 +250,11 @@ class MembershipTable:
     def merge_bytes(self, data: bytes, *, now: float | None = None) -> Merged:
         """Merge status records, as ``snapshot_bytes`` and ``difference`` return them, and signed node records.
 
-        A status record is trusted because of its sender, so the caller must authenticate the packet first. Node records and beats
-        are signed by the node itself. The latest of them wins: by (incarnation, issued_at, digest) for node records, and by
-        (incarnation, seq) for beats. A newer beat also marks the node as alive now. Records that would change nothing are dropped
-        before their signatures are checked. The others are verified in one batch, during which other threads can use the table.
-        Unknown kinds of records are skipped.
+        A status record is trusted because of its sender, so the caller must authenticate the packet first. Node records and load
+        reports (Beat) are signed by the node itself. The latest wins: by (incarnation, issued_at, digest) for node records, and
+        by (incarnation, seq) for load reports. A newer load report also marks the node as alive now. Records that would change
+        nothing are dropped before their signatures are checked. The others are verified in one batch, during which other threads
+        can use the table. Unknown kinds of records are skipped.
 
         Raise DecodeError for malformed bytes, SignatureError for an invalid signature and CapacityError if the table is full;
         then nothing is merged. Honest nodes forward only verified records, so the sender is at fault.
@@ -325,7 +328,7 @@ class NodeRecord:
     address: Final[str]
     metadata: Final[NodeMetadata]
     def encode(self) -> bytes:
-        """Return the record for ``MembershipTable.merge_bytes``. A node also merges its own record, to announce itself."""
+        """Serialize the record for ``MembershipTable.merge_bytes``. A node announces itself by merging its own record."""
     def __eq__(self, other: object, /) -> bool: ...
 
 @final
@@ -347,7 +350,7 @@ class Beat:
     sessions: Final[int]
     draining: Final[bool]
     def encode(self) -> bytes:
-        """Return the load report for ``MembershipTable.merge_bytes``. A node also merges its own report."""
+        """Serialize the load report for ``MembershipTable.merge_bytes``. A node also merges its own report."""
     def __eq__(self, other: object, /) -> bool: ...
 
 @final
@@ -483,8 +486,8 @@ class BroadcastBuffer:
 
         A record that says that ``self_node_id`` is alive comes first.
 
-        A node's status, record and beat are separate changes, and separate from those of ``add_change``. Beats have the priority
-        application. Raise DecodeError for malformed bytes; then nothing is queued.
+        A node's status, record and load report are separate changes, and separate from those of ``add_change``. Load reports have
+        the priority ``application``. Raise DecodeError for malformed bytes; then nothing is queued.
         """
     def next_batch(self, max_bytes: int = 1050) -> list[bytes]:
         """Return the changes for one packet, of at most ``max_bytes`` together, and count them as sent.
@@ -492,7 +495,7 @@ class BroadcastBuffer:
         Up to 16 changes that do not fit are skipped in favour of smaller ones.
         """
     def withdraw(self, subject: str | bytes) -> bool:
-        """Drop the change that ``add_change`` has queued for ``subject``. Return whether there was one."""
+        """Stop gossiping the change that ``add_change`` has queued for ``subject``. Return whether there was one."""
     def __len__(self) -> int: ...
 
 @final
@@ -634,7 +637,7 @@ class GossipMessage:
     sender_id: Final[str]
     @property
     def membership_snapshot(self) -> Members:
-        """View for ``MembershipTable.merge``: a new dict each time."""
+        """Sender's membership table in the format of ``MembershipTable.merge``: a new dict each time."""
     signature: Final[bytes]
     envelope: Final[GossipEnvelope]
     def __eq__(self, other: object, /) -> bool: ...
@@ -747,12 +750,12 @@ class LinkPipe:
     messages_out: Final[int]
     """Number of messages that have been queued for sending."""
     client_link: ClientLink | None
-    """Native fast path that is offered each received message before ``read`` returns it."""
+    """Native handler that sees each received message first. ``read`` returns only the messages that are left for Python."""
     ferry: ClientLink | None
     """Earlier name of ``client_link``."""
     @property
     def waiting(self) -> int:
-        """Number of bytes that the system has not accepted yet."""
+        """Number of queued bytes that have not been written to the socket yet."""
     def put(self, message: bytes, /) -> None:
         """Queue a message, or drop it after ``end``. A full packet is sent immediately."""
     def beat(self) -> None:
@@ -808,12 +811,11 @@ class ClusterDriver:
     exceed the longest normal stall, including garbage collection. The second is the time after which losing all
     sessions is better than blocking them.
 
-    ``takes_links`` is announced to other nodes, which wait for links. Pass False if ``take_links`` is never called.
+    ``takes_links`` tells other nodes to expect a TCP link. Pass False if ``take_links`` is never called.
 
     All methods may be called from any thread and release the interpreter lock while waiting. They raise StoppedError
-    before ``start`` and after the end; the exceptions after the end are ``drain``, ``fd``, ``beat``, ``address``,
-    ``counters``, ``leave`` and ``close``. A forked child has no thread, so the driver has ended there. Raise
-    ArgumentError for an invalid setting.
+    before ``start`` and after the end; only ``drain``, ``fd``, ``beat``, ``address``, ``counters``, ``leave`` and ``close`` still
+    work after the end. A forked child has no thread, so the driver has ended there. Raise ArgumentError for an invalid setting.
     """
 
     def __new__(
@@ -864,7 +866,7 @@ class ClusterDriver:
     def drain(self) -> list[Event]:
         """Return the queued events in order, without waiting."""
     def beat(self) -> None:
-        """Signal that the event loop is running. Call this method every second; supervision starts with the first call."""
+        """Tell the driver's watchdog that the event loop is running. Call every second; the first call starts the watchdog."""
     def members(self) -> list[Member]:
         """Return all members sorted by id, including this node, and dead or departed ones until they are removed."""
     def member(self, node_id: str | bytes) -> Member | None:
@@ -1004,8 +1006,8 @@ class ProductionNode:
     ) -> Status:
         """Change this node's state and return its status. Arguments that are None change nothing.
 
-        ``status="left"`` starts the goodbye. The caller must transport packets until the event ``Stopped``. Raise ArgumentError
-        for a status that only other nodes can assign, and StoppedError after the end.
+        ``status="left"`` starts a graceful leave. The caller must transport packets until the event ``Stopped``. Raise
+        ArgumentError for a status that only other nodes can assign, and StoppedError after the end.
         """
     def join(self, addresses: Sequence[str], *, now: float | None = None) -> None:
         """Contact the ``IP:PORT`` of seeds until one answers."""
@@ -1096,7 +1098,7 @@ class WriteAheadLog:
     def sync(self) -> None:
         """Force all changes to disk. Other threads can append meanwhile."""
     def reset(self) -> None:
-        """Start the log anew after all of its changes were saved in a State. Durable when this method returns."""
+        """Empty the log durably. Call this method after all of its changes were saved in a snapshot (``StateStore``)."""
     def close(self) -> None:
         """Sync, close and unlock the log."""
     def __enter__(self) -> WriteAheadLog: ...
@@ -1146,11 +1148,11 @@ class State:
     """Membership snapshot as loaded by ``StateStore.load_state``."""
 
     snapshot: Final[bytes]
-    """Encoded view for ``MembershipTable.merge_bytes``."""
+    """Saved membership table, encoded for ``MembershipTable.merge_bytes``."""
     seq: Final[int]
-    """Number of the last WriteAheadLog change that the view includes."""
+    """Sequence number of the last WriteAheadLog change that the snapshot includes."""
     is_previous: Final[bool]
-    """Whether this is the previous version, because the last one is damaged or was being replaced."""
+    """Whether the second newest snapshot was loaded, because the newest is damaged or was being replaced."""
 
 def first_bad_sdp_line(sdp: str, /) -> int | None:
     """Return the number, from 1, of the first SDP line that is not ``<type>=<value>`` (RFC 8866 § 5), or None if all are valid.
@@ -1172,7 +1174,7 @@ def narrow_sdp(sdp: str, sends: AbstractSet[MediaKind], receives: AbstractSet[Me
 def json_shape(message: bytes, levels: int, /) -> int:
     """Return flags for the checks that a JSON message needs when it is decoded; 0 for nearly all. Takes 0.1 µs for 2 KB.
 
-    Bit 1: a string may violate a rule, because there is an escape, DEL or non-ASCII character. Bit 2: the message may be nested
+    Bit 1: the strings need validation, because there is an escape, DEL or non-ASCII character. Bit 2: the message may be nested
     deeper than ``levels``, because it has more opening brackets, including those in strings.
     """
 
@@ -1220,7 +1222,7 @@ class Histogram:
     @property
     def sum(self) -> float: ...
     def observe(self, value: float, /) -> None:
-        """Count a value, in 0.05 µs."""
+        """Add a value to its bucket and to the sum. Takes 0.05 µs."""
 
 @disjoint_base
 class OfferAnswer:
@@ -1233,21 +1235,21 @@ class OfferAnswer:
     def __new__(cls, *_: object) -> Self: ...
     @property
     def generation(self) -> int:
-        """Generation of the last delivered offer from either side; -1 before the first."""
+        """Generation (negotiation round number) of the last delivered offer from either peer; -1 before the first."""
     @property
     def is_open(self) -> bool:
         """Whether an offer is unanswered."""
     progress: bytes
-    """Encoded state, for continuing the exchange on another node. Raise DecodeError for malformed bytes."""
+    """Serialized offer/answer state, which lets another node continue the negotiation. Setting bad bytes raises DecodeError."""
     has_early: bool
-    """Whether candidates arrived before their offer. The slow path must handle the next offer,
-    and send the candidates after it."""
+    """Whether ICE candidates arrived before their offer. Python must then relay the next offer, followed by the candidates."""
     is_guarded: bool
-    """Whether each SDP must be checked against the peers' media rights. Then the slow path handles offers and answers."""
+    """Whether each SDP must be checked against the peers' media permissions. Offers and answers then bypass the fast path."""
     is_over: bool
     """Whether one of the peers has left."""
     news: list[Any] | None
-    """List of negotiations to replicate. The fast path appends this object after a change that it could not replicate itself."""
+    """Shared list of negotiations whose state Python must still replicate to another node. The fast path appends this object
+    after a change that it could not replicate itself."""
     def take_offer(self, by_larger: bool, generation: int, /) -> Literal["new", "glare", "repeat", "yields", "stale"]:
         """Process an offer, and return what to do with it. ``by_larger`` is whether the peer with the larger id sent it.
 
@@ -1282,14 +1284,14 @@ def tell_all(
     frame_after: Callable[[bool, int], bytes] | None = None,
     /,
 ) -> list[_L]:
-    """Send event ``seq`` to all listeners except ``but``, in 0.05 µs for each.
+    """Send the room event with sequence number ``seq`` to all listeners except ``but``. Takes 0.05 µs per listener.
 
     Return the listeners that did not get the event: those without a sink, corked ones, and those that already have this
     event or a later one.
 
-    ``frame(binary)`` creates the frame for listeners that have the previous event, ``frame_after(binary, last)`` for those
-    whose last event is another one. Both are called once for all listeners with the same frame. Without ``frame_after``, the
-    latter listeners are returned, too.
+    ``frame(binary)`` creates the frame for listeners that have the previous event, ``frame_after(binary, last)`` for those whose
+    last received event is the older ``last``. Each distinct frame is created only once. Without ``frame_after``, the latter
+    listeners are returned, too.
     """
 
 @final
@@ -1320,8 +1322,9 @@ class FastPaths:
     ) -> None:
         """Set the size limits and rate limits for relayed offers, answers and candidates.
 
-        Until this call, all messages take the slow path. Each rate limit comes with its index in the meters (see
-        ``RateLimit.admit``). Messages above ``large_bytes`` are charged by their size to the last meter, at the rate ``large``.
+        Until this call, all messages take the slow path. Each rate limit is paired with its index in a client's lists of bucket
+        states (``place`` and ``meters`` of ``RateLimit.admit``). Messages above ``large_bytes`` are charged by their size to the
+        last list, at the rate ``large``.
         """
 
     def answer_heartbeats(
@@ -1334,17 +1337,17 @@ class FastPaths:
     ) -> None:
         """Answer heartbeats on the fast path. ``wall`` returns Unix time in seconds.
 
-        Heartbeats take the slow path if ``has_news(sink)`` is true, or if they change the room's state, as the sender's
-        attributes ``seq_seen`` and ``seq_done`` show.
+        A heartbeat takes the slow path if ``has_news(sink)`` says that the client needs a new list of nodes, or if the heartbeat
+        acknowledges events beyond the sender's attributes ``seq_seen`` and ``seq_done``.
         """
 
 @final
 class FastPath:
     """Fast path for one client, which relays SDP and candidates and answers heartbeats without running Python code.
 
-    Relays go to the peer in ``to`` (protocol § 5: sdpOffer, sdpAnswer, iceCandidate).
+    The requests sdpOffer, sdpAnswer and iceCandidate are relayed to the peer in their field ``to`` (protocol § 5).
 
-    Each request is parsed, checked and charged, its event appended to the room's log, and reply and event are queued.
+    Each request is parsed, validated and rate-limited, its event appended to the room's log, and reply and event are queued.
     The slow path handles everything else, with nothing changed before: other methods, unknown connections, receivers
     that are disconnected, slow, corked or use another encoding, repetitions, glare, errors, duplicate fields, unknown
     fields with values other than a word or an integer, names with characters other than printable ASCII, SDP above
@@ -1364,8 +1367,7 @@ class FastPath:
         """Create the fast path of a client that has joined a room.
 
         ``sink`` gets the replies; once the sender has another sink, all messages take the slow path. ``find(transport,
-        to)`` returns the exchange with a peer and that peer's listener. The result is cached until the connection has
-        ended.
+        to)`` returns the offer/answer state with a peer, and its listener. The result is cached until the connection has ended.
         """
     def pass_on(self, message: bytes, /) -> bool:
         """Handle one client message on the fast path. Return False, with nothing changed, if it needs the slow path."""
@@ -1422,7 +1424,7 @@ class LogTail:
         """Append an entry that counts as ``size`` bytes. Raise OverflowError or ValueError for impossible sizes."""
 
     def keep_frame(self, frame: bytes, to: str, /) -> None:
-        """Append a frame, in 0.15 µs for 2 KB. The buffer grows in steps of a sixteenth."""
+        """Append an encoded event for the recipient ``to``. Takes 0.15 µs for 2 KB. The ring buffer grows by 1/16 at a time."""
 
     def report(self, names: list[str] | None, name: str, /) -> None:
         """Enable dirty tracking: append ``name`` to ``names`` at the first change after each ``settle``. None disables it."""
@@ -1434,12 +1436,12 @@ class LogTail:
         """Clear the dirty flag, so that the next change is reported again (see ``report``)."""
 
     def follow(self, copies: RelayCopies | None, name: str, /) -> None:
-        """Mark the log as completely replicated.
+        """Mark the log's replica on another node as up to date, and replicate further frames as they are appended.
 
-        Further frames are appended to ``copies`` immediately, under ``name``, and not reported.
+        These frames are queued in ``copies`` under the room's ``name``, and do not mark the log as dirty.
 
         Any other entry makes the replica outdated until the caller has updated it and calls this method again.
-        None: there is no replica any more.
+        Pass None for ``copies`` if there is no replica any more.
         """
 
     @property
@@ -1450,7 +1452,7 @@ class LogTail:
         """Drop all entries, and continue with the number after ``seq``."""
 
     def shorten(self, entries: int, /) -> None:
-        """Drop the oldest entries until at most ``entries`` are left. The memory is freed with the last one."""
+        """Drop the oldest entries until at most ``entries`` are left. An empty log frees its buffer."""
 
     def newest(self, count: int, /) -> list[Any]:
         """Return the newest ``count`` entries, or all, oldest first. Frames are returned as (to, frame). Takes O(count)."""
@@ -1462,12 +1464,12 @@ class RelayCopies:
     """Queue of relayed offers, answers and candidates for the room replicas on another node."""
 
     def __new__(cls, link: ClientLink, /) -> RelayCopies:
-        """Create the queue for a link. Records go to the link's pipe at once; without a pipe, ``leave`` sends them."""
+        """Create the queue for the link to one node. Records enter the link's LinkPipe at once, or else wait for ``leave``."""
     def leave(self) -> bool:
         """Send the records queued since the last call, in messages of at most 64 KiB or one record.
 
-        Return whether there were any; then the pipe must be written. Must be called at the end of a loop iteration,
-        before clients see the relays.
+        Return whether there were any; then the caller must flush the link. Must be called at the end of a loop iteration, before
+        the relayed offers, answers and candidates are written to clients.
         """
 
 @disjoint_base
@@ -1480,14 +1482,14 @@ class ClientLink:
         """Create the fast path of a link. Messages are sent over ``pipe``, or by calling ``send`` without one.
 
         ``copies`` contains the replicas by room. A replica has an ``owner``, from which alone relays are accepted, a ``log``
-        (LogTail), and ``progress``, a dict for the state of peer connections (``OfferAnswer.progress``). Its keys have three
-        lines: transport, smaller and larger peer id.
+        (LogTail), and ``progress``, a dict for the state of peer connections (``OfferAnswer.progress``). Each key joins
+        transport, smaller and larger peer id with newlines.
         """
     remote_clients: Final[dict[int, Any]]
-    """Clients of the other node in this node's rooms, by their number there. Their messages go to their ``fast_path``. If that
-    raises, ``fail`` is called with the exception."""
+    """Clients that are connected to the other node and use this node's rooms, by that node's client number. A client's messages
+    go to its ``fast_path``; if the fast path raises, the client's ``fail`` gets the exception."""
     proxies: Final[dict[int, ClientProxy]]
-    """Clients of this node in rooms of the other one."""
+    """Clients that are connected to this node and use rooms that the linked node owns, by client number."""
     def take(self, message: bytes, /) -> bool:
         """Handle a message of the other node.
 
@@ -1503,14 +1505,14 @@ class ClientLink:
 class ClientProxy:
     """Fast path for a client whose room another node owns.
 
-    Forwards JSON requests with a numeric id, and notifications. Heartbeats are answered by the cache if possible.
-    Frozen.
+    Forwards JSON requests with a numeric id, and notifications. The client's HeartbeatCache answers heartbeats if possible.
+    Instances are immutable.
     """
 
     def __new__(
         cls, link: ClientLink, client: int, sink: object, dialogue: Dialogue, heartbeats: HeartbeatCache
     ) -> Self:
-        """Create the proxy of client number ``client``. ``sink`` receives the frames for the client."""
+        """Create the proxy of a local client, which has the number ``client`` on ``link``. ``sink`` gets the client's frames."""
     def pass_on(self, message: bytes, /) -> bool: ...
     def take(self, buffer: bytearray | memoryview, size: int, max_payload: int, /) -> tuple[int, int, int]: ...
 
@@ -1532,8 +1534,8 @@ class HeartbeatCaches:
         ``doors`` returns the node URLs that are announced to clients, ``wall`` Unix time in seconds. ``calls`` counts
         requests by method.
 
-        The room's owner gets one heartbeat of a client per ``owner_hears`` seconds, and all that follow the previous
-        one within ``at_most`` seconds.
+        A client's heartbeat is forwarded to the room's owner every ``owner_hears`` seconds. Heartbeats less than ``at_most``
+        seconds apart are all forwarded, so that the owner's rate limit applies.
         """
 
 @disjoint_base
@@ -1542,9 +1544,9 @@ class HeartbeatCache:
 
     def __new__(cls, caches: HeartbeatCaches, dialogue: Dialogue, binary: bool) -> Self: ...
     def answer(self, message: bytes, /) -> bytes | None:
-        """Return the frame with the reply if the heartbeat equals the last one that the owner has answered.
+        """Return the reply frame for a client's heartbeat that would tell the node that owns the room nothing new.
 
-        None: forward the heartbeat to the owner.
+        Return None if the heartbeat must be forwarded to that node.
         """
 
 @disjoint_base
@@ -1565,7 +1567,7 @@ class Dialogue:
         Return whether the message has this form, or is a notification, which is not stored.
         """
     def hear_plain(self, frame: bytes, /) -> bool:
-        """Record an event or reply that is sent to the client. Return False if the frame needs the slow path to be decoded."""
+        """Update ``last_seq`` or ``unanswered`` from an event or reply for the client. Return False if Python must decode it."""
 
 def rendezvous(key: bytes | str, weights: dict[str, int], count: int = 1) -> list[str]:
     """Return the owner of ``key`` among the nodes of ``weights``, and its successors: at most ``count`` node ids.
@@ -1609,13 +1611,13 @@ class Outbox:
         """Return whether to queue a frame although the queue is long or the socket is not clear. The base class returns False."""
 
     def push_frame(self, frame: bytes, /) -> None:
-        """Queue a control frame without checks or counting."""
+        """Queue a WebSocket control frame, regardless of the queue's limits and without counting it as a message."""
 
     def flush_soon(self) -> None:
         """Mark the outbox for the next flush. Queueing a frame does the same."""
 
     def take_frames(self) -> bytes:
-        """Return the oldest frames for a transport, about ``piece_bytes`` in total, or b"" if none are queued."""
+        """Dequeue about ``piece_bytes`` of the oldest frames, for writing through an asyncio transport. Return b"" if empty."""
 
     def drop_frames(self) -> None:
         """Drop the queue. Frames are never cut, so the stream stays well-formed."""
@@ -1631,13 +1633,13 @@ class Outboxes(Generic[_T]):
         """Create the shared state. ``wake`` is called when the first outbox has frames to write, and must schedule ``flush``."""
 
     long_bytes: int
-    """Queue size in bytes above which ``admit_frame`` is asked."""
+    """Size of a client's send queue, in bytes, above which ``Outbox.admit_frame`` decides whether to queue another frame."""
     @property
     def messages_out(self) -> int:
         """Number of messages queued by ``send_frame``."""
     @property
     def bytes_out(self) -> int:
-        """Number of bytes written or returned for a transport."""
+        """Number of bytes written to sockets, or handed to the caller for writing through an asyncio transport."""
 
     def flush(self) -> list[tuple[_T, bytes]]:
         """Write the outboxes that are due, without blocking.
@@ -1659,7 +1661,7 @@ class RateLimit:
     """
 
     def __new__(cls, *accounts: tuple[float, float]) -> RateLimit:
-        """Create a limit from up to four accounts, each ``(events per second, burst size)``.
+        """Create a limit from up to four leaky buckets (accounts), each ``(events per second, burst size)``.
 
         Raise ArgumentError for a rate that is not positive or a burst below 1, and ValueError for another number of
         accounts.
@@ -1667,14 +1669,14 @@ class RateLimit:
 
     @property
     def intervals(self) -> list[float]:
-        """Seconds between events at the maximum rate, by account."""
+        """Interval between events at the maximum rate, in seconds, for each leaky bucket."""
 
     @property
     def tolerances(self) -> list[float]:
-        """Maximum time by which an account's due time may be ahead of an event, in seconds."""
+        """Burst tolerance of each leaky bucket: how long before its scheduled time an event is still admitted, in seconds."""
 
     def admit(self, now: float, count: int, place: int, /, *meters: list[float]) -> bool:
-        """Charge ``count`` events to all accounts, and return whether they were within the limit.
+        """Charge ``count`` events to all leaky buckets (accounts), and return whether the events were within the limit.
 
         Each meter is the list of one account, whose bucket state is ``meter[place]``. Nothing is charged if one account has
         reached its limit.
