@@ -349,7 +349,7 @@ class ClientGateway:
     ) -> None:
         """Take over an open WebSocket, without TLS, from another process that has authenticated the client.
 
-        `adopted` is called with the connection and must announce it to the handler itself.
+        `adopted` is called with the new connection. The gateway does not call the handler's `connected`; `adopted` must do so.
         """
         if self.table.closing:
             client.close()

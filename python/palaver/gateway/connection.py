@@ -102,17 +102,16 @@ class FrameReader(asyncio.BufferedProtocol):
             self._defer(data)
 
     def feed_deferred(self, data: bytes) -> None:
-        """Process data that was set aside while the gateway was not allowed to read, and resume reading from the socket."""
+        """Process data that was buffered while the node recovered from a stall, and resume reading from the socket."""
         self._read(data, 0, len(data))
         self._connection.resume_after_inbox()
 
     @property
     def is_between_messages(self) -> bool:
-        """Whether no partial message is buffered."""
         return self._parser.is_between_messages
 
     def restore(self, binary: bool) -> None:
-        """Continue a connection from another process. `binary`: the client sends binary frames, not text."""
+        """Set up the parser for a socket that another process has handed over. `binary`: the client sends binary frames."""
         self._parser = FrameParser(binary)
         self._connection.binary = binary
 
@@ -143,7 +142,7 @@ class FrameReader(asyncio.BufferedProtocol):
         self._connection.pause_for_inbox()
 
     def _read_fast_path(self, fast_path: FastPathHandler, buffer: memoryview, size: int) -> int:
-        """Pass data to the fast path and return the number of bytes that were processed there."""
+        """Pass received data to the native message handler, and return the number of bytes that it has consumed."""
         table = self._table
         try:
             taken, messages, payload = fast_path.take(buffer, size, table.settings.max_message_bytes)
@@ -329,7 +328,7 @@ class WebSocketConnection(Outbox):
         self._close_code = ABNORMAL
         self._is_end_reported = False  # `disconnected` was called
         self._is_transport_blocked = False  # the transport still buffers part of the last write
-        self._is_inbox_full = False  # reading is paused while this or `is_slow` is set
+        self._is_inbox_full = False  # reading is paused while this flag or `is_slow` is set
         self._silent_checks = 0
         self._auth_deadline = now + table.settings.handshake_seconds
         # Spread the keepalive checks of connections that were opened together, by the golden ratio.
@@ -457,7 +456,7 @@ class WebSocketConnection(Outbox):
             self._close_our_half()
 
     def write(self, piece: bytes) -> None:
-        """Pass data that a direct write to the socket left over to the asyncio transport, which buffers it."""
+        """Write data that could not be sent to the socket directly through the asyncio transport, which buffers it."""
         try:
             self._transport.write(piece)
         except RuntimeError:  # the transport was closed by asyncio, and `lost` will follow

@@ -159,7 +159,7 @@ class ConnectionTable:
         self.may_read = may_read
         self._may_write = may_write or (lambda: True)
         self.deferred_data: dict[DeferredReader, bytes] = {}
-        """Data that was received while the node had suspended processing (`may_read`), by reader. These sockets are paused."""
+        """Client data that is buffered while the node recovers from a stall (`may_read`), by reader. These sockets are paused."""
         self.counters = GatewayCounters(self.outboxes)
         self.refusal_log = RefusalLog(clock)
         self.sockets: set[Socket] = set()
@@ -219,7 +219,7 @@ class ConnectionTable:
         self.loop.call_soon(self.flush)
 
     def read_deferred(self) -> None:
-        """Process the data that was received while the node had suspended processing, and resume reading from those sockets."""
+        """Process the client data that was buffered while the node recovered from a stall, and resume reading the sockets."""
         deferred, self.deferred_data = self.deferred_data, {}
         for reader, data in deferred.items():
             reader.feed_deferred(data)

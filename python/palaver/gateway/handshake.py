@@ -210,7 +210,7 @@ def answer_request_slow_path(head: bytes, peer: str, policy: HandshakePolicy) ->
     if "websocket" not in map(str.lower, request.tokens("upgrade")):
         if origins and not keys:
             return CONNECTION_ALLOWED
-        # The client is not a page, and only checks that the node exists.
+        # A client other than a browser is checking that the node exists, or a proxy has dropped the Upgrade header.
         return Refusal(*CONNECTION_ALLOWED[:3], FORWARD_UPGRADE_HEADERS if keys else "")
     if "upgrade" not in map(str.lower, request.tokens("connection")):
         return _bad_request("Connection: Upgrade is missing", FORWARD_UPGRADE_HEADERS)

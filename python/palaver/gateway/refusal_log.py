@@ -26,7 +26,7 @@ class RefusalLog:
         self._warnings: dict[str, tuple[float, set[str]]] = {}
 
     def warn(self, kind: str, advice: str, client: str, event: str = REFUSED) -> None:
-        """Log advice for the operator, unless it is empty or was logged recently. `kind` is a constant that keys the limit."""
+        """Log advice for the operator, unless it is empty or was logged recently. Each `kind` has its own rate limit."""
         if not advice:
             return
         now = self._clock()

@@ -71,7 +71,7 @@ class PendingUpgrade(asyncio.BufferedProtocol):
         self.wheel_slot = -1
 
     def open(self, client: socket.socket, secure: ssl.SSLContext | None) -> None:
-        """Start with an accepted socket, or close it if there are too many half-open connections."""
+        """Start the handshake on an accepted socket, or close the socket if too many handshakes are pending."""
         self._descriptor = -1 if secure else client.fileno()
         table = self._table
         if not table.admit_half_open(self, self._peer, self._policy.is_proxy(self._peer)):
@@ -89,7 +89,7 @@ class PendingUpgrade(asyncio.BufferedProtocol):
         self._accept_task.add_done_callback(self._accept_finished)
 
     def handle_request(self, transport: asyncio.Transport, head: bytes) -> None:
-        """Answer a request whose head another server of this process has read."""
+        """Answer an upgrade request whose request line and headers (`head`) were read at another HTTP port of this process."""
         self._transport = transport
         transport.pause_reading()  # uvloop checks the type of the protocol when reading starts
         transport.set_protocol(self)
