@@ -45,8 +45,6 @@ class AuthorityKey(Struct, frozen=True, rename="camel"):
 
 
 class AdmittedNode(Struct, frozen=True, rename="camel"):
-    """Node that was admitted to the cluster."""
-
     node_id: str
     public_key: str
     name: str
@@ -168,7 +166,7 @@ class Authority:
     def rotate(self) -> list[bytes]:
         """Create a new signing key and new tickets for all nodes. The previous key remains valid for verification.
 
-        Returns the notices to send to the cluster, in this order. Raises SettingsError if MAX_AUTHORITIES keys are valid already.
+        Return signed messages to broadcast to the cluster in order. Raises SettingsError if MAX_AUTHORITIES keys are valid.
         """
         if len(self.trusted) >= MAX_AUTHORITIES:
             raise SettingsError(f"{MAX_AUTHORITIES} keys are already valid: revoke one first")
@@ -188,7 +186,7 @@ class Authority:
 
     @_changes_ledger
     def revoke_key(self, key_id: str) -> list[bytes]:
-        """Revoke a retiring key and return the notices. Raises SettingsError if the key is unknown or still active."""
+        """Revoke a former signing key and return the messages to broadcast. Raises SettingsError for an unknown or active key."""
         for key in self.ledger.keys:
             if key.id == key_id:
                 break
@@ -205,7 +203,7 @@ class Authority:
 
     @_changes_ledger
     def ban(self, node_id: str) -> bytes:
-        """Ban a node permanently, even if it was never admitted. Return the notice. Raises SettingsError for an invalid id."""
+        """Ban a node permanently, even one never admitted, and return the signed ban. Raises SettingsError for an invalid id."""
         try:
             banned = bytes.fromhex(node_id)
             ban = sign_ban(self._signing_keys(), self.ledger.cluster, banned)
@@ -219,7 +217,7 @@ class Authority:
 
     @_changes_ledger
     def notices(self) -> list[bytes]:
-        """Return the current key set and all tickets again, for nodes that have missed earlier notices."""
+        """Return signed messages with the authority's keys and all admission tickets, for nodes that missed a broadcast."""
         renewals = [
             TicketRenewal(bytes.fromhex(node.public_key), self._ticket(bytes.fromhex(node.public_key), node.not_after))
             for node in self.ledger.nodes

@@ -15,14 +15,15 @@ MAX_REPLY_HOPS: Final = 16
 """Maximum number of packets in a chain of replies. An indirect probe needs six, a sync three."""
 
 MAX_CLOCK_JUMP_SECONDS: Final = 7.5 * 3_600
-"""Maximum age at which a node's record is accepted by nodes that do not know that node, in seconds (EngineConfig::record_age)."""
+"""Maximum time by which `now` of a gossip round may be ahead of a new node's clock, in seconds. Beyond this, the other nodes
+would reject the new node's signed record as too old (EngineConfig::record_age)."""
 
 
 class Cluster:
     """In-process cluster whose nodes gossip in explicit rounds, with a strategy that selects the partners of each node."""
 
     def __init__(self, strategy: GossipStrategy | FanoutStrategy | None = None, *, fanout: int = 1) -> None:
-        """`fanout` is the number of partners of each node in a round. Raises ArgumentError if it is less than 1."""
+        """Create an empty cluster in which each node gossips with `fanout` others per round. Raises ArgumentError below 1."""
         if fanout < 1:
             raise ArgumentError(f"the fanout is 1 or more, not {fanout}")
         self.strategy = strategy or GossipStrategy()

@@ -21,7 +21,8 @@ from palaver.settings.groups import ClusterSettings
 _log = logging.getLogger(__name__)
 
 MAX_PENDING_NOTICES: Final = 1_024
-"""Maximum number of notices that wait for the key of their signer. Enough for the tickets of a large cluster, below 1 MiB."""
+"""Maximum number of authority messages that are buffered because their signing key is not known yet. Enough for the ticket
+renewals of a large cluster, and below 1 MiB."""
 
 
 class CredentialKeeper:
@@ -66,12 +67,12 @@ class CredentialKeeper:
 
     @property
     def seeds(self) -> tuple[str, ...]:
-        """Seeds from the invitation."""
+        """Addresses of the seed nodes in the invitation token with which this node joined the cluster."""
         return self.credentials.seeds if self.credentials is not None else ()
 
     @property
     def authorities(self) -> tuple[bytes, ...]:
-        """Public keys whose tickets, bans and notices are valid."""
+        """Public keys of the cluster's authorities, which this node trusts to sign admission tickets, bans and key changes."""
         from_settings = tuple(bytes.fromhex(key) for key in self._settings.authorities)
         from_credentials = self.credentials.authorities if self.credentials is not None else ()
         return tuple(dict.fromkeys((*from_credentials, *from_settings)))
@@ -97,7 +98,7 @@ class CredentialKeeper:
         self._settings = settings
 
     def take(self, payload: bytes) -> str:
-        """Apply a notice of an authority. Return a description of the change, or "" if nothing changed.
+        """Apply an authority's signed notice (new keys or a renewed ticket). Return what has changed, or "" if nothing has.
 
         Raises NoticeError for an invalid notice, and SettingsError if the change cannot be saved; then it has no effect.
         """

@@ -40,7 +40,7 @@ class Credentials(Struct, frozen=True):
 
     @property
     def not_after(self) -> int:
-        """Expiry of the ticket as Unix time, in seconds."""
+        """Expiry of the node's admission ticket as Unix time, in seconds."""
         return int.from_bytes(self.ticket[:8], "little")
 
 
@@ -124,7 +124,7 @@ class IdentityStore:
     def has_newer_credentials(self, invitation: Invitation) -> bool:
         """Return whether the stored credentials are newer than the invitation, or still valid while the invitation has expired.
 
-        Damaged credentials are replaced.
+        Return False for damaged credentials, so that the invitation replaces them.
         """
         try:
             stored = self.credentials()

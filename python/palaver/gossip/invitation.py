@@ -30,7 +30,7 @@ MAX_TOKEN_CHARACTERS: Final = 16_384
 """Maximum length of a token, in characters. Fits 64 seeds of 100 characters."""
 TICKET_BYTES: Final = 72
 TICKET_CONTEXT: Final = b"palaver admission v1\0"
-"""Prefix of the data that an authority signs (sign_ticket). The cluster's tag, the public key and the expiry follow."""
+"""Domain separator for the signature of an admission ticket. The cluster name's hash, the node's key and the expiry follow."""
 KEY_BYTES: Final = 32
 CENTURY_SECONDS: Final = 100 * 365 * 86_400
 
@@ -45,7 +45,7 @@ class Invitation(Struct, frozen=True, array_like=True):
     cluster: str
     public_key: bytes
     ticket: bytes
-    """Expiry as Unix time in seconds (8 bytes, little-endian), and the authority's signature (64 bytes)."""
+    """Admission ticket: expiry as Unix time in seconds (8 bytes, little-endian), and the authority's signature (64 bytes)."""
     authorities: tuple[bytes, ...]
     serial: int
     """Version of the set of authorities. A greater number is newer."""
@@ -128,9 +128,9 @@ def read_invitation(text: str) -> Invitation:
 
 
 def is_signed(ticket: bytes, public_key: bytes, tag: bytes, authorities: Iterable[bytes], keys: KeyManager) -> bool:
-    """Return whether one of the authorities has signed the ticket for this key and the cluster with this tag.
+    """Return whether one of the authorities has signed this admission ticket for the node with `public_key`.
 
-    `keys` only provides the signature algorithm and can be any key pair.
+    `tag` is the hash of the cluster's name. `keys` only provides the signature algorithm and can be any key pair.
     """
     data = TICKET_CONTEXT + tag + public_key + ticket[:8]
     return any(keys.verify_signature(data, ticket[8:], authority) for authority in authorities)

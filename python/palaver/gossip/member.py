@@ -109,10 +109,10 @@ HEARTBEAT_SECONDS: Final = 1.0
 MAX_SEED_LOOKUP_SECONDS: Final = 2.0
 """Time that a start waits for the addresses of seeds, in seconds. Without a name server, each name takes ten seconds or more."""
 TICKET_DELAY_SECONDS: Final = 5.0
-"""Delay before a renewed ticket is announced, in seconds. Members would reject the ticket until they know its signing key,
-whose broadcast takes about a second."""
+"""Delay before this node announces its renewed admission ticket, in seconds. Members would reject the ticket until they know its
+signing key, whose broadcast takes about a second."""
 MEMBERS_PER_SECOND: Final = 1_000
-"""Maximum rate at which the members' heartbeat times are copied to the metrics tracker. One takes about 1 µs."""
+"""Maximum number of members per second whose heartbeat time is copied to the metrics tracker. Each takes about 1 µs."""
 
 Broadcast = Callable[[str, bytes], None]
 Watcher = Callable[[events.Event], None]
@@ -157,7 +157,8 @@ class ClusterMember:
         self._watchers: list[Watcher] = []
         self._next_member_check = 0.0
         self._ticket_due = 0.0
-        """Time of the event loop at which all members should know the newest key of the authority."""
+        """Event loop time from which a renewed admission ticket may be announced, because all members should know its signing
+        key."""
         self._ticket_timer: asyncio.TimerHandle | None = None
         self._tasks: list[asyncio.Task[None]] = []
         self._running = False
@@ -318,7 +319,7 @@ class ClusterMember:
         self._watchers.append(watcher)
 
     def take_notice(self, payload: bytes) -> None:
-        """Apply a notice of an authority and broadcast it to all members. Raises NoticeError or CoreError."""
+        """Apply a signed update from the cluster's authority and broadcast it to all members. Raises NoticeError or CoreError."""
         self._apply_notice(payload)
         self.manager.broadcast_change(payload, urgent=True)
 

@@ -18,7 +18,7 @@ SIGNATURE_CONTEXT: Final = b"palaver notice v1\0"
 MAX_AUTHORITIES: Final = 8
 """Maximum number of keys in an AuthoritySet. Eight keys and the signature take 400 of the 850 bytes of a broadcast."""
 NOTICE_PREFIX: Final = b"PN1"
-"""Prefix of broadcasts that are notices."""
+"""First bytes of a gossip broadcast that carries an authority's signed notice, as opposed to application data."""
 
 
 class NoticeError(PalaverError):

@@ -16,7 +16,7 @@ from palaver.settings.addresses import ANY_ADDRESS
 IP_PKTINFO: Final = 8
 """Socket option and control message for the local IPv4 address of a datagram (ip(7)). Missing in Python's `socket` module."""
 PKTINFO_BYTES: Final = 20
-"""Size of the larger control message with a local address, the one of IPv6, in bytes."""
+"""Size of the ancillary data with a datagram's local address, in bytes. Fits IPV6_PKTINFO and the smaller IP_PKTINFO."""
 MAX_DATAGRAMS_PER_READ: Final = 64
 """Maximum number of datagrams that are read before other tasks of the event loop run."""
 
@@ -29,7 +29,7 @@ class UdpTransport:
     """
 
     def __init__(self, node_id: str, inbox: Inbox, socket: sockets.socket) -> None:
-        """`socket` must be bound and non-blocking. The transport closes it."""
+        """Create a transport that takes ownership of `socket`, which must be bound and non-blocking."""
         self._node_id = node_id
         self.inbox = inbox
         self._socket = socket
