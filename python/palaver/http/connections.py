@@ -1,4 +1,4 @@
-"""Connections of the side port, with limits for their number and for idle time."""
+"""Connections of the side port (HTTP for health checks, metrics, admin API and pages), with limits for number and idle time."""
 
 from __future__ import annotations
 
@@ -39,7 +39,7 @@ class SidePortAcceptor(Acceptor):
     def __init__(
         self, server: web.Server, secure: ssl.SSLContext | None, handshake_seconds: Callable[[], float]
     ) -> None:
-        """`handshake_seconds()` returns the timeout for a connection's TLS handshake and first request, in seconds."""
+        """Create an acceptor. `handshake_seconds()` returns the timeout for a connection's TLS handshake and first request."""
         super().__init__(self._accepted)
         self._server = server
         self._secure = secure
@@ -118,7 +118,6 @@ class SidePortConnection(web.RequestHandler):
 
     @property
     def has_unsent_data(self) -> bool:
-        """Whether part of a response is still waiting to be sent."""
         return self._connection is not None and self._connection.get_write_buffer_size() > 0
 
     def mark_busy(self) -> None:

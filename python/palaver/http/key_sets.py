@@ -49,7 +49,7 @@ class KeySets:
 
     @property
     def unusable(self) -> list[str]:
-        """Messages about sets that were read but contain no usable key."""
+        """Error messages for the JSON Web Key Sets that were read but contain no usable key."""
         return [*self._unusable_sets.values()]
 
     async def start(self) -> None:

@@ -101,7 +101,7 @@ def accepts_gzip(accept_encoding: str) -> bool:
 def etag_with(file: PageFile, headers: Mapping[str, str]) -> str:
     """Return an ETag for the file with these headers (RFC 9110 § 8.8.3).
 
-    The headers are included because the policy depends on the host and the settings, not on the body.
+    The headers are hashed, too, because the Content-Security-Policy can change with the host and the settings.
     """
     return _quoted_digest("\n".join([file.etag, *map(": ".join, headers.items())]).encode())
 

@@ -89,7 +89,7 @@ IMMUTABLE = "public, max-age=31536000, immutable"
 
 
 CODE_BYTES: Final = 9
-"""Number of random bytes in a short link. Too many to guess over a network."""
+"""Number of random bytes in the path of a shortened join URL. Too many to guess over a network."""
 
 
 class ShortLinks:
@@ -193,7 +193,7 @@ class SidePort:
         return apply
 
     async def start(self, *, shared: bool = False) -> None:
-        """Bind the port and start to serve. Raises StartError. `shared` sets SO_REUSEPORT, as the supervisor does."""
+        """Bind the port and start to serve. Raises StartError. `shared` sets SO_REUSEPORT, for worker processes."""
         logging.getLogger("aiohttp.server").addFilter(_is_server_error)
         app = web.Application(client_max_size=4096, middlewares=[track_activity])
         app.on_response_prepare.append(_add_headers)
