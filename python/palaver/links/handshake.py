@@ -1,4 +1,4 @@
-"""Handshake of the two connections that form a link.
+"""Handshake that authenticates each of the two TCP connections which form a link between two nodes.
 
 The dialing side sends `MAGIC` and its greeting, receives the greeting and introduction of the other side, and sends its own
 introduction. Greetings are signed (docs/internals/pairwise-links.md), introductions are encrypted. Both are maps, so that later
@@ -20,11 +20,11 @@ from palaver.core import CoreError, KeyManager, PairwiseLinks, node_id_of
 from palaver.links.port import Member
 
 MAGIC: Final = b"PLNK"
-"""First bytes of a link connection, by which the native driver recognizes it on the gossip port."""
+"""First bytes of a link's TCP connection, which distinguish it from gossip connections on the same port."""
 VERSION: Final = 1
 MAX_GREETING_BYTES: Final = 4096
 LENGTH_BYTES: Final = 4
-"""Size of the length prefix (little-endian) of greetings, introductions and all later packets, in bytes."""
+"""Size of the length prefix (little-endian) of handshake messages and all later packets, in bytes."""
 
 T = TypeVar("T")
 
@@ -58,8 +58,8 @@ class HandshakeError(CoreError):
 class LinkConnection(Struct):
     """One of the two connections of a link. Messages flow in one direction only.
 
-    If a process is killed before it has read everything, the kernel resets the connection and drops unsent data. The sending
-    side must therefore never have anything to read.
+    If a process is killed while a socket has unread data, the kernel resets that connection and drops its unsent data. With one
+    connection per direction, the sending socket never has unread data.
     """
 
     socket: socket.socket

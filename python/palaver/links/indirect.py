@@ -36,7 +36,8 @@ MESSAGE_PREFIX: Final = b"\x03"
 """First byte of the messages of indirect links. No other message between nodes starts with this byte."""
 
 MessageKind = Literal["hello", "welcome", "piece", "last", "direct", "goes on", "lost"]
-"""Type of a RelayedMessage. When a direct link is restored, "direct" is the last message on the indirect link, and "goes on"
+"""Type of a RelayedMessage. "hello" and "welcome" open an indirect link, and "lost" ends it. "piece" is a fragment of a message,
+and "last" its final fragment. When the direct link is restored, "direct" is the last message on the indirect link, and "goes on"
 the first on the direct one."""
 
 
@@ -44,7 +45,6 @@ class RelayedMessage(Struct, frozen=True, array_like=True):
     """Message on an indirect link."""
 
     to: str
-    """Id of the receiving node."""
     sender: Member
     """Sender, filled in by the relaying member."""
     kind: MessageKind
@@ -63,7 +63,6 @@ class _Route:
 
     def __init__(self, relay: Member, number: int) -> None:
         self.relay = relay
-        """Member that relays the messages."""
         self.number = number
         self.pieces = bytearray()
         self.sends_directly = False
@@ -96,7 +95,8 @@ class IndirectLinks:
         """Members with a direct or indirect link, as reported to the listener, by node id."""
         self._direct: dict[str, Member] = {}
         self._pipes: dict[Member, LinkPipe] = {}
-        """Native pipes of directly linked members. A pipe discards messages during the search for a relay."""
+        """Native message streams of the direct links, by member. After a link broke, its stream discards messages during the
+        search for a relay."""
         self._routes: dict[str, _Route] = {}
         self._searches: dict[str, _RouteSearch] = {}
         self._relayed: dict[str, set[str]] = {}
@@ -109,7 +109,7 @@ class IndirectLinks:
         """Indirect links that other members are opening while this side still has to close the direct link."""
         self._missing_since: dict[str, float] = {}
         self._unflushed: dict[str, set[Member]] = {}
-        """Members with unflushed messages, by the node id of the relay."""
+        """Destinations whose relayed messages are still queued on the link to the relay, by the relay's node id."""
         self._listener: LinkListener
 
     def __len__(self) -> int:

@@ -25,7 +25,7 @@ class LinkOwner(Protocol):
     def received(self, link: Link, messages: list[bytes]) -> None: ...
     def drained(self, link: Link) -> None: ...
     def ended(self, link: Link) -> None:
-        """Handle the end of a link. Called once, possibly during a call to `Links`."""
+        """Handle the end of a link. Called once, and possibly re-entrantly from the owner's own call to send, flush or close."""
 
 
 class Link:
@@ -155,7 +155,10 @@ class Link:
                 self.close("the other node has closed the link")
 
     def _read_unannounced(self) -> None:
-        """Poll a silent connection, because libuv reports data and a reset that arrive during a stall as a single event."""
+        """Read from a silent connection without waiting for a readiness event.
+
+        If data and a TCP reset arrive while this process is stalled, libuv reports only one event for both.
+        """
         bytes_in, silent_heartbeats = self.pipe.bytes_in, self._silent_heartbeats
         self._read()
         if self.pipe.bytes_in == bytes_in:

@@ -45,14 +45,14 @@ class LinkListener(Protocol):
     def check_stall(self) -> None:
         """Check whether this process has stalled.
 
-        Called before the native core handles messages, which a stall may have outdated.
+        Called before the native fast path handles received messages, because rooms may have changed owner during a stall.
         """
 
     def received(self, member: Member, messages: list[bytes]) -> None:
         """Process messages that arrived together, in order."""
 
     def drained(self, member: Member) -> None:
-        """Resume sending: the kernel has accepted everything that an earlier `flush` had left over."""
+        """Handle the notification that the member's send queue is empty, after an earlier `Links.flush` returned False."""
 
     def unlinked(self, member: Member, is_complete: bool) -> None:
         """Handle the permanent end of a link.

@@ -26,7 +26,7 @@ log = logging.getLogger(__name__)
 CLOSE_SECONDS: Final = 1.0
 """Maximum time to wait at shutdown until the server has received all messages, in seconds."""
 MIN_PAYLOAD_BYTES: Final = 2_048
-"""Minimum `max_payload` of the server, in bytes. A greeting with its introduction takes up to half of this."""
+"""Minimum `max_payload` of the server, in bytes. The largest handshake message takes up to half of this."""
 
 
 class NatsConnectionListener(Protocol):
@@ -49,9 +49,10 @@ class NatsConnection:
     def __init__(
         self, settings: ClusterSettings, name: str, subjects: tuple[str, ...], listener: NatsConnectionListener
     ) -> None:
-        """`subjects` are subscribed to.
+        """Create a connection that will subscribe to `subjects`.
 
-        The last one must end with `*`, because it also receives this client's confirmation marks.
+        The last subject must end with `*`, because it also receives the messages that this client sends to itself to confirm
+        delivery.
         """
         self._settings = settings
         self._name = name
@@ -66,7 +67,6 @@ class NatsConnection:
         self.confirmed = 0
         """Number of published messages that the server has confirmed."""
         self.disconnect_reason = "the first connection attempt has not finished"
-        """Reason why there is no connection."""
         self._outbox: deque[tuple[str, bytes]] = deque()
         self._has_work = asyncio.Event()
         self._all_confirmed = asyncio.Event()

@@ -32,11 +32,11 @@ log = logging.getLogger(__name__)
 REQUEST_RETRY_HEARTBEATS: Final = 4
 """Time until an unanswered link request may be repeated, in heartbeats."""
 GREETINGS_PER_HEARTBEAT: Final = 256
-"""Maximum number of greetings processed per heartbeat. Anybody can send them, and verifying a signature takes 50 µs."""
+"""Maximum number of discovery messages processed per heartbeat. Anybody can send them, and verifying a signature takes 50 µs."""
 ANNOUNCE_HEARTBEATS: Final = 20
-"""Interval between greetings to all members, in heartbeats."""
+"""Interval at which this node announces itself to all members, in heartbeat intervals."""
 SEARCH_HEARTBEATS: Final = 4
-"""Interval between greetings to all members while one is missing, in heartbeats."""
+"""Interval at which this node announces itself while a known member has no link, in heartbeat intervals."""
 REFUSAL_LOG_SECONDS: Final = 60.0
 """Minimum interval between log messages about refused nodes, in seconds."""
 
@@ -54,8 +54,6 @@ class NatsSubjects:
 
 
 class _PendingRequest(Struct):
-    """Link request that has not been answered yet."""
-
     member: Member
     greeting: Greeting
     link: int
@@ -81,7 +79,6 @@ class NatsDiscovery:
         self._greeting_count = 0
         """Number of greetings processed since the last heartbeat."""
         self._heartbeats_since_announcement = 0
-        """Number of heartbeats since the last greeting to all members."""
         self._refusal_logged_at = float("-inf")
 
     def tick(self, has_missing_members: bool) -> None:
@@ -116,8 +113,8 @@ class NatsDiscovery:
     def handle_announcement(self, greeting: Greeting) -> None:
         """Reply to a greeting that was sent to all members.
 
-        The reply goes to the sender's own subject. The sender then answers on this process's subject, behind all
-        messages from an earlier process of the same node.
+        The reply goes to the sender's own subject, and the sender greets back on this process's subject. That greeting arrives
+        after all messages from an earlier process of the sender's node, so a new link cannot overtake them.
         """
         member = self._admit(greeting)
         if member is not None and not self._is_linked(member):

@@ -31,7 +31,7 @@ class Greeting(Struct, frozen=True):
     """Announcement of a node over NATS, with its public key and admission ticket. Later versions may add fields."""
 
     hello: bytes
-    """Signed greeting of PairwiseLinks (docs/internals/pairwise-links.md)."""
+    """Signed key exchange message of the sender (`PairwiseLinks.hello`, docs/internals/pairwise-links.md)."""
     ticket: bytes = b""
     version: int = VERSION
 
@@ -41,7 +41,7 @@ class LinkRequest(Struct, frozen=True):
 
     greeting: Greeting
     introduction: bytes
-    """Encrypted Introduction."""
+    """Encrypted Introduction, which proves the sender's identity and contains the id of the new link."""
 
 
 class Introduction(Struct, frozen=True):
@@ -56,7 +56,7 @@ class MemberAdmission:
     """Admission of members by the same rules as in the gossip (rust/gossip/src/engine/admission.rs)."""
 
     def __init__(self, keeper: CredentialKeeper, life: int, banned: Container[str] = ()) -> None:
-        """`banned` contains the ids of banned nodes."""
+        """Create the admission check. `life` is this process's incarnation number; `banned` contains the ids of banned nodes."""
         self._keeper = keeper
         self._banned = banned
         self.pairwise = PairwiseLinks(keeper.keys, cluster=keeper.cluster, epoch=life)

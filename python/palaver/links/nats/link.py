@@ -25,8 +25,8 @@ MAX_SEALED_BYTES: Final = 1 << 20
 WINDOW_BYTES: Final = 1 << 20
 """Maximum number of unacknowledged bytes per link. Earlier releases acknowledge only after receiving this many."""
 MAX_UNACKNOWLEDGED_BYTES: Final = 32 << 20
-"""Maximum number of unacknowledged bytes to one member from all others. A server buffers 64 MiB per client by default
-(max_pending), and the overhead of a small packet may equal its size."""
+"""Maximum number of unacknowledged bytes to one member from all others. Half of the 64 MiB that a NATS server buffers per client
+by default (max_pending), because headers can double the size of small packets."""
 
 DATA: Final = 1
 LINK_CLOSED: Final = 2
@@ -77,7 +77,7 @@ class NatsLink:
         self._queued = bytearray()
         self._sent = self._acknowledged = self._packets_sent = 0
         self._last_published = 0
-        """Value of `NatsConnection.published` after this link's last packet with data."""
+        """Position of this link's last data packet among all messages published on the NATS connection."""
         self._has_sent = False
         self._incomplete = bytearray()
         """Received part of an incomplete message."""
@@ -113,7 +113,7 @@ class NatsLink:
             self._last_published = self._send_packet(DATA, piece)
 
     def is_confirmed(self, confirmed: int) -> bool:
-        """Return whether the NATS server has received all data of this link, given `NatsConnection.confirmed`."""
+        """Return whether the NATS server has all data of this link, given that it has the first `confirmed` messages."""
         return not self._queued and self._last_published <= confirmed
 
     def send_close(self, kind: PacketType) -> None:

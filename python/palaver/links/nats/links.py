@@ -208,7 +208,7 @@ class NatsLinks(OpenLinks[NatsLink]):
     # --- notices of an authority ---
 
     def send_notice(self, notice: bytes) -> None:
-        """Send a signed notice of an authority to all members."""
+        """Send a signed message of the cluster's authority (new keys, a renewed ticket or a ban) to all members."""
         for link in self._links.values():
             self._send(link.member, AUTHORITY_NOTICE, notice)
 

@@ -24,7 +24,7 @@ from palaver.settings.nats import redacted_servers
 BANS: Final = "nats-bans"
 BAN_CONTEXT: Final = b"palaver ban v1\0"
 BAN_BYTES: Final = 120
-"""Size of a ban: authority's public key, banned node id (16 bytes), cluster tag (8), and signature with BAN_CONTEXT."""
+"""Size of a signed ban, in bytes: authority's public key (32), banned node id (16), cluster name's hash (8), signature (64)."""
 MAX_BANS: Final = 65_536
 """Maximum number of bans, equal to the maximum number of members in the gossip engine."""
 
@@ -40,7 +40,7 @@ class NatsAuthorityNotices:
         self.bans: dict[str, bytes] = {}
         """Signed bans by banned node id."""
         self._file_content = (self._file and read_private(self._file, MAX_BANS * BAN_BYTES)) or b""
-        """Complete content of the file, including bans of other clusters that the node has belonged to and may join again."""
+        """Content of the file of bans, including bans of other clusters that the node has belonged to and may join again."""
         for start in range(0, len(self._file_content), BAN_BYTES):
             ban = self._file_content[start : start + BAN_BYTES]
             if not self._is_signed(ban):
@@ -112,7 +112,7 @@ class NatsMember:
 
     async def start(self) -> None:
         """Start to connect in the background. Raises StartError if the state directory is unusable."""
-        life = int(time.time() * 65_536)  # as in a native driver without a disk
+        life = int(time.time() * 65_536)  # the incarnation that the gossip driver uses without a state directory
         if self._directory is not None:
             try:
                 life = StateStore(self._directory / "view").first_incarnation()

@@ -1,7 +1,8 @@
 """Members of a cluster over NATS, including those that are currently missing.
 
-Only a link proves that a member is alive, because anybody can replay a greeting. A member whose link ended without a packet that
-announces this counts as unreachable. This way, a node can tell whether it is in the smaller part of a partitioned cluster.
+Only a link proves that a member is alive, because anybody can replay a greeting. A member counts as unreachable if its link ends
+although the member has not announced that it leaves. This way, a node can tell whether it is in the smaller part of a partitioned
+cluster.
 """
 
 from __future__ import annotations
@@ -17,7 +18,8 @@ from palaver.links.port import HEARTBEAT_SECONDS, Member
 from palaver.observe import member_names
 
 FIRST_REPORT_HEARTBEATS: Final = round(1.0 / HEARTBEAT_SECONDS)
-"""Time from the first connection to the first report of the members, in heartbeats. Members reply within a few round trips."""
+"""Time from the first connection to NATS until the node reports that it has joined or is alone, in heartbeat intervals. Other
+members reply within a few round trips."""
 FORGET_HEARTBEATS: Final = round(60.0 / HEARTBEAT_SECONDS)
 """Time until a missing member is forgotten, in heartbeats. Applies only while more than half of the members are present."""
 
@@ -30,13 +32,13 @@ class _KnownMember(Struct):
 
 
 class NatsRoster:
-    """Members of a cluster over NATS, derived from their links. `changed` receives the same events as from the gossip."""
+    """Members of a cluster over NATS, derived from their links. Calls `changed` with the event types of the gossip driver."""
 
     def __init__(self, changed: Callable[[events.Event], None]) -> None:
         self._changed = changed
         self._known: dict[str, _KnownMember] = {}
         self._heartbeats_left: int | None = None
-        """Number of heartbeats until the members are first reported; None before the first connection to NATS."""
+        """Heartbeat intervals until the node reports that it has joined or is alone; None before the first connection to NATS."""
 
     @property
     def has_missing_members(self) -> bool:
@@ -62,7 +64,6 @@ class NatsRoster:
             self._report()
 
     def departed(self, member: Member) -> None:
-        """Remove a member that has left the cluster."""
         self._known.pop(member.node, None)
 
     def tick(self) -> None:
@@ -84,7 +85,7 @@ class NatsRoster:
 
 
 def as_gossip_member(member: Member, name: str, is_linked: bool) -> events.Member:
-    """Return a member in the format of the gossip, with default values for unknown fields."""
+    """Convert a member of a NATS cluster to the gossip driver's `events.Member`, with default values for unknown fields."""
     status: Status = "alive" if is_linked else "unreachable"
     return events.Member(
         node_id=member.node,
