@@ -42,7 +42,6 @@ class NodeAdmin(NamedTuple):
     """Handler of requests from the admin APIs of other nodes."""
     events: EventsApi
     nodes: AdminNodes | None
-    """Access to the other nodes of the cluster."""
     rooms: AdminApi
     """Room operations for the server APIs of other protocols, such as LiveKit's RoomService. Always enabled."""
 

@@ -1,9 +1,9 @@
-"""Dispatch of jobs for agents to workers.
+"""Dispatch of agent jobs to workers. An agent is a program, such as a bot, that a worker process runs as a participant.
 
-The owner of a room offers each job without an agent to a worker. The workers of one name are participants of a room of their own,
-their registry, whose owner knows which workers are alive and how many jobs they accept. A worker accepts an offer by joining the
-room of the job, and reports its progress to the registry until then. If the agent is lost, the next worker continues in the same
-seat.
+The owner of a room offers each job without an agent to a worker. All workers for one agent name join a dedicated room, the
+registry, whose owner knows which workers are alive and how many jobs they accept. A worker accepts an offer by joining the room
+of the job, and reports its progress to the registry until then. If the agent is lost, the next worker continues as the same
+participant.
 
 | request from the room's owner to the registry's owner | purpose |
 |---|---|
@@ -57,20 +57,20 @@ OFFER_SECONDS: Final = 0.5
 """Time that a worker has to accept a job offer before the next worker also gets one, in seconds. The first agent to
 join gets the job. The value keeps a takeover below 3 s even if the first two offers go to stalled workers."""
 RETRY_SECONDS: Final = 0.25
-"""Interval of requests to a registry while no worker is available or an agent is starting, in seconds."""
+"""Interval at which a job's offer is retried or its progress polled while the job has no agent, in seconds."""
 STABLE_SECONDS: Final = 2.0
 """Minimum runtime of an agent after which its loss resets the restart backoff, in seconds."""
 MAX_DELAY_SECONDS: Final = 5.0
 """Maximum backoff between the starts of an agent that fails repeatedly, in seconds."""
 REMEMBERED_WORKERS: Final = 32
-"""Maximum length of `Dispatch.tried`."""
+"""Maximum number of workers that a job remembers having been offered to (`Dispatch.tried`)."""
 
 AskOwner = Callable[[str, bytes, OwnerReplyCallback], None]
 """Function that sends an admin request to the owner of a room, such as `OwnerRequests.send_to_owner`."""
 
 
 class OfferJob(Params):
-    """Request to the owner of a registry to offer a job."""
+    """Request to offer a job to a worker, sent to the node that owns the workers' registry room."""
 
     offer: JobOffered
     tried: list[str] = []
@@ -97,7 +97,6 @@ class Dispatch(Struct):
     """Dispatch state of one job, kept by the node that owns the job's room. Times are on the node's clock, in seconds."""
 
     waits_since: float
-    """Time at which the job began to wait for an agent."""
     next_at: float = 0.0
     """Time of the next offer, unless an agent joins before."""
     served_since: float | None = None
@@ -179,7 +178,7 @@ class AgentDispatcher:
 
     @property
     def workers(self) -> int:
-        """Number of connected workers in the registries of this node."""
+        """Number of connected agent workers in the registry rooms that this node owns."""
         names = takewhile(lambda name: name.startswith(REGISTRY), self._sessions.index.in_order("name", REGISTRY))
         return sum(self.count_workers(name).workers for name in names)
 
@@ -229,7 +228,7 @@ class AgentDispatcher:
         self._sessions.deliver_all()
 
     def _request_offer(self, room: Room, job: Job, dispatch: Dispatch) -> None:
-        """Ask the owner of the registry to offer the job to a worker."""
+        """Ask the node that owns the workers' registry room to offer the job to a worker."""
         number = room.next_number()
         try:
             token = mint_for_room(self._settings.auth, job.id, room.id, self._wall(), agent=True, job=number)
@@ -274,7 +273,7 @@ class AgentDispatcher:
     def _ask_registry(
         self, request: AdminRequest, kind: type[R], answer: Callable[[], R], on_result: Callable[[R | None], None]
     ) -> None:
-        """Send a request to the owner of a registry, or call `answer` if this node is the owner.
+        """Send a request to the node that owns the workers' registry room, or call `answer` if this node is the owner.
 
         `on_result` gets None if the registry does not exist or its owner does not reply.
         """
@@ -330,7 +329,7 @@ class AgentDispatcher:
     # --- at the owner of a registry ---
 
     def offer(self, registry: str, request: OfferJob) -> OfferResult:
-        """Offer a job to the best worker in a registry of this node, unless a worker has accepted an earlier offer."""
+        """Offer a job to the best worker in a registry room of this node, unless a worker has accepted an earlier offer."""
         room, now = self._sessions.rooms.get(registry), self._clock()
         if room is None:
             return OfferResult()

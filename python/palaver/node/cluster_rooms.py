@@ -30,7 +30,7 @@ class ClusterRooms:
     """Adapter that runs the RoomRouter in a real node: provides its links and timers, and passes on changes of the membership."""
 
     def __init__(self, engine: EngineFactory, worker_handoff: WorkerHandoff | None, weight: int) -> None:
-        """`weight` is this node's share of new rooms, relative to the other nodes."""
+        """Create the adapter. `weight` is this node's share of new rooms, relative to the other nodes."""
         self.forwarding = ClusterForwarding()
         self.media_nodes: dict[str, MediaNode] = {}
         """Reachable media nodes by node id, which the router updates."""
@@ -199,5 +199,4 @@ def client_url(gateway: GatewaySettings, port: int, gossip: str) -> str:
 
 
 def _host(address: str) -> str:
-    """Return the IP address from `host:port`."""
     return address.rpartition(":")[0].strip("[]")

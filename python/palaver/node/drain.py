@@ -43,7 +43,7 @@ class NodeDrain:
         return self.is_on or time.monotonic() < self._failing_until
 
     def fail_health_checks_for(self, seconds: float) -> None:
-        """Fail the health checks of load balancers for some time (chaosInject drain)."""
+        """Fail the health checks of load balancers for some time, to simulate a drain for the request `chaosInject`."""
         self._failing_until = time.monotonic() + seconds
 
     async def drain(self, seconds: float | None = None) -> bool:

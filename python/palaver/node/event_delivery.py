@@ -1,4 +1,4 @@
-"""Creation and start of the event delivery, including events that former workers have not delivered."""
+"""Setup of webhook and NATS event delivery, including unsent events of worker processes that no longer run."""
 
 from __future__ import annotations
 
@@ -18,7 +18,7 @@ from palaver.webhooks.webhooks import JOURNAL_FILE
 
 
 def create_webhooks(live: LiveSettings, name: str, worker: Worker | None) -> Webhooks | None:
-    """Return the event delivery, or None if no receiver is configured. Raises StartError if events cannot be stored."""
+    """Create the event service, or return None without webhooks, NATS events and admin API. Raises StartError on disk errors."""
     settings = live.tree
     if not (settings.webhooks.urls or settings.events.nats or settings.http.admin_token):
         return None

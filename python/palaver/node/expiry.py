@@ -34,7 +34,7 @@ class Expiry(NamedTuple):
 def find_expiries(
     settings: Settings, gateway_certificate: str, http_certificate: str, ticket: Credentials | None
 ) -> Iterator[tuple[str, Expiry]]:
-    """Yield the expiry dates by setting. The certificates are those in use, even if their files have changed."""
+    """Yield (setting name, expiry) for certificates and credentials. The loaded certificates count, not their current files."""
     in_use = {"gateway.tls_certificate": gateway_certificate, "http.tls_certificate": http_certificate}
     for setting, certificate in in_use.items():
         if certificate and (timestamp := certificate_expiry(certificate)) is not None:

@@ -100,7 +100,7 @@ class GossipClusterAdmin:
             unreachable=list(reachability.unreachable),
             dead=list(reachability.dead),
             partition_suspected=reachability.partition_suspected,
-            seeds=reachability.seeds,  # type: ignore[arg-type]  # one of four words
+            seeds=reachability.seeds,  # type: ignore[arg-type]  # always one of the schema's four literals
             findings=list(_findings(reachability)),
         )
 

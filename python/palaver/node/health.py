@@ -57,21 +57,22 @@ ISSUE_RULES: Final[dict[str, IssueRules]] = {
     "refusals": IssueRules(log_after_seconds=DAY),
     "recording": IssueRules(),
 }
-"""Rules by kind. Programs and alerts use these names, so they must not change. docs/watching.md explains them."""
+"""Rules for each kind of health issue. Programs and alerts use the keys, so they must not change. docs/watching.md explains
+them."""
 
 
 class HealthIssue(Struct, frozen=True):
     """Problem of a node that its operator should know about."""
 
     kind: str
-    """Key of ISSUE_RULES."""
+    """Stable name of the issue's type, such as "disk" or "webhooks". A key of ISSUE_RULES."""
     summary: str
-    """Description as a clause, without secrets, because everybody with access to the side port can read it."""
+    """Short description of the problem. Contains no secrets, because `/readyz` shows the text without authentication."""
     advice: str
     subject: str = ""
     """Name of the affected thing, such as a receiver or setting, which tells issues of the same kind apart."""
     may_wait: bool = False
-    """Whether the issue currently affects no client."""
+    """Whether the issue is not urgent, so that a fix within days is early enough."""
 
     @property
     def message(self) -> str:

@@ -112,7 +112,7 @@ def check_cluster(cluster: Membership, rooms: ClusterRooms) -> Iterator[HealthIs
             yield HealthIssue("name", summary, advice, subject=other.node_id, may_wait=True)
     if unreachable := [member for member in others if member.status == "unreachable"]:
         advice = f"restart {_names(unreachable)}, or repair the network"
-        if not any(member.suspected for member in unreachable):  # the others agree that they are gone
+        if not any(member.suspected for member in unreachable):  # other members cannot reach these nodes either
             advice += "; to remove a node permanently, use palaver force-leave"
         yield HealthIssue("members", "some members of the cluster are unreachable", advice)
     if rooms.links is not None and why is None:

@@ -51,7 +51,7 @@ class Membership(Protocol):
         """Whether an authority has banned this node."""
 
     def take_notice(self, payload: bytes) -> None:
-        """Apply a notice of an authority and forward it to all members."""
+        """Apply a signed update from the cluster's authority, such as new keys, and forward it to all members."""
 
     def reconfigure(self, settings: ClusterSettings) -> None: ...
 

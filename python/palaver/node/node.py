@@ -79,7 +79,7 @@ class SignalingNode:
             parts = self._parts
             if parts.lock is not None:
                 parts.lock.reserve_for(self)
-                self.plane.catch_up()  # read changes by a node that used the directory until now
+                self.plane.catch_up()  # the previous holder of the lock may have changed the stored state
             await parts.key_sets.start()
             worker = parts.worker
             own_port = worker.own_ports[worker.number - 1] if worker else None

@@ -254,7 +254,7 @@ class RecorderManager:
 
 
 def _find_interrupted(folder: Path) -> list[Path]:
-    """Return the folders of recordings whose index lacks `ended`. Some may still be running: a recorder can outlive its node."""
+    """Return the folders of recordings whose index file has no end time. Some may still run: recorders can outlive a node."""
     found = []
     for index in folder.glob("*/recording.json"):
         with contextlib.suppress(OSError, ValueError):

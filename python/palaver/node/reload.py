@@ -52,7 +52,7 @@ class SettingsReloader:
         cluster: Membership | None,
         health: HealthReport,
     ) -> None:
-        """`source` loads the settings in a thread and raises SettingsError. If it is a Source, its files are monitored."""
+        """Create the reloader. `source` loads settings in a thread or raises SettingsError. A Source's files are watched."""
         self.problem = ""
         """Reason why the stored settings are unusable for a reload or the next start. Empty if they are valid."""
         self._live = live
@@ -112,7 +112,7 @@ class SettingsReloader:
         return self._has_failed or files != self._files
 
     def _read_files(self) -> tuple[object, object]:
-        """Return the contents of the secret and certificate files, and the same together with those of the settings files."""
+        """Return two snapshots that reveal changes: the secret and certificate files, and these plus the settings files."""
         files = (*_credentials(), *_certificates(self._live.tree))
         config_files = self._source.files if isinstance(self._source, Source) else ()
         return files, (files, [_content(file) for file in config_files])
@@ -179,7 +179,7 @@ def _next_start_problem(settings: Settings) -> str:
 
 
 def _credentials() -> tuple[object, ...]:
-    """Return all credential files with their content."""
+    """Return the files with settings in systemd's $CREDENTIALS_DIRECTORY, with their content."""
     directory = os.environ.get(CREDENTIALS_VARIABLE)
     return tuple(credentials(Path(directory), Settings.__struct_fields__)) if directory else ()
 

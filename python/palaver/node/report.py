@@ -26,7 +26,7 @@ from palaver.webhooks import Webhooks
 from palaver.webhooks.join_authorizer import JoinAuthorizer
 
 OPERATOR: Final = "palaver-operator"
-"""Identity for which the TURN credentials in a node's report are issued."""
+"""User identity of the TURN credentials that the admin API's node report contains."""
 
 
 def node_vitals(gateway: ClientGateway, lag: LoopLag, sessions: int, draining: bool) -> Vitals:

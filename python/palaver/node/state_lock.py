@@ -57,7 +57,6 @@ class StateLock:
 
     @property
     def is_held(self) -> bool:
-        """Whether this process holds the lock."""
         return self._file is not None
 
     def acquire(self) -> None:

@@ -78,13 +78,13 @@ class WorkerHandoff:
             self._announce(number, is_answer=False)
 
     def stop(self) -> None:
-        """Stop reading. Clients in the inbox wait for the next process of this worker."""
+        """Stop receiving clients from other workers. Sockets that are already queued wait until this worker is restarted."""
         asyncio.get_running_loop().remove_reader(self._inboxes[self._number])
 
     def hand_over(
         self, owner: Member, attached: wire.ClientAttached, connection: Connection, messages: list[bytes]
     ) -> bool:
-        """Hand a client over to the worker that owns its room. Return False if it must stay (`ProcessHandoff` in sharing)."""
+        """Hand a client over to the worker that owns its room. Return False if the client must stay with this worker."""
         number = self._worker_by_member.get(owner)
         if number is None or not isinstance(connection, WebSocketConnection):
             return False
