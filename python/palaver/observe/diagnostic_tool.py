@@ -9,7 +9,8 @@ from msgspec import Struct
 from palaver.observe.metrics_tracker import MetricsTracker
 
 LATE_INTERVALS: Final = 3.0
-"""Silence after which a member counts as late, in multiples of its own interval. Corresponds to φ ≈ 1.3 (Hayashibara 2004)."""
+"""Silence after which a member counts as late, in multiples of its average heartbeat interval. Corresponds to φ ≈ 1.3 in a
+phi-accrual failure detector (Hayashibara 2004)."""
 MIN_PROBE_ROUNDS: Final = 2.0
 """Number of probe rounds over all members that must pass without a heartbeat before a member counts as late. The burst of
 messages at startup shortens the measured intervals.

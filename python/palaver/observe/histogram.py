@@ -9,7 +9,7 @@ from palaver import native
 REQUEST_SECONDS: Final = (25e-6, 50e-6, 100e-6, 250e-6, 1e-3, 5e-3, 25e-3, 0.1, 0.5, 2.5)
 """Bucket limits for requests, in seconds: from relayed candidates (some µs) to answers of a media node (some 100 ms)."""
 JOIN_SECONDS: Final = (0.005, 0.025, 0.1, 0.25, 0.5, 1.0, 2.5, 5.0, 10.0, 30.0)
-"""Bucket limits for joins, in seconds: some round trips of the client from the open socket to the joined room."""
+"""Bucket limits for the time from opening a socket to joining a room, in seconds. A join takes a few round trips."""
 
 
 class Histogram(native.Histogram):

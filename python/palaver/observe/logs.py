@@ -221,7 +221,7 @@ class RepeatFilter(logging.Filter):
         repeats: int = MAX_REPEATS,
         clock: Callable[[], float] = time.monotonic,
     ) -> None:
-        """`write` writes a summary record. Summaries pass through this filter again and are never dropped."""
+        """Create the filter. `write` logs the records that report dropped repetitions, which the filter never drops."""
         super().__init__()
         self._write = write
         self._repeats = repeats
@@ -281,7 +281,7 @@ _TRACEPARENT: Final = re.compile(
 def trace_context(traceparent: str) -> Iterator[None]:
     """Add the field `traceparent` to log records of this context, including tasks that start in it.
 
-    An invalid value is ignored, as required by § 3.2.2.
+    An invalid value is ignored, as required by W3C Trace Context § 3.2.2.
     """
     if _TRACEPARENT.fullmatch(traceparent) is None:
         yield

@@ -62,7 +62,7 @@ def counters(subsystem: str, values: Mapping[str, Value]) -> list[Metric]:
 
 
 def gauges(subsystem: str, values: Mapping[str, Value]) -> list[Metric]:
-    """Create gauges from a dict, with the same names as `counters`."""
+    """Create gauges from a dict. Names are prefixed with `subsystem` and converted from camelCase to snake_case."""
     return _unlabelled("gauge", subsystem, values)
 
 

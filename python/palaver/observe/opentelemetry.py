@@ -71,7 +71,7 @@ class SpanExport:
         from opentelemetry.trace.propagation.tracecontext import TraceContextTextMapPropagator
 
         self._exporter = _counting_exporter(exporter or _otlp_exporter(settings.endpoint))
-        # The library logs every lost span and every failed export. `metrics` and `Delivery` report both in less detail.
+        # The library logs every lost span and every failed export. The metrics and `_counting_exporter` summarize both.
         logging.getLogger("opentelemetry").setLevel(logging.CRITICAL)
         resource = {"service.name": "palaver", "service.version": VERSION, "service.instance.id": node}
         self._provider = TracerProvider(
@@ -173,7 +173,7 @@ class RequestSpan:
 def _otlp_exporter(endpoint: str) -> SpanExporter:
     from opentelemetry.exporter.otlp.proto.http.trace_exporter import OTLPSpanExporter
 
-    return OTLPSpanExporter(endpoint=endpoint, timeout=EXPORT_SECONDS)  # type: ignore[arg-type,unused-ignore] # was int
+    return OTLPSpanExporter(endpoint=endpoint, timeout=EXPORT_SECONDS)  # type: ignore[arg-type,unused-ignore] # int in older SDKs
 
 
 def _sampler(ratio: float) -> Any:
