@@ -37,7 +37,7 @@ _FIELDS: Final[dict[object, str]] = {
     WebhookMessage: "message",
     WebhookInvitation: "invitation",
 }
-"""Field of the webhook event for each type of additional data."""
+"""Name of the WebhookEvent field that holds an event's details, by the type of the details."""
 
 
 class JournalRecord(Struct, frozen=True):
@@ -49,7 +49,7 @@ class JournalRecord(Struct, frozen=True):
     created: float
     """Time of creation in seconds since the Unix epoch."""
     body: bytes
-    """Encoded event. Empty if the record only notes that the room has moved between nodes, which receivers are not sent."""
+    """Encoded event. Empty for a record that only marks a room's move between nodes and is not sent to receivers."""
     is_last: bool = False
     """Whether this is the room incarnation's last record at this node, because the room has closed or moved away."""
 
@@ -65,7 +65,7 @@ class EventEncoder:
         self._entropy = entropy
         self._incarnations: dict[str, RoomIncarnation] = {}
         self._no_room = RoomIncarnation(self._new_id("ND"), "", 0)
-        """Pseudo-incarnation for events that do not belong to an open room."""
+        """Placeholder that provides the id and sequence numbers for events that do not belong to an open room."""
 
     def encode(self, observed: ObservedEvent) -> JournalRecord:
         incarnation = self._no_room if observed.is_independent else self._incarnations.get(observed.room)
@@ -74,9 +74,8 @@ class EventEncoder:
             and observed.incarnation is not None
             and observed.incarnation.sid not in ("", incarnation.sid)
         ):
-            return self.end([observed.incarnation], observed.reason)[
-                0
-            ]  # one of two incarnations that a partition has created
+            # A partition has created two incarnations of the room, and the other one ends.
+            return self.end([observed.incarnation], observed.reason)[0]
         if incarnation is None:
             incarnation = self._incarnations[observed.room] = observed.incarnation or RoomIncarnation(
                 "", observed.room, observed.epoch
@@ -104,7 +103,7 @@ class EventEncoder:
         )
 
     def incarnation_of(self, room: str) -> str | None:
-        """Return the `sid` of the room's current incarnation, or None if it has had no events."""
+        """Return the id (`sid`) of the room's current lifetime from opening to closing, or None if the room has had no events."""
         incarnation = self._incarnations.get(room)
         return None if incarnation is None else incarnation.sid
 

@@ -38,15 +38,13 @@ CREATE INDEX IF NOT EXISTS ended_first ON ended (number);
 
 
 class _EventSeq(msgspec.Struct):
-    """Part of an event's body that the journal needs."""
-
     seq: int = 0
 
 
 _seq_of: Final = msgspec.json.Decoder(_EventSeq).decode
 
 DeliveredEvent = tuple[str, int]
-"""Name of a receiver, and number of an event that it no longer needs."""
+"""Receiver's name and event number of an entry that can be removed from that receiver's queue."""
 
 
 def has_pending(path: Path) -> bool:
@@ -65,7 +63,7 @@ class Journal:
     """Journal with a single writer, in a file with mode 0600 or, without a path, in memory. Keeps the newest `keep` events."""
 
     def __init__(self, path: Path | None, urls: Sequence[str], keep: int) -> None:
-        """Raise StartError if the file cannot be used."""
+        """Open or create the journal, with a queue for each receiver in `urls`. Raises StartError if the file cannot be used."""
         self._urls = tuple(dict.fromkeys(urls))
         self._keep = keep
         try:
@@ -138,7 +136,7 @@ class Journal:
         return numbers[index] if index < len(numbers) else self.last() + 1
 
     def last_incarnation(self, room: str) -> str | None:
-        """Return the `sid` of a room's last closed incarnation, or None if unknown."""
+        """Return the id (`sid`) of the room's last finished lifetime from opening to closing, or None if unknown."""
         row = self._database.execute("SELECT life FROM ended WHERE room = ?", (room,)).fetchone()
         return None if row is None else row[0]
 

@@ -24,7 +24,7 @@ if TYPE_CHECKING:
 log = logging.getLogger(__name__)
 
 NATS_RECEIVER: Final = "nats"
-"""Name of the receiver in the journal. Pending events go to the NATS servers in the current settings."""
+"""Key of the NATS queue in the event journal. The key is no URL, so pending events go to the currently configured servers."""
 MESSAGE_ID: Final = "Nats-Msg-Id"
 """Header with a unique id. A stream ignores a repeated id within its duplicate window."""
 EVENT_TOO_LARGE_CODES: Final = (10054, 10097)
@@ -54,7 +54,7 @@ class NatsDelivery(Delivery):
     def __init__(
         self, events: EventSettings, node: str, settings: WebhookSettings, body: ReadEvent, settle: MarkDone
     ) -> None:
-        """Raise StartError if the NATS client is not installed."""
+        """Create the delivery without connecting. Raises StartError if the NATS client is not installed."""
         require_client("events", events)
         super().__init__(NATS_RECEIVER, events.nats_subject, settings, body, settle)
         self.waiting_reason = "the first connection attempt has not finished"

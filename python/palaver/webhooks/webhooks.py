@@ -170,7 +170,7 @@ class Webhooks:
         left: Sequence[str] = (),
         convert: EventConverter | None = None,
     ) -> None:
-        """`left` contains state directories of former worker processes, whose unsent events are sent, too.
+        """Open the journal. `left` lists state directories of former worker processes, whose unsent events are sent, too.
 
         Without `convert`, webhook receivers get events in the format of the journal.
         """
@@ -269,7 +269,7 @@ class Webhooks:
         return [delivery for webhooks in (self, *self._former_workers) for delivery in webhooks._http_deliveries]
 
     def receiver_statuses(self) -> dict[str, ReceiverStatus]:
-        """Return the state of each webhook receiver by name."""
+        """Return the delivery delay and the last error of each webhook receiver, by name."""
         now = time.time()
         statuses = {delivery.receiver_name: ReceiverStatus(0.0, delivery.failure) for delivery in self._http_deliveries}
         for delivery in self._all_http_deliveries():
@@ -288,8 +288,9 @@ class Webhooks:
     ) -> None:
         """Start the deliveries.
 
-        `is_elsewhere(life)` returns whether another node has continued a room incarnation after a crash of this node, as soon
-        as this is known. `sent_elsewhere(life)` returns the ids of its events that other nodes have stored.
+        Both callbacks receive a room incarnation that was open when this node crashed. `is_elsewhere` returns whether another
+        node has continued the room, once this is known. `sent_elsewhere` returns the ids of the room's events that other nodes
+        have stored.
         """
         held_back = set() if is_elsewhere is None else {incarnation.sid for incarnation in self._interrupted.values()}
         self._unconfirmed.release_all(exceptions=held_back)
