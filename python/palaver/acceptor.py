@@ -20,9 +20,9 @@ BACKLOG: Final = 1024
 MAX_ACCEPTS_PER_TURN: Final = 64
 """Maximum number of connections accepted per iteration of the event loop, so that a burst does not delay existing clients."""
 RESERVED_DESCRIPTORS: Final = 32
-"""Number of file descriptors that clients cannot use: for the database, certificates, key sets, and the side port."""
+"""Number of file descriptors that clients cannot use: for the database, certificates, key sets, and the admin HTTP port."""
 RESERVED_FOR_FILES: Final = 16
-"""Number of the RESERVED_DESCRIPTORS that connections to the side port cannot use either."""
+"""Number of file descriptors, out of RESERVED_DESCRIPTORS, that are kept for files: HTTP connections cannot use them either."""
 PAUSE_SECONDS: Final = 0.25
 """Interval at which a paused acceptor checks for free file descriptors, in seconds. New connections wait in the backlog."""
 
@@ -117,7 +117,7 @@ class Acceptor:
         kind = _SOCKET_CLASSES[family]
         for _ in range(self.max_accepts_per_turn):
             try:
-                descriptor, address = listener._accept()  # type: ignore[attr-defined]  # `accept` would make a socket object
+                descriptor, address = listener._accept()  # type: ignore[attr-defined]  # `accept` would create a socket object
             except (BlockingIOError, InterruptedError, ConnectionAbortedError):
                 return
             except OSError as error:

@@ -28,7 +28,7 @@ def open_database(path: Path | None, *, one_thread: bool = True) -> sqlite3.Conn
     try:
         database.execute("PRAGMA journal_mode=WAL")
         database.execute("PRAGMA synchronous=FULL")
-        # Parses the definitions of all tables.
+        # This query makes SQLite parse all table definitions, so a file that needs a newer SQLite fails here.
         database.execute("SELECT count(*) FROM sqlite_master").fetchone()
     except sqlite3.Error as error:
         database.close()

@@ -416,6 +416,6 @@ def doc(text: str, *, secret: bool = False) -> object:
 
 
 def install_aliases() -> None:
-    """Install the importers. The one for modules comes last, so it only affects imports that would otherwise fail."""
+    """Install the import hooks for old names. MovedModuleFinder comes last, so it only affects imports that would fail."""
     sys.meta_path.insert(0, RenamedObjectFinder())
     sys.meta_path.append(MovedModuleFinder())

@@ -138,7 +138,8 @@ def _read_signed(body: bytes, authorization: str, keys: Mapping[str, str]) -> di
 class Admin:
     """Client for the admin API of a node, which covers the whole cluster.
 
-    `url` is that of the side port, and `token` is `http.admin_token`. `trust` is an optional TLS context for the certificate.
+    `url` is that of the node's HTTP port, and `token` is `http.admin_token`. `trust` is an optional TLS context for the
+    certificate.
     """
 
     def __init__(self, url: str, token: str, timeout: float = 10.0, trust: ssl.SSLContext | None = None) -> None:
@@ -219,14 +220,14 @@ class Admin:
         return self.call("DELETE", f"{_path(room)}/invitations/{quote(invitation, safe='')}")
 
     def prepare(self, room: str, **how: Any) -> dict[str, Any]:
-        """Prepare a room with `attributes`, `maxPeers`, `lock`, `call`, `opensAt`, `endsAt` or `emptyS`.
+        """Create a room in advance. Options: `attributes`, `maxPeers`, `lock`, `call`, `opensAt`, `endsAt` or `emptyS`.
 
         The room persists over restarts. `update` changes it, `close` ends it.
         """
         return self.call("POST", "rooms", {"id": room, **how})
 
     def update(self, room: str, **changes: Any) -> dict[str, Any]:
-        """Change `attributes` and `maxPeers`, or any option of `prepare` if the room was prepared."""
+        """Change a room's `attributes` and `maxPeers`, or any option of `prepare` if the room was created with `prepare`."""
         return self.call("PATCH", _path(room), changes)
 
     def close(self, room: str) -> dict[str, Any]:
@@ -248,7 +249,7 @@ def _path(room: str) -> str:
 
 
 def side_port(url: str) -> str:
-    """Return the base URL of a node's side port: `url` without a trailing slash or `/v1`."""
+    """Return the base URL of a node's HTTP port: `url` without a trailing slash or `/v1`."""
     return url.rstrip("/").removesuffix("/v1")
 
 

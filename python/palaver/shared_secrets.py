@@ -21,7 +21,7 @@ def normalize_secret(text: str) -> str:
 def secret_variants(secret: str) -> tuple[str, ...]:
     """Return the forms of a secret to verify signatures with: first the normalized one, which also signs, then the original.
 
-    Returns only the original if both are equal, or if the secret is too short without its spaces, which are easy to guess.
+    Return only the original if both are equal, or if normalization would make the secret shorter than MIN_SECRET_BYTES.
     """
     normalized = normalize_secret(secret)
     is_too_short = not normalized or len(normalized.encode()) < MIN_SECRET_BYTES <= len(secret.encode())

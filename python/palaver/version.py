@@ -52,7 +52,7 @@ def _source_tree_version() -> str | None:
 
 
 def installed_twice() -> str | None:
-    """Return advice if distributions with the old and the new name are installed together, or None.
+    """Return advice if both `palaver-rtc` and the distribution of its former name, `palaver`, are installed; otherwise None.
 
     They share files, but pip treats them as independent and would delete files of the other one.
     """

@@ -45,7 +45,7 @@ MAX_MESSAGES: Final = 1000
 OUTCOME_SECONDS: Final = 5.0
 """Time for which a worker keeps reporting the outcome of a job whose function ended without joining the room, in seconds."""
 MAX_REPORTED_OFFERS: Final = 100
-"""Maximum number of offers in one report, as the protocol defines."""
+"""Maximum number of job offers whose progress one `reportAgent` request may contain, as the protocol defines."""
 
 
 class Job:
@@ -132,8 +132,8 @@ class Job:
 class AgentClient(Client):
     """Client of an agent, which stays in the room until the job's function has ended, even after `leave`.
 
-    Leaving ends the job, so the worker leaves only if the function has returned. After an exception, the seat is kept
-    for a replacement agent.
+    Leaving ends the job, so the worker leaves only if the function has returned. After an exception, the participant stays in the
+    room, so that a replacement agent can resume its session.
     """
 
     def __init__(self, url: str, token: Token, on_sent: Callable[[Event], None], **options: Any) -> None:
