@@ -21,7 +21,7 @@ if TYPE_CHECKING:
 
 
 class ProducerSubscribers:
-    """Index of the consumers of each producer, for participants who only get events about producers that they consume."""
+    """Index of consumers by producer, for participants with `subscribe: "none"`, who get no events about other producers."""
 
     def __init__(self) -> None:
         self._by_producer: dict[str, set[str]] = {}
@@ -34,7 +34,7 @@ class ProducerSubscribers:
             self._by_producer.setdefault(producer, set()).add(participant.peer)
 
     def remove(self, participant: Participant, producer: str, is_lost: bool = False) -> None:
-        """Unregister a participant after their last consumer of a producer has closed. `is_lost`: the producer itself closed."""
+        """Remove a participant who no longer consumes a producer. `is_lost` means that the producer itself has closed."""
         peers = self._by_producer.get(producer)
         if peers is None or participant.peer not in peers or producer in participant.consumer_counts:
             return
@@ -56,10 +56,10 @@ class ProducerSubscribers:
 
 
 WRITES_PER_REQUEST: Final = 20
-"""Number of socket writes of a broadcast that the rate limiter charges as one request. A write takes about 5 µs, so a participant
-at the rate limit uses a quarter of a core, in a room of any size."""
+"""Number of socket writes in a broadcast that count as one request against the sender's rate limit. A write takes about 5 µs, so
+a participant at the rate limit uses a quarter of a core, in a room of any size."""
 EVENTS_PER_REQUEST: Final = 200
-"""Number of event deliveries that the rate limiter charges as one request, in addition to the socket writes."""
+"""Number of a broadcast's recipients that count as one request against the sender's rate limit, on top of the socket writes."""
 
 
 class EventDispatcher:
@@ -68,7 +68,7 @@ class EventDispatcher:
     `notify` appends an event to the log and queues it. The caller must call `deliver` after it has sent the reply to the request
     that caused the event. `on_change` is called for the first queued event.
 
-    An event costs one native call, regardless of the number of recipients. There must be no Python loop over them.
+    Delivering an event takes one native call, regardless of the number of recipients. Never loop over recipients in Python.
     """
 
     def __init__(
@@ -78,13 +78,13 @@ class EventDispatcher:
         on_change: Callable[[EventDispatcher], None],
         send_lossy: Callable[[LogEntry, list[SignalingSession]], list[SignalingSession]],
     ) -> None:
-        """Create a dispatcher. `send_lossy` sends over data channels and returns the sessions that have none."""
+        """Create a dispatcher. `send_lossy` sends an event by data channel and returns the sessions without such a channel."""
         self.log = log
         self.faults = faults
         self.participants: dict[str, Participant] = {}
-        """Participants by peer id. Only `add` and `remove` may change this."""
+        """Participants by peer id. Only `add` and `remove` may change the dictionary."""
         self.peer_of: dict[str, str] = {}
-        """Peer ids by identity. Only `add` and `remove` may change this."""
+        """Peer ids by identity. Only `add` and `remove` may change the dictionary."""
         self.recorders: set[str] = set()
         """Peer ids of participants who record the room."""
         self.disconnected: set[str] = set()
@@ -92,13 +92,12 @@ class EventDispatcher:
         self.subscribers = ProducerSubscribers()
         """Index of the participants who receive events only about the producers that they consume."""
         self._sessions: dict[str, SignalingSession] = {}
-        """Sessions of all participants by peer id."""
         self._auto_subscribed: dict[str, SignalingSession] = {}
         """Sessions that receive the events of all producers, by peer id."""
         self._ack_heap: list[tuple[int, str]] = []
         """Min-heap of (acknowledged sequence number, peer id), updated lazily, to find how much of the log can be dropped."""
         self.work = 0
-        """Running total of the cost of broadcasts. The rate limiter charges each increase to the request that caused it."""
+        """Running total of the cost of sending events. The rate limiter charges each request for the increase that it causes."""
         self._pending: list[LogEntry] = []
         self._queued_writes = 0
         """Number of sockets that the queued events will be written to, so that the rate limiter charges each write once."""
@@ -200,7 +199,7 @@ class EventDispatcher:
         entry.drop_frames()
 
     def _recipients(self, entry: LogEntry) -> list[SignalingSession]:
-        """Return the sessions that must receive an event. The caller still has to exclude the peer `entry.but`."""
+        """Return the sessions that must receive an event. The caller still has to skip the event's excluded peer, `entry.but`."""
         sessions, kind = self._sessions, entry.kind
         if kind.of_producers and len(sessions) > len(self._auto_subscribed):
             consuming = self.subscribers.peers_for(entry.event)
@@ -282,7 +281,7 @@ class RoomMessages:
         return [*(message for message in self.retained.messages.values() if message.id not in logged_ids), *logged]
 
     def exchanged(self, participant: Participant, until: int) -> list[Message]:
-        """Return the messages from and to a participant after the last acknowledged event, up to the number `until`."""
+        """Return the chat messages from and to a participant, from the last acknowledged event to sequence number `until`."""
         room, log = self._room, self._room.log
         return [
             message_of(entry)
@@ -323,7 +322,7 @@ class RetainedMessages:
     def add(self, message: Message, max_per_topic: int, max_bytes: int) -> list[int]:
         """Retain a message, and drop the oldest ones beyond `max_per_topic` in its topic or `max_bytes` in total.
 
-        Returns the numbers of the added and dropped messages.
+        Return the serial numbers of the added and dropped messages.
         """
         self._insert(self._last_number + 1, message)
         changed = [self._last_number]

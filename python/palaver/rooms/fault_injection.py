@@ -1,6 +1,6 @@
 """Fault injection (chaosInject): loses, delays, duplicates or reorders the messages to a session for a limited time.
 
-Events keep their sequence numbers, so clients detect the gap and resume. Fault injection exists to test this.
+Events keep their sequence numbers, so clients detect a gap and resume. The faults exist to test that recovery.
 """
 
 from __future__ import annotations
@@ -42,7 +42,7 @@ class Fault(Struct, frozen=True):
 
 
 class FaultInjector:
-    """Injected faults of a node. `active` is empty in normal operation, which is all that the fast path checks."""
+    """Faults that tests have injected into a node. Without faults, the only cost is a check that `active` is empty."""
 
     def __init__(self, timers: TimerQueue, clock: Callable[[], float], entropy: Callable[[int], bytes]) -> None:
         self.active: list[Fault] = []

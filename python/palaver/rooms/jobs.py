@@ -1,4 +1,4 @@
-"""Jobs of a room: their replicated state and conversation, the liveness of their agents, and the choice of a worker."""
+"""Jobs that dispatch an AI agent to a room: replicated state and conversation, agent liveness, and the choice of a worker."""
 
 from __future__ import annotations
 
@@ -53,7 +53,7 @@ class ChatMessage(Struct):
 
 
 class Job(Struct):
-    """Request for one agent in a room. Any number of agents may have the job one after another, but never two at once."""
+    """Assignment of an agent to a room. A lost agent may be replaced, but two agents never hold the same job at once."""
 
     id: str
     """Id of the job, which is also the identity of its agent."""
@@ -63,7 +63,7 @@ class Job(Struct):
     restart: bool = True
     """Whether another agent gets the job when an agent is lost."""
     number: int = 0
-    """Fencing number: the number of the offer with which the current agent joined. The room refuses tokens with a lower one."""
+    """Fencing token: the serial number of the job offer that the current agent accepted. Joins for older offers are refused."""
     attempts: int = 0
     """Number of attempts so far: agents that have joined for the job, plus accepted offers whose agent failed to join."""
     state: str = ""
@@ -81,11 +81,11 @@ class AgentReport(Struct):
 
     at: float
     jobs: int = 0
-    """Number of jobs that the worker has."""
+    """Number of jobs that the agent worker is running."""
     free: int = 0
-    """Number of further jobs that the worker accepts."""
+    """Number of additional jobs that the agent worker can accept."""
     offered: int = 0
-    """Number of jobs offered to the worker since this report."""
+    """Number of jobs offered to the agent worker since this report arrived."""
     offers: dict[str, OfferStatus] = {}
     """Progress of accepted job offers whose agent has not joined its room, by job id."""
 
@@ -112,7 +112,7 @@ def has_agent(room: Room, job: Job, now: float) -> bool:
 
 
 def has_callers(room: Room) -> bool:
-    """Return whether there are participants other than agents with a job and recorders."""
+    """Return whether the room has any participant who is neither a recorder nor the agent of a job."""
     return any(
         participant.identity not in room.jobs and not participant.grants.recorder
         for participant in room.participants.values()
@@ -143,7 +143,7 @@ def list_conversation(room: Room, job: Job) -> list[Message]:
 def list_missed_messages(room: Room, job: Job, seat: Participant | None) -> list[Message]:
     """Return the messages from other participants that no previous agent of the job has acknowledged.
 
-    `seat` is the previous agent's participant. If `seat` is None, only the room's retained messages are available.
+    `seat` is the participant that the previous agent used. If `seat` is None, only the room's retained messages are searched.
     """
     if seat is None:
         since = job.messages[-1].at if job.messages else 0
@@ -155,7 +155,7 @@ def list_missed_messages(room: Room, job: Job, seat: Participant | None) -> list
 
 
 def _limit_size(messages: Iterable[Message]) -> list[Message]:
-    """Return the newest messages that fit into MAX_MESSAGE_BYTES. Drop duplicates, which a takeover of the room can log."""
+    """Return the newest chat messages that fit into MAX_MESSAGE_BYTES, without the duplicates that a failover can cause."""
     newest, size = [], 0
     for message in reversed({message.id: message for message in messages}.values()):
         size += len(msgspec.json.encode(message))

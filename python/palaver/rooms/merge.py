@@ -160,14 +160,14 @@ class _RoomMerger(Struct, frozen=True):
         self._await_client(participant, record.session, self.common_seq)
 
     def _await_client(self, participant: Participant, record: SessionRecord, common_seq: int) -> None:
-        """Suspend a merged session until its client resumes, possibly with sequence numbers of the other side."""
+        """Suspend a merged session until its client resumes, perhaps with a sequence number from across the partition."""
         session = participant.session
         session.has_foreign_seq, session.common_seq = True, common_seq
         session.last_seq = self.room.log.seq
         self.restorer.await_client(participant, record)
 
     def remove_participant(self, peer: str, reason: str) -> None:
-        """Apply a departure from the remote copy: a kick always, other reasons only if the participant is not connected here."""
+        """Remove a peer that has left the remote copy. Unless it was kicked, a peer that is connected to this copy stays."""
         participant = self.room.participants.get(peer)
         if participant is None or (reason != "kicked" and participant.session.state != "suspended"):
             return
@@ -215,7 +215,7 @@ class _RoomMerger(Struct, frozen=True):
                 )
 
     def merge_leases(self, remote: LeaseTable) -> None:
-        """Merge the leases (named locks) of both copies. Of two holders of one lease, the later one keeps it.
+        """Merge the leases (named locks) of both copies. If the holders differ, the one with the higher fencing token wins.
 
         A holder that only one copy knows gets a new fencing token, because the other side may have issued higher ones.
         """
@@ -272,8 +272,8 @@ class _RoomMerger(Struct, frozen=True):
     ) -> list[Message]:
         """Return the chat messages that the remote copy has added to its history since the partition began.
 
-        `sent` are all messages of the remote copy since then, or None if its event log is too short. In that case, the result
-        begins after the last message that both histories have under the same number.
+        `sent` lists all messages that were sent in the remote copy during the partition, or is None if its event log is too
+        short. In that case, the result begins after the last message that both histories have under the same number.
         """
         if sent is not None:
             ids = {message.id for _, message, _ in sent}

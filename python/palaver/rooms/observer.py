@@ -66,7 +66,7 @@ class RemovalCause(Struct, frozen=True):
 
 
 class RoomIncarnation(Struct):
-    """One lifetime of a room name, from opening to closing. Continues when the room moves to another node."""
+    """One lifetime of a room, from opening to closing. Reopening the name starts a new one; moving to another node does not."""
 
     sid: str
     """Unique id of this lifetime of the room (`room.sid` in webhooks); empty until the first webhook event assigns one."""

@@ -31,7 +31,7 @@ MAX_EARLY_CANDIDATES = 64
 EARLY_CANDIDATE_SECONDS = 45.0
 
 CandidateBatch = tuple[float, int, list[Candidate | str], bool]
-"""Arrival time, offer generation, candidates, and whether they were the last ones (end of candidates)."""
+"""Buffered ICE candidates of one request: arrival time, offer generation, candidates, and the end-of-candidates flag."""
 
 
 class EarlyCandidates:
@@ -143,7 +143,6 @@ class Producer(Struct, eq=False):
     id: str
     peer: str
     identity: str
-    """Identity of the publishing participant."""
     transport: str
     kind: Kind
     source: Source
@@ -153,7 +152,7 @@ class Producer(Struct, eq=False):
     allow: frozenset[str] | None = None
     """Identities that may consume the producer; None: everybody."""
     older_duplicates: tuple[Producer, ...] = ()
-    """Older producers with the same id, which an allow-list hides from this producer's publisher (see ProducerRegistry)."""
+    """Older producers with the same id. Their allow-lists hide them from this publisher, who could therefore reuse the id."""
     media_id: str = ""
     """Id of the producer at the media node, which unlike `id` is unique in the room."""
     first_result: CreateProducerResult | None = None
@@ -171,7 +170,7 @@ class Producer(Struct, eq=False):
     creation_number: int = 0
     """Position in the order in which the room's producers were created."""
     viewers: dict[int, int] = {}
-    """Number of unpaused consumers by spatial layer. A counter, because a producer may have thousands of consumers."""
+    """Number of unpaused consumers by preferred spatial layer. Kept up to date to avoid scanning thousands of consumers."""
 
     def add_consumer(self, consumer: Consumer) -> None:
         self.consumers[consumer.peer, consumer.id] = consumer
@@ -326,7 +325,7 @@ class WebRtcTransport(Struct, eq=False):
 
 
 MAX_DUPLICATE_IDS: Final = 8
-"""Maximum number of producers that may reuse an id that allow-lists hide from their publishers."""
+"""Maximum number of duplicates of one producer id in a room. A publisher may reuse an id that an allow-list hides from them."""
 
 
 class ProducerRegistry:
@@ -362,7 +361,7 @@ class ProducerRegistry:
         return next(iter(self._by_id.get(id, ())), None)
 
     def is_taken(self, identity: str, id: str) -> bool:
-        """Return whether a producer id is unavailable to an identity: visibly in use, or reused too often."""
+        """Return whether a producer id is taken for an identity: it sees a producer with that id, or too many have the id."""
         return self.find(identity, id) is not None or len(self._by_id.get(id, ())) > MAX_DUPLICATE_IDS
 
     def add(self, producer: Producer) -> None:
@@ -376,7 +375,7 @@ class ProducerRegistry:
         self._all[producer] = None
 
     def newer_duplicates(self, producer: Producer) -> list[Producer]:
-        """Return the newer producers with the same id. Participants who may see both see only the older one."""
+        """Return the newer producers with the same id as `producer`. Participants who see `producer` do not see these."""
         return [newer for newer in self._by_id[producer.id] if producer in newer.older_duplicates]
 
     def remove(self, producer: Producer) -> None:
@@ -411,7 +410,7 @@ class ReplyCache:
             self._update(cached)
 
     def replies(self, kind: type[T]) -> dict[str, T]:
-        """Return the cached replies of one result type, by request."""
+        """Return the cached replies of one result type, by the key that identifies their request."""
         return cast("dict[str, T]", self._kinds.get(kind, {}))
 
     def add(self, request: str, reply: Struct) -> None:
@@ -592,7 +591,7 @@ class Participant(Struct, eq=False):
     transports: dict[str, WebRtcTransport] = {}
     producers: dict[str, Producer] = {}
     consumers: dict[str, Consumer] = {}
-    """Consumers by id. Only `add_consumer` and `remove_consumer` may change this."""
+    """Consumers by id. Only `add_consumer` and `remove_consumer` may change the dictionary."""
     consumer_counts: dict[str, int] = {}
     """Number of consumers by producer id."""
     closed_ids: dict[str, None] = {}

@@ -53,7 +53,7 @@ def record_of(kind: type[R], source: object, /, **others: Any) -> R:
 
 @cache
 def _common_fields(kind: type[Record], *others: str) -> tuple[list[str], attrgetter[tuple[Any, ...]]]:
-    """Return the names of a record's fields except `others`, at least two, and a getter for the attributes of these names."""
+    """Return the names of a record's fields except `others`, and a getter for their values. At least two fields must remain."""
     names = [name for name in kind.__struct_fields__ if name not in others]
     return names, attrgetter(*names)
 
@@ -318,9 +318,9 @@ def restore_room(
 ) -> Room:
     """Recreate a room from a snapshot, with all sessions suspended. No room of this name may be open.
 
-    `clock_offset` is the local clock minus the snapshot's, in seconds. The grace period of connected clients begins now. With
-    `fell_silent`, their old node has stopped responding but not closed its sockets, so the period begins when the clients should
-    have detected this.
+    `clock_offset` is the local clock minus the snapshot's, in seconds. The time that connected clients have to resume starts now.
+    `fell_silent` means that their old node has stopped responding without closing its sockets; the time then starts when the
+    clients should have detected the failure.
     """
     record, events = snapshot.room, known_events(snapshot.events)
     room = manager.create_room(record.id, record.epoch, snapshot.seq - len(events))

@@ -235,7 +235,7 @@ class Claims(Struct, frozen=True):
 
 _VIEWER: Final = re.compile(r"(.+)~[0-9a-f]{10}", re.DOTALL)
 _MAX_SHARED_IDENTITY: Final = 117
-"""Number of characters kept of a shared token's identity, so that it fits into 128 with the suffix of each viewer."""
+"""Length to which a shared token's identity is cut, so that identity and viewer suffix fit into 128 characters."""
 
 
 def viewer_claims(claims: Claims, viewer_id: str) -> Claims:
@@ -343,7 +343,7 @@ MAX_REVOCATIONS: Final = 1000
 class RoleRevocations(Struct):
     """Demotions in one room, remembered so that a participant cannot regain a role by joining again.
 
-    A token that the application issues after the demotion overrides it. A token that a node derived from an older one
+    A token that the application issues after the demotion restores the role. A token that a node has merely renewed
     (refreshToken) does not.
     """
 

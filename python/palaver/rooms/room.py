@@ -54,7 +54,7 @@ class RecordingState:
         self._end_reason = ""
         """Cause of an unexpected end that the recorder has reported, kept until the recorder leaves."""
         self._replaced: Participant | None = None
-        """Recorder whose session is just being replaced by a new join of the same identity."""
+        """Recorder whose session has ended because its identity is joining again. Cleared when that join completes."""
 
     def request(self, id: str) -> None:
         """Set the id of the recording that the node must start. An empty id withdraws the request."""
@@ -62,7 +62,7 @@ class RecordingState:
         self._room.mark_changed("")
 
     def is_requested_recorder(self, claims: Claims) -> bool:
-        """Return whether a token belongs to the recorder that this node has started, which bypasses admission."""
+        """Return whether a token belongs to the recorder that the node has started for this room, which skips admission."""
         return claims.grants.recorder and claims.identity == self.requested_id
 
     def note_end_reason(self, recorder: Participant, reason: str) -> None:
@@ -135,7 +135,7 @@ class DepartedPeers(Struct):
     """Tombstones of participants who have left, so that a merge after a partition does not bring them back."""
 
     reasons: dict[str, str] = {}
-    """Reason of departure by peer id, except for timeouts: those peers may be connected to the other side of a partition."""
+    """Reason of departure by peer id. Peers that timed out are omitted, because they may be on the other side of a partition."""
 
     def add(self, peer: str, reason: str) -> None:
         if reason == "timeout":
@@ -176,7 +176,6 @@ class LeaseTable(Struct):
     """Leases of a room: named locks with a fencing token, which one participant holds at a time."""
 
     held: dict[str, Lease] = {}
-    """Current leases by name."""
     ends: dict[str, float] = {}
     """Expiry time by lease name, on this node's monotonic clock. Leases without an expiry end with their holder's connection."""
     last: int = 0
@@ -203,10 +202,10 @@ class LeaseTable(Struct):
 
 
 MAX_TAKEOVERS: Final = 8
-"""Maximum number of ownership changes in a room's term history. Copies that diverged earlier have no known common event."""
+"""Maximum number of ownership changes that a room remembers. Two copies that diverged before these have no known common event."""
 
 TAKEOVER_SEQ_GAP: Final = 1 << 20
-"""Number of sequence numbers that a new owner of a room skips, so that it never reuses those of unreplicated events."""
+"""Size of the gap that a room's new owner leaves in the event numbers, so that it never reuses those of unreplicated events."""
 
 TermHistory = dict[str, int]
 """Ownership history of a room: the last sequence number before each takeover, by a unique id of the takeover, oldest first."""
@@ -232,7 +231,10 @@ def is_unreplicated(history: TermHistory, seq: int) -> bool:
 
 
 def last_repeated(history: TermHistory, seq: int) -> int:
-    """Advance `seq` past the chat messages that later owners of the room have logged again under new numbers at a takeover."""
+    """Return `seq`, or the end of the re-logged chat messages if takeovers followed `seq`.
+
+    A node that takes over a room logs the recent chat messages again under new numbers. A merge must not deliver these twice.
+    """
     for last, after in pairwise(history.values()):
         if last <= seq and last + TAKEOVER_SEQ_GAP <= after:
             seq = max(seq, after)
@@ -265,7 +267,7 @@ def merge_locks(one: RoomLock | None, other: RoomLock | None) -> RoomLock | None
 
 
 class RoomPlan(Struct, frozen=True, omit_defaults=True):
-    """Settings of a room that were made before its first join. Times are seconds since the Unix epoch; None means the default."""
+    """Settings of a room, configured before its first join. Times are seconds since the Unix epoch; None means the default."""
 
     attributes: dict[str, str] = {}
     max_peers: int | None = None
@@ -367,7 +369,7 @@ class Room:
         """Maximum number of participants, if lower than the node's limit."""
         self.call: CallKind = "node"
         self.plan: RoomPlan | None = None
-        """Settings that were made for the room before its first join, if any."""
+        """Settings that were configured for the room before its first join, if any."""
         self.speakers = SpeakerTracker()
 
         # Permissions.
@@ -607,8 +609,8 @@ class Room:
     def next_number(self) -> int:
         """Return a new fencing token, greater than all that this or an earlier owner of the room has issued.
 
-        The number is at least `epoch + seq` of the event log. This sum always increases, because every incarnation of
-        the room has a greater epoch, and a takeover leaves a gap in the numbers of events.
+        The token is at least the room's epoch plus the sequence number of its event log. This sum always increases, because a
+        reopened room has a greater epoch, and a takeover leaves a gap in the sequence numbers.
         """
         leases = self.leases
         leases.last = max(leases.last, self.log.epoch + self.log.seq) + 1
@@ -670,7 +672,7 @@ class Room:
         self.end_leases(participant.peer, "left")
 
     def clear_seat(self, participant: Participant) -> None:
-        """Reset the participant of a lost agent, so that a replacement agent can continue under the same peer id."""
+        """Clear the media, leases and cached replies of a lost agent, so that its replacement can reuse the same peer id."""
         self._close_all_of(participant, "replaced")
         self.media.lose_data_channels(participant.peer)
         participant.closed_ids.clear()

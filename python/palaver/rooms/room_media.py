@@ -140,7 +140,7 @@ class RoomMedia:
         return None if producer.is_public else self._viewers(producer)
 
     def _viewers(self, producer: Producer) -> frozenset[str]:
-        """Return the ids of the peers that may see a producer and from which no older producer with its id hides it."""
+        """Return the ids of the peers that may see a producer, except those that see an older producer with the same id."""
         hidden_from = frozenset[str]().union(*map(self._intended_viewers, producer.older_duplicates))
         return self._intended_viewers(producer) - hidden_from | {producer.peer}
 
@@ -200,9 +200,9 @@ class RoomMedia:
     def set_paused(
         self, producer: Producer, by: str, *, self_bit: bool | None = None, moderator_bit: bool | None = None
     ) -> bool:
-        """Set a producer's pause flag of the publisher (`self_bit`) or of the moderators. None leaves a flag unchanged.
+        """Set a producer's two pause flags: the publisher's (`self_bit`) and the moderators'. None leaves a flag unchanged.
 
-        Return whether the producer's effective state (either bit) has changed. Events are sent only in that case.
+        The producer is paused while either flag is set. Return whether that state has changed; events are sent only in that case.
         """
         before = producer.paused
         self._room.mark_changed(producer.peer)

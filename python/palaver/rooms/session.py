@@ -39,7 +39,7 @@ class LogEntry(Struct, eq=False, gc=False):
     seq: int
     kind: type[Event]
     event: Event | None
-    """Decoded event, or None if it has a single recipient. That avoids storing a large SDP twice."""
+    """Decoded event. None for an event with a single recipient, so that a large SDP is not stored both decoded and encoded."""
     to: frozenset[str] | str | None
     but: str | None
     codec: Codec
@@ -172,7 +172,7 @@ class SignalingSession(Listener):
     """State of one client, with the position of the client in the room's event log.
 
     `last_seq` is the number of the last event that was sent. The next event contains it as `prev`, so that the client detects
-    gaps. While a session is `corked`, events stay in the room's log, because the reply to a join or batch must be sent first.
+    gaps. While the reply to a join or batch must be sent first, the session is `corked`: its events wait in the room's log.
     """
 
     sink: MessageSink | None
@@ -225,18 +225,18 @@ class SignalingSession(Listener):
         self.common_seq = -1
         """Last sequence number that is the same on both sides of a partition. -1: the client needs a snapshot in any case."""
         self.former_seq = -1
-        """Last sequence number that the client received from a previous owner of the room and that was never replicated, or -1.
-        Prevents duplicate chat messages when both copies of the room are merged."""
+        """Last sequence number that the client received from a previous owner of the room, if that event was never replicated;
+        otherwise -1. Prevents duplicate chat messages when the copies of the room are merged after a partition."""
         self.joined_seq = 0
-        """Sequence number of the room at the time of the join."""
+        """Sequence number of the room's event log when the client joined."""
         self.seq_seen = 0
         """Last sequence number that the client has acknowledged."""
         self.seq_done = 0
         """Sequence number up to which the client needs no replay: all events were acknowledged or had other recipients."""
         self.corked_at = 0
-        """Sequence number of the room's log after which events are held back while the session is corked."""
+        """Sequence number of the room's log when `cork` began to hold back events; `uncork` sends the later ones."""
         self.awaits_join_reply = False
-        """Whether the reply to the join or resume is still to be sent. The client cannot process events before."""
+        """Whether the reply to the join or resume is still to be sent. The client cannot process events without it."""
         self.failed_auths = 0
         self.is_joining = False
         """Whether a join of this session is waiting for the media node or for the application's authorization."""
@@ -352,7 +352,7 @@ class SignalingSession(Listener):
             self.corked, self.corked_at = True, self.room.log.seq
 
     def uncork(self) -> None:
-        """Send the events since `cork`. If the log no longer contains them all, close the socket so that the client resumes."""
+        """Send the events held back since `cork`. If the log has dropped some, close the socket so that the client resumes."""
         was_corked, self.corked, self.awaits_join_reply = self.corked, False, False
         if not was_corked or self.room is None or self.participant is None or self.sink is None:
             return

@@ -269,7 +269,7 @@ class SessionManager:
         self._owner = owner
         self._on_closed = closed
         self._epoch = 0
-        """Epoch of the newest room. One counter serves all rooms, so that nothing has to be remembered about a closed room."""
+        """Epoch (incarnation number) of the newest room. All rooms share the counter, so closed rooms need not be remembered."""
         self._version = 0
         """Highest version that any closed room had. New rooms start above it, so that a reopened room never repeats a version."""
         self.message_listeners: list[MessageListener] = []
@@ -365,7 +365,7 @@ class SessionManager:
         room = self.rooms.get(request.room) or self._open(request.room, request.call, _plan_of(claims.room_config))
         if claims.identity in room.peer_of:
             self.replace_session(room.participants[room.peer_of[claims.identity]])
-        if not claims.job:  # a room that opened before its first caller does not stay open for an agent alone
+        if not claims.job:  # an agent alone does not keep a room open that was opened in advance
             room.cancel_timer("empty")
         if claims.room_config is not None:
             self._request_agents(room, claims.room_config.agents)
@@ -609,11 +609,11 @@ class SessionManager:
 
     @property
     def epoch(self) -> int:
-        """Highest room epoch that this node has used or seen. New rooms get a greater one."""
+        """Highest room epoch (incarnation number) that this node has used or seen. New rooms get a greater one."""
         return self._epoch
 
     def raise_epoch(self, epoch: int) -> None:
-        """Open all future rooms with an epoch greater than this one."""
+        """Make sure that all rooms opened from now on get an epoch (incarnation number) greater than `epoch`."""
         self._epoch = max(self._epoch, epoch)
 
     def create_room(self, id: str, epoch: int, seq: int = 0) -> Room:
