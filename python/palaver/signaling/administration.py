@@ -61,7 +61,7 @@ class Principal(Struct, frozen=True):
     room: str = ""
     """Room that the principal's token is bound to; empty: any room."""
     rank_elsewhere: int | None = None
-    """Rank outside the current room, where the role in the token applies instead of an assigned one. None: same as `rank`."""
+    """Rank for actions on all rooms: that of the role in the token, not of one assigned in this room. None: same as `rank`."""
 
     def rank_in(self, room: str) -> int:
         """Return the principal's rank for a ban from its own room, or for a ban from all rooms if `room` is empty."""
@@ -131,9 +131,9 @@ class Administration:
         return VersionResult(room.version, has_changed)
 
     def admit(self, room: Room, identity: str, actor: Principal) -> bool:
-        """Admit a person from the waiting room, where they wait because of a room lock or the terms of their invitation.
+        """Admit a person from the waiting room, where they wait because of a room lock or an invitation that needs approval.
 
-        Return False if neither does. Raise ProtocolError invitation_over or unavailable.
+        Return False if neither kept the person out. Raise ProtocolError invitation_over or unavailable.
         """
         invitation = self.invitations.admit(room.id, identity, actor.rank)
         if invitation is not None:
@@ -357,7 +357,7 @@ class Administration:
         return invitation
 
     def revoke_invitation(self, room: str, id: str, actor: Principal) -> bool:
-        """Revoke an invitation. Return False if it already admitted nobody. Raise what `Invitations.revoke` raises."""
+        """Revoke an invitation. Return False if it was already unusable. Raise what `Invitations.revoke` raises."""
         ended = self.invitations.revoke(room, id, actor.rank)
         if ended is not None:
             self._observe_invitation("invitation_revoked", ended, actor)
@@ -442,7 +442,7 @@ def _rank_by_token(participant: Participant) -> int:
 
 
 def _may_remove(target: Participant | None, actor: Principal, room: str) -> bool:
-    """Return whether the actor outranks the target in `room`, or outside of any room if `room` is empty.
+    """Return whether the actor may kick or ban the target: by their ranks in `room`, or in their tokens if `room` is empty.
 
     The role of an absent target (None) is unknown, so only owners may ban absent identities.
     """
@@ -669,7 +669,7 @@ def _find_producer(room: Room, actor: Principal, id: str) -> Producer | None:
 
 
 def _require_control(actor: Principal, owner: str | None) -> None:
-    """Raise ProtocolError forbidden unless the actor is a moderator, or the one peer whose tracks are affected (`owner`)."""
+    """Raise ProtocolError forbidden unless the actor is a moderator or `owner`, the only peer whose tracks are affected."""
     if owner != actor.peer and not _is_moderator(actor):
         raise ProtocolError("forbidden", need="roomAdmin")
 

@@ -110,8 +110,8 @@ assert set(get_args(RequiredGrant)) <= set(_GRANT_FIELDS), "every required grant
 
 RATE_CLASSES: Final = ("request", "candidate", "stats", "ping")
 WORK_PER_REQUEST: Final = 20
-"""Number of items, such as listed peers or created consumers, that the rate limiter charges as one more request. One item takes a
-twentieth of the time of a small request."""
+"""Number of items, such as listed peers or created consumers, that the rate limiter charges as one extra request. Handling one
+item takes a twentieth of the time of a small request."""
 PINGS_PER_SECOND: Final = 2  # protocol § 5, debugPing
 
 # Overload level from which each method is refused. Signaling methods are never refused.
@@ -175,8 +175,8 @@ _RULES: Final = {
 }
 
 RELAYED: Final = frozenset({"sdpOffer", "sdpAnswer", "iceCandidate"})
-"""Methods that relay messages between peers. Their only requirement is that the caller is in a
-room, which the fast path relies on."""
+"""Methods that relay messages between peers. They may only require that the caller is in a room, as the fast path checks no
+more."""
 assert all(_RULES[name] == _AdmissionRule(_RULES[name].rate, _IN_ROOM, None, 0, False) for name in RELAYED)
 
 
@@ -189,9 +189,9 @@ def _rate_limit(limits: LimitSettings, rate: float, burst: float) -> RateLimit:
 class AdmissionController:
     """Admission of requests by rate, session state and grants.
 
-    One connection may use `limits.…_per_second` with its burst. All connections of an identity or an address share a multiple of
-    that. Bytes sent to other participants are limited per identity, because reconnecting must not help to fill their queues. The
-    caller must report the event loop's lag to `update_overload`.
+    Each connection has the rates and bursts of the settings `limits.*_per_second`. All connections of an identity or an address
+    share a multiple of these. Bytes sent to other participants are limited per identity, so that a sender cannot fill the
+    recipients' queues by reconnecting. The caller must report the event loop's lag to `update_overload`.
     """
 
     def __init__(self, settings: LiveSettings) -> None:
@@ -255,7 +255,7 @@ class AdmissionController:
     def admits_large(self, caller: Caller, size: int, now: float) -> bool:
         """Charge the size of a message above LARGE_BYTES to the byte rate limit of the sender's identity.
 
-        Return False if it has exceeded its limit. Must be called before parsing, which is the expensive part.
+        Return False if the identity is over the limit. Must be called before parsing, which is the expensive part.
         """
         meter = caller.identity or self._identity_meter(caller)
         if meter is None or self._received.admit(now, size, _RECEIVED_BYTES, meter.times):
@@ -279,7 +279,7 @@ class AdmissionController:
         return list(caller.meters.values())
 
     def charge_join(self, identity: str, size: int, now: float) -> None:
-        """Charge the bytes of a join that are broadcast to the room to the identity. Raise ProtocolError rate_limited."""
+        """Charge the bytes that a join broadcasts to the room to the identity's rate limit. Raise ProtocolError rate_limited."""
         self._charge_bytes(self._identities.of(identity).times, size, now)
 
     def _charge_bytes(self, times: list[float], size: int, now: float) -> None:
@@ -292,7 +292,7 @@ class AdmissionController:
         times[_BROADCAST_BYTES] = now + ahead
 
     def _refuse_bytes(self, backlog: float, size: int) -> None:
-        """Raise ProtocolError rate_limited, unless the sender has no backlog: one oversized message may then pass."""
+        """Raise ProtocolError rate_limited for a broadcast over the byte limit, unless the sender's whole burst is unused."""
         if backlog <= 0:
             return
         wait = min(backlog, backlog + size * self._byte_seconds - self._burst_seconds)
@@ -379,8 +379,8 @@ CLIENT_ERRORS: Final = frozenset(
         *("unauthenticated", "token_invalid", "forbidden"),
     }
 )
-"""Error reasons that count towards `limits.errors_per_window`, because the request is malformed or never permitted. Correct
-clients can meet all other errors, too."""
+"""Error reasons that count towards `limits.errors_per_window`, because the request is malformed or never permitted. Other errors
+do not count, because correct clients can get them, too."""
 
 MAX_REFUSALS: Final = 100
 """Consecutive requests over a rate limit after which the connection is closed with 4013."""
@@ -428,7 +428,7 @@ class RefusedJoin(Struct):
     number: int
     address: str
     reason: str
-    """Reason of the error, or `http_403` and the like for a refused handshake."""
+    """Protocol error reason, such as `token_expired`, or the HTTP status of a refused handshake, such as `http_403`."""
     identity: str
     """Identity in the client's token if the token's signature is valid; otherwise empty."""
     room: str

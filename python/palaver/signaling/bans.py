@@ -158,7 +158,7 @@ class BanStore:
         """Register the callbacks of replication.
 
         `on_record_changed` is called for each record that is added or removed, `on_local_change` with the bans made or lifted on
-        this node, once durable. `has_others` returns whether other nodes have yet to apply a ban when `add` returns.
+        this node, once durable. `has_others` returns whether other nodes are linked, which apply a ban only after `add` returns.
         """
         self._on_record_changed, self._on_local_change, self.has_others = on_record_changed, on_local_change, has_others
 
@@ -302,7 +302,7 @@ class BanStore:
                 raise ProtocolError("token_revoked", ruling.reason or None)
 
     def _in_force(self, identity: str, now: float) -> list[BanRecord]:
-        """Return the bans and revocations of an identity and, for a viewer with a shared token, of the token's identity."""
+        """Return the bans and revocations in force for an identity. A shared token's identity covers all of its viewers."""
         if not self._by_identity:
             return []
         return [

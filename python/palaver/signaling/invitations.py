@@ -1,4 +1,4 @@
-"""Invitations for guests without a token, and the replicated register that stores them and the prepared rooms."""
+"""Invitations for guests without a token, and the replicated store (`Register`) for invitations and preconfigured rooms."""
 
 from __future__ import annotations
 
@@ -31,7 +31,7 @@ KEEP_ENDED_SECONDS: Final = 24 * 3600.0
 """Time for which an expired entry is kept, in seconds, so that late guests learn why their invitation is refused."""
 
 Key = tuple[str, str]
-"""Kind and id of an entry."""
+"""Key of a stored entry: its kind ("room" or "invitation") and its id."""
 
 
 class Entry(Struct, frozen=True):
@@ -47,7 +47,7 @@ class Entry(Struct, frozen=True):
     gone: bool = False
     """Whether the entry is a tombstone, which keeps replication from restoring a deleted entry."""
     body: bytes = b""
-    """Content, encoded by the module that owns this kind."""
+    """Encoded content of the entry: the settings of a prepared room, an invitation, or a list of guests."""
     reach: float = math.inf
     """Latest expiry time among all versions of the entry. The entry is kept beyond this time, because a node that was
     offline could otherwise restore an older version that is still valid."""
@@ -99,15 +99,15 @@ class Register:
 
     def connect_replication(
         self,
-        noted: Callable[[Entry], None] = lambda entry: None,
-        told: Callable[[list[Entry]], None] = lambda entries: None,
+        on_record_changed: Callable[[Entry], None] = lambda entry: None,
+        on_local_change: Callable[[list[Entry]], None] = lambda entries: None,
     ) -> None:
         """Set the callbacks for replication.
 
-        `noted` is called with each entry that is added to or removed from memory. `told` is called with the entries
-        that this node has changed, after they are written to disk.
+        `on_record_changed` is called with each entry that is added to or removed from memory. `on_local_change` is called with
+        the entries that this node has changed, after they are written to disk.
         """
-        self._on_record_changed, self._on_local_change = noted, told
+        self._on_record_changed, self._on_local_change = on_record_changed, on_local_change
 
     def __len__(self) -> int:
         """Return the number of active entries."""
@@ -264,7 +264,7 @@ class Register:
 
 
 def _removal_key(entry: Entry) -> tuple[float, int, Key]:
-    """Return the sort key of an ended entry: time of removal, version and key.
+    """Return the key that orders expired and deleted entries for purging: time of removal, version and key.
 
     Entries without an expiry time sort last, by version.
     """
@@ -273,11 +273,9 @@ def _removal_key(entry: Entry) -> tuple[float, int, Key]:
 
 ENTRY_KIND: Final = "invitation"
 GUESTS_SUFFIX: Final = ".guests"
-"""Suffix of entries that list the guests of an invitation: `ID.NODE.guests`, or `ID.guests` in earlier releases.
-
-Each node writes only its own entry, because versions of one entry replace each other. So guests admitted on both sides of a
-network partition are all kept, and neither side can undo a revocation.
-"""
+"""Suffix of the ids of entries that list an invitation's guests: `ID.NODE.guests`, or `ID.guests` in earlier releases. Each node
+writes only its own entry, because versions of one entry replace each other. So guests admitted on both sides of a network
+partition are all kept, and neither side can undo a revocation."""
 
 ALPHABET: Final = "abcdefghijkmnpqrstuvwxyz23456789"
 """Base-32 alphabet of invitation codes, without the easily confused characters l, o, 0 and 1."""
@@ -298,9 +296,9 @@ MAX_CALL_SECONDS: Final = 24 * 3600.0
 """Longest expected call, in seconds. Guests who join less than this time before an invitation expires are stored, so
 that they can rejoin after the expiry."""
 ENCODER_SUFFIX: Final = "whip-encoder"
-"""Guest suffix that all encoders add to an invitation code, so that a reconnecting encoder replaces its earlier session."""
+"""Identity suffix of all WHIP encoders that use one invitation, so that a reconnecting encoder replaces its earlier session."""
 CLAIMS_SECONDS: Final = 10 * 365 * 86_400
-"""Nominal lifetime of a guest's claims, in seconds. The invitation, which each join checks, sets the real limit."""
+"""Nominal lifetime of a guest's claims, in seconds. Access really ends with the invitation, which every join checks."""
 
 _PASS: Final = re.compile(rf"([{ALPHABET}]{{{CODE_LETTERS}}})(?:~([\w-]{{8,64}}))?", re.ASCII)
 _IDENTITY: Final = re.compile(rf"guest-([{ALPHABET}]{{{ID_LETTERS}}})-([{ALPHABET}]{{{GUEST_LETTERS}}})")
@@ -327,7 +325,7 @@ class StoredInvitation(NamedTuple):
     record: Record
     until: float | None
     guests: frozenset[str]
-    """Identity suffixes of the stored guests, who have joined or been approved. Empty from REJOIN_SECONDS after the expiry."""
+    """Identity suffixes of the guests who have joined or been approved. Emptied REJOIN_SECONDS after the invitation expires."""
 
     @property
     def used(self) -> int:

@@ -39,7 +39,7 @@ class VerificationKey(Struct, frozen=True):
     prepared: Any
     """Key object as PyJWT's algorithm needs it, cached because preparing it takes longer than verifying a signature."""
     raw_secret: bytes | None = None
-    """Secret as configured, including surrounding blanks, quotes or a line end. Token issuers may sign with either form."""
+    """Secret exactly as configured, with any surrounding blanks, quotes or line end. Tokens signed with it are accepted, too."""
     is_alone: bool = False
     """Whether the key is the only one of its key set for its algorithm. Tokens without `kid` may be verified with such a key."""
     is_named: bool = True
@@ -184,7 +184,7 @@ def _published_key(fields: dict[str, Any]) -> VerificationKey:
 
 
 def _generated_kid(key: VerificationKey) -> str:
-    """Return a stable name for a key without `kid`. No token can contain this name."""
+    """Return a stable name for a key without `kid`, derived from the SHA-256 of the public key."""
     der = key.material.public_bytes(Encoding.DER, PublicFormat.SubjectPublicKeyInfo)
     return f"without kid: {sha256(der).hexdigest()}"
 

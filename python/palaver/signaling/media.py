@@ -62,12 +62,12 @@ def ice_servers(settings: MediaSettings, identity: str, now: float) -> list[IceS
 
 @lru_cache(maxsize=4)
 def _servers_without_credentials(urls: tuple[str, ...]) -> tuple[IceServer, ...]:
-    """Return the servers without credentials, cached while the settings stay the same."""
+    """Return the ICE server entries for URLs that need no credentials. Cached while the URLs stay the same."""
     return tuple(map(open_server, urls))
 
 
 def open_server(url: str) -> IceServer:
-    """Return the ICE server entry for a URL without credentials. TURN URLs get placeholders, which browsers require."""
+    """Return the ICE server entry for a URL without credentials. TURN URLs get dummy credentials, which browsers require."""
     return IceServer([url], "none", "none") if url.lower().startswith("turn") else IceServer([url])
 
 
@@ -206,7 +206,7 @@ class StreamRouter:
 
 
 def declare_media(room: Room, participant: Participant, transport: str, media: MediaNode) -> None:
-    """Announce the producers and consumers of a transport to a media node that may not know them. Known ones are unaffected."""
+    """Register a transport's producers and consumers with a media node. The media node ignores those that it already has."""
     handle = room.media.handle(participant, transport)
     for producer in participant.producers.values():
         if producer.transport == transport:
@@ -235,7 +235,7 @@ def check_sdp(sdp: str, max_bytes: int) -> None:
 
 
 def require_media(sdp: str, rights: MediaRights) -> None:
-    """Raise ProtocolError forbidden if the SDP contains media, but none that its sender has a right to."""
+    """Raise ProtocolError forbidden if an SDP offers media, but its sender may neither send nor receive any of that media."""
     if rights == UNRESTRICTED:
         return
     wanted = requested_rights(sdp)
@@ -264,10 +264,10 @@ class MediaNegotiator:
         self._settings = settings
 
     def check(self, sdp: str, *, for_peer: bool = True) -> None:
-        """Raise ProtocolError too_large or bad_sdp.
+        """Validate an SDP. Raise ProtocolError too_large or bad_sdp.
 
-        Media nodes accept blanks at line ends and blank lines at the end (sdp/text.py). Browsers reject such SDP
-        without the sender's knowledge, so offers to peers are checked strictly.
+        Media nodes accept blanks at line ends and blank lines at the end (sdp/text.py). A browser rejects such SDP without the
+        sender's knowledge, so SDP that goes to a peer (`for_peer`) is checked strictly.
         """
         if not for_peer:
             sdp = "\n".join(map(str.rstrip, sdp.rstrip().split("\n"))) + "\n"

@@ -90,7 +90,7 @@ class RateLimitStates:
 
 _NONE: Final = Raw(b"")
 NO_NODES: Final[frozenset[str]] = frozenset()
-"""Empty set of node URLs that all callers share. A separate set for each caller would take 216 bytes."""
+"""Shared empty default of `Caller.nodes`, the failover URLs sent to a client. A separate set per caller would take 216 bytes."""
 
 
 class Caller:
@@ -127,7 +127,7 @@ class Caller:
         self.batches = 0
         """Number of the client's JSON-RPC batches that have not been answered completely."""
         self.early = 0
-        """Number of requests before authentication."""
+        """Number of requests that the client has sent before authenticating."""
         self.errors: list[float] = []
         """Times of recent error replies, without those about rate limits."""
         self.refusals = 0

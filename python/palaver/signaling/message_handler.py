@@ -48,7 +48,7 @@ from palaver.signaling.router import FastPathFactory, Outcome, SignalingRouter, 
 log = logging.getLogger(__name__)
 
 FAST_PATH_METHODS: Final = RELAYED | {"heartbeat"}
-"""Methods that the native fast path can handle. It is enabled for a connection once one of them has succeeded in Python."""
+"""Methods that the native fast path can handle. A connection gets the fast path once one of these has succeeded in Python."""
 
 
 class SignalingMessageHandler:
@@ -79,14 +79,13 @@ class SignalingMessageHandler:
         self.errors = self._error_limiter.by_reason
         """Number of error replies by reason, for metrics."""
         self.seconds = {method: Histogram(REQUEST_SECONDS) for method in METHODS}
-        """Durations of requests by method, from decoding to reply, media nodes included."""
+        """Histograms of request durations by method, from decoding to reply, including the wait for media nodes."""
         self.join_seconds = Histogram(JOIN_SECONDS)
         """Durations from connecting to having joined a room."""
         self._router = router
         self._admission = admission
         self._sessions = sessions
         self._auth = auth
-        self._settings = settings
         self._clock = clock
         self._spawn = spawn
         self._tracer = tracer
@@ -203,8 +202,8 @@ class SignalingMessageHandler:
     def _attach_to_moved_session(self, caller: Caller, last_seq: int) -> None:
         """Attach a connection to its session in a room that this node has taken over from another node.
 
-        Close it with STATE_GAP if the client has to resume: its session is unknown, already resumed elsewhere, or has
-        other sequence numbers.
+        Close the connection with STATE_GAP if the client has to resume: its session is unknown, already has another socket, or
+        `last_seq` comes from the other side of a partition.
         """
         connection, session = caller.connection, self._sessions.sessions.get(caller.session.session_id)
         if session is None or session.sink is not None or session.is_foreign_seq(last_seq):

@@ -126,7 +126,7 @@ class Answer(Struct, frozen=True):
     consumers: dict[str, str]
     """Mid of the media section by consumer id, for all consumers that have a section."""
     sections: dict[str, Kind] = {}
-    """Kind of media by mid, for all sections on which the client receives, in the order in which consumers get them."""
+    """Kind of media by mid, for all sections on which the client receives, in the order in which new consumers are assigned."""
     streams: dict[str, str] = {}
     """MediaStream id (a=msid) of each section on which the client receives, by mid."""
 

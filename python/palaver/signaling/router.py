@@ -139,7 +139,7 @@ class RoomQuery(Struct, frozen=True, array_like=True):
 
 
 class RoomReply(Struct, frozen=True, array_like=True):
-    """Result as the client receives it, or reason, text, retry delay (ms) and extra fields of a ProtocolError."""
+    """Answer to a RoomQuery: the result for the client, or a ProtocolError as reason, text, retry delay (ms) and extra fields."""
 
     result: Any = None
     error: tuple[str, str, int | None, dict[str, Any]] | None = None
@@ -189,7 +189,7 @@ class RoomQueryHandler:
         self._admission = admission
 
     def is_here(self, room: str) -> bool:
-        """Return whether this node answers for a room: as its owner, or for a forwarded query, which must not travel on."""
+        """Return whether this node owns a room. True for the room of a forwarded query, which must not be forwarded again."""
         return room == self._room or self._directory.is_here(room)
 
     def answer(self, query: bytes, now: float) -> bytes:

@@ -62,10 +62,10 @@ class TokenParts(NamedTuple):
 
 
 def parts_of(token: bytes) -> TokenParts:
-    """Split a token into its parts.
+    """Split a JWT into header, payload and signature. Raise jwt.InvalidTokenError.
 
-    Raise jwt.InvalidTokenError. PyJWT takes 17 µs, a twentieth of the cost of a join. The native core therefore parses
-    plain tokens, which nearly all are, and PyJWT the others; a test checks that both agree.
+    PyJWT takes 17 µs for this, a twentieth of the cost of a join. The native core therefore parses tokens with ordinary headers,
+    which nearly all have, and PyJWT parses the others. A test checks that both parsers agree.
     """
     plain = token_parts(token)
     header = plain and plain_header(plain[0])
@@ -729,7 +729,6 @@ class TokenExpiry:
             session.set_token_timers([self._sessions.timers.call_at(end, partial(self._expire, session))])
 
     def _remaining_seconds(self, claims: Claims, leeway: float = 0.0) -> float:
-        """Return the remaining lifetime of a token, in seconds."""
         return max(0.0, claims.expires_at + leeway - self._wall())
 
     def _renew_or_end(self, session: SignalingSession) -> None:
@@ -765,7 +764,7 @@ MINUTE: Final = 60.0
 STATISTICS_MINUTES: Final = 10
 """Period over which accepted and rejected tokens are compared for the node's health report, in minutes."""
 NORMAL_REFUSALS: Final = 10
-"""Number of rejected tokens within STATISTICS_MINUTES that is not reported as a problem, since old links cause some."""
+"""Number of rejected tokens within STATISTICS_MINUTES that the health report tolerates, since outdated join links cause some."""
 ACCEPTED: Final = "accepted"
 
 

@@ -219,7 +219,7 @@ class AuthHandler:
         return ValidateTokenResult(True, _claims_json(claims), True, None)
 
     def _check_action(self, session: SignalingSession, claims: Claims, params: ValidateToken) -> None:
-        """Raise the ProtocolError that the action would meet because of the token's grants, the role, or a ban."""
+        """Raise the ProtocolError with which the action named in `validateToken` would fail because of grants, role or a ban."""
         action = params.action
         if action == "list":
             require_grant(claims, "roomList")

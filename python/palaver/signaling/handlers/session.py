@@ -63,7 +63,7 @@ resources before the participant counts towards any limit."""
 RETRY_ELSEWHERE_MS: Final = 500
 """Retry delay for a client whose session is unknown here but may exist on a node that this one has lost contact with, in ms."""
 KNOCK_LOCK: Final = RoomLock("knock")
-"""Substitute lock that sends a guest whose invitation requires approval to the waiting room of an unlocked room."""
+"""Stand-in for a room lock. Sends a guest whose invitation requires approval to the waiting room even if the room is unlocked."""
 PAGE: Final = 200
 """Maximum number of participants in one page of `roomInfo`."""
 
@@ -211,7 +211,7 @@ class SessionHandler:
         return self._add_participant(message, request, params)
 
     def _join_as_agent(self, message: Message, params: Join, claims: Claims) -> JoinResult:
-        """Join the caller as the agent of a job. The caller takes over the previous agent's seat, if there is one.
+        """Join the caller as the agent of a job. A replacement agent takes over the session and peer id of the previous agent.
 
         Raise ProtocolError with `not_found` if the job has ended, or `conflict` if another agent has the job.
         """
@@ -534,5 +534,5 @@ class SessionHandler:
 
 
 def _snapshot_size(room: Room) -> int:
-    """Return the number of participants and producers in a room, by which the rate limiter weighs a join or roomInfo."""
+    """Return the number of participants and producers in a room. A join or roomInfo costs that much against the rate limit."""
     return len(room.participants) + len(room.media.producers)

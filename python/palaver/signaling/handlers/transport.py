@@ -36,7 +36,8 @@ from palaver.signaling.router import HandlerMethod
 OFFERS_IN_FLIGHT: Final = 4
 """Maximum number of concurrent offers for one transport."""
 SLOW_PEER_AFTER_MS: Final = 500
-"""Retry delay for messages to a slow peer, in ms. The peer must first read 128 KiB, which takes half a second at 2 Mbit/s."""
+"""Retry delay for SDP or candidates refused because the receiving peer's send queue is long, in ms. The peer must first read 128
+KiB, which takes half a second at 2 Mbit/s."""
 RESTARTS: Final = 5
 RESTART_WINDOW: Final = 60.0
 RESTART_PAUSE: Final = 5.0
