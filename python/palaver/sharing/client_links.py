@@ -1,7 +1,7 @@
-"""Fast path for client messages and relayed events between nodes, which are nearly all of the traffic.
+"""Fast path between nodes for client messages and relayed SDP and ICE candidates, which are nearly all of the traffic.
 
-The native core reads them from a link and writes them to it without Python. Other messages take the slow path
-(RoomRouter, RemoteClients, ClientProxies).
+The native core reads these from a link and writes them to a link without Python. Other messages take the slow path (RoomRouter,
+RemoteClients, ClientProxies).
 """
 
 from __future__ import annotations
@@ -14,7 +14,7 @@ from palaver.native import ClientLink
 
 
 class ClientLinks(dict[Member, ClientLink]):
-    """Native fast-path links by member. `replicas` are the replicas of other nodes' rooms, to which the links append relays."""
+    """Native fast-path links by cluster member. The links append replicated SDP and ICE candidates directly to `replicas`."""
 
     def __init__(self, links: Links, replicas: dict[str, Any]) -> None:
         super().__init__()

@@ -14,7 +14,7 @@ from palaver.sharing.ownership import Ownership
 ANSWER_SECONDS: Final = 2.0
 """Timeout for the answer to a request, in seconds. Members answer within milliseconds unless they are unreachable or stalled."""
 ATTEMPTS: Final = 3
-"""Maximum number of attempts to send a request, if the receiver no longer owns the room."""
+"""Maximum number of attempts to send a request to a room's owner, which is retried if the room has moved to another node."""
 MISDIRECTED: Final = 421
 """HTTP status of a member that does not own the room (RFC 9110 § 15.5.20)."""
 
@@ -66,9 +66,9 @@ class OwnerRequests:
         by_client: bool = False,
         is_wanted: bool = False,
     ) -> None:
-        """Send a request to the owner of a room. If this node is the owner, call `on_reply` without an answer.
+        """Send a request to the owner of a room. If this node is the owner, call `on_reply` with this node and no answer.
 
-        With `is_wanted`, a member becomes the owner of a room that has none.
+        If the room has no owner and `is_wanted` is set, an owner is elected first.
         """
 
         def on_owner(owner: Member | None) -> None:

@@ -22,7 +22,7 @@ FIND_TIMEOUT_SECONDS: Final = 3.0
 RETRY_SECONDS: Final = 0.1
 """Delay before the search for an owner is repeated because members disagree about the membership, in seconds."""
 UNOPENED_SECONDS: Final = 30.0
-"""Time for which this node owns a claimed room that nobody opens, in seconds. Longer than a join that waits for a media node."""
+"""Time after which this node releases a claimed room that nobody opens, in seconds. Exceeds a join's wait for a media node."""
 MAX_CACHED_OWNERS: Final = 100_000
 """Maximum number of cached owners. The oldest are dropped first."""
 
@@ -32,7 +32,7 @@ class LocalRooms(Protocol):
 
     @property
     def epoch(self) -> int:
-        """Highest room epoch that this node has assigned or that another member has reported."""
+        """Highest room epoch (incarnation number) that this node has assigned or that another member has reported."""
 
     def begin_above(self, epoch: int) -> None:
         """Make sure that all rooms opened from now on get an epoch above the given one."""
@@ -53,7 +53,7 @@ class LocalRooms(Protocol):
         """Send a complete replica after this node's term has increased. The successor may have rejected the previous one."""
 
     def return_suspended(self, room: str, owner: Member) -> None:
-        """Send a room that was suspended here to `owner`, which has continued it."""
+        """Send a room that this node closed on the smaller side of a partition to `owner`, which has continued the room."""
 
 
 OwnerCallback = Callable[[Member | None], None]
@@ -106,7 +106,7 @@ class Ownership:
         self._claims: dict[str, _Claim] = {}
         self._callbacks: dict[str, list[OwnerCallback]] = {}
         self._wanted: set[str] = set()
-        """Rooms with a pending search that must elect an owner if there is none."""
+        """Rooms with a pending owner lookup that, unlike a mere query, must elect an owner if there is none."""
 
     def __len__(self) -> int:
         """Return the number of this node's rooms, including unopened ones."""
@@ -312,8 +312,8 @@ class Ownership:
     def resolve_conflicts(self, member: Member, rooms: Mapping[str, int], vacant: Collection[str] = ()) -> None:
         """Decide who keeps the rooms that both this node and another member own.
 
-        The side with connected participants wins, then the higher term. If this node keeps a room, it announces the room again,
-        because participants may have joined or left since the last announcement.
+        The side with connected participants wins, then the higher ownership term. If this node keeps a room, it announces the
+        room again, because participants may have joined or left since the last announcement.
         """
         kept = []
         for room, term in rooms.items():

@@ -1,8 +1,8 @@
 """Replication of bans, revocations, prepared rooms and invitations to all nodes of a cluster (anti-entropy).
 
-A new record is sent to all members at once. Over a new link, both sides exchange their digest sums, and each requests the records
-that it lacks from one member after another, so that common records are sent once. The sums are also exchanged regularly, because
-two nodes without a link may have a common neighbour.
+A new record is sent to all members at once. Over a new link, both sides exchange their digest sums (the XOR of the record hashes
+in each bucket). Each side then requests the records that it lacks from one member after another, so that common records are sent
+once. The sums are also exchanged regularly, because two nodes without a link may have a common neighbour.
 """
 
 from __future__ import annotations
@@ -82,7 +82,7 @@ class RecordDigests(Generic[R]):
 
 
 SYNC_SECONDS: Final = 5.0
-"""Interval at which a node sends its digest sums to the next member, in seconds."""
+"""Interval between anti-entropy rounds, in seconds. In each round, a node sends its checksums to one member, in rotation."""
 BUCKETS_AT_ONCE: Final = 64
 """Maximum number of digest buckets in one request for records. Limits the answer to some MiB with 100,000 records."""
 PIECE_BYTES: Final = 64 * 1024
@@ -112,12 +112,12 @@ class RecordSync(Generic[R]):
         self._clock = clock
         self._next_sums_at = 0.0
         self._members: dict[Member, None] = {}
-        """Linked members as an ordered set, in the order in which they will be sent the digest sums."""
+        """Linked members as an ordered set, in the order in which they get their turn in the anti-entropy rounds."""
         self._sums: dict[Member, dict[int, int]] = {}
-        """Digest sums that members have sent and that this node has not compared with its own yet."""
+        """Per-bucket checksums that members have sent and that this node has not compared with its own yet."""
         self._requested_from: Member | None = None
         self._missing: list[int] = []
-        """Buckets whose records still have to be requested from the current member."""
+        """Hash buckets whose records still have to be requested from the member that this node is synchronizing with."""
 
     @property
     def has_others(self) -> bool:
@@ -140,10 +140,7 @@ class RecordSync(Generic[R]):
             self._request_buckets()
 
     def tick(self) -> bool:
-        """Send the digest sums to the next member every SYNC_SECONDS, and return whether they were due.
-
-        Must be called regularly.
-        """
+        """Send the checksums to the next member every SYNC_SECONDS, and return whether they were due. Call this regularly."""
         if self._clock() < self._next_sums_at:
             return False
         self._next_sums_at = self._clock() + SYNC_SECONDS
@@ -155,7 +152,6 @@ class RecordSync(Generic[R]):
         return True
 
     def broadcast(self, records: Iterable[R]) -> None:
-        """Send new records to all members."""
         for piece in _pieces(records):
             message = wire.encode(self._messages.records(piece, False))
             for member in self._members:
@@ -164,7 +160,7 @@ class RecordSync(Generic[R]):
     # --- messages from members ---
 
     def compare_sums(self, member: Member, sums: dict[int, int]) -> None:
-        """Compare a member's digest sums with this node's, and request the records of the buckets that differ."""
+        """Compare a member's per-bucket checksums with this node's, and request the records of the buckets that differ."""
         self._sums[member] = sums
         if self._requested_from is None:
             self._request_buckets()
@@ -250,7 +246,7 @@ class BanReplication:
         self._forget_skew(member)
 
     def tick(self) -> None:
-        """Exchange digest sums if they are due, and remove expired bans and revocations. Must be called regularly."""
+        """Start an anti-entropy round if one is due, and remove expired bans and revocations. Must be called regularly."""
         if self.sync.tick():
             self._rulings.sweep(self._administration.wall())
 
@@ -300,7 +296,7 @@ class RegisterReplication:
         register.connect_replication(digests.toggle, self.sync.broadcast)
 
     def tick(self) -> None:
-        """Exchange digest sums if they are due, and remove old entries. Must be called regularly."""
+        """Start an anti-entropy round if one is due, and remove expired rooms and invitations. Must be called regularly."""
         if self.sync.tick():
             self._register.sweep()
 

@@ -66,7 +66,7 @@ class Roster:
         client_url: str,
         name: str,
     ) -> None:
-        """`is_in_sync` returns whether this node has the bans and other records of the members that it has links with."""
+        """Create an empty roster. `is_in_sync` returns whether this node has all bans and other records of the linked members."""
         self._me = links.me
         self._links = links
         self._clock = clock
@@ -123,7 +123,7 @@ class Roster:
 
     @property
     def without_answers(self) -> frozenset[Member]:
-        """Members of an older release that cannot read `ReplicatedEvents.answers`, and need whole participant records instead."""
+        """Members whose release is too old to replicate cached `sendMessage` replies on their own, without the participant."""
         return frozenset(member for member, status in self._statuses.items() if not status.reads_answers)
 
     @property
@@ -168,7 +168,7 @@ class Roster:
         self.lost_at.pop(member.node, None)
         if self.is_settled:
             self._links.send(member, wire.encode(self._own_status))
-        else:  # The member's answer follows the list of its rooms.
+        else:  # The member sends the list of its rooms before its answer.
             self._probe(member)
         self._report_change()
 

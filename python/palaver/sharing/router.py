@@ -226,7 +226,7 @@ class RoomRouter:
 
     @property
     def has_recent_loss(self) -> bool:
-        """Whether this node has lost another within the grace period, so a client's session may still exist there."""
+        """Whether another node became unreachable within the resume grace period, so a client's session may still be there."""
         since = self._clock() - self._plane.sessions.settings.grace_ms / 1000
         return any(lost_at > since for lost_at in self.roster.lost_at.values())
 
@@ -251,8 +251,8 @@ class RoomRouter:
     def may_write(self) -> bool:
         """Send pending changes to the successors, and return whether queued data may now be written to clients.
 
-        After a result of False, the router calls `write` when writing is possible again. Data for remote clients is also sent
-        here: after the replicas, and in the same packet if there is only one other node.
+        After a result of False, the router calls `write` when writing is possible again. Frames for clients of other nodes are
+        also sent here: after the replicated changes, and in the same packet if there is only one other node.
         """
         if not self.may_read():
             return False

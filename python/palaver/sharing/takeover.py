@@ -23,7 +23,7 @@ REREPLICATION_SECONDS: Final = 5.0
 
 
 class OrphanedReplicas:
-    """Cleanup of replicas whose owner was lost, or of rooms that this node has suspended during a partition.
+    """Cleanup of replicas whose owner was lost, and of rooms that this node closed on the smaller side of a partition.
 
     Another node continues each of these rooms from the latest replica. All other replicas must be deleted, or a later room with
     the same name would start with the old participants and lock.
@@ -37,7 +37,7 @@ class OrphanedReplicas:
         later: CallLater,
         return_suspended: Callable[[str, Member], None],
     ) -> None:
-        """`return_suspended(room, owner)` sends a room that was suspended here to its new owner."""
+        """Set up the cleanup. `return_suspended(room, owner)` sends a room closed during a partition to its new owner."""
         self._me = me
         self._replicas = replicas
         self._owner_requests = owner_requests

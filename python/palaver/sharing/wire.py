@@ -1,7 +1,6 @@
-"""Messages between nodes about rooms, as MessagePack arrays.
+"""Messages between nodes about rooms, as MessagePack arrays. The native core replicates relayed SDP and candidates itself.
 
-The native core reads and writes replicated relays itself. Later releases may append fields with default values. Unknown
-messages are skipped.
+Later releases may append fields with default values. Unknown messages are skipped.
 """
 
 from __future__ import annotations
@@ -116,7 +115,6 @@ class NodeStatus(Message, frozen=True, tag="Standing"):
     media_capacity: int = 0
     """Free capacity of the sender's media engine in thousandths, at least one; 0: no engine, or draining."""
     name: str = ""
-    """Display name of the node."""
     reads_answers: bool = False
     """Whether the sender understands `ReplicatedEvents.answers`. Older releases need a `ReplicatedParticipant` instead."""
 
@@ -176,7 +174,7 @@ class OwnerQuery(Message, frozen=True, tag="Where"):
     route = "member", "first member"
     room: str
     is_wanted: bool = True
-    """Whether a member must become the owner if there is none."""
+    """Whether an owner must be elected if the room has none. False for a query that must not create the room."""
 
 
 class OwnerReply(Message, frozen=True, tag="There"):
@@ -217,7 +215,7 @@ class ClaimReply(Message, frozen=True, tag="Answer"):
     route = "member", "first member"
     rooms: dict[str, KnownOwner]
     epoch: int
-    """Highest epoch that the sender has assigned to a room."""
+    """Highest epoch (incarnation number) that the sender has assigned to a room."""
 
 
 class ReplicaRequest(Message, frozen=True, tag="Give"):

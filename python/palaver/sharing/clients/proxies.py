@@ -217,7 +217,6 @@ class ClientProxies:
     # --- from the room's owner ---
 
     def send_frames(self, member: Member, number: int, frames: bytes) -> None:
-        """Send one or several frames to a client."""
         proxy = self._proxies.get(number)
         if proxy is None or proxy.owner != member:
             return
@@ -259,7 +258,7 @@ class ClientProxies:
         self._ownership.find(proxy.room, partial(self._owner_found, proxy))
 
     def update_slow_clients(self) -> None:
-        """Notify owners whose clients are no longer slow. Must be called regularly."""
+        """Notify the room owners of clients that have caught up with their send queue. Must be called regularly."""
         for number in [number for number in self._slow if not self._proxies[number].connection.is_slow]:
             self._slow.remove(number)
             self._report_backpressure(self._proxies[number], False)

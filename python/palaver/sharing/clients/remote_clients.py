@@ -19,7 +19,7 @@ from palaver.signaling.ports import FastPathHandler
 log = logging.getLogger(__name__)
 
 LONG_QUEUE_BYTES: Final = 1 << 20
-"""Bytes queued for one client within a loop iteration, above which each further frame must pass `admit_frame`."""
+"""Size of a client's send queue within one loop iteration above which the native core consults `admit_frame`, in bytes."""
 PIECE_BYTES: Final = 128 * 1024
 
 
@@ -111,7 +111,7 @@ class RemoteClient(Outbox):
         self.drop_frames()
 
     def _close_with(self, message: wire.Message) -> None:
-        """Close with a final message, sent after all queued frames once the successor has the replicas."""
+        """Close the connection. `message` goes to the client's node last, after the room's changes and all queued frames."""
         if self.is_open:
             self._mark_closed()
             self._final_message = message
@@ -135,7 +135,7 @@ class RemoteClients:
         next_id: Callable[[], int],
         write: Callable[[], object],
     ) -> None:
-        """`write` is called at the end of a loop iteration that has queued data for remote clients, and must call `flush`."""
+        """Create an empty registry. `write` runs at the end of a loop iteration that has queued frames, and must call `flush`."""
         self._links = links
         self._client_links = client_links
         self._signaling = signaling

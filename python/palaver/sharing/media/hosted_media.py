@@ -158,7 +158,7 @@ class HostedMedia:
             self.owner_left(member, room)
 
     def release(self, room: str, media_at: str) -> None:
-        """Stop hosting a room because this node becomes its owner. Close its media unless `media_at` names this node."""
+        """Stop hosting a room for another node because this node now owns it. Close its media unless `media_at` is this node."""
         if media_at == self._links.me.node:
             self._rooms.pop(room, None)
             self._deliver_soon(room)

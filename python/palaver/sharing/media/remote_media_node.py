@@ -58,7 +58,7 @@ class RemoteMediaNode:
         self._pending: dict[int, tuple[Promise, str, Struct]] = {}
         """Commands without an answer so far, by number."""
         self._sections: dict[str, RoomSections] = {}
-        """Media sections by room."""
+        """Predicted assignment of consumers to SDP media sections, by room."""
 
     def __getattr__(self, method: str) -> Callable[..., Any]:
         if method not in COMMANDS:

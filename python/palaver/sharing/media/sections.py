@@ -36,7 +36,7 @@ class TransportSections:
             self.consumers[consumer] = kind, answer.consumers.get(consumer)
 
     def expect_changes(self) -> None:
-        """Predict no sections until the next answer."""
+        """Stop predicting the media sections of new consumers until the media node's next SDP answer."""
         self._is_uncertain = True
 
     def consume(self, consumer: str, kind: Kind, sync_group: str) -> str | None:

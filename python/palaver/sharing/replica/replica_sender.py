@@ -1,8 +1,8 @@
-"""Replication of this node's rooms to their successors, which rendezvous hashing chooses among the other members.
+"""Replication of this node's rooms to their successors: standby nodes, chosen among the other members by rendezvous hashing.
 
 The changes of a loop iteration are sent together, before clients see them: `send_changes` must be called before writing to
-sockets. So a crashed process has never sent a client anything that the successor lacks. Relays are nearly all of the traffic; the
-native core collects them as they arrive. All other changes are collected once per iteration.
+sockets. So a crashed process has never sent a client anything that the successor lacks. Relayed SDP and ICE candidates are nearly
+all of the traffic; the native core collects them as they arrive. Other changes are collected once per iteration.
 """
 
 from __future__ import annotations
@@ -74,15 +74,13 @@ class PendingConfirmations:
                 confirmed()
 
     def set_members(self, members: frozenset[Member]) -> None:
-        """Let callbacks that waited for a lost successor wait for the room's next one."""
+        """Apply a membership change: callbacks that waited for a lost successor now wait for their room's next successor."""
         for departed in self._sent.keys() - members:
             for callbacks in self._sent.pop(departed).values():
                 self.waiting += callbacks
 
 
 class _ReplicationState:
-    """Replication state of one room."""
-
     def __init__(self, successor: Member, former_successors: frozenset[Member]) -> None:
         self.successor = successor
         self.former_successors = former_successors
@@ -135,7 +133,7 @@ class ReplicaSender:
     def set_members(
         self, members: frozenset[Member], weights: dict[str, int], without_answers: frozenset[Member]
     ) -> None:
-        """Choose the successor of each room among the members that may own rooms. See `Roster.without_answers`."""
+        """Choose each room's successor among the members that may own rooms. `without_answers`: members of an older release."""
         self._without_answers = without_answers
         self._members_by_node = {member.node: member for member in members}
         self._weights = {node: weight for node, weight in weights.items() if node in self._members_by_node}

@@ -42,15 +42,15 @@ class Replica:
         self.messages: dict[int, bytes] = {}
         self.peer_connections: dict[Key, bytes] = {}
         self.progress: dict[str, bytes] = {}
-        """Negotiation progress of peer connections that is newer than their records in `peer_connections`. The native core
-        writes it, under the parts of the connection's key joined by newlines."""
+        """Offer/answer state of peer-to-peer connections, where newer than their records in `peer_connections`. Written by the
+        native core. Each key is the transport id and both peer ids, joined by newlines."""
         self.log = LogTail(0, limits.log_events, limits.log_bytes)
         """Latest events of the room: relayed offers, answers and candidates in their original form, all others as encoded
         EventRecords."""
         self.old = 0
         self.undelivered_events: dict[int, bytes] = {}
         self.answers: dict[str, dict[str, int]] = {}
-        """Times of `sendMessage` requests that are newer than the participant's record, by peer id and message id."""
+        """Times of `sendMessage` requests since the participant's record, by peer id and message id, for detecting retries."""
 
     @property
     def seq(self) -> int:
@@ -88,8 +88,8 @@ class Replica:
     def skip_sequence_numbers(self, me: Member) -> None:
         """Leave a gap in the numbers of events and webhooks, because the lost owner may have used more than it replicated.
 
-        Clients that resume from within the gap get a snapshot. Chat messages are part of that snapshot, so they are stored again
-        after the gap.
+        Clients that resume from within the gap get a snapshot. That snapshot takes its chat messages from the log, so the
+        messages are logged again after the gap.
         """
         self.is_owner_unreachable = True
         last_seq = self.seq
@@ -170,7 +170,7 @@ class ReplicaStore(dict[str, Replica]):
         far."""
 
     def store(self, me: Member, snapshot: Snapshot, term: int) -> None:
-        """Keep a replica of a room that this node has suspended."""
+        """Keep a replica of a room that this node has closed because it is on the smaller side of a partition."""
         replica = self[snapshot.room.id] = Replica(me, self._limits())
         replica.term, replica.clock_offset, replica.room = term, 0.0, wire.encode(snapshot.room)
         replica.participants = {participant.peer: wire.encode(participant) for participant in snapshot.participants}
