@@ -197,7 +197,7 @@ class Codec(ABC):
 
     @abstractmethod
     def request(self, message: bytes) -> Request | None:
-        """Decode a single valid request in one pass. Return None for a batch or a doubtful message, which needs `requests`."""
+        """Decode a single valid request in one pass. Return None for a batch or suspect input; `requests` decodes those."""
 
     def _request(self, message: bytes, skip_text_check: bool) -> Request | None:
         try:
@@ -445,7 +445,7 @@ class MsgpackCodec(Codec):
 
 
 _UNUSUAL_TEXT, _MAYBE_TOO_DEEP = 1, 2
-"""Flags that `json_shape` returns: strings need a check of their characters; the nesting may exceed the limit."""
+"""Bit flags in the result of `json_shape`: some strings need a character check, and the nesting may exceed the limit."""
 _ONE_BYTE: Final = tuple(bytes((byte,)) for byte in range(256))
 
 

@@ -77,5 +77,5 @@ class ProtocolError(PalaverError):
 
 
 def stale_generation(current: int | None) -> ProtocolError:
-    """Return the error for an offer, answer or candidate of another negotiation than the transport's current one."""
+    """Return the error for an offer, answer or candidate that does not belong to the transport's current offer generation."""
     return ProtocolError("stale_generation", f"the current generation is {current}", generation=current)

@@ -126,7 +126,7 @@ def is_clean(value: Any) -> bool:
 
 
 def _text_field_getter(kind: type[Struct]) -> Callable[[Struct], tuple[Any, ...]]:
-    """Return a function that gets the values of those fields of a Struct whose strings need validation."""
+    """Return a function that extracts from a Struct the values of the fields whose text must be validated."""
     info = msgspec.inspect.type_info(kind)
     assert isinstance(info, msgspec.inspect.StructType)
     names = [field.name for field in info.fields if field.name not in UNCHECKED_FIELDS and _may_be_text(field.type)]

@@ -13,7 +13,7 @@ Document = Annotated[str, Meta(max_length=16 * 1024)]
 
 
 class OfferStatus(Params):
-    """Progress of an accepted offer whose agent has not joined the room."""
+    """Progress of a job offer that an agent worker has accepted, while the agent has not joined the room yet."""
 
     job: Name
     number: Annotated[Count, Meta(description="Number of the offer.")]

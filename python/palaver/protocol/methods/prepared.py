@@ -40,7 +40,7 @@ class PrepareRoom(Params):
 
 
 class ChangeRoom(UpdateRoom):
-    """Changes to a room. Lock, kind of call and times only apply to prepared rooms. null resets a setting."""
+    """Changes to a room. Lock, kind of call and times only apply to rooms configured in advance. null resets a setting."""
 
     lock: LockRoom | UnsetType | None = UNSET
     call: CallKind | UnsetType | None = UNSET

@@ -9,7 +9,7 @@ from msgspec import Meta
 from palaver.protocol.types import Params, Text
 
 WANTS_REPLACEMENT: Final = "wantsReplacement"
-"""Attribute with which a recorder that a node has started asks the room's owner for another recorder."""
+"""Participant attribute that a server-side recorder sets before it stops, so that the room's owner starts a replacement."""
 
 
 class StartRecording(Params):
