@@ -1,4 +1,4 @@
-"""Persistent storage of bans, revocations, prepared rooms and invitations.
+"""Persistent storage of bans, token revocations, invitations, and rooms that were configured in advance ("prepared rooms").
 
 The members that an authority has admitted to a cluster are stored elsewhere (palaver.gossip.authority).
 """

@@ -1,9 +1,9 @@
 """Storage of bans, revocations, prepared rooms and invitations in an SQLite file. Changes are on disk when `record` returns.
 
-All workers of a node share one file. Triggers record the id of each inserted or deleted ruling in the table "changes", and each
-process remembers the last number that it has read.
+All workers of a node share one file. Triggers log the id of each inserted or deleted ban or revocation ("ruling") in the table
+"changes", and each process remembers the last row that it has read.
 
-Lifted rulings and prepared rooms have separate tables. Earlier releases ignore these and can still read the active rulings.
+Lifted bans and prepared rooms have separate tables. Earlier releases ignore these tables and can still read the active bans.
 """
 
 from __future__ import annotations
@@ -34,7 +34,7 @@ PROBE_SECONDS: Final = 1.0
 
 
 VERSION: Final = 2
-"""Version of the file format (PRAGMA user_version). 2 added the table "changes", 1 a checksum for each ruling."""
+"""Version of the file format (PRAGMA user_version). Version 1 added a checksum to each ban, version 2 the table "changes"."""
 CHANGES_KEPT: Final = 10_000
 """Number of rows kept in the table "changes". A worker that has missed more changes reads all bans and revocations again."""
 TABLES: Final = ("rulings", "lifted")
@@ -104,7 +104,7 @@ class LedgerFile:
         )
 
     def record_error(self, error: Exception) -> None:
-        """Record a disk error for `why_not_ready`."""
+        """Record a disk error, which `why_not_ready` then reports. Only the first error of a series is logged."""
         if self._last_error is None:
             log.error("bans and revocations cannot be stored", extra={"reason": str(error)})
         self._last_error = f"bans and revocations cannot be stored: {error}"
@@ -171,11 +171,11 @@ class SqliteLedger:
             database.execute(f"PRAGMA user_version = {VERSION}")
 
     def load(self) -> Iterable[BanRecord]:
-        """Return the active rulings and delete expired ones. Raises StartError if one is damaged."""
+        """Return the active bans and revocations, and delete expired ones. Raise StartError if a record is damaged."""
         return self._load("rulings")
 
     def lifted(self) -> Iterable[BanRecord]:
-        """Return the lifted rulings and delete expired ones. Raises StartError if one is damaged."""
+        """Return the tombstones of lifted bans, and delete expired ones. Raise StartError if a record is damaged."""
         return self._load("lifted")
 
     def _load(self, table: str) -> list[BanRecord]:
@@ -249,7 +249,7 @@ class SqliteLedger:
         return changed
 
     def _read(self, id: str, until: float | None, body: bytes, checksum: int | None) -> BanRecord:
-        """Decode a ruling. Raises StartError if the checksum is wrong."""
+        """Decode a stored ban or revocation. Raise StartError if its checksum is wrong."""
         if checksum is not None and checksum != _checksum(id, until, body):
             raise self._file.damage_error(f"the ban or revocation {id!r} is damaged")
         return msgspec.json.decode(body, type=BanRecord)
@@ -292,9 +292,8 @@ class SqliteEntries:
             for entry in entries:
                 key = entry.kind, entry.id
                 row = database.execute("SELECT record, checksum FROM entries WHERE kind = ? AND id = ?", key).fetchone()
-                if (
-                    row is None or self._read(*row).stamp < entry.stamp
-                ):  # another worker may have stored a newer version
+                # Another worker may have stored a newer version.
+                if row is None or self._read(*row).stamp < entry.stamp:
                     record = msgspec.msgpack.encode(entry)
                     database.execute(
                         "INSERT OR REPLACE INTO entries (kind, id, record, checksum) VALUES (?, ?, ?, ?)",
@@ -327,7 +326,7 @@ class SqliteEntries:
         return entries
 
     def _read(self, record: bytes, checksum: int) -> Entry:
-        """Decode an entry. Raises StartError if the checksum is wrong."""
+        """Decode a stored prepared room or invitation. Raise StartError if its checksum is wrong."""
         if checksum != zlib.crc32(record):
             raise self._file.damage_error("a prepared room or invitation is damaged")
         return _decode_entry(record)
