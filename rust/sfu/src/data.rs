@@ -30,7 +30,7 @@ const UNHANDLED: usize = 4 << 20;
 /// Maximum number of bytes that SCTP buffers in a channel for a slow peer.
 pub(crate) const MAX_BUFFERED_BYTES: usize = 64 << 10;
 /// Maximum size of the messages queued for the reliable channels of one slow peer, in bytes: several seconds of a file that another peer
-/// sends at the maximum rate. The channel whose message exceeds the limit is closed, because the peer would never catch up.
+/// sends at the maximum rate. Above the limit, the channel with the longest queue is closed, because the peer would never catch up.
 const QUEUED: usize = 8 << 20;
 /// Unit of backpressure, in bytes. The sender's rate limit is charged a message's size once more for each such unit in the longest receiver
 /// queue. Senders thus slow down to the slowest receiver, whose queue settles at about 2 MiB at 1 Mbit/s.
@@ -61,8 +61,13 @@ impl SendQueues {
         self.by_channel.entry(id).or_default().push_back(data);
     }
 
-    pub(crate) fn is_too_long(&self) -> bool {
-        self.bytes > QUEUED
+    /// Return the channel with the longest queue if the total size of all queues exceeds the limit.
+    pub(crate) fn overflowing(&self) -> Option<ChannelId> {
+        if self.bytes <= QUEUED {
+            return None;
+        }
+        let size = |queue: &VecDeque<Arc<Data>>| queue.iter().map(|data| data.bytes.len() + QUEUED_COST).sum::<usize>();
+        self.by_channel.iter().max_by_key(|(_, queue)| size(queue)).map(|(&id, _)| id)
     }
 
     pub(crate) fn bytes(&self) -> usize {
@@ -175,8 +180,10 @@ impl DataChannels {
                 && let Some(peer) = peers.get(id)
             {
                 if channel.is_reliable {
-                    let sent = peer.write_reliably(channel.id, data.clone());
-                    events.extend(sent.err().map(|why| Event::ChannelBroken(id, label.to_owned(), why)));
+                    if let Err((closed, why)) = peer.write_reliably(channel.id, data.clone()) {
+                        let closed = channels.iter().find(|channel| channel.id == closed);
+                        events.extend(closed.map(|channel| Event::ChannelBroken(id, channel.label.clone(), why)));
+                    }
                     longest_queue = longest_queue.max(peer.unsent_bytes());
                 } else {
                     peer.write(channel.id, data);

@@ -317,14 +317,15 @@ impl Peer {
         });
     }
 
-    /// Queue a message on a reliable data channel. If the queue overflows or the write fails, close the channel and return the reason.
-    pub(crate) fn write_reliably(&mut self, id: ChannelId, data: Arc<Data>) -> Result<(), String> {
+    /// Queue a message on a reliable data channel. If the write fails, close this channel. If the queues overflow, close the channel with
+    /// the longest queue. The error names the closed channel and the reason.
+    pub(crate) fn write_reliably(&mut self, id: ChannelId, data: Arc<Data>) -> Result<(), (ChannelId, String)> {
         self.unsent.push(id, data);
-        if self.unsent.is_too_long() {
-            self.close_channel(id);
-            return Err("the client reads more slowly than others send".to_owned());
+        if let Some(slowest) = self.unsent.overflowing() {
+            self.close_channel(slowest);
+            return Err((slowest, "the client reads more slowly than others send".to_owned()));
         }
-        self.write_unsent(id)
+        self.write_unsent(id).map_err(|why| (id, why))
     }
 
     /// Pass queued messages to SCTP until its buffer is full. If a write fails, close the channel and return the reason.

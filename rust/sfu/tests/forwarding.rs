@@ -495,6 +495,25 @@ fn the_channel_of_a_peer_that_reads_nothing_is_closed_and_other_peers_go_on() {
 }
 
 #[test]
+fn a_chat_message_that_exceeds_the_queue_limit_closes_the_channel_with_the_backlog() {
+    let mut world = World::new(&[None]);
+    world.open(0, vec![reliable("file"), reliable("chat")]);
+    world.clients[0].speed = Some(0);
+    let message = vec![7; 16 << 10];
+    for (label, count) in [("file", 480), ("chat", 64)] {
+        for _ in 0..count {
+            world.sfu.send(None, &[0], label, binary(&message), world.now);
+        }
+    }
+    world.go_on(STEP);
+    let broken = world.seen.iter().filter_map(|event| match event {
+        Event::ChannelBroken(_, label, _) => Some(label.as_str()),
+        _ => None,
+    });
+    assert_eq!(broken.collect::<Vec<_>>(), ["file"]);
+}
+
+#[test]
 fn a_fast_sender_is_slowed_down_and_loses_nothing() {
     let mut world = World::new(&[None]);
     let channel = world.open(0, vec![reliable("file")])[0];
