@@ -14,12 +14,12 @@ use crate::convert::{with_rule, wrong_type};
 use crate::error::CoreException;
 
 /// Python `bytes` argument that stays valid while the GIL is released.
-pub(crate) struct Octets<T = PyBackedBytes>(pub(crate) T);
+pub(crate) struct BytesArgument<T = PyBackedBytes>(pub(crate) T);
 
 /// Bytes borrowed from an immutable Python object.
-pub(crate) type BorrowedOctets<'a> = Octets<&'a [u8]>;
+pub(crate) type BorrowedBytesArgument<'a> = BytesArgument<&'a [u8]>;
 
-impl<T: Deref<Target = [u8]>> Deref for Octets<T> {
+impl<T: Deref<Target = [u8]>> Deref for BytesArgument<T> {
     type Target = [u8];
 
     fn deref(&self) -> &[u8] {
@@ -27,13 +27,13 @@ impl<T: Deref<Target = [u8]>> Deref for Octets<T> {
     }
 }
 
-impl AsRef<[u8]> for Octets {
+impl AsRef<[u8]> for BytesArgument {
     fn as_ref(&self) -> &[u8] {
         self
     }
 }
 
-impl<'a, 'py, T: FromPyObject<'a, 'py>> FromPyObject<'a, 'py> for Octets<T> {
+impl<'a, 'py, T: FromPyObject<'a, 'py>> FromPyObject<'a, 'py> for BytesArgument<T> {
     type Error = PyErr;
 
     fn extract(object: Borrowed<'a, 'py, PyAny>) -> PyResult<Self> {

@@ -5,7 +5,7 @@ use std::collections::hash_map::RandomState;
 use std::hash::BuildHasher;
 use std::time::{SystemTime, UNIX_EPOCH};
 
-use palaver_gossip::{Error, IdHashBuilder, MemberEntry, NodeId, Precedence, Status, Time};
+use palaver_gossip::{Error, IdHashBuilder, MemberEntry, NodeId, Status, Time, VersionedStatus};
 use pyo3::exceptions::{PyOSError, PyOverflowError, PyTypeError};
 use pyo3::prelude::*;
 use pyo3::sync::PyOnceLock;
@@ -13,7 +13,7 @@ use pyo3::sync::critical_section::with_critical_section;
 use pyo3::types::{PyByteArray, PyDict, PyInt, PyList, PyString, PyTuple};
 
 use crate::error::{CoreException, CoreResult};
-use crate::names::{NamedId, id_text};
+use crate::names::{NodeIdWithName, id_text};
 
 pub(crate) struct IncarnationArgument(pub(crate) u64);
 
@@ -140,15 +140,15 @@ fn entry(id: NodeId, row: &Bound<'_, PyAny>) -> CoreResult<MemberEntry> {
     let StatusArgument(status) = status.extract()?;
     let last_heartbeat =
         last_heartbeat.extract().map_err(|_| wrong_type("a last_heartbeat is a float", &last_heartbeat))?;
-    let precedence = Precedence::new(incarnation, status)?;
+    let precedence = VersionedStatus::new(incarnation, status)?;
     Ok(MemberEntry { id, precedence, last_heartbeat: seconds(last_heartbeat)? })
 }
 
 /// Convert a Python dict of members to table entries. Also return the ids that are hashes of long names, so the caller can store the names.
-pub(crate) fn entries<'a>(members: &'a DictItems<'_>) -> CoreResult<(Vec<MemberEntry>, Vec<NamedId<'a>>)> {
+pub(crate) fn entries<'a>(members: &'a DictItems<'_>) -> CoreResult<(Vec<MemberEntry>, Vec<NodeIdWithName<'a>>)> {
     let (mut entries, mut names) = (Vec::with_capacity(members.0.len()), Vec::new());
     for (id, row) in &members.0 {
-        let named: NamedId<'a> = id.extract()?;
+        let named: NodeIdWithName<'a> = id.extract()?;
         entries.push(entry(named.id, row)?);
         if named.name.is_some() {
             names.push(named);

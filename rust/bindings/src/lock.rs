@@ -6,9 +6,9 @@ use pyo3::prelude::*;
 use pyo3::sync::MutexExt;
 
 /// Value that only one thread can access at a time. The lock must never be held while Python code runs.
-pub(crate) struct Locked<T>(Mutex<T>);
+pub(crate) struct GilAwareMutex<T>(Mutex<T>);
 
-impl<T> Locked<T> {
+impl<T> GilAwareMutex<T> {
     pub(crate) fn new(value: T) -> Self {
         Self(Mutex::new(value))
     }

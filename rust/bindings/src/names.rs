@@ -29,24 +29,24 @@ impl<'py> FromPyObject<'_, 'py> for IdArgument {
     type Error = CoreException;
 
     fn extract(object: Borrowed<'_, 'py, PyAny>) -> CoreResult<Self> {
-        object.extract().map(|NamedId { id, .. }| Self(id))
+        object.extract().map(|NodeIdWithName { id, .. }| Self(id))
     }
 }
 
 /// Node id argument, with its original text if the id is the hash of a long name.
-pub(crate) struct NamedId<'a> {
+pub(crate) struct NodeIdWithName<'a> {
     pub(crate) id: NodeId,
     pub(crate) name: Option<&'a str>,
 }
 
-impl NamedId<'_> {
+impl NodeIdWithName<'_> {
     /// Store the long name from which this id was hashed, so that [`id_text`] can convert the id back.
     pub(crate) fn keep(&self, py: Python<'_>) -> CoreResult<()> {
         self.name.map_or(Ok(()), |name| remember(py, self.id, name))
     }
 }
 
-impl<'a, 'py> FromPyObject<'a, 'py> for NamedId<'a> {
+impl<'a, 'py> FromPyObject<'a, 'py> for NodeIdWithName<'a> {
     type Error = CoreException;
 
     fn extract(object: Borrowed<'a, 'py, PyAny>) -> CoreResult<Self> {
@@ -61,12 +61,12 @@ fn parse_short(object: Borrowed<'_, '_, PyAny>) -> Option<NodeId> {
 
 /// Convert 16 bytes to a node id, or hash a long name to one.
 #[cold]
-fn parse_long<'a>(object: Borrowed<'a, '_, PyAny>) -> CoreResult<NamedId<'a>> {
+fn parse_long<'a>(object: Borrowed<'a, '_, PyAny>) -> CoreResult<NodeIdWithName<'a>> {
     if object.is_instance_of::<PyString>() {
         let text = text(object)?;
-        Ok(NamedId { id: NodeId::of_long_name(text)?, name: Some(text) })
+        Ok(NodeIdWithName { id: NodeId::of_long_name(text)?, name: Some(text) })
     } else if let Ok(bytes) = object.cast::<PyBytes>() {
-        Ok(NamedId { id: bytes.as_bytes().try_into()?, name: None })
+        Ok(NodeIdWithName { id: bytes.as_bytes().try_into()?, name: None })
     } else {
         Err(wrong_type("a node id is a str or 16 bytes", &object).into())
     }

@@ -9,8 +9,8 @@ use std::os::fd::RawFd;
 use libc::mmsghdr;
 use socket2::SockAddr;
 
-use crate::Outgoing;
-use crate::control::Control;
+use crate::OutgoingDatagram;
+use crate::control::ControlMessages;
 
 /// Maximum number of datagrams in one message. Newer kernels accept 128 (`UDP_MAX_SEGMENTS`).
 const MAX_SEGMENTS: usize = 64;
@@ -40,7 +40,7 @@ impl<'a> Batch<'a> {
         Self { payloads: Vec::with_capacity(capacity), messages: Vec::with_capacity(capacity), is_ipv6, can_segment }
     }
 
-    pub(crate) fn push(&mut self, Outgoing { from, to, bytes }: Outgoing<'a>) {
+    pub(crate) fn push(&mut self, OutgoingDatagram { from, to, bytes }: OutgoingDatagram<'a>) {
         let index = self.payloads.len();
         match self.messages.last_mut() {
             Some(last)
@@ -62,7 +62,7 @@ impl<'a> Batch<'a> {
     }
 
     fn send_messages(&mut self, socket: RawFd, messages: &[Message]) -> usize {
-        let mut extras: Vec<(SockAddr, Control)> =
+        let mut extras: Vec<(SockAddr, ControlMessages)> =
             messages.iter().map(|message| (message.to.into(), self.control_for(message))).collect();
         let mut headers: Vec<mmsghdr> = (messages.iter().zip(&mut extras))
             .map(|(message, (to, control))| header(to, control, &self.payloads[message.payloads.clone()]))
@@ -106,8 +106,8 @@ impl<'a> Batch<'a> {
         }
     }
 
-    fn control_for(&self, message: &Message) -> Control {
-        let mut control = Control::EMPTY;
+    fn control_for(&self, message: &Message) -> ControlMessages {
+        let mut control = ControlMessages::EMPTY;
         if let Some(from) = message.from {
             control.add_source(from, self.is_ipv6);
         }
@@ -128,7 +128,7 @@ fn can_append(payloads: &[IoSlice<'_>], size: usize) -> bool {
 }
 
 /// Create the header of a message. The header points into all three arguments.
-fn header(to: &SockAddr, control: &mut Control, payloads: &[IoSlice<'_>]) -> mmsghdr {
+fn header(to: &SockAddr, control: &mut ControlMessages, payloads: &[IoSlice<'_>]) -> mmsghdr {
     // SAFETY: a zeroed mmsghdr is valid.
     let mut header: mmsghdr = unsafe { mem::zeroed() };
     header.msg_hdr.msg_name = to.as_ptr().cast_mut().cast();

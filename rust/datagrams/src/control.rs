@@ -55,13 +55,13 @@ pub(crate) fn local_address(header: &msghdr) -> Option<IpAddr> {
 
 /// Buffer for the control messages of one message.
 #[repr(C, align(8))] // alignment of a cmsghdr
-pub(crate) struct Control {
+pub(crate) struct ControlMessages {
     pub(crate) bytes: [u8; CAPACITY],
     /// Length of the control messages written so far, in bytes.
     pub(crate) length: usize,
 }
 
-impl Control {
+impl ControlMessages {
     pub(crate) const EMPTY: Self = Self { bytes: [0; CAPACITY], length: 0 };
 
     /// Set the local address to send from. An IPv6 socket needs IPv4 addresses in their IPv6-mapped form.

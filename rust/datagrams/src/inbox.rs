@@ -6,7 +6,7 @@ use std::{io, mem, ptr};
 
 use libc::{iovec, mmsghdr, sockaddr_in, sockaddr_in6};
 
-use crate::control::{self, Control};
+use crate::control::{self, ControlMessages};
 
 /// Maximum number of datagrams that one system call reads.
 const CAPACITY: usize = 32;
@@ -15,7 +15,7 @@ const MAX_DATAGRAM_BYTES: usize = 2048;
 
 /// A received datagram.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub struct Received<'a> {
+pub struct ReceivedDatagram<'a> {
     /// Address of the sender.
     pub from: SocketAddr,
     /// Local address that the datagram was sent to.
@@ -39,9 +39,9 @@ impl Default for Inbox {
 
 impl Inbox {
     /// Iterate over the datagrams in the order of their arrival.
-    pub fn iter(&self) -> impl ExactSizeIterator<Item = Received<'_>> {
+    pub fn iter(&self) -> impl ExactSizeIterator<Item = ReceivedDatagram<'_>> {
         let datagrams = self.datagrams.iter().zip(&self.payloads);
-        datagrams.map(|(&(from, to, length), payload)| Received { from, to, bytes: &payload[..length] })
+        datagrams.map(|(&(from, to, length), payload)| ReceivedDatagram { from, to, bytes: &payload[..length] })
     }
 
     /// Return whether the socket may have more datagrams, because the inbox had no space left.
@@ -58,7 +58,7 @@ impl Inbox {
             [iovec; CAPACITY],
             [sockaddr_in6; CAPACITY],
         ) = unsafe { mem::zeroed() };
-        let mut controls = [Control::EMPTY; CAPACITY];
+        let mut controls = [ControlMessages::EMPTY; CAPACITY];
         let buffers = self.payloads.iter_mut().zip(&mut vectors).zip(senders.iter_mut().zip(&mut controls));
         for (header, ((payload, vector), (sender, control))) in headers.iter_mut().zip(buffers) {
             *vector = iovec { iov_base: payload.as_mut_ptr().cast(), iov_len: payload.len() };

@@ -20,11 +20,11 @@ use mio::net::UdpSocket;
 use socket2::SockRef;
 
 use crate::batch::Batch;
-pub use crate::inbox::{Inbox, Received};
+pub use crate::inbox::{Inbox, ReceivedDatagram};
 
 /// Datagram to send.
 #[derive(Clone, Copy, Debug)]
-pub struct Outgoing<'a> {
+pub struct OutgoingDatagram<'a> {
     /// Local address to send from, or `None` for the kernel's choice.
     pub from: Option<IpAddr>,
     /// Address of the receiver.
@@ -79,13 +79,13 @@ impl DatagramSocket {
     ///
     /// A local address that the host does not have (any more) is replaced with the kernel's choice. Return how many datagrams were lost
     /// because the kernel's buffer was full or there was no route.
-    pub fn send<'a>(&self, datagrams: impl IntoIterator<Item = Outgoing<'a>>) -> usize {
+    pub fn send<'a>(&self, datagrams: impl IntoIterator<Item = OutgoingDatagram<'a>>) -> usize {
         let datagrams = datagrams.into_iter();
         let capacity = datagrams.size_hint().1.unwrap_or(0);
         let mut batch = Batch::new(capacity, self.bound.is_ipv6(), self.can_segment.get());
-        for Outgoing { from, to, bytes } in datagrams {
+        for OutgoingDatagram { from, to, bytes } in datagrams {
             let from = from.filter(|from| self.bound.ip().is_unspecified() && !from.is_unspecified());
-            batch.push(Outgoing { from, to, bytes });
+            batch.push(OutgoingDatagram { from, to, bytes });
         }
         let refused = batch.send(self.socket.as_raw_fd());
         self.can_segment.set(batch.can_segment);
@@ -126,7 +126,7 @@ mod tests {
     fn send_sizes(socket: &DatagramSocket, from: Option<IpAddr>, client: &Blocking, sizes: &[usize]) -> Vec<Vec<u8>> {
         let payloads: Vec<Vec<u8>> = sizes.iter().zip(0..).map(|(&size, index)| vec![index; size]).collect();
         let to = client.local_addr().unwrap();
-        assert_eq!(socket.send(payloads.iter().map(|bytes| Outgoing { from, to, bytes })), 0);
+        assert_eq!(socket.send(payloads.iter().map(|bytes| OutgoingDatagram { from, to, bytes })), 0);
         payloads
     }
 
@@ -180,7 +180,8 @@ mod tests {
     #[test]
     fn datagrams_for_different_receivers_are_not_joined() {
         let ((socket, _), clients) = (open("127.0.0.1:0"), [client(), client()]);
-        let outgoing = |client: &Blocking| Outgoing { from: None, to: client.local_addr().unwrap(), bytes: b"x" };
+        let outgoing =
+            |client: &Blocking| OutgoingDatagram { from: None, to: client.local_addr().unwrap(), bytes: b"x" };
         assert_eq!(socket.send(clients.iter().map(outgoing)), 0);
         assert!(clients.iter().all(|client| read(client, 1) == [b"x"]));
     }
@@ -195,7 +196,7 @@ mod tests {
             let (mut inbox, mut numbers) = (Inbox::default(), Vec::new());
             while numbers.len() < 50 {
                 receive(&socket, &mut inbox);
-                for Received { from, to, bytes } in inbox.iter() {
+                for ReceivedDatagram { from, to, bytes } in inbox.iter() {
                     assert_eq!((from, to), (client.local_addr().unwrap(), socket.bound().ip()));
                     numbers.extend_from_slice(bytes);
                 }
@@ -213,9 +214,9 @@ mod tests {
             for asked in [[127, 0, 0, 1], OTHER] {
                 client.send_to(b"question", (IpAddr::from(asked), port)).unwrap();
                 receive(&socket, &mut inbox);
-                let Received { from, to, bytes } = inbox.iter().next().unwrap();
+                let ReceivedDatagram { from, to, bytes } = inbox.iter().next().unwrap();
                 assert_eq!((bytes, to.to_canonical()), (&b"question"[..], asked.into()));
-                assert_eq!(socket.send([Outgoing { from: Some(to), to: from, bytes: b"answer" }]), 0);
+                assert_eq!(socket.send([OutgoingDatagram { from: Some(to), to: from, bytes: b"answer" }]), 0);
                 assert_eq!(client.recv_from(&mut buffer).unwrap(), (6, (asked, port).into()));
             }
         }
@@ -227,7 +228,7 @@ mod tests {
             let ((socket, port), client) = (open(wildcard), client());
             let to = client.local_addr().unwrap();
             let sources = [Some(OTHER.into()), None, Some(OTHER.into())];
-            assert_eq!(socket.send(sources.map(|from| Outgoing { from, to, bytes: b"x" })), 0);
+            assert_eq!(socket.send(sources.map(|from| OutgoingDatagram { from, to, bytes: b"x" })), 0);
             let mut from: Vec<_> = sources.map(|_| client.recv_from(&mut [0; 1]).unwrap().1).into();
             from.sort();
             assert_eq!(from, [([127, 0, 0, 1], port), (OTHER, port), (OTHER, port)].map(Into::into));
@@ -238,7 +239,7 @@ mod tests {
     fn an_address_that_the_host_does_not_have_is_replaced() {
         let ((socket, port), client) = (open("0.0.0.0:0"), client());
         let foreign = Some([192, 0, 2, 1].into());
-        let outgoing = Outgoing { from: foreign, to: client.local_addr().unwrap(), bytes: b"x" };
+        let outgoing = OutgoingDatagram { from: foreign, to: client.local_addr().unwrap(), bytes: b"x" };
         assert_eq!(socket.send([outgoing, outgoing]), 0);
         for _ in 0..2 {
             assert_eq!(client.recv_from(&mut [0; 1]).unwrap().1, ([127, 0, 0, 1], port).into());
@@ -250,7 +251,7 @@ mod tests {
         let ((socket, _), client) = (open("127.0.0.1:0"), client());
         let to = client.local_addr().unwrap();
         let nowhere = SocketAddr::from(([0, 0, 0, 0, 0, 0, 0, 1], 9)); // an IPv4 socket has no route there
-        let outgoing = [nowhere, to].map(|to| Outgoing { from: None, to, bytes: b"x" });
+        let outgoing = [nowhere, to].map(|to| OutgoingDatagram { from: None, to, bytes: b"x" });
         assert_eq!(socket.send(outgoing), 1);
         assert_eq!(client.recv_from(&mut [0; 1]).unwrap().0, 1);
     }

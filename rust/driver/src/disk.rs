@@ -32,7 +32,7 @@ pub(crate) struct RestoredState {
 
 /// State directory and write-ahead log of a node, with the thread that writes them.
 #[derive(Debug)]
-pub(crate) struct Disk {
+pub(crate) struct MembershipStorage {
     store: Arc<Mutex<StateDirectory>>,
     queue: Arc<QueueState>,
     /// Sending end of the writer thread's queue. Set to None to end the thread.
@@ -61,7 +61,7 @@ fn locked<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
     mutex.lock().unwrap_or_else(PoisonError::into_inner)
 }
 
-impl Disk {
+impl MembershipStorage {
     pub(crate) fn open(
         directory: &Path,
         salt: u64,
@@ -137,7 +137,7 @@ impl Disk {
     }
 }
 
-impl Drop for Disk {
+impl Drop for MembershipStorage {
     /// Write everything that is queued, and close the files.
     fn drop(&mut self) {
         self.tasks = None;
@@ -243,8 +243,8 @@ mod tests {
             Self(std::env::temp_dir().join(name))
         }
 
-        fn open(&self) -> (Disk, Vec<u8>) {
-            let (disk, restored) = Disk::open(&self.0, 7, Arc::new(EventQueue::new(4).unwrap())).unwrap();
+        fn open(&self) -> (MembershipStorage, Vec<u8>) {
+            let (disk, restored) = MembershipStorage::open(&self.0, 7, Arc::new(EventQueue::new(4).unwrap())).unwrap();
             (disk, restored.records)
         }
 
@@ -259,7 +259,7 @@ mod tests {
         }
     }
 
-    fn await_wish(disk: &Disk) {
+    fn await_wish(disk: &MembershipStorage) {
         while !disk.needs_snapshot() {
             std::thread::yield_now(); // the writer has not finished yet
         }

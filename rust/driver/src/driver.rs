@@ -15,7 +15,7 @@ use palaver_gossip::{AdmissionTicket, Error, NodeId, Status, Vitals, first_incar
 
 use crate::clock;
 use crate::counts::DriverCounters;
-use crate::disk::{Disk, RestoredState};
+use crate::disk::{MembershipStorage, RestoredState};
 use crate::event_queue::{DriverEvent, EventQueue};
 use crate::reactor::{Reactor, WAKER};
 use crate::settings::{Settings, StartError};
@@ -98,7 +98,7 @@ impl Driver {
             None => (None, RestoredState::default()),
             Some(directory) => {
                 let salt = u64::from_le_bytes(random()?);
-                let (disk, restored) = Disk::open(directory, salt, Arc::clone(&events))?;
+                let (disk, restored) = MembershipStorage::open(directory, salt, Arc::clone(&events))?;
                 (Some(disk), restored)
             }
         };

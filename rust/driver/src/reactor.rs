@@ -14,11 +14,11 @@ use palaver_gossip::{Error, Vitals};
 
 use crate::clock::{moment, monotonic, thread_cpu};
 use crate::counts::DriverCounters;
-use crate::disk::Disk;
+use crate::disk::MembershipStorage;
 use crate::driver::{Job, JoinProgress, SharedState};
 use crate::event_queue::{DriverEvent, LinkSocket};
 use crate::sockets::BoundSockets;
-use crate::streams::{ReceivedStream, Streams};
+use crate::streams::{ReceivedStream, TcpStreams};
 use crate::watchdog::{CHECK_INTERVAL, LoopWatchdog, WatchdogEvent};
 
 const UDP: Token = Token(0);
@@ -37,11 +37,11 @@ pub(crate) struct Reactor {
     pub(crate) engine: Engine,
     pub(crate) bound: SocketAddr,
     pub(crate) seeds: JoinProgress,
-    pub(crate) streams: Streams,
+    pub(crate) streams: TcpStreams,
     poll: Poll,
     udp: UdpSocket,
     listener: TcpListener,
-    disk: Option<Disk>,
+    disk: Option<MembershipStorage>,
     shared: Arc<SharedState>,
     jobs: Receiver<Job>,
     output: Output,
@@ -59,7 +59,7 @@ impl Reactor {
         engine: Engine,
         (mut udp, mut listener, bound): BoundSockets,
         poll: Poll,
-        disk: Option<Disk>,
+        disk: Option<MembershipStorage>,
         shared: Arc<SharedState>,
         jobs: Receiver<Job>,
         watchdog: LoopWatchdog,
@@ -73,7 +73,7 @@ impl Reactor {
             poll,
             udp,
             listener,
-            streams: Streams::new(FIRST_STREAM),
+            streams: TcpStreams::new(FIRST_STREAM),
             disk,
             shared,
             jobs,
@@ -300,7 +300,8 @@ impl Reactor {
         self.counts.engine = self.engine.counters();
         self.counts.connections = self.streams.open_count() as u64;
         self.counts.broadcasts_lost = self.shared.events.total_lost();
-        self.counts.log_bytes_lost = self.disk.as_ref().map_or(self.counts.log_bytes_lost, Disk::lost_bytes);
+        self.counts.log_bytes_lost =
+            self.disk.as_ref().map_or(self.counts.log_bytes_lost, MembershipStorage::lost_bytes);
         self.counts.cpu_seconds = thread_cpu();
         *self.shared.counts.lock().unwrap_or_else(PoisonError::into_inner) = self.counts;
         self.counts

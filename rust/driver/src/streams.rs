@@ -31,7 +31,7 @@ const SCRATCH: usize = 64 << 10;
 
 /// Open TCP connections of the gossip port, each of which carries one message.
 #[derive(Debug, Default)]
-pub(crate) struct Streams {
+pub(crate) struct TcpStreams {
     /// Whether connections that start with [`LINK_PREFIX`] are passed to the application. Otherwise they are closed.
     pub(crate) takes_links: bool,
     inbound: HashMap<Token, InboundStream>,
@@ -62,7 +62,7 @@ pub(crate) enum ReceivedStream {
     Link(OwnedFd),
 }
 
-impl Streams {
+impl TcpStreams {
     /// Create an empty set of connections, whose poll tokens start after `first`.
     pub(crate) fn new(first: usize) -> Self {
         Self { next_token: first, scratch: vec![0; SCRATCH], ..Self::default() }

@@ -10,7 +10,7 @@
 use blake3::IncrementCounter;
 use blake3::platform::Platform;
 
-use crate::{NodeId, Precedence};
+use crate::{NodeId, VersionedStatus};
 
 /// Hash input for one member: id, incarnation, status and digest of its signed record, padded to one BLAKE3 block.
 type HashInput = [u8; 64];
@@ -44,14 +44,14 @@ impl TableDigest {
     }
 
     /// Add the hash of a member that was appended to the membership table.
-    pub(crate) fn push(&mut self, id: &NodeId, precedence: Precedence, record: &[u8; 16]) {
+    pub(crate) fn push(&mut self, id: &NodeId, precedence: VersionedStatus, record: &[u8; 16]) {
         let row = self.fingerprints.len();
         self.fingerprints.push(0); // contributes nothing until it is hashed
         self.change(row, id, precedence, record);
     }
 
     /// Queue a row of the membership table for rehashing, because the member's status or record has changed.
-    pub(crate) fn change(&mut self, row: usize, id: &NodeId, precedence: Precedence, record: &[u8; 16]) {
+    pub(crate) fn change(&mut self, row: usize, id: &NodeId, precedence: VersionedStatus, record: &[u8; 16]) {
         let row = u32::try_from(row).expect("a row number has 32 bits");
         let waiting = &self.rows[..self.queued];
         let slot = waiting.iter().position(|&other| other == row).unwrap_or(self.queued);
@@ -167,7 +167,7 @@ mod tests {
         ) {
             let (mut digest, mut rows) = (TableDigest::new(), Vec::<(NodeId, HashInput)>::new());
             for (verb, which, incarnation) in script {
-                let precedence = Precedence::new(incarnation, Status::Alive).unwrap();
+                let precedence = VersionedStatus::new(incarnation, Status::Alive).unwrap();
                 let record = [incarnation as u8; 16];
                 let block = |id: &NodeId| {
                     let block = [&id.as_bytes()[..], &precedence.bits().to_le_bytes(), &record, &[0; 24]].concat();

@@ -66,6 +66,6 @@ pub use rng::{Rng, ln};
 pub use signature::{PublicKey, SignedMessage, verify, verify_batch};
 pub use signed_vitals::{SignedVitals, Vitals};
 pub use state::{INCARNATIONS_RESERVED, SavedState, ceiling_for, decode_ceiling, encode_ceiling, first_incarnation};
-pub use status::{MAX_INCARNATION, Precedence, Status};
+pub use status::{MAX_INCARNATION, Status, VersionedStatus};
 pub use time::Time;
 pub use wal::{LOG_HEAD, LogContents, LogEnd, LogFrame, LogWriter, replay};

@@ -8,7 +8,7 @@ use std::sync::Arc;
 use hashbrown::HashTable;
 
 use crate::digest::TableDigest;
-use crate::{Error, IdHashBuilder, NodeId, NodeRecord, Precedence, RecordOrder, SignedVitals, Status, Time};
+use crate::{Error, IdHashBuilder, NodeId, NodeRecord, RecordOrder, SignedVitals, Status, Time, VersionedStatus};
 
 /// Default maximum number of members: 2^20.
 pub const DEFAULT_MAX_MEMBERS: usize = 1 << 20;
@@ -19,7 +19,7 @@ pub struct MemberEntry {
     /// Id of the node.
     pub id: NodeId,
     /// Incarnation and status, which are gossiped.
-    pub precedence: Precedence,
+    pub precedence: VersionedStatus,
     /// Time of the latest sign of life by the local clock. Not part of the digest.
     pub last_heartbeat: Time,
 }
@@ -78,7 +78,7 @@ impl MembershipTable {
             vitals: Vec::new(),
             digest: TableDigest::new(),
         };
-        let alive = Precedence::new(0, Status::Alive)?;
+        let alive = VersionedStatus::new(0, Status::Alive)?;
         table.insert(MemberEntry { id: self_id, precedence: alive, last_heartbeat: Time::ZERO }, Time::ZERO);
         Ok(table)
     }
@@ -149,7 +149,7 @@ impl MembershipTable {
         now: Time,
     ) -> Result<bool, Error> {
         let known = || self.get(&id).map_or(0, |entry| entry.precedence.incarnation());
-        let precedence = Precedence::new(incarnation.unwrap_or_else(known), status)?;
+        let precedence = VersionedStatus::new(incarnation.unwrap_or_else(known), status)?;
         let default_heartbeat = if status == Status::Alive { now } else { Time::ZERO };
         let statement = MemberEntry { id, precedence, last_heartbeat: last_heartbeat.unwrap_or(default_heartbeat) };
         self.reserve_one(&id)?;
@@ -290,7 +290,7 @@ impl MembershipTable {
     }
 
     /// Return the incarnation and status to store for a report about `row`. A failure report about the local node is refuted instead.
-    fn effective_precedence(&self, row: usize, precedence: Precedence) -> Precedence {
+    fn effective_precedence(&self, row: usize, precedence: VersionedStatus) -> VersionedStatus {
         match (row, self.leaving) {
             (OWN, false) => precedence.refuted(),
             (OWN, true) => precedence.departed(),
@@ -304,7 +304,7 @@ impl MembershipTable {
     }
 
     /// Return whether merging `precedence` would add the member `id`, or advance its incarnation or status.
-    pub(crate) fn is_news(&self, id: &NodeId, precedence: Precedence) -> bool {
+    pub(crate) fn is_news(&self, id: &NodeId, precedence: VersionedStatus) -> bool {
         self.find(id).is_none_or(|row| self.effective_precedence(row, precedence) > self.rows[row].precedence)
     }
 

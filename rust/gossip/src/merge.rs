@@ -11,7 +11,7 @@ use crate::membership::StoredRecord;
 use crate::record;
 use crate::signed_body::SignedBody;
 use crate::{
-    Error, MemberEntry, MembershipTable, NodeId, NodeRecord, Precedence, RecordOrder, SignedVitals, Status, Time,
+    Error, MemberEntry, MembershipTable, NodeId, NodeRecord, RecordOrder, SignedVitals, Status, Time, VersionedStatus,
 };
 
 /// Result of merging encoded records.
@@ -71,7 +71,7 @@ impl MembershipTable {
                     if self.has_exactly(&id, bits) {
                         continue; // the usual case between nodes with equal views
                     }
-                    let precedence = Precedence::from_bits(bits)?;
+                    let precedence = VersionedStatus::from_bits(bits)?;
                     if self.is_news(&id, precedence) {
                         if entries.is_empty() {
                             entries.reserve(bytes.len() / record::STATUS_RECORD_LENGTH); // at most one allocation
@@ -99,7 +99,7 @@ impl MembershipTable {
                     let report = Box::new(SignedVitals::decode(part.body())?);
                     let id = report.node_id();
                     if self.vitals(&id).is_none_or(|stored| report.is_later_than(stored)) {
-                        let precedence = Precedence::new(report.incarnation(), Status::Alive)?;
+                        let precedence = VersionedStatus::new(report.incarnation(), Status::Alive)?;
                         entries.push(MemberEntry { id, precedence, last_heartbeat: Time::ZERO });
                         reports.push((id, report));
                     }

@@ -12,7 +12,7 @@
 use crate::id::half_hash;
 use crate::record::word;
 use crate::signed_body::SignedBody;
-use crate::{Error, KeyManager, NodeId, NodeMetadata, Precedence, Status, record};
+use crate::{Error, KeyManager, NodeId, NodeMetadata, Status, VersionedStatus, record};
 
 const FIXED: usize = 49;
 const SIGNATURE: usize = 64;
@@ -74,7 +74,7 @@ const RUN_BYTES: usize = 42;
 #[derive(Debug, Clone, PartialEq)]
 pub struct NodeRecord {
     pub(crate) body: SignedBody,
-    precedence: Precedence,
+    precedence: VersionedStatus,
     issued_at: u64,
     name: String,
     address: String,
@@ -100,7 +100,7 @@ impl NodeRecord {
     /// Sign a record. A node can declare itself only as alive or left.
     pub fn sign(
         keys: &KeyManager,
-        precedence: Precedence,
+        precedence: VersionedStatus,
         issued_at: u64,
         name: &str,
         address: &str,
@@ -113,7 +113,7 @@ impl NodeRecord {
     #[expect(clippy::too_many_arguments, reason = "the fields of the record, each once")]
     pub(crate) fn sign_run(
         keys: &KeyManager,
-        precedence: Precedence,
+        precedence: VersionedStatus,
         issued_at: u64,
         name: &str,
         address: &str,
@@ -171,7 +171,7 @@ impl NodeRecord {
         };
         let mut record = Self {
             body: SignedBody::unchecked(CONTEXT, bytes),
-            precedence: Precedence::new(word(bytes, 32), status)?,
+            precedence: VersionedStatus::new(word(bytes, 32), status)?,
             issued_at: word(bytes, 40),
             name: String::new(),
             address: String::new(),
@@ -262,7 +262,7 @@ impl NodeRecord {
     }
 
     /// Return the incarnation, and whether the node is alive or has left.
-    pub fn precedence(&self) -> Precedence {
+    pub fn precedence(&self) -> VersionedStatus {
         self.precedence
     }
 
@@ -334,7 +334,7 @@ mod tests {
     fn a_renewal_says_the_same_later_and_nothing_else() {
         let keys = KeyManager::from_seed(&[1; 32]);
         let record = |incarnation, status, issued_at, name: &str| {
-            let precedence = Precedence::new(incarnation, status).unwrap();
+            let precedence = VersionedStatus::new(incarnation, status).unwrap();
             let place = NodeMetadata::new("eu", "eu-1").unwrap();
             NodeRecord::sign(&keys, precedence, issued_at, name, "192.0.2.1:7946", &place).unwrap()
         };
@@ -351,7 +351,7 @@ mod tests {
     #[test]
     fn a_record_says_whether_its_node_takes_links_and_one_of_before_says_no() {
         let keys = KeyManager::from_seed(&[1; 32]);
-        let alive = Precedence::new(5, Status::Alive).unwrap();
+        let alive = VersionedStatus::new(5, Status::Alive).unwrap();
         let takes_links = |takes_links| {
             let handshake_info = HandshakeInfo { epoch: 1, exchange: [2; 32], versions: (1, 1), takes_links };
             let place = NodeMetadata::default();

@@ -7,7 +7,7 @@
 //! Records are stored and forwarded unchanged, so that signatures stay valid. A reader skips records of an unknown kind, unless the kind is
 //! critical: then it rejects the whole input.
 
-use crate::{Error, NodeId, NodeRecord, Precedence, SignedVitals};
+use crate::{Error, NodeId, NodeRecord, SignedVitals, VersionedStatus};
 
 /// Flag in a record's type byte: a reader that does not know the type must reject the input instead of skipping the record.
 pub const CRITICAL: u8 = 0x80;
@@ -43,7 +43,7 @@ pub const STATUS_RECORD_LENGTH: usize = HEAD + STATUS;
 #[derive(Debug, Clone, PartialEq)]
 pub enum Record {
     /// Id of a member, with its incarnation and status.
-    Status(NodeId, Precedence),
+    Status(NodeId, VersionedStatus),
     /// Record of a node about itself. The signature is not checked.
     Node(Box<NodeRecord>),
     /// Load report of a node. The signature is not checked.
@@ -71,7 +71,7 @@ pub fn framed(kind: u8, body: &[u8]) -> Vec<u8> {
 }
 
 /// Append a status record to `out`.
-pub fn write_status(out: &mut Vec<u8>, id: &NodeId, precedence: Precedence) {
+pub fn write_status(out: &mut Vec<u8>, id: &NodeId, precedence: VersionedStatus) {
     let mut body = [0; STATUS];
     body[..16].copy_from_slice(id.as_bytes());
     body[16..].copy_from_slice(&precedence.bits().to_le_bytes());
@@ -97,9 +97,9 @@ impl RawRecord<'_> {
         &self.whole[HEAD..]
     }
 
-    pub(crate) fn status(&self) -> Result<(NodeId, Precedence), Error> {
+    pub(crate) fn status(&self) -> Result<(NodeId, VersionedStatus), Error> {
         let (id, bits) = self.status_bits()?;
-        Ok((id, Precedence::from_bits(bits)?))
+        Ok((id, VersionedStatus::from_bits(bits)?))
     }
 
     /// Return the member id and the encoded incarnation and status of a status record, without validating the latter.

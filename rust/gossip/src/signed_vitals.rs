@@ -14,7 +14,7 @@
 
 use crate::record::word;
 use crate::signed_body::{MIN_BYTES, SignedBody};
-use crate::{Error, KeyManager, MAX_INCARNATION, NodeId, Precedence, Status, record};
+use crate::{Error, KeyManager, MAX_INCARNATION, NodeId, Status, VersionedStatus, record};
 
 const CONTENT: usize = 23;
 const CONTEXT: &[u8] = b"palaver beat v1\0";
@@ -39,7 +39,7 @@ pub struct SignedVitals {
 impl SignedVitals {
     /// Sign a report with sequence number `seq` within an incarnation.
     pub fn sign(keys: &KeyManager, incarnation: u64, seq: u64, vitals: Vitals) -> Result<Self, Error> {
-        let alive = Precedence::new(incarnation, Status::Alive)?;
+        let alive = VersionedStatus::new(incarnation, Status::Alive)?;
         let mut content = [0; CONTENT];
         content[..8].copy_from_slice(&alive.incarnation().to_le_bytes());
         content[8..16].copy_from_slice(&seq.to_le_bytes());

@@ -60,13 +60,13 @@ impl fmt::Display for Status {
     }
 }
 
-/// Incarnation and status as one number, `incarnation << 3 | status`. Of two statements about a node, the one with the greater precedence
-/// wins.
+/// Incarnation and status as one number, `incarnation << 3 | status`. Of two statements about a node, the greater value takes
+/// precedence.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash)]
-pub struct Precedence(u64);
+pub struct VersionedStatus(u64);
 
-impl Precedence {
-    /// Create the precedence of `status` at `incarnation`. Fails if the incarnation is too high.
+impl VersionedStatus {
+    /// Combine `status` and `incarnation`. Fails if the incarnation is too high.
     pub fn new(incarnation: u64, status: Status) -> Result<Self, Error> {
         let last = match status {
             Status::Alive | Status::Banned => MAX_INCARNATION,
@@ -120,32 +120,32 @@ mod tests {
 
     #[test]
     fn incarnation_goes_before_rank() {
-        let dead = Precedence::new(4, Status::Dead).unwrap();
-        let alive = Precedence::new(5, Status::Alive).unwrap();
+        let dead = VersionedStatus::new(4, Status::Dead).unwrap();
+        let alive = VersionedStatus::new(5, Status::Alive).unwrap();
         assert!(alive > dead);
-        assert!(dead > Precedence::new(4, Status::Suspect).unwrap());
+        assert!(dead > VersionedStatus::new(4, Status::Suspect).unwrap());
     }
 
     #[test]
     fn bits_are_read_back_and_ranks_without_a_status_refused() {
         for status in Status::ALL {
-            let precedence = Precedence::new(MAX_INCARNATION - 1, status).unwrap();
-            assert_eq!(Precedence::from_bits(precedence.bits()), Ok(precedence));
+            let precedence = VersionedStatus::new(MAX_INCARNATION - 1, status).unwrap();
+            assert_eq!(VersionedStatus::from_bits(precedence.bits()), Ok(precedence));
             assert_eq!(status.as_str().parse(), Ok(status));
         }
-        assert_eq!(Precedence::from_bits(6), Err(Error::Status));
-        assert_eq!(Precedence::from_bits(7), Err(Error::Status));
-        assert_eq!(Precedence::new(MAX_INCARNATION + 1, Status::Alive), Err(Error::Incarnation));
+        assert_eq!(VersionedStatus::from_bits(6), Err(Error::Status));
+        assert_eq!(VersionedStatus::from_bits(7), Err(Error::Status));
+        assert_eq!(VersionedStatus::new(MAX_INCARNATION + 1, Status::Alive), Err(Error::Incarnation));
     }
 
     #[test]
     fn nobody_can_be_accused_where_no_answer_is_left() {
         for status in [Status::Suspect, Status::Unreachable, Status::Dead, Status::Left] {
-            assert_eq!(Precedence::new(MAX_INCARNATION, status), Err(Error::Incarnation));
-            let last = Precedence::new(MAX_INCARNATION - 1, status).unwrap();
+            assert_eq!(VersionedStatus::new(MAX_INCARNATION, status), Err(Error::Incarnation));
+            let last = VersionedStatus::new(MAX_INCARNATION - 1, status).unwrap();
             assert!(last.refuted() > last);
         }
-        let last = Precedence::new(MAX_INCARNATION, Status::Alive).unwrap();
+        let last = VersionedStatus::new(MAX_INCARNATION, Status::Alive).unwrap();
         assert_eq!((last.refuted(), last.departed()), (last, last));
     }
 }

@@ -5,8 +5,8 @@ use std::alloc::{GlobalAlloc, Layout, System};
 use std::cell::Cell;
 
 use palaver_gossip::{
-    BroadcastBuffer, ChangeKey, IdHashBuilder, KeyManager, MembershipTable, NodeId, NodeMetadata, NodeRecord,
-    Precedence, Priority, Status, Time, record,
+    BroadcastBuffer, ChangeKey, IdHashBuilder, KeyManager, MembershipTable, NodeId, NodeMetadata, NodeRecord, Priority,
+    Status, Time, VersionedStatus, record,
 };
 
 /// System allocator with statistics for each thread, because tests run in parallel.
@@ -52,7 +52,7 @@ fn id(n: usize) -> NodeId {
 
 fn status(n: usize) -> Vec<u8> {
     let mut bytes = Vec::new();
-    record::write_status(&mut bytes, &id(n), Precedence::new(1, Status::Alive).unwrap());
+    record::write_status(&mut bytes, &id(n), VersionedStatus::new(1, Status::Alive).unwrap());
     bytes
 }
 
@@ -103,7 +103,7 @@ fn a_member_with_a_record_takes_at_most_450_bytes() {
     let record = |n: usize| {
         let mut seed = [0; 32];
         seed[..8].copy_from_slice(&n.to_le_bytes());
-        let (keys, alive) = (KeyManager::from_seed(&seed), Precedence::new(1, Status::Alive).unwrap());
+        let (keys, alive) = (KeyManager::from_seed(&seed), VersionedStatus::new(1, Status::Alive).unwrap());
         let name = format!("node-{n}");
         NodeRecord::sign(&keys, alive, 1, &name, "10.0.0.1:7946", &place).unwrap().framed()
     };

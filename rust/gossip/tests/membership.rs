@@ -2,7 +2,7 @@
 #![allow(clippy::unwrap_used)]
 
 use palaver_gossip::{
-    Error, IdHashBuilder, MAX_INCARNATION, MemberEntry, MembershipTable, NodeId, Precedence, Status, Time,
+    Error, IdHashBuilder, MAX_INCARNATION, MemberEntry, MembershipTable, NodeId, Status, Time, VersionedStatus,
 };
 use proptest::prelude::*;
 
@@ -15,7 +15,7 @@ fn id(index: u8) -> NodeId {
 fn entry(index: u8, incarnation: u64, status: Status, heartbeat: f64) -> MemberEntry {
     MemberEntry {
         id: id(index),
-        precedence: Precedence::new(incarnation, status).unwrap(),
+        precedence: VersionedStatus::new(incarnation, status).unwrap(),
         last_heartbeat: Time::new(heartbeat).unwrap(),
     }
 }
@@ -170,13 +170,13 @@ fn a_node_answers_what_it_hears_of_itself() {
         let mut table = table();
         let own = |table: &MembershipTable| table.get(&id(0)).unwrap().precedence;
         for &(incarnation, status) in local {
-            let holds = Precedence::new(incarnation, status).unwrap() > own(&table);
+            let holds = VersionedStatus::new(incarnation, status).unwrap() > own(&table);
             assert_eq!(table.update(id(0), Some(incarnation), status, None, now()), Ok(holds), "{case}");
         }
         let before = own(&table);
         let received: Vec<_> = received.iter().map(|&(number, status)| entry(0, number, status, 0.0)).collect();
         let news = table.merge(&received, now()).unwrap();
-        assert_eq!(own(&table), Precedence::new(answer.0, answer.1).unwrap(), "{case}");
+        assert_eq!(own(&table), VersionedStatus::new(answer.0, answer.1).unwrap(), "{case}");
         assert_eq!(news.last().map_or(before, |row| row.precedence), own(&table), "{case}");
     }
 }

@@ -3,8 +3,8 @@
 
 use palaver_gossip::record::{self, CRITICAL, KIND_NODE};
 use palaver_gossip::{
-    Error, IdHashBuilder, KeyManager, MembershipTable, NodeMetadata, NodeRecord, Precedence, SignedVitals, Status,
-    Time, Vitals,
+    Error, IdHashBuilder, KeyManager, MembershipTable, NodeMetadata, NodeRecord, SignedVitals, Status, Time,
+    VersionedStatus, Vitals,
 };
 use proptest::prelude::*;
 
@@ -22,7 +22,7 @@ fn now() -> Time {
 
 fn signed(n: u8, incarnation: u64, issued_at: u64, status: Status, name: &str) -> NodeRecord {
     let place = NodeMetadata::new("eu", "a").unwrap();
-    let precedence = Precedence::new(incarnation, status).unwrap();
+    let precedence = VersionedStatus::new(incarnation, status).unwrap();
     NodeRecord::sign(&keys(n), precedence, issued_at, name, "10.0.0.1:7946", &place).unwrap()
 }
 
@@ -35,7 +35,7 @@ fn forged(record: &NodeRecord) -> Vec<u8> {
 
 fn status(n: u8, incarnation: u64, status: Status) -> Vec<u8> {
     let mut bytes = Vec::new();
-    record::write_status(&mut bytes, &keys(n).node_id(), Precedence::new(incarnation, status).unwrap());
+    record::write_status(&mut bytes, &keys(n).node_id(), VersionedStatus::new(incarnation, status).unwrap());
     bytes
 }
 
@@ -129,7 +129,7 @@ fn a_node_record_tells_who_and_where() {
     let known = table.record(&keys(1).node_id()).unwrap();
     assert_eq!((known.name(), known.address(), known.metadata().zone()), ("beta", "10.0.0.1:7946", "a"));
     assert!(known.verify());
-    assert_eq!(table.get(&keys(1).node_id()).unwrap().precedence, Precedence::new(3, Status::Alive).unwrap());
+    assert_eq!(table.get(&keys(1).node_id()).unwrap().precedence, VersionedStatus::new(3, Status::Alive).unwrap());
 }
 
 #[test]
@@ -221,7 +221,7 @@ fn unknown_fields_survive_with_their_signature() {
 #[test]
 fn only_alive_and_left_are_a_nodes_own_to_say() {
     let sign = |status, name: &str| {
-        let precedence = Precedence::new(0, status).unwrap();
+        let precedence = VersionedStatus::new(0, status).unwrap();
         NodeRecord::sign(&keys(1), precedence, 0, name, "", &NodeMetadata::default())
     };
     assert_eq!(sign(Status::Dead, ""), Err(Error::OwnStatus));
@@ -234,7 +234,7 @@ fn a_beat_tells_how_a_node_is_doing_and_that_it_lives() {
     table.merge_bytes(&beat(1, 2, 1, 9).framed(), now()).unwrap();
     let id = keys(1).node_id();
     let entry = table.get(&id).unwrap();
-    assert_eq!(entry.precedence, Precedence::new(2, Status::Alive).unwrap());
+    assert_eq!(entry.precedence, VersionedStatus::new(2, Status::Alive).unwrap());
     assert_eq!(entry.last_heartbeat, now());
     assert_eq!(table.vitals(&id).unwrap().vitals(), Vitals { load: 9, sessions: 70_000, draining: true });
 }

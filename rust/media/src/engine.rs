@@ -10,8 +10,8 @@ use std::time::Instant;
 
 use mio::{Poll, Waker};
 use palaver_sfu::{
-    Data, Event, LayerPreference, LayerReason, LayerStatus, MediaKind, Mid, NegotiationError, PeerId, Section, Sfu,
-    State,
+    DataMessage, Event, LayerPreference, LayerReason, LayerStatus, MediaKind, Mid, NegotiationError, PeerId, Section,
+    Sfu, State,
 };
 use pyo3::IntoPyObjectExt;
 use pyo3::exceptions::{PyOSError, PyValueError};
@@ -19,7 +19,7 @@ use pyo3::prelude::*;
 use pyo3::types::PyBytes;
 
 use crate::events::{EngineEvent, EventQueue};
-use crate::reactor::{Counts, Job, Reactor, WAKER};
+use crate::reactor::{Job, Reactor, ReactorCounters, WAKER};
 use crate::sockets;
 
 /// Native media engine. Its thread forwards media between all peers, which share one UDP and TCP port.
@@ -28,7 +28,7 @@ pub(crate) struct Engine {
     jobs: Mutex<Sender<Job>>,
     waker: Waker,
     event_queue: Arc<EventQueue>,
-    counts: Arc<Counts>,
+    counts: Arc<ReactorCounters>,
     thread: Mutex<Option<JoinHandle<()>>>,
     port: u16,
 }
@@ -45,7 +45,8 @@ impl Engine {
         let port = sockets[0].advertised[0].port();
         let sfu =
             Sfu::new(sockets::candidates(&sockets)).ok_or_else(|| PyOSError::new_err("no certificate can be made"))?;
-        let (poll, event_queue, counts) = (Poll::new()?, Arc::new(EventQueue::new()?), Arc::new(Counts::default()));
+        let (poll, event_queue, counts) =
+            (Poll::new()?, Arc::new(EventQueue::new()?), Arc::new(ReactorCounters::default()));
         let waker = Waker::new(poll.registry(), WAKER)?;
         let (jobs, inbox) = channel();
         let reactor = Reactor::new(sfu, event_queue.clone(), poll, sockets, inbox, counts.clone())?;
@@ -119,7 +120,7 @@ impl Engine {
         is_text: bool,
         sender: Option<PeerId>,
     ) -> PyResult<()> {
-        let data = Data { is_text, bytes: data };
+        let data = DataMessage { is_text, bytes: data };
         self.job(move |reactor| reactor.sfu.send(sender, &to, &label, data, Instant::now()))
     }
 
@@ -176,7 +177,7 @@ fn event_to_python(python: Python<'_>, event: Event) -> PyResult<Py<PyAny>> {
         Event::Speakers(room, speakers) => ("speakers", room, speakers).into_py_any(python),
         Event::Channel(peer, label, is_open) => ("channel", peer, label, is_open).into_py_any(python),
         Event::ChannelBroken(peer, label, why) => ("channel_broken", peer, label, why).into_py_any(python),
-        Event::Data(peer, label, Data { is_text, bytes }) => {
+        Event::Data(peer, label, DataMessage { is_text, bytes }) => {
             ("data", peer, label, PyBytes::new(python, &bytes), is_text).into_py_any(python)
         }
     }

@@ -10,12 +10,12 @@ use std::sync::mpsc::Receiver;
 use std::time::{Duration, Instant};
 
 use mio::{Events, Interest, Poll, Token};
-use palaver_datagrams::{Inbox, Received};
+use palaver_datagrams::{Inbox, ReceivedDatagram};
 use palaver_sfu::{Datagram, Protocol, Sfu};
 
 use crate::batch_send;
 use crate::events::{EngineEvent, EventQueue};
-use crate::moderation::Moderation;
+use crate::moderation::WakeupModeration;
 use crate::send_pool::SendPool;
 use crate::sockets::AddressSockets;
 use crate::tcp::TcpConnections;
@@ -35,7 +35,7 @@ const AFTER_FAULT: Duration = Duration::from_millis(100);
 
 /// Packet counters for metrics. Separate counts for UDP and TCP reveal a firewall that blocks one of the two.
 #[derive(Default)]
-pub(crate) struct Counts {
+pub(crate) struct ReactorCounters {
     pub(crate) forwarded: AtomicU64,
     /// Datagrams received over UDP.
     pub(crate) datagrams: AtomicU64,
@@ -53,11 +53,11 @@ pub(crate) struct Reactor {
     poll: Poll,
     sockets: Vec<AddressSockets>,
     inbox: Inbox,
-    moderation: Moderation,
+    moderation: WakeupModeration,
     connections: TcpConnections,
     send_pool: SendPool,
     jobs: Receiver<Job>,
-    counts: Arc<Counts>,
+    counts: Arc<ReactorCounters>,
 }
 
 impl Reactor {
@@ -67,7 +67,7 @@ impl Reactor {
         poll: Poll,
         mut sockets: Vec<AddressSockets>,
         jobs: Receiver<Job>,
-        counts: Arc<Counts>,
+        counts: Arc<ReactorCounters>,
     ) -> io::Result<Self> {
         for (index, pair) in sockets.iter_mut().enumerate() {
             let token = FIRST_SOCKET + 2 * index;
@@ -83,7 +83,7 @@ impl Reactor {
             poll,
             sockets,
             inbox: Inbox::default(),
-            moderation: Moderation::new(Instant::now()),
+            moderation: WakeupModeration::new(Instant::now()),
             connections,
             send_pool,
             jobs,
@@ -179,7 +179,7 @@ impl Reactor {
                 Err(_) => continue, // an ICMP error about an earlier datagram
             }
             self.counts.datagrams.fetch_add(self.inbox.iter().len() as u64, Relaxed);
-            for Received { from, to, bytes } in self.inbox.iter() {
+            for ReceivedDatagram { from, to, bytes } in self.inbox.iter() {
                 let to = SocketAddr::new(to, socket.bound().port());
                 let datagram = Datagram { protocol: Protocol::Udp, from, to, bytes };
                 self.moderation.record(datagram.is_control());

@@ -14,7 +14,7 @@
 use std::collections::VecDeque;
 use std::time::{Duration, Instant};
 
-use crate::pacer::{PACKET_BITS, Pace};
+use crate::pacer::{PACKET_BITS, PacingLimits};
 use crate::rtcp::CLOCK_PERIOD;
 
 const SECOND: i64 = 1_000_000;
@@ -69,7 +69,7 @@ const SHORT_BURST: Duration = Duration::from_millis(5);
 pub(crate) struct BandwidthEstimator {
     start: Instant,
     /// Recently sent packets, oldest first. `first` is the transport-wide sequence number of the oldest.
-    sent: VecDeque<Sent>,
+    sent: VecDeque<SentPacketInfo>,
     first: u64,
     /// Start and minimum transit time of each recent second, in microseconds. Transit times include the offset of the receiver's clock.
     shortest: VecDeque<(i64, i64)>,
@@ -85,7 +85,7 @@ pub(crate) struct BandwidthEstimator {
     /// Total bitrate of the streams that are currently sent, in bits per second.
     needed: f64,
     /// Latest result of `budget`, or None if the receiver had sent no feedback for a second at that time.
-    allocated: Option<Budget>,
+    allocated: Option<BitrateBudget>,
     /// Queueing delay in microseconds.
     delay: f64,
     bad_reports: u32,
@@ -98,7 +98,7 @@ pub(crate) struct BandwidthEstimator {
 }
 
 #[derive(Clone, Copy)]
-struct Sent {
+struct SentPacketInfo {
     at: i64,
     size: u32,
 }
@@ -153,7 +153,7 @@ pub(crate) struct SendStamp {
 
 /// Available bitrate for audio and video, in bits per second.
 #[derive(Clone, Copy, Debug, PartialEq)]
-pub(crate) struct Budget {
+pub(crate) struct BitrateBudget {
     pub(crate) rate: f64,
     /// Whether streams may change to higher layers if the budget allows it.
     pub(crate) may_rise: bool,
@@ -212,7 +212,7 @@ impl BandwidthEstimator {
             self.sent.pop_front();
             self.first += 1;
         }
-        self.sent.push_back(Sent { at, size: size as u32 });
+        self.sent.push_back(SentPacketInfo { at, size: size as u32 });
     }
 
     /// Return whether a bandwidth probe is running, so that idle time must be filled with padding. Abort a probe without feedback.
@@ -225,12 +225,12 @@ impl BandwidthEstimator {
     }
 
     /// Return the pacer's limits: above the bitrate of the streams, so that key frames pass quickly, but lower while a queue drains.
-    pub(crate) fn pace(&self) -> Pace {
+    pub(crate) fn pace(&self) -> PacingLimits {
         let Estimate { rate, floor, .. } = self.estimate;
         match self.probe {
-            Some(probe) => Pace { rate: probe.rate, burst: SHORT_BURST },
-            None if self.suspicion.is_some() => Pace { rate: DRAINING * rate, burst: SHORT_BURST },
-            None => Pace { rate: (1.5 * rate.max(self.needed)).max(floor), burst: self.burst },
+            Some(probe) => PacingLimits { rate: probe.rate, burst: SHORT_BURST },
+            None if self.suspicion.is_some() => PacingLimits { rate: DRAINING * rate, burst: SHORT_BURST },
+            None => PacingLimits { rate: (1.5 * rate.max(self.needed)).max(floor), burst: self.burst },
         }
     }
 
@@ -423,7 +423,7 @@ impl BandwidthEstimator {
     // --- allocation ---
 
     /// Return the bitrate budget, which is at least the streams' current bitrate `needed` (bits per second) unless congestion is certain.
-    pub(crate) fn budget(&mut self, needed: f64, now: Instant) -> Budget {
+    pub(crate) fn budget(&mut self, needed: f64, now: Instant) -> BitrateBudget {
         self.needed = needed;
         let budget = self.current_budget(now);
         self.allocated = (!self.is_silent(now)).then_some(budget);
@@ -439,10 +439,10 @@ impl BandwidthEstimator {
         self.micros(now) > self.last_feedback + SECOND
     }
 
-    fn current_budget(&self, now: Instant) -> Budget {
+    fn current_budget(&self, now: Instant) -> BitrateBudget {
         let Estimate { rate, next_probe, .. } = self.estimate;
         let is_urgent = self.suspicion.is_some_and(|suspicion| suspicion.is_urgent);
-        Budget {
+        BitrateBudget {
             rate: if is_urgent { rate } else { rate.max(self.needed) },
             may_rise: self.suspicion.is_none() && self.probe.is_none() && self.micros(now) >= next_probe,
         }

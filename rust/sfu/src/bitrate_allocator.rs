@@ -3,7 +3,7 @@
 //! Each video has quality steps: the lowest simulcast layer at rising frame rates, then the higher layers. All videos first get their
 //! lowest layer, at a reduced frame rate if necessary. The remaining bandwidth goes to higher layers, in the order of the videos' rank.
 
-use crate::bandwidth::Budget;
+use crate::bandwidth::BitrateBudget;
 
 /// Factor of spare bandwidth that a step up needs, because the bitrate of a layer varies from second to second.
 const HEADROOM: f64 = 1.15;
@@ -32,7 +32,7 @@ pub(crate) struct Allocation {
 
 /// Divide the bitrate budget among the videos. The video with the highest rank gets its lowest quality even beyond the budget, as does each
 /// video whose lowest quality needs at most an equal share: the pacer serves videos round-robin, so none can starve another.
-pub(crate) fn allocate(budget: Budget, demands: &[VideoDemand]) -> Allocation {
+pub(crate) fn allocate(budget: BitrateBudget, demands: &[VideoDemand]) -> Allocation {
     let mut order: Vec<usize> = (0..demands.len()).collect();
     order.sort_by_key(|&index| std::cmp::Reverse(demands[index].rank)); // stable sort: videos of the same rank keep their order
     let (mut counts, mut taken, mut next) = (vec![0; demands.len()], 0.0, None);
@@ -79,7 +79,7 @@ mod tests {
     }
 
     fn counts(rate: f64, may_rise: bool, demands: &[VideoDemand]) -> Vec<usize> {
-        allocate(Budget { rate, may_rise }, demands).counts
+        allocate(BitrateBudget { rate, may_rise }, demands).counts
     }
 
     #[test]
@@ -112,7 +112,7 @@ mod tests {
 
     #[test]
     fn the_next_step_is_that_of_the_one_that_matters_most() {
-        let allocation = allocate(Budget { rate: 700e3, may_rise: true }, &[demand(1, 1), demand(2, 2)]);
+        let allocation = allocate(BitrateBudget { rate: 700e3, may_rise: true }, &[demand(1, 1), demand(2, 2)]);
         assert_eq!(allocation, Allocation { counts: vec![1, 2], next: Some(1850e3) });
     }
 

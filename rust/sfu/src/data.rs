@@ -40,7 +40,7 @@ const QUEUED_COST: usize = 64;
 
 /// Message of a data channel.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub struct Data {
+pub struct DataMessage {
     /// Whether the sender has marked the message as text.
     pub is_text: bool,
     /// Payload of the message.
@@ -50,13 +50,13 @@ pub struct Data {
 /// Outgoing messages for one slow peer, by reliable channel, that SCTP cannot buffer yet. Receivers of one message share its memory.
 #[derive(Default)]
 pub(crate) struct SendQueues {
-    by_channel: HashMap<ChannelId, VecDeque<Arc<Data>>>,
+    by_channel: HashMap<ChannelId, VecDeque<Arc<DataMessage>>>,
     /// Total size of the queued messages in bytes.
     bytes: usize,
 }
 
 impl SendQueues {
-    pub(crate) fn push(&mut self, id: ChannelId, data: Arc<Data>) {
+    pub(crate) fn push(&mut self, id: ChannelId, data: Arc<DataMessage>) {
         self.bytes += data.bytes.len() + QUEUED_COST;
         self.by_channel.entry(id).or_default().push_back(data);
     }
@@ -66,7 +66,8 @@ impl SendQueues {
         if self.bytes <= QUEUED {
             return None;
         }
-        let size = |queue: &VecDeque<Arc<Data>>| queue.iter().map(|data| data.bytes.len() + QUEUED_COST).sum::<usize>();
+        let size =
+            |queue: &VecDeque<Arc<DataMessage>>| queue.iter().map(|data| data.bytes.len() + QUEUED_COST).sum::<usize>();
         self.by_channel.iter().max_by_key(|(_, queue)| size(queue)).map(|(&id, _)| id)
     }
 
@@ -74,7 +75,7 @@ impl SendQueues {
         self.bytes
     }
 
-    pub(crate) fn first(&self, id: ChannelId) -> Option<&Data> {
+    pub(crate) fn first(&self, id: ChannelId) -> Option<&DataMessage> {
         self.by_channel.get(&id)?.front().map(Arc::as_ref)
     }
 
@@ -158,7 +159,7 @@ impl DataChannels {
         let label = label.clone();
         channels.charge(data.data.len() as u64 + MESSAGE_COST, now);
         self.unhandled += data.data.len();
-        Some(Event::Data(peer, label, Data { is_text: !data.binary, bytes: data.data }))
+        Some(Event::Data(peer, label, DataMessage { is_text: !data.binary, bytes: data.data }))
     }
 
     /// Send a message to each peer in `to` that has an open channel with this label. Throttle the sender `from` if receivers read too
@@ -168,7 +169,7 @@ impl DataChannels {
         from: Option<PeerId>,
         to: &[PeerId],
         label: &str,
-        data: &Arc<Data>,
+        data: &Arc<DataMessage>,
         peers: &mut Peers,
         now: Instant,
     ) -> Vec<Event> {

@@ -43,7 +43,7 @@ pub(crate) struct Descriptor {
 
 /// Replacement bytes for a payload, by offset.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-pub(crate) struct Patch {
+pub(crate) struct PayloadPatch {
     places: [(u8, u8); 3],
     count: u8,
 }
@@ -113,8 +113,8 @@ impl Descriptor {
     }
 
     /// Return the patch that replaces the picture id and TL0PICIDX.
-    pub(crate) fn renumber(&self, picture: u16, base: u8) -> Patch {
-        let mut patch = Patch::default();
+    pub(crate) fn renumber(&self, picture: u16, base: u8) -> PayloadPatch {
+        let mut patch = PayloadPatch::default();
         let mut at = self.picture_at;
         if self.picture.is_some() {
             let [high, low] = picture.to_be_bytes();
@@ -131,7 +131,7 @@ impl Descriptor {
     }
 }
 
-impl Patch {
+impl PayloadPatch {
     fn put(&mut self, at: u8, byte: u8) {
         self.places[usize::from(self.count)] = (at, byte);
         self.count += 1;

@@ -40,7 +40,7 @@ pub struct LayerStatus {
 
 /// Treatment of a packet when it leaves the subscriber's send queue.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) enum Action {
+pub(crate) enum ForwardingAction {
     /// Send the packet as the first one after a change of source or layer, or after a pause.
     Start,
     /// Send the packet.
@@ -122,10 +122,10 @@ impl Downtrack {
     }
 
     /// Return how to treat a packet of the source, or None for packets of other layers, which do not affect the numbering.
-    pub(crate) fn action(&mut self, packet: &Packet) -> Option<Action> {
-        let mut action = Action::Forward;
+    pub(crate) fn action(&mut self, packet: &Packet) -> Option<ForwardingAction> {
+        let mut action = ForwardingAction::Forward;
         if Some(packet.layer) == self.target && packet.starts_keyframe && self.waits() {
-            action = Action::Start;
+            action = ForwardingAction::Start;
             (self.layer, self.temporal, self.is_started) = (packet.layer, self.highest_temporal(), true);
         } else if packet.layer != self.layer || !self.is_started {
             return None;
@@ -135,6 +135,6 @@ impl Downtrack {
             let may_rise = found.syncs && found.temporal > self.temporal;
             self.temporal = self.highest_temporal().min(if may_rise { found.temporal } else { self.temporal });
         }
-        Some(if found.temporal <= self.temporal { action } else { Action::Skip })
+        Some(if found.temporal <= self.temporal { action } else { ForwardingAction::Skip })
     }
 }

@@ -14,7 +14,7 @@ use str0m::media::Mid;
 
 use crate::bandwidth::BandwidthEstimator;
 use crate::bitrate_allocator::{self, VideoDemand};
-use crate::downtrack::Action;
+use crate::downtrack::ForwardingAction;
 use crate::keys::KeySlot;
 use crate::loss_control::LossControl;
 use crate::outbox::{Outbox, Route};
@@ -55,7 +55,7 @@ pub(crate) struct Egress {
 struct QueuedPacket {
     mid: Mid,
     packet: Arc<Packet>,
-    action: Action,
+    action: ForwardingAction,
 }
 
 /// Video packets that wait for the pacer. Media sections are served round-robin, so a screen's large key frame does not delay a camera.
@@ -124,12 +124,12 @@ impl Egress {
 
     // --- sending ---
 
-    pub(crate) fn push(&mut self, mid: Mid, packet: Arc<Packet>, action: Action) {
+    pub(crate) fn push(&mut self, mid: Mid, packet: Arc<Packet>, action: ForwardingAction) {
         if packet.is_audio() {
             self.audio_queue.push_back(QueuedPacket { mid, packet, action });
             return;
         }
-        if action == Action::Start {
+        if action == ForwardingAction::Start {
             // The rest of the previous layer is useless now, and so are its retransmissions.
             self.video_queue.clear(mid);
             self.retransmissions.retain(|&(other, _)| other != mid);

@@ -11,7 +11,7 @@ use str0m::crypto::{CryptoError, CryptoProvider, from_feature_flags};
 
 /// SRTP keys exported from DTLS (RFC 5764 § 4.2).
 #[derive(Debug)]
-pub(crate) struct Keys {
+pub(crate) struct SrtpKeyMaterial {
     pub(crate) profile: SrtpProfile,
     /// Client key, server key, client salt and server salt.
     pub(crate) material: Vec<u8>,
@@ -20,7 +20,7 @@ pub(crate) struct Keys {
 }
 
 /// Shared cell for the SRTP keys of one connection. The cell is empty until the DTLS handshake is complete.
-pub(crate) type KeySlot = Arc<OnceLock<Keys>>;
+pub(crate) type KeySlot = Arc<OnceLock<SrtpKeyMaterial>>;
 
 /// Crypto provider that exposes the SRTP keys of connections built with `with_key_slot`.
 pub(crate) static CRYPTO: LazyLock<Arc<CryptoProvider>> =
@@ -70,7 +70,7 @@ impl DtlsInstance for KeyExportingDtls {
         let is_client = self.dtls.is_active();
         let output = self.dtls.poll_output(buffer);
         if let DtlsOutput::KeyingMaterial(material, profile) = &output {
-            let keys = Keys { profile: *profile, material: material.to_vec(), is_client };
+            let keys = SrtpKeyMaterial { profile: *profile, material: material.to_vec(), is_client };
             let _ = self.keys.set(keys); // DTLS exports them only once
         }
         output

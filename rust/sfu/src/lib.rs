@@ -46,7 +46,7 @@ mod srtp;
 mod stream;
 mod tracks;
 
-pub use data::Data;
+pub use data::DataMessage;
 pub use downtrack::{LayerPreference, LayerReason, LayerStatus};
 pub use outbox::{Outbox, Route};
 pub use peer::{PeerId, State};

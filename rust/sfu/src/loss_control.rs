@@ -6,8 +6,8 @@
 use std::collections::HashMap;
 use std::time::{Duration, Instant};
 
-use crate::bandwidth::Budget;
-use crate::rtcp::Reception;
+use crate::bandwidth::BitrateBudget;
+use crate::rtcp::ReceptionReport;
 
 /// Initial and maximum rate in bits per second, so that a new receiver starts with the highest layers.
 const HIGHEST: f64 = 10e6;
@@ -60,7 +60,7 @@ impl LossControl {
     }
 
     /// Process a report block about one stream.
-    pub(crate) fn note_reception(&mut self, reception: &Reception, now: Instant) {
+    pub(crate) fn note_reception(&mut self, reception: &ReceptionReport, now: Instant) {
         let before = self.highest.insert(reception.ssrc, reception.highest);
         let count = before.map_or(0, |before| reception.highest.wrapping_sub(before));
         if count > u32::from(u16::MAX) {
@@ -103,9 +103,9 @@ impl LossControl {
     }
 
     /// Return the budget for all streams, which take `needed` bits per second at present.
-    pub(crate) fn budget(&mut self, needed: f64, now: Instant) -> Budget {
+    pub(crate) fn budget(&mut self, needed: f64, now: Instant) -> BitrateBudget {
         self.needed = needed;
-        Budget { rate: self.rate, may_rise: self.next_probe.is_none_or(|at| now >= at) }
+        BitrateBudget { rate: self.rate, may_rise: self.next_probe.is_none_or(|at| now >= at) }
     }
 
     /// Raise the rate to allow a total bitrate of `wanted` bits per second, unless the backoff is still running.

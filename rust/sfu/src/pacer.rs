@@ -7,7 +7,7 @@ pub(crate) const PACKET_BITS: f64 = 1200.0 * 8.0;
 
 /// Limits for sending to one receiver.
 #[derive(Clone, Copy)]
-pub(crate) struct Pace {
+pub(crate) struct PacingLimits {
     /// Bitrate in bits per second.
     pub(crate) rate: f64,
     /// Burst allowance: the maximum idle time that the pacer makes up for by sending packets back to back.
@@ -25,7 +25,7 @@ impl Pacer {
     }
 
     /// Account for a sent packet of `size` bytes.
-    pub(crate) fn record_sent(&mut self, size: usize, pace: Pace, now: Instant) {
+    pub(crate) fn record_sent(&mut self, size: usize, pace: PacingLimits, now: Instant) {
         let oldest_credit = now.checked_sub(pace.burst).unwrap_or(now);
         self.next_packet = self.next_packet.max(oldest_credit) + Duration::from_secs_f64(size as f64 * 8.0 / pace.rate);
     }
@@ -35,7 +35,7 @@ impl Pacer {
     }
 
     /// Return the approximate number of large packets that may be sent now.
-    pub(crate) fn allowance(&self, pace: Pace, now: Instant) -> usize {
+    pub(crate) fn allowance(&self, pace: PacingLimits, now: Instant) -> usize {
         let Some(idle) = now.checked_duration_since(self.next_packet) else { return 0 };
         1 + (idle.min(pace.burst).as_secs_f64() * pace.rate / PACKET_BITS) as usize
     }

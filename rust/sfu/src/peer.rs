@@ -16,7 +16,7 @@ use str0m::rtp::Ssrc;
 use str0m::{Candidate, Input, Output, Rtc, RtcError};
 
 use crate::capabilities::negotiable;
-use crate::data::{Data, MAX_BUFFERED_BYTES, MAX_CHANNELS, MAX_MESSAGE_BYTES, SendQueues};
+use crate::data::{DataMessage, MAX_BUFFERED_BYTES, MAX_CHANNELS, MAX_MESSAGE_BYTES, SendQueues};
 use crate::egress::Egress;
 use crate::keys::{CRYPTO, with_key_slot};
 use crate::local_addresses::LocalAddresses;
@@ -69,14 +69,14 @@ pub(crate) struct Peer {
     /// Whether the peer has sent media. RTCP sender reports of a peer that has sent no media are ignored.
     pub(crate) is_publisher: bool,
     /// Latest connectivity check from each address since ICE started or restarted. None once data has arrived.
-    checks: Option<Vec<Check>>,
+    checks: Option<Vec<ConnectivityCheck>>,
     /// Messages for reliable data channels that SCTP does not buffer yet.
     unsent: SendQueues,
     /// Whether the placeholder data channel on `UNUSED_STREAM` has been created.
     has_unused_stream: bool,
 }
 
-struct Check {
+struct ConnectivityCheck {
     protocol: Protocol,
     from: SocketAddr,
     user: String,
@@ -244,7 +244,7 @@ impl Peer {
         let user = user.to_owned();
         checks.retain(|check| (check.protocol, check.from) != (protocol, from));
         if checks.len() < CHECKS {
-            checks.push(Check { protocol, from, user });
+            checks.push(ConnectivityCheck { protocol, from, user });
         }
     }
 
@@ -254,7 +254,7 @@ impl Peer {
     /// next check, up to a second later, and str0m sends nothing until then. If the peer has checked the address since ICE started or
     /// restarted, this method replays that check to str0m with USE-CANDIDATE. The peer ignores the extra response (RFC 8489 § 6.3.3).
     pub(crate) fn nominate_early(&mut self, protocol: Protocol, from: SocketAddr, to: SocketAddr, now: Instant) {
-        let is_known_source = |check: &&Check| (check.protocol, check.from) == (protocol, from);
+        let is_known_source = |check: &&ConnectivityCheck| (check.protocol, check.from) == (protocol, from);
         let Some(user) = self.checks.iter().flatten().find(is_known_source).map(|check| check.user.clone()) else {
             return;
         };
@@ -310,7 +310,7 @@ impl Peer {
     }
 
     /// Send a message on an unreliable data channel, or drop it if too much is buffered.
-    pub(crate) fn write(&mut self, id: ChannelId, data: &Data) {
+    pub(crate) fn write(&mut self, id: ChannelId, data: &DataMessage) {
         let _ = guarded(|| {
             let Some(mut channel) = self.rtc.channel(id) else { return Ok(false) };
             Ok(channel.buffered_amount() <= MAX_BUFFERED_BYTES && channel.write(!data.is_text, &data.bytes)?)
@@ -319,7 +319,7 @@ impl Peer {
 
     /// Queue a message on a reliable data channel. If the write fails, close this channel. If the queues overflow, close the channel with
     /// the longest queue. The error names the closed channel and the reason.
-    pub(crate) fn write_reliably(&mut self, id: ChannelId, data: Arc<Data>) -> Result<(), (ChannelId, String)> {
+    pub(crate) fn write_reliably(&mut self, id: ChannelId, data: Arc<DataMessage>) -> Result<(), (ChannelId, String)> {
         self.unsent.push(id, data);
         if let Some(slowest) = self.unsent.overflowing() {
             self.close_channel(slowest);

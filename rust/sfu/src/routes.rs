@@ -17,7 +17,7 @@ type SourceAddress = (Protocol, SocketAddr);
 
 /// Peers by local ICE username fragment and by remote address.
 #[derive(Default)]
-pub(crate) struct Routes {
+pub(crate) struct PeerDemux {
     by_ufrag: HashMap<String, PeerId>,
     addresses: HashMap<SourceAddress, PeerId>,
     of_peer: HashMap<PeerId, PeerAddresses>,
@@ -29,7 +29,7 @@ struct PeerAddresses {
     addresses: VecDeque<SourceAddress>,
 }
 
-impl Routes {
+impl PeerDemux {
     /// Set the ICE username fragment that a peer addresses the node by. An ICE restart changes it.
     pub(crate) fn set_ufrag(&mut self, name: String, id: PeerId) {
         let known = self.of_peer.entry(id).or_default();
@@ -99,13 +99,13 @@ mod tests {
         SocketAddr::from(([10, 0, 0, 1], port))
     }
 
-    fn found(routes: &Routes, port: u16) -> Option<PeerId> {
+    fn found(routes: &PeerDemux, port: u16) -> Option<PeerId> {
         routes.find(Protocol::Udp, at(port), &MEDIA).map(|(id, _)| id)
     }
 
     #[test]
     fn the_oldest_address_of_a_peer_gives_way_to_the_latest() {
-        let mut routes = Routes::default();
+        let mut routes = PeerDemux::default();
         for port in 1..=100 {
             routes.admit(Protocol::Udp, at(port), 7);
         }
@@ -115,7 +115,7 @@ mod tests {
 
     #[test]
     fn an_address_that_another_peer_has_got_stays_with_that_one() {
-        let mut routes = Routes::default();
+        let mut routes = PeerDemux::default();
         routes.admit(Protocol::Udp, at(1), 7);
         routes.admit(Protocol::Udp, at(1), 8);
         routes.forget(7);
@@ -126,7 +126,7 @@ mod tests {
 
     #[test]
     fn a_peer_has_one_name() {
-        let mut routes = Routes::default();
+        let mut routes = PeerDemux::default();
         for name in ["first", "first", "second"] {
             routes.set_ufrag(name.to_owned(), 7);
         }

@@ -43,7 +43,7 @@ pub(crate) enum Report {
     /// Times are in microseconds by the receiver's clock, which wraps after `CLOCK_PERIOD`.
     Arrivals(u16, Vec<Option<i64>>),
     /// Reception statistics of one stream.
-    Received(Reception),
+    Received(ReceptionReport),
     /// The receiver's own bandwidth estimate in bits per second (REMB).
     Estimate(f64),
     /// The packet contains a report about the streams that the peer itself sends.
@@ -52,7 +52,7 @@ pub(crate) enum Report {
 
 /// Report block about one stream (RFC 3550 § 6.4.1).
 #[derive(Clone, Copy, Debug, PartialEq)]
-pub(crate) struct Reception {
+pub(crate) struct ReceptionReport {
     pub(crate) ssrc: u32,
     /// Share of packets lost since the previous report, from 0 to 1.
     pub(crate) lost: f64,
@@ -115,7 +115,7 @@ pub(crate) fn read(mut bytes: &[u8], mut take: impl FnMut(Report)) {
 fn receptions(report: &[u8], at: usize, count: u8, take: &mut impl FnMut(Report)) {
     for block in report.get(at..).unwrap_or_default().chunks_exact(BLOCK).take(usize::from(count)) {
         if let (Some(ssrc), Some(highest)) = (word(block, 0), word(block, 8)) {
-            take(Report::Received(Reception { ssrc, lost: f64::from(block[4]) / 256.0, highest }));
+            take(Report::Received(ReceptionReport { ssrc, lost: f64::from(block[4]) / 256.0, highest }));
         }
     }
 }
@@ -208,7 +208,7 @@ mod tests {
         bytes.extend([0x81, 205, 0, 3, 0, 0, 0, 9, 0, 0, 0, 7, 0xff, 0xff, 0, 5]);
         bytes.extend([0x81, 206, 0, 2, 0, 0, 0, 9, 0, 0, 0, 7]);
         bytes.extend([0x84, 206, 0, 4, 0, 0, 0, 9, 0, 0, 0, 0, 0, 0, 0, 8, 1, 0, 0, 0]);
-        let received = Report::Received(Reception { ssrc: 7, lost: 0.25, highest: 0x1_0002 });
+        let received = Report::Received(ReceptionReport { ssrc: 7, lost: 0.25, highest: 0x1_0002 });
         let lost = Report::Lost(7, vec![0xffff, 0, 2]);
         assert_eq!(reports(&bytes), [received, lost, Report::NeedsKeyframe(7), Report::NeedsKeyframe(8)]);
     }

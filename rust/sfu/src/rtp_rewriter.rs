@@ -3,25 +3,25 @@
 use std::collections::VecDeque;
 use std::time::{Duration, Instant};
 
-use crate::descriptor::Patch;
+use crate::descriptor::PayloadPatch;
 use crate::packet::Packet;
 
 /// Initial outgoing sequence number. Far below 65,536, so that sender and receiver start with the same SRTP rollover counter.
 const FIRST: u64 = 1_000;
 /// Jump of the RTP timestamp between two packets, beyond the elapsed time, above which the publisher's clock counts as reset.
 const LEAP: Duration = Duration::from_secs(5);
-/// Maximum number of past offsets (`Run`) that are kept to renumber packets that arrive out of order.
+/// Maximum number of past offsets (`OffsetRange`) that are kept to renumber packets that arrive out of order.
 const RUNS: usize = 64;
 
 /// Maps sequence numbers, timestamps and picture ids of changing sources to those of one outgoing stream.
 #[derive(Default)]
 pub(crate) struct RtpRewriter {
     /// Offsets by source sequence number, newest last. Empty before the first packet after a change of the source or a pause.
-    runs: VecDeque<Run>,
+    runs: VecDeque<OffsetRange>,
     /// Highest sequence number of the source, whether forwarded or dropped.
     newest: u64,
     last_seq: u64,
-    last: Option<Times>,
+    last: Option<LastTimestamps>,
     time_shift: u32,
     last_picture: u16,
     last_base: u8,
@@ -32,14 +32,14 @@ pub(crate) struct RtpRewriter {
 
 /// Offsets to add to the sequence numbers and picture ids of source packets, from the source sequence number `from` on.
 #[derive(Clone, Copy)]
-struct Run {
+struct OffsetRange {
     from: u64,
     seqs: u64,
     pictures: u16,
 }
 
 #[derive(Clone, Copy)]
-struct Times {
+struct LastTimestamps {
     source: u32,
     ours: u32,
     captured: Instant,
@@ -47,10 +47,10 @@ struct Times {
 }
 
 /// Sequence number, timestamp and payload changes of an outgoing packet.
-pub(crate) struct Rewritten {
+pub(crate) struct RewrittenFields {
     pub(crate) seq: u64,
     pub(crate) time: u32,
-    pub(crate) patch: Patch,
+    pub(crate) patch: PayloadPatch,
 }
 
 impl RtpRewriter {
@@ -69,7 +69,7 @@ impl RtpRewriter {
 
     /// Return the outgoing sequence number, timestamp and picture id of a packet, or None if the packet predates all known offsets. The
     /// first packet after `reset` must start a key frame.
-    pub(crate) fn next(&mut self, packet: &Packet) -> Option<Rewritten> {
+    pub(crate) fn next(&mut self, packet: &Packet) -> Option<RewrittenFields> {
         if self.runs.is_empty() {
             self.begin(packet);
         }
@@ -94,11 +94,11 @@ impl RtpRewriter {
             // A B-frame has an earlier timestamp than the frame before it, and must not move `last` backwards.
             if self.last.is_none_or(|last| time.wrapping_sub(last.ours).cast_signed() >= 0) {
                 let (source, captured, clock) = (packet.time, packet.captured, packet.clock());
-                self.last = Some(Times { source, ours: time, captured, clock });
+                self.last = Some(LastTimestamps { source, ours: time, captured, clock });
             }
             (self.last_picture, self.last_base) = (picture, base);
         }
-        Some(Rewritten { seq, time, patch: descriptor.renumber(picture, base) })
+        Some(RewrittenFields { seq, time, patch: descriptor.renumber(picture, base) })
     }
 
     fn begin(&mut self, packet: &Packet) {
@@ -111,7 +111,7 @@ impl RtpRewriter {
             self.base_shift = self.last_base.wrapping_add(1).wrapping_sub(descriptor.base.unwrap_or(0));
         }
         let seqs = (self.last_seq.max(FIRST) + 1).wrapping_sub(packet.seq);
-        self.runs.push_back(Run { from: packet.seq, seqs, pictures });
+        self.runs.push_back(OffsetRange { from: packet.seq, seqs, pictures });
         (self.newest, self.skipped_picture) = (packet.seq, None);
     }
 
@@ -129,7 +129,7 @@ impl RtpRewriter {
         } else if self.runs.len() == RUNS {
             self.runs.pop_front();
         }
-        self.runs.push_back(Run {
+        self.runs.push_back(OffsetRange {
             from: packet.seq + 1,
             seqs: run.seqs.wrapping_sub(1),
             pictures: run.pictures.wrapping_sub(u16::from(is_next)),
@@ -137,7 +137,7 @@ impl RtpRewriter {
     }
 }
 
-impl Times {
+impl LastTimestamps {
     /// Return the outgoing RTP timestamp for the first packet of a new source: the last timestamp plus the elapsed time, at least 1.
     fn after(self, packet: &Packet) -> u32 {
         let passed = packet.captured.saturating_duration_since(self.captured);

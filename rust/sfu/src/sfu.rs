@@ -12,12 +12,12 @@ use str0m::net::{Protocol, Receive};
 use str0m::rtp::RtpPacket;
 use str0m::{Candidate, Event as RtcEvent, IceConnectionState, Input, Output, RtcError};
 
-use crate::data::{Data, DataChannels};
+use crate::data::{DataChannels, DataMessage};
 use crate::downtrack::{LayerPreference, LayerStatus};
 use crate::outbox::{Outbox, Route};
 use crate::peer::{Peer, PeerId, State, guarded};
 use crate::peers::Peers;
-use crate::routes::Routes;
+use crate::routes::PeerDemux;
 use crate::send_batch::{BATCH_RECEIVERS, OUTBOX_CAPACITY, Receiver, SendBatch};
 use crate::speakers::{AudioDecision, Speakers};
 use crate::tracks::{Section, Tracks};
@@ -58,7 +58,7 @@ pub enum Event {
     /// Label of a reliable data channel that the SFU closes because it cannot deliver all messages, and the reason.
     ChannelBroken(PeerId, String, String),
     /// Message that a peer has sent, with the label of its data channel.
-    Data(PeerId, String, Data),
+    Data(PeerId, String, DataMessage),
 }
 
 /// Reason for rejecting an offer or answer. The peer keeps its previous state.
@@ -79,7 +79,7 @@ pub struct Sfu {
     certificate: DtlsCert,
     candidates: Vec<Candidate>,
     peers: Peers,
-    routes: Routes,
+    routes: PeerDemux,
     tracks: Tracks,
     speakers: Speakers,
     channels: DataChannels,
@@ -94,7 +94,7 @@ impl Sfu {
             certificate: from_feature_flags().dtls_provider.generate_certificate()?,
             candidates,
             peers: Peers::default(),
-            routes: Routes::default(),
+            routes: PeerDemux::default(),
             tracks: Tracks::default(),
             speakers: Speakers::default(),
             channels: DataChannels::default(),
@@ -191,7 +191,7 @@ impl Sfu {
 
     /// Send a message to each of these peers that has an open data channel with this label. If the message comes from a peer (`from`), that
     /// peer is slowed down while others read too slowly.
-    pub fn send(&mut self, from: Option<PeerId>, to: &[PeerId], label: &str, data: Data, now: Instant) {
+    pub fn send(&mut self, from: Option<PeerId>, to: &[PeerId], label: &str, data: DataMessage, now: Instant) {
         self.events.extend(self.channels.send(from, to, label, &Arc::new(data), &mut self.peers, now));
         self.flush(now);
     }
@@ -488,7 +488,7 @@ impl Sfu {
         self.outbox.clear();
         self.events.extend(self.peers.ids().map(|id| Event::State(id, State::Failed)));
         self.peers = Peers::default();
-        self.routes = Routes::default();
+        self.routes = PeerDemux::default();
         self.tracks = Tracks::default();
         self.speakers = Speakers::default();
         self.channels = DataChannels::default();

@@ -5,7 +5,7 @@ use str0m::crypto::{
     AeadAes128Gcm, AeadAes128GcmCipher, AeadAes256GcmCipher, Aes128CmSha1_80, Aes128CmSha1_80Cipher, CryptoProvider,
 };
 
-use crate::keys::{CRYPTO, Keys};
+use crate::keys::{CRYPTO, SrtpKeyMaterial};
 
 /// Length of the unencrypted start of an RTCP packet in bytes: header and SSRC.
 const REPORT_HEAD: usize = 8;
@@ -40,7 +40,7 @@ enum Aead {
 }
 
 /// Return the ciphers of both directions of a connection, or None for an unsupported SRTP profile.
-pub(crate) fn ciphers(keys: &Keys) -> Option<(SrtpEncryptor, SrtcpDecryptor)> {
+pub(crate) fn ciphers(keys: &SrtpKeyMaterial) -> Option<(SrtpEncryptor, SrtcpDecryptor)> {
     let encryptor = SrtpEncryptor {
         packets: Cipher::derive(keys, keys.is_client, PACKETS, true)?,
         reports: Cipher::derive(keys, keys.is_client, REPORTS, true)?,
@@ -153,7 +153,7 @@ impl Aead {
 }
 
 impl Cipher {
-    fn derive(keys: &Keys, of_client: bool, label: u8, encrypts: bool) -> Option<Self> {
+    fn derive(keys: &SrtpKeyMaterial, of_client: bool, label: u8, encrypts: bool) -> Option<Self> {
         let CryptoProvider { srtp_provider, .. } = **CRYPTO;
         let (key, salt) = match keys.profile {
             SrtpProfile::AEAD_AES_128_GCM => (16, 12),
@@ -211,9 +211,9 @@ mod tests {
     const PROFILES: [SrtpProfile; 3] =
         [SrtpProfile::AEAD_AES_128_GCM, SrtpProfile::AEAD_AES_256_GCM, SrtpProfile::AES128_CM_SHA1_80];
 
-    fn keys(profile: SrtpProfile, is_client: bool) -> Keys {
+    fn keys(profile: SrtpProfile, is_client: bool) -> SrtpKeyMaterial {
         let material = (0..profile.keying_material_len()).map(|at| at as u8).collect();
-        Keys { profile, material, is_client }
+        SrtpKeyMaterial { profile, material, is_client }
     }
 
     #[test]

@@ -8,8 +8,8 @@ use str0m::media::{Media, Mid, Pt};
 use str0m::rtp::{Extension, ExtensionMap};
 
 use crate::bandwidth::SendStamp;
-use crate::descriptor::Patch;
-use crate::downtrack::Action;
+use crate::descriptor::PayloadPatch;
+use crate::downtrack::ForwardingAction;
 use crate::packet::Packet;
 use crate::rtcp;
 use crate::rtp_rewriter::RtpRewriter;
@@ -50,7 +50,7 @@ pub(crate) struct Stream {
     format: Option<(Section, Pt, Option<Format>)>,
     rewriter: RtpRewriter,
     /// Ring buffer of sent packets for retransmission, indexed by sequence number modulo `HISTORY`. Empty for audio.
-    sent: Vec<Option<Sent>>,
+    sent: Vec<Option<RetransmittablePacket>>,
     /// Latest sequence number of the RTX stream.
     resent: u64,
     packets: u32,
@@ -77,10 +77,10 @@ struct Extensions {
     mid: u8,
 }
 
-struct Sent {
+struct RetransmittablePacket {
     number: u64,
     time: u32,
-    patch: Patch,
+    patch: PayloadPatch,
     packet: Arc<Packet>,
     resent_at: Option<Instant>,
 }
@@ -150,19 +150,19 @@ impl Stream {
     pub(crate) fn send(
         &mut self,
         packet: Arc<Packet>,
-        action: Action,
+        action: ForwardingAction,
         stamp: SendStamp,
         encryptor: &mut SrtpEncryptor,
         scratch: &mut Vec<u8>,
         out: &mut Vec<u8>,
     ) -> Option<WrittenPacket> {
         match action {
-            Action::Skip => {
+            ForwardingAction::Skip => {
                 self.rewriter.skip(&packet);
                 return None;
             }
-            Action::Start => self.rewriter.reset(),
-            Action::Forward => {}
+            ForwardingAction::Start => self.rewriter.reset(),
+            ForwardingAction::Forward => {}
         }
         let format = self.format.and_then(|(_, _, format)| format)?;
         let rewritten = self.rewriter.next(&packet)?;
@@ -190,7 +190,7 @@ impl Stream {
             if self.sent.is_empty() {
                 self.sent.resize_with(HISTORY, || None);
             }
-            self.sent[rewritten.seq as usize % HISTORY] = Some(Sent {
+            self.sent[rewritten.seq as usize % HISTORY] = Some(RetransmittablePacket {
                 number: rewritten.seq,
                 time: rewritten.time,
                 patch: rewritten.patch,

@@ -12,7 +12,7 @@ use str0m::rtp::{RtpPacket, Ssrc};
 use crate::bitrate_allocator::VideoDemand;
 use crate::bitrate_meter::BitrateMeter;
 use crate::clock::PublisherClock;
-use crate::downtrack::{Action, Downtrack, LayerPreference, LayerReason, LayerStatus};
+use crate::downtrack::{Downtrack, ForwardingAction, LayerPreference, LayerReason, LayerStatus};
 use crate::frames::PendingFrames;
 use crate::packet::Packet;
 use crate::peer::PeerId;
@@ -412,7 +412,7 @@ impl Tracks {
                 self.layer_changes.extend(downtrack.note_codec(has_codec).map(|status| (*section, status)));
                 if has_codec && let Some(action) = downtrack.action(packet) {
                     receiver.egress.push(section.mid, packet.clone(), action);
-                    self.forwarded += u64::from(action != Action::Skip && packet.ends_frame());
+                    self.forwarded += u64::from(action != ForwardingAction::Skip && packet.ends_frame());
                     queued += 1;
                 }
             }

@@ -6,7 +6,7 @@ use std::net::SocketAddr;
 use std::time::{Duration, Instant};
 
 use palaver_sfu::{
-    Candidate, Data, Datagram, Event, LayerReason, LayerStatus, Mid, NegotiationError, Outbox, PeerId, Protocol,
+    Candidate, DataMessage, Datagram, Event, LayerReason, LayerStatus, Mid, NegotiationError, Outbox, PeerId, Protocol,
     Section, Sfu, State,
 };
 use str0m::change::{SdpAnswer, SdpOffer};
@@ -397,7 +397,7 @@ impl World {
     /// Return the messages that the unit has received from a client.
     fn taken(&self, client: PeerId) -> Vec<&[u8]> {
         let data = |event| match event {
-            &Event::Data(peer, _, Data { ref bytes, .. }) if peer == client => Some(&bytes[..]),
+            &Event::Data(peer, _, DataMessage { ref bytes, .. }) if peer == client => Some(&bytes[..]),
             _ => None,
         };
         self.seen.iter().filter_map(data).collect()
@@ -418,8 +418,8 @@ fn file() -> Vec<Vec<u8>> {
     (0..334_u32).map(|number| number.to_be_bytes().repeat(3_750)).collect()
 }
 
-fn binary(bytes: &[u8]) -> Data {
-    Data { is_text: false, bytes: bytes.to_owned() }
+fn binary(bytes: &[u8]) -> DataMessage {
+    DataMessage { is_text: false, bytes: bytes.to_owned() }
 }
 
 #[test]

@@ -63,12 +63,12 @@ impl GossipMessage {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use palaver_gossip::{Precedence, Status};
+    use palaver_gossip::{Status, VersionedStatus};
 
     #[test]
     fn a_snapshot_is_read_back_without_its_heartbeats() {
         let keys = KeyManager::from_seed(&[1; 32]);
-        let precedence = Precedence::new(4, Status::Suspect).unwrap();
+        let precedence = VersionedStatus::new(4, Status::Suspect).unwrap();
         let entry = MemberEntry { id: keys.node_id(), precedence, last_heartbeat: Time::new(9.0).unwrap() };
         let tag = ClusterTag::of("");
         let sent = GossipMessage::sign(&keys, &[entry], tag, 1, 2).unwrap();

@@ -4,7 +4,7 @@ use std::hint::black_box;
 
 use palaver_gossip::{
     BroadcastBuffer, ChangeKey, IdHashBuilder, KeyManager, MemberEntry, MembershipTable, NodeId,
-    NodeMetadata, NodeRecord, Precedence, Priority, Status, Time, record,
+    NodeMetadata, NodeRecord, Priority, Status, Time, VersionedStatus, record,
 };
 use palaver_toolkit::queue_news;
 
@@ -18,7 +18,7 @@ fn alive(n: usize, incarnation: u64) -> MemberEntry {
     let mut id = [0; 16];
     id[..8].copy_from_slice(&(n as u64).wrapping_mul(0x9E37_79B9_7F4A_7C15).to_le_bytes());
     id[8..].copy_from_slice(&(n as u64).to_le_bytes());
-    let precedence = Precedence::new(incarnation, Status::Alive).expect("a small incarnation");
+    let precedence = VersionedStatus::new(incarnation, Status::Alive).expect("a small incarnation");
     MemberEntry {
         id: NodeId::from_bytes(id),
         precedence,
@@ -82,7 +82,7 @@ impl Table {
         for entry in self.entries.iter().cycle().take(operations) {
             self.incarnation += 1;
             let precedence =
-                Precedence::new(self.incarnation, Status::Alive).expect("a small incarnation");
+                VersionedStatus::new(self.incarnation, Status::Alive).expect("a small incarnation");
             for news in self
                 .table
                 .merge(
@@ -181,7 +181,7 @@ fn packets(incarnation: u64) -> Vec<Vec<u8>> {
 /// between the records of larger packets differs by their size, up to six times what the table has.
 pub fn signed_table(members: usize) -> MembershipTable {
     let place = NodeMetadata::new("eu-west", "eu-west-1").expect("short names");
-    let alive = Precedence::new(1, Status::Alive).expect("a small incarnation");
+    let alive = VersionedStatus::new(1, Status::Alive).expect("a small incarnation");
     let mut table = table(1);
     for n in 1..members {
         let mut seed = [0; 32];

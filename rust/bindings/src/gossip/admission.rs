@@ -5,7 +5,7 @@ use palaver_gossip::{ClusterTag, Error, NodeId};
 use pyo3::prelude::*;
 use pyo3::types::PyString;
 
-use crate::arguments::{BorrowedOctets, InstanceArgument};
+use crate::arguments::{BorrowedBytesArgument, InstanceArgument};
 use crate::convert::TextArgument;
 use crate::error::CoreResult;
 use crate::gossip::keys::KeyManager;
@@ -18,7 +18,7 @@ pub(crate) fn sign_ticket(
     py: Python<'_>,
     authority: InstanceArgument<'_, KeyManager>,
     cluster: TextArgument<'_>,
-    public_key: BorrowedOctets<'_>,
+    public_key: BorrowedBytesArgument<'_>,
     #[pyo3(from_py_with = integers::not_after)] not_after: u64,
 ) -> CoreResult<[u8; 72]> {
     let key = Error::check_length("public key", &public_key)?;
@@ -38,6 +38,9 @@ pub(crate) fn sign_ban(
 
 /// Return the node id of a public key as 32 hex digits.
 #[pyfunction]
-pub(crate) fn node_id_of<'py>(py: Python<'py>, public_key: BorrowedOctets<'_>) -> CoreResult<Bound<'py, PyString>> {
+pub(crate) fn node_id_of<'py>(
+    py: Python<'py>,
+    public_key: BorrowedBytesArgument<'_>,
+) -> CoreResult<Bound<'py, PyString>> {
     Ok(id_text(py, &NodeId::of_public_key(Error::check_length("public key", &public_key)?)))
 }

@@ -6,11 +6,11 @@ use palaver_toolkit as toolkit;
 use pyo3::prelude::*;
 use pyo3::types::{PyBytes, PyString};
 
-use crate::arguments::Octets;
+use crate::arguments::BytesArgument;
 use crate::convert::{count_or, hasher, wrong_type};
 use crate::error::{CoreException, CoreResult};
 use crate::integers;
-use crate::lock::Locked;
+use crate::lock::GilAwareMutex;
 use crate::names::IdArgument;
 
 struct PriorityArgument(Priority);
@@ -26,7 +26,7 @@ impl<'py> FromPyObject<'_, 'py> for PriorityArgument {
 
 /// Priority queue of membership changes to gossip, each of which is sent a limited number of times.
 #[pyclass(frozen, module = "palaver.core")]
-pub(crate) struct BroadcastBuffer(Locked<gossip::BroadcastBuffer>);
+pub(crate) struct BroadcastBuffer(GilAwareMutex<gossip::BroadcastBuffer>);
 
 #[pymethods]
 impl BroadcastBuffer {
@@ -39,7 +39,7 @@ impl BroadcastBuffer {
         let capacity = count_or(gossip::BroadcastBuffer::DEFAULT_CAPACITY, capacity, "changes")?;
         let mut buffer = gossip::BroadcastBuffer::new(capacity, hasher())?;
         buffer.set_members(members);
-        Ok(Self(Locked::new(buffer)))
+        Ok(Self(GilAwareMutex::new(buffer)))
     }
 
     #[getter]
@@ -65,14 +65,14 @@ impl BroadcastBuffer {
         &self,
         py: Python<'_>,
         subject: IdArgument,
-        data: Octets,
+        data: BytesArgument,
         priority: PriorityArgument,
     ) -> CoreResult<bool> {
         let key = ChangeKey::given(subject.0);
         Ok(self.0.lock(py).add_change(key, priority.0, &data)?)
     }
 
-    fn add_news(&self, py: Python<'_>, news: Octets, self_node_id: IdArgument) -> CoreResult<()> {
+    fn add_news(&self, py: Python<'_>, news: BytesArgument, self_node_id: IdArgument) -> CoreResult<()> {
         Ok(toolkit::queue_news(&mut self.0.lock(py), &news, &self_node_id.0)?)
     }
 

@@ -4,15 +4,15 @@ use palaver_gossip as gossip;
 use palaver_gossip::MessageId;
 use pyo3::prelude::*;
 
-use crate::arguments::Octets;
+use crate::arguments::BytesArgument;
 use crate::convert::{BytesOrText, count_or, hasher};
 use crate::error::CoreResult;
 use crate::listed::ListArgument;
-use crate::lock::Locked;
+use crate::lock::GilAwareMutex;
 
 /// Cache of message ids for duplicate detection.
 #[pyclass(frozen, module = "palaver.core")]
-pub(crate) struct MessageCache(Locked<gossip::MessageCache>);
+pub(crate) struct MessageCache(GilAwareMutex<gossip::MessageCache>);
 
 #[pymethods]
 impl MessageCache {
@@ -21,7 +21,7 @@ impl MessageCache {
     fn new(capacity: Option<&Bound<'_, PyAny>>) -> CoreResult<Self> {
         let capacity = count_or(gossip::MessageCache::DEFAULT_CAPACITY, capacity, "message ids")?;
         let cache = gossip::MessageCache::new(capacity, hasher())?;
-        Ok(Self(Locked::new(cache)))
+        Ok(Self(GilAwareMutex::new(cache)))
     }
 
     #[getter]
@@ -37,7 +37,7 @@ impl MessageCache {
         self.0.lock(py).track(MessageId::of(&msg_id.0))
     }
 
-    fn track_many(&self, py: Python<'_>, msg_ids: ListArgument<Octets>) -> Vec<bool> {
+    fn track_many(&self, py: Python<'_>, msg_ids: ListArgument<BytesArgument>) -> Vec<bool> {
         py.detach(|| {
             let ids: Vec<MessageId> = msg_ids.0.iter().map(|id| MessageId::of(id)).collect();
             let mut cache = self.0.lock_detached();

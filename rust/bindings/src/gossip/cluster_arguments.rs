@@ -7,21 +7,21 @@ use palaver_gossip::{Error, PublicKey};
 use pyo3::exceptions::PyOverflowError;
 use pyo3::prelude::*;
 
-use crate::arguments::Octets;
+use crate::arguments::BytesArgument;
 use crate::convert::{DictItems, TextArgument, text, with_rule};
 use crate::error::{ArgumentError, CoreException, CoreResult};
 use crate::listed::ListArgument;
 
 /// Optional argument with a list of Ed25519 public keys.
-pub(crate) type PublicKeys = Option<ListArgument<Octets>>;
+pub(crate) type PublicKeys = Option<ListArgument<BytesArgument>>;
 
-fn key(bytes: &Octets) -> CoreResult<[u8; 32]> {
+fn key(bytes: &BytesArgument) -> CoreResult<[u8; 32]> {
     let key = *Error::check_length("public key", bytes)?;
     PublicKey::from_bytes(&key)?;
     Ok(key)
 }
 
-fn keys<C: FromIterator<[u8; 32]>>(given: ListArgument<Octets>) -> CoreResult<C> {
+fn keys<C: FromIterator<[u8; 32]>>(given: ListArgument<BytesArgument>) -> CoreResult<C> {
     given.0.iter().map(key).collect()
 }
 

@@ -9,7 +9,7 @@ use palaver_gossip::{AdmissionTicket, ClusterTag, Priority, Vitals};
 use pyo3::prelude::*;
 use pyo3::types::{PyDict, PyString};
 
-use crate::arguments::{BorrowedOctets, InstanceArgument, Octets, PathArgument, boolean};
+use crate::arguments::{BorrowedBytesArgument, BytesArgument, InstanceArgument, PathArgument, boolean};
 use crate::convert::{DictItems, NumberArgument, TextArgument, seconds, set_fields, status_text};
 use crate::error::{ArgumentError, CoreResult, StoppedError};
 use crate::gossip::cluster_arguments::{Address, PublicKeys, addresses, admission, configure};
@@ -67,7 +67,7 @@ impl ClusterDriver {
         authorities: PublicKeys,
         allowed_keys: PublicKeys,
         administrators: PublicKeys,
-        ticket: Option<BorrowedOctets<'_>>,
+        ticket: Option<BorrowedBytesArgument<'_>>,
         settings: Option<DictItems<'_>>,
         #[pyo3(from_py_with = integers::queue)] queue: usize,
         blocked_after: NumberArgument,
@@ -222,7 +222,7 @@ impl ClusterDriver {
     fn broadcast(
         &self,
         py: Python<'_>,
-        payload: Octets,
+        payload: BytesArgument,
         #[pyo3(from_py_with = boolean)] urgent: bool,
     ) -> CoreResult<()> {
         let priority = Priority::of_broadcast(urgent);
@@ -236,7 +236,7 @@ impl ClusterDriver {
         authorities: PublicKeys,
         allowed_keys: PublicKeys,
         administrators: PublicKeys,
-        ticket: Option<BorrowedOctets<'_>>,
+        ticket: Option<BorrowedBytesArgument<'_>>,
     ) -> CoreResult<()> {
         let admission = admission(authorities, allowed_keys, administrators)?;
         let ticket = ticket.map(|given| AdmissionTicket::from_bytes(&given)).transpose()?;
@@ -248,7 +248,7 @@ impl ClusterDriver {
         self.call(py, |driver| driver.take_links(take))
     }
 
-    fn ban(&self, py: Python<'_>, ban: BorrowedOctets<'_>) -> CoreResult<()> {
+    fn ban(&self, py: Python<'_>, ban: BorrowedBytesArgument<'_>) -> CoreResult<()> {
         let ban = Ban::decode(&ban, ClusterTag::of(&self.settings.config.cluster))?;
         self.command(py, Command::Ban(ban))
     }

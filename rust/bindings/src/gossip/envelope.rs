@@ -5,7 +5,7 @@ use palaver_gossip::{ClusterTag, Error, PacketHeader};
 use pyo3::prelude::*;
 use pyo3::types::PyString;
 
-use crate::arguments::{InstanceArgument, Octets, boolean};
+use crate::arguments::{BytesArgument, InstanceArgument, boolean};
 use crate::convert::TextArgument;
 use crate::error::CoreResult;
 use crate::gossip::keys::KeyManager;
@@ -24,7 +24,7 @@ impl GossipEnvelope {
     fn new(
         py: Python<'_>,
         #[pyo3(from_py_with = integers::type_)] r#type: u8,
-        payload: Octets,
+        payload: BytesArgument,
         keys: InstanceArgument<'_, KeyManager>,
         cluster: TextArgument<'_>,
         #[pyo3(from_py_with = integers::epoch)] epoch: u64,
@@ -40,7 +40,7 @@ impl GossipEnvelope {
     #[pyo3(signature = (data, *, cluster = TextArgument(""), verify = true), text_signature = "(data, *, cluster='', verify=True)")]
     fn decode(
         py: Python<'_>,
-        data: Octets,
+        data: BytesArgument,
         cluster: TextArgument<'_>,
         #[pyo3(from_py_with = boolean)] verify: bool,
     ) -> CoreResult<Self> {

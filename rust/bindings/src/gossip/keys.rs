@@ -7,15 +7,15 @@ use palaver_gossip::UnverifiedSignature;
 use pyo3::prelude::*;
 use pyo3::types::PyString;
 
-use crate::arguments::{BorrowedOctets, Octets};
+use crate::arguments::{BorrowedBytesArgument, BytesArgument};
 use crate::convert::{random, wrong_type};
 use crate::error::CoreResult;
 use crate::listed::ListArgument;
-use crate::lock::Locked;
+use crate::lock::GilAwareMutex;
 use crate::names::id_text;
 
 /// Argument `(data, signature, public_key)`.
-struct SignatureArgument((Octets, Octets, Octets));
+struct SignatureArgument((BytesArgument, BytesArgument, BytesArgument));
 
 impl<'py> FromPyObject<'_, 'py> for SignatureArgument {
     type Error = PyErr;
@@ -28,7 +28,7 @@ impl<'py> FromPyObject<'_, 'py> for SignatureArgument {
 
 /// Ed25519 key of a node (RFC 8032), for signing and verification.
 #[pyclass(frozen, module = "palaver.core")]
-pub(crate) struct KeyManager(Locked<Arc<gossip::KeyManager>>);
+pub(crate) struct KeyManager(GilAwareMutex<Arc<gossip::KeyManager>>);
 
 impl KeyManager {
     /// Return a snapshot of the keys, so that long operations do not hold the lock.
@@ -41,8 +41,8 @@ impl KeyManager {
 impl KeyManager {
     #[new]
     #[pyo3(signature = (seed = None))]
-    fn new(seed: Option<BorrowedOctets<'_>>) -> CoreResult<Self> {
-        Ok(Self(Locked::new(Arc::new(manager(seed)?))))
+    fn new(seed: Option<BorrowedBytesArgument<'_>>) -> CoreResult<Self> {
+        Ok(Self(GilAwareMutex::new(Arc::new(manager(seed)?))))
     }
 
     #[getter]
@@ -59,13 +59,19 @@ impl KeyManager {
         *self.keys(py).private_key()
     }
 
-    fn sign(&self, py: Python<'_>, data: Octets) -> [u8; 64] {
+    fn sign(&self, py: Python<'_>, data: BytesArgument) -> [u8; 64] {
         let keys = self.keys(py);
         py.detach(|| keys.sign(&data))
     }
 
     #[pyo3(signature = (data, signature, public_key = None))]
-    fn verify_signature(&self, py: Python<'_>, data: Octets, signature: Octets, public_key: Option<Octets>) -> bool {
+    fn verify_signature(
+        &self,
+        py: Python<'_>,
+        data: BytesArgument,
+        signature: BytesArgument,
+        public_key: Option<BytesArgument>,
+    ) -> bool {
         let keys = self.keys(py);
         py.detach(|| match public_key {
             None => keys.verify_own(&data, &signature),
@@ -83,21 +89,21 @@ impl KeyManager {
     }
 
     #[pyo3(signature = (seed = None))]
-    fn rotate(&self, py: Python<'_>, seed: Option<BorrowedOctets<'_>>) -> CoreResult<()> {
+    fn rotate(&self, py: Python<'_>, seed: Option<BorrowedBytesArgument<'_>>) -> CoreResult<()> {
         let new = manager(seed)?;
         Arc::make_mut(&mut self.0.lock(py)).rotate(new.private_key());
         Ok(())
     }
 
-    fn trust(&self, py: Python<'_>, public_key: BorrowedOctets<'_>) -> CoreResult<bool> {
+    fn trust(&self, py: Python<'_>, public_key: BorrowedBytesArgument<'_>) -> CoreResult<bool> {
         Ok(Arc::make_mut(&mut self.0.lock(py)).trust(public_key.0)?)
     }
 
-    fn revoke(&self, py: Python<'_>, public_key: BorrowedOctets<'_>) -> CoreResult<()> {
+    fn revoke(&self, py: Python<'_>, public_key: BorrowedBytesArgument<'_>) -> CoreResult<()> {
         Ok(Arc::make_mut(&mut self.0.lock(py)).revoke(public_key.0)?)
     }
 
-    fn is_trusted(&self, py: Python<'_>, public_key: BorrowedOctets<'_>) -> CoreResult<bool> {
+    fn is_trusted(&self, py: Python<'_>, public_key: BorrowedBytesArgument<'_>) -> CoreResult<bool> {
         Ok(self.keys(py).is_trusted(public_key.0)?)
     }
 
@@ -106,7 +112,7 @@ impl KeyManager {
     }
 }
 
-fn manager(seed: Option<BorrowedOctets<'_>>) -> CoreResult<gossip::KeyManager> {
+fn manager(seed: Option<BorrowedBytesArgument<'_>>) -> CoreResult<gossip::KeyManager> {
     match seed {
         Some(seed) => Ok(gossip::KeyManager::from_seed(gossip::Error::check_length("key seed", &seed)?)),
         None => Ok(gossip::KeyManager::from_seed(&random()?)),

@@ -5,18 +5,18 @@ use palaver_gossip::{ClusterTag, Hello};
 use pyo3::prelude::*;
 use pyo3::types::PyString;
 
-use crate::arguments::{BorrowedOctets, InstanceArgument, Octets};
+use crate::arguments::{BorrowedBytesArgument, BytesArgument, InstanceArgument};
 use crate::convert::{TextArgument, count_or, hasher, random};
 use crate::error::{ArgumentError, CoreResult};
 use crate::gossip::keys::KeyManager;
 use crate::integers;
-use crate::lock::Locked;
+use crate::lock::GilAwareMutex;
 use crate::names::{IdArgument, id_text};
 
 /// Encrypted links to other nodes, established by exchanging signed greetings (handshake messages).
 #[pyclass(frozen, module = "palaver.core")]
 pub(crate) struct PairwiseLinks {
-    pub(crate) links: Locked<gossip::PairwiseLinks>,
+    pub(crate) links: GilAwareMutex<gossip::PairwiseLinks>,
     hello: Hello,
     cluster: ClusterTag,
     process: u32,
@@ -53,7 +53,7 @@ impl PairwiseLinks {
         let cluster = ClusterTag::of(cluster.0);
         let links = gossip::PairwiseLinks::new(&keys.keys(py), cluster, epoch, random()?, limit, hasher())?;
         let hello = links.hello().clone();
-        Ok(Self { links: Locked::new(links), hello, cluster, process: std::process::id() })
+        Ok(Self { links: GilAwareMutex::new(links), hello, cluster, process: std::process::id() })
     }
 
     #[getter]
@@ -68,11 +68,11 @@ impl PairwiseLinks {
 
     #[staticmethod]
     #[pyo3(signature = (hello, *, cluster = TextArgument("")), text_signature = "(hello, *, cluster='')")]
-    fn greeter(hello: BorrowedOctets<'_>, cluster: TextArgument<'_>) -> CoreResult<[u8; 32]> {
+    fn greeter(hello: BorrowedBytesArgument<'_>, cluster: TextArgument<'_>) -> CoreResult<[u8; 32]> {
         Ok(*Hello::decode(&hello, ClusterTag::of(cluster.0))?.public_key())
     }
 
-    fn establish<'py>(&self, py: Python<'py>, hello: BorrowedOctets<'_>) -> CoreResult<Bound<'py, PyString>> {
+    fn establish<'py>(&self, py: Python<'py>, hello: BorrowedBytesArgument<'_>) -> CoreResult<Bound<'py, PyString>> {
         let hello = Hello::decode(hello.0, self.cluster)?;
         py.detach(|| self.links.lock_detached().establish(&hello))?;
         Ok(id_text(py, &hello.node_id()))
@@ -83,14 +83,14 @@ impl PairwiseLinks {
         &self,
         py: Python<'_>,
         peer_id: IdArgument,
-        payload: Octets,
+        payload: BytesArgument,
         #[pyo3(from_py_with = integers::type_)] r#type: u8,
     ) -> CoreResult<Vec<u8>> {
         self.check_process()?;
         Ok(py.detach(|| self.links.lock_detached().seal(&peer_id.0, r#type, &payload))?)
     }
 
-    fn open(&self, py: Python<'_>, packet: Octets) -> CoreResult<Option<Opened>> {
+    fn open(&self, py: Python<'_>, packet: BytesArgument) -> CoreResult<Option<Opened>> {
         let opened = py.detach(|| self.links.lock_detached().open(&packet));
         Ok(opened?.map(Opened))
     }

@@ -5,27 +5,31 @@ use palaver_gossip::{MemberEntry, Status};
 use pyo3::prelude::*;
 use pyo3::types::{PyDict, PyString};
 
-use crate::arguments::{BorrowedOctets, Octets};
+use crate::arguments::{BorrowedBytesArgument, BytesArgument};
 use crate::convert::{self, DictItems, IncarnationArgument, NumberArgument, StatusArgument, count_or, row, seconds};
 use crate::error::CoreResult;
 use crate::gossip::node_record::NodeRecord;
 use crate::gossip::signed_vitals::SignedVitals;
-use crate::lock::Locked;
-use crate::names::{IdArgument, NamedId, id_text};
+use crate::lock::GilAwareMutex;
+use crate::names::{IdArgument, NodeIdWithName, id_text};
 
 /// One node's view of the cluster, as a join-semilattice: gossip may arrive in any order, repeatedly, or in pieces.
 #[pyclass(frozen, module = "palaver.core")]
-pub(crate) struct MembershipTable(pub(crate) Locked<gossip::MembershipTable>);
+pub(crate) struct MembershipTable(pub(crate) GilAwareMutex<gossip::MembershipTable>);
 
 #[pymethods]
 impl MembershipTable {
     #[new]
     #[pyo3(signature = (self_node_id, *, max_members = None), text_signature = "(self_node_id, *, max_members=1048576)")]
-    fn new(py: Python<'_>, self_node_id: NamedId<'_>, max_members: Option<&Bound<'_, PyAny>>) -> CoreResult<Self> {
+    fn new(
+        py: Python<'_>,
+        self_node_id: NodeIdWithName<'_>,
+        max_members: Option<&Bound<'_, PyAny>>,
+    ) -> CoreResult<Self> {
         self_node_id.keep(py)?;
         let limit = count_or(gossip::DEFAULT_MAX_MEMBERS, max_members, "members")?;
         let table = gossip::MembershipTable::new(self_node_id.id, limit, convert::hasher())?;
-        Ok(Self(Locked::new(table)))
+        Ok(Self(GilAwareMutex::new(table)))
     }
 
     #[getter]
@@ -63,7 +67,7 @@ impl MembershipTable {
     }
 
     #[pyo3(signature = (data, *, now = None))]
-    fn merge_bytes(&self, py: Python<'_>, data: Octets, now: Option<NumberArgument>) -> CoreResult<Merged> {
+    fn merge_bytes(&self, py: Python<'_>, data: BytesArgument, now: Option<NumberArgument>) -> CoreResult<Merged> {
         let now = convert::now(py, now)?;
         let merged = py.detach(|| {
             let unchecked = self.0.lock_detached().read_news(&data)?;
@@ -77,7 +81,7 @@ impl MembershipTable {
         py.detach(|| self.0.lock_detached().snapshot_bytes())
     }
 
-    fn difference(&self, py: Python<'_>, buckets: BorrowedOctets<'_>) -> CoreResult<Vec<u8>> {
+    fn difference(&self, py: Python<'_>, buckets: BorrowedBytesArgument<'_>) -> CoreResult<Vec<u8>> {
         let theirs = gossip::read_buckets(&buckets)?;
         Ok(py.detach(|| self.0.lock_detached().difference(&theirs)))
     }
@@ -102,7 +106,7 @@ impl MembershipTable {
     fn update(
         &self,
         py: Python<'_>,
-        node_id: NamedId<'_>,
+        node_id: NodeIdWithName<'_>,
         incarnation: Option<IncarnationArgument>,
         status: StatusArgument,
         last_heartbeat: Option<NumberArgument>,

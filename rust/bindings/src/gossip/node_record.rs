@@ -37,7 +37,7 @@ impl NodeRecord {
         metadata: Option<InstanceArgument<'_, NodeMetadata>>,
     ) -> CoreResult<Self> {
         let place = metadata.map(|given| given.0.clone()).unwrap_or_default();
-        let precedence = gossip::Precedence::new(incarnation.0, status.0)?;
+        let precedence = gossip::VersionedStatus::new(incarnation.0, status.0)?;
         let record = gossip::NodeRecord::sign(&keys.keys(py), precedence, issued_at, name.0, address.0, &place);
         Ok(Self(record?))
     }

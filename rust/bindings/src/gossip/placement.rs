@@ -8,7 +8,7 @@ use pyo3::types::PyInt;
 
 use crate::convert::{BytesOrText, DictItems, count_or, hasher, wrong_type};
 use crate::error::CoreResult;
-use crate::names::{NamedId, id_text};
+use crate::names::{NodeIdWithName, id_text};
 
 /// Return at most `count` node ids from `weights`: the owner of `key` by weighted rendezvous hashing, then its successors in order.
 #[pyfunction]
@@ -23,7 +23,7 @@ pub(crate) fn rendezvous<'py>(
     let mut nodes = Vec::with_capacity(weights.0.len());
     let mut names = HashMap::with_hasher(hasher()); // a query does not remember texts
     for (given, weight) in weights.0 {
-        let NamedId { id, name } = given.extract()?;
+        let NodeIdWithName { id, name } = given.extract()?;
         if name.is_some() {
             names.insert(id, given.clone());
         }

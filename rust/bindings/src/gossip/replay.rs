@@ -6,12 +6,12 @@ use pyo3::prelude::*;
 use crate::convert::{count_or, hasher};
 use crate::error::CoreResult;
 use crate::integers;
-use crate::lock::Locked;
+use crate::lock::GilAwareMutex;
 use crate::names::IdArgument;
 
 /// Replay protection: accepts each packet of each sender once, with a window of 1,024 numbers per sender (RFC 4303, §3.4.3).
 #[pyclass(frozen, module = "palaver.core")]
-pub(crate) struct ReplayGuard(Locked<gossip::ReplayGuard>);
+pub(crate) struct ReplayGuard(GilAwareMutex<gossip::ReplayGuard>);
 
 #[pymethods]
 impl ReplayGuard {
@@ -19,7 +19,7 @@ impl ReplayGuard {
     #[pyo3(signature = (*, max_senders = None), text_signature = "(*, max_senders=65536)")]
     fn new(max_senders: Option<&Bound<'_, PyAny>>) -> CoreResult<Self> {
         let limit = count_or(gossip::DEFAULT_MAX_SENDERS, max_senders, "senders")?;
-        Ok(Self(Locked::new(gossip::ReplayGuard::new(limit, hasher())?)))
+        Ok(Self(GilAwareMutex::new(gossip::ReplayGuard::new(limit, hasher())?)))
     }
 
     fn accept(

@@ -10,12 +10,12 @@ use crate::convert::{IncarnationArgument, NumberArgument, wall_clock};
 use crate::error::CoreResult;
 use crate::gossip::membership::MembershipTable;
 use crate::integers;
-use crate::lock::Locked;
+use crate::lock::GilAwareMutex;
 
 /// Directory that stores a node's membership snapshot and incarnation number across restarts.
 #[pyclass(frozen, module = "palaver.core")]
 pub(crate) struct StateStore {
-    store: Locked<StateDirectory>,
+    store: GilAwareMutex<StateDirectory>,
     /// Path as given by the caller.
     #[pyo3(get)]
     directory: String,
@@ -27,7 +27,7 @@ impl StateStore {
     fn new(py: Python<'_>, directory: PathArgument) -> CoreResult<Self> {
         let given = directory.0.display().to_string();
         let store = py.detach(|| StateDirectory::open(directory.0))?;
-        Ok(Self { store: Locked::new(store), directory: given })
+        Ok(Self { store: GilAwareMutex::new(store), directory: given })
     }
 
     #[pyo3(signature = (table, *, seq = 0))]

@@ -7,7 +7,7 @@ use palaver_gossip::replay;
 use pyo3::prelude::*;
 use pyo3::types::PyBytes;
 
-use crate::arguments::{Octets, PathArgument};
+use crate::arguments::{BytesArgument, PathArgument};
 use crate::convert::{NumberArgument, TextArgument, random, seconds};
 use crate::error::{ArgumentError, CoreResult};
 use crate::integers;
@@ -68,7 +68,7 @@ impl WriteAheadLog {
     fn append(
         &self,
         py: Python<'_>,
-        change: Octets,
+        change: BytesArgument,
         #[pyo3(from_py_with = integers::kind)] kind: u8,
     ) -> CoreResult<u64> {
         Ok(py.detach(|| self.log.with(|log| log.append(&[&*change], kind)))?)
@@ -78,7 +78,7 @@ impl WriteAheadLog {
     fn append_many(
         &self,
         py: Python<'_>,
-        changes: ListArgument<Octets>,
+        changes: ListArgument<BytesArgument>,
         #[pyo3(from_py_with = integers::kind)] kind: u8,
     ) -> CoreResult<()> {
         py.detach(|| self.log.with(|log| log.append(&changes.0, kind)))?;

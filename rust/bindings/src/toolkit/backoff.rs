@@ -8,12 +8,12 @@ use pyo3::prelude::*;
 use crate::convert::{self, NumberArgument, count_or, hasher, random};
 use crate::error::CoreResult;
 use crate::integers;
-use crate::lock::Locked;
+use crate::lock::GilAwareMutex;
 use crate::names::IdArgument;
 
 /// Rate limit and backoff for messages to each peer.
 #[pyclass(frozen, module = "palaver.core")]
-pub(crate) struct GossipBackoff(Locked<toolkit::GossipBackoff>);
+pub(crate) struct GossipBackoff(GilAwareMutex<toolkit::GossipBackoff>);
 
 #[pymethods]
 impl GossipBackoff {
@@ -33,7 +33,7 @@ impl GossipBackoff {
         let max_nodes = count_or(gossip::DEFAULT_MAX_MEMBERS, max_nodes, "nodes")?;
         let seed = seed.map_or_else(|| random().map(u64::from_le_bytes), Ok)?;
         let limits = BackoffLimits { rate: rate.0, burst, base: base.0, cap: cap.0, max_nodes };
-        Ok(Self(Locked::new(toolkit::GossipBackoff::new(limits, seed, hasher())?)))
+        Ok(Self(GilAwareMutex::new(toolkit::GossipBackoff::new(limits, seed, hasher())?)))
     }
 
     #[pyo3(signature = (to_node_id, *, now = None))]

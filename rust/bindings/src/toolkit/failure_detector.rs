@@ -7,12 +7,12 @@ use pyo3::types::PyString;
 
 use crate::convert::{self, NumberArgument, count_or, hasher, seconds};
 use crate::error::CoreResult;
-use crate::lock::Locked;
-use crate::names::{IdArgument, NamedId, id_text};
+use crate::lock::GilAwareMutex;
+use crate::names::{IdArgument, NodeIdWithName, id_text};
 
 /// Phi-accrual failure detector (Hayashibara et al. 2004).
 #[pyclass(frozen, module = "palaver.core")]
-pub(crate) struct FailureDetector(Locked<toolkit::FailureDetector>);
+pub(crate) struct FailureDetector(GilAwareMutex<toolkit::FailureDetector>);
 
 #[pymethods]
 impl FailureDetector {
@@ -29,11 +29,16 @@ impl FailureDetector {
     ) -> CoreResult<Self> {
         let limit = count_or(gossip::DEFAULT_MAX_MEMBERS, max_nodes, "nodes")?;
         let detector = toolkit::FailureDetector::new(threshold.0, expected_interval.0, limit, hasher());
-        Ok(Self(Locked::new(detector?)))
+        Ok(Self(GilAwareMutex::new(detector?)))
     }
 
     #[pyo3(signature = (node_id, *, now = None))]
-    fn record_heartbeat(&self, py: Python<'_>, node_id: NamedId<'_>, now: Option<NumberArgument>) -> CoreResult<()> {
+    fn record_heartbeat(
+        &self,
+        py: Python<'_>,
+        node_id: NodeIdWithName<'_>,
+        now: Option<NumberArgument>,
+    ) -> CoreResult<()> {
         let now = convert::now(py, now)?;
         self.0.lock(py).reserve(&node_id.id)?; // first, because a rejected id must not be remembered
         node_id.keep(py)?;

@@ -5,7 +5,7 @@ use palaver_toolkit as toolkit;
 use pyo3::prelude::*;
 use pyo3::types::{PyDict, PyString};
 
-use crate::arguments::{InstanceArgument, Octets, boolean};
+use crate::arguments::{BytesArgument, InstanceArgument, boolean};
 use crate::convert::{self, DictItems, TextArgument};
 use crate::error::CoreResult;
 use crate::gossip::envelope::GossipEnvelope;
@@ -42,7 +42,7 @@ impl GossipMessage {
     #[pyo3(signature = (data, *, cluster = TextArgument(""), verify = true), text_signature = "(data, *, cluster='', verify=True)")]
     fn decode(
         py: Python<'_>,
-        data: Octets,
+        data: BytesArgument,
         cluster: TextArgument<'_>,
         #[pyo3(from_py_with = boolean)] verify: bool,
     ) -> CoreResult<Self> {

@@ -1,6 +1,6 @@
 //! Python class for the state of one cluster member.
 
-use palaver_gossip::{NodeId, Precedence, Status, Time};
+use palaver_gossip::{NodeId, Status, Time, VersionedStatus};
 use pyo3::prelude::*;
 use pyo3::types::PyString;
 
@@ -8,15 +8,15 @@ use crate::arguments::InstanceArgument;
 use crate::convert::{self, IncarnationArgument, NumberArgument, StatusArgument, seconds, status_text};
 use crate::error::CoreResult;
 use crate::gossip::metadata::NodeMetadata;
-use crate::lock::Locked;
-use crate::names::{NamedId, id_text};
+use crate::lock::GilAwareMutex;
+use crate::names::{NodeIdWithName, id_text};
 
 /// Id, incarnation, status, location and last heartbeat of one cluster member.
 #[pyclass(frozen, module = "palaver.core")]
 pub(crate) struct Node {
     id: NodeId,
-    precedence: Precedence,
-    last_heartbeat: Locked<Time>,
+    precedence: VersionedStatus,
+    last_heartbeat: GilAwareMutex<Time>,
     #[pyo3(get)]
     pub(crate) metadata: NodeMetadata,
 }
@@ -31,7 +31,7 @@ impl Node {
     )]
     fn new(
         py: Python<'_>,
-        node_id: NamedId<'_>,
+        node_id: NodeIdWithName<'_>,
         incarnation: IncarnationArgument,
         status: StatusArgument,
         last_heartbeat: NumberArgument,
@@ -39,8 +39,8 @@ impl Node {
     ) -> CoreResult<Self> {
         node_id.keep(py)?;
         let metadata = metadata.map(|given| given.clone()).unwrap_or_default();
-        let precedence = Precedence::new(incarnation.0, status.0)?;
-        let last_heartbeat = Locked::new(seconds(last_heartbeat)?);
+        let precedence = VersionedStatus::new(incarnation.0, status.0)?;
+        let last_heartbeat = GilAwareMutex::new(seconds(last_heartbeat)?);
         Ok(Self { id: node_id.id, precedence, last_heartbeat, metadata })
     }
 

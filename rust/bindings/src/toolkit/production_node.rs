@@ -7,7 +7,7 @@ use palaver_toolkit::{self as toolkit, LocalMemberUpdate};
 use pyo3::prelude::*;
 use pyo3::types::{PyDict, PyString};
 
-use crate::arguments::{BorrowedOctets, InstanceArgument, Octets, boolean, optional_boolean};
+use crate::arguments::{BorrowedBytesArgument, BytesArgument, InstanceArgument, boolean, optional_boolean};
 use crate::convert::{self, DictItems, NumberArgument, StatusArgument, TextArgument, random, status_text, wall_clock};
 use crate::error::CoreResult;
 use crate::gossip::cluster_arguments::{Address, PublicKeys, addresses, admission, configure};
@@ -17,7 +17,7 @@ use crate::gossip::keys::KeyManager;
 use crate::gossip::metadata::NodeMetadata;
 use crate::integers;
 use crate::listed::ListArgument;
-use crate::lock::Locked;
+use crate::lock::GilAwareMutex;
 use crate::names::id_text;
 
 /// Cluster node without sockets, thread or disk, for embedding and tests.
@@ -26,7 +26,7 @@ pub(crate) struct ProductionNode {
     id: NodeId,
     #[pyo3(get)]
     address: String,
-    local: Locked<toolkit::ProductionNode>,
+    local: GilAwareMutex<toolkit::ProductionNode>,
 }
 
 impl ProductionNode {
@@ -75,7 +75,7 @@ impl ProductionNode {
         authorities: PublicKeys,
         allowed_keys: PublicKeys,
         administrators: PublicKeys,
-        ticket: Option<BorrowedOctets<'_>>,
+        ticket: Option<BorrowedBytesArgument<'_>>,
         settings: Option<DictItems<'_>>,
         #[pyo3(from_py_with = integers::maybe_seed)] seed: Option<u64>,
         now: Option<NumberArgument>,
@@ -107,7 +107,7 @@ impl ProductionNode {
             ticket: ticket.map(|given| AdmissionTicket::from_bytes(&given)).transpose()?,
         };
         let local = toolkit::ProductionNode::new(config, identity, seed, now, unix, std::process::id())?;
-        Ok(Self { id, address: address.to_string(), local: Locked::new(local) })
+        Ok(Self { id, address: address.to_string(), local: GilAwareMutex::new(local) })
     }
 
     #[getter]
@@ -203,7 +203,7 @@ impl ProductionNode {
     fn receive_gossip(
         &self,
         py: Python<'_>,
-        payload: Octets,
+        payload: BytesArgument,
         from_address: Address,
         #[pyo3(from_py_with = boolean)] stream: bool,
         now: Option<NumberArgument>,
@@ -220,7 +220,7 @@ impl ProductionNode {
     fn broadcast(
         &self,
         py: Python<'_>,
-        payload: Octets,
+        payload: BytesArgument,
         #[pyo3(from_py_with = boolean)] urgent: bool,
         now: Option<NumberArgument>,
     ) -> CoreResult<()> {

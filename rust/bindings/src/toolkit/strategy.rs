@@ -11,12 +11,12 @@ use crate::error::CoreResult;
 use crate::gossip::metadata::NodeMetadata;
 use crate::integers;
 use crate::listed::numbers;
-use crate::lock::Locked;
+use crate::lock::GilAwareMutex;
 use crate::toolkit::node::Node;
 
 /// Random selection of gossip targets.
 #[pyclass(frozen, module = "palaver.core")]
-pub(crate) struct FanoutStrategy(Locked<toolkit::FanoutStrategy>);
+pub(crate) struct FanoutStrategy(GilAwareMutex<toolkit::FanoutStrategy>);
 
 #[pymethods]
 impl FanoutStrategy {
@@ -24,7 +24,7 @@ impl FanoutStrategy {
     #[pyo3(signature = (*, seed = None))]
     fn new(#[pyo3(from_py_with = integers::maybe_seed)] seed: Option<u64>) -> PyResult<Self> {
         let seed = seed.map_or_else(|| random().map(u64::from_le_bytes), Ok)?;
-        Ok(Self(Locked::new(toolkit::FanoutStrategy::new(seed))))
+        Ok(Self(GilAwareMutex::new(toolkit::FanoutStrategy::new(seed))))
     }
 
     #[pyo3(signature = (nodes, k, *, weights = None))]
@@ -46,7 +46,7 @@ impl FanoutStrategy {
 
 /// Selection of gossip peers that prefers nodes in the local availability zone.
 #[pyclass(frozen, module = "palaver.core")]
-pub(crate) struct GossipStrategy(Locked<toolkit::GossipStrategy>);
+pub(crate) struct GossipStrategy(GilAwareMutex<toolkit::GossipStrategy>);
 
 #[pymethods]
 impl GossipStrategy {
@@ -58,7 +58,7 @@ impl GossipStrategy {
     ) -> PyResult<Self> {
         let place = place.map(|given| given.0.clone()).unwrap_or_default();
         let seed = seed.map_or_else(|| random().map(u64::from_le_bytes), Ok)?;
-        Ok(Self(Locked::new(toolkit::GossipStrategy::new(place, seed))))
+        Ok(Self(GilAwareMutex::new(toolkit::GossipStrategy::new(place, seed))))
     }
 
     fn select_peer<'py>(

@@ -8,18 +8,18 @@ use pyo3::types::PyDict;
 use super::load_plan;
 use crate::convert::set_fields;
 use crate::error::ArgumentError;
-use crate::lock::Locked;
+use crate::lock::GilAwareMutex;
 
 /// Load generator that executes a plan on a native thread, so that the benchmark does not measure Python.
 #[pyclass(frozen, module = "palaver.core")]
-pub(crate) struct LoadRun(Locked<load::Run>);
+pub(crate) struct LoadRun(GilAwareMutex<load::Run>);
 
 #[pymethods]
 impl LoadRun {
     #[new]
     fn new(py: Python<'_>, #[pyo3(from_py_with = load_plan::plan)] plan: load::Plan) -> PyResult<Self> {
         let started = py.detach(|| load::Run::start(plan));
-        Ok(Self(Locked::new(started.map_err(|error| ArgumentError::new_err(error.to_string()))?)))
+        Ok(Self(GilAwareMutex::new(started.map_err(|error| ArgumentError::new_err(error.to_string()))?)))
     }
 
     fn progress<'py>(&self, py: Python<'py>) -> PyResult<Bound<'py, PyDict>> {

@@ -2,7 +2,7 @@
 
 use std::collections::HashSet;
 
-use super::contact::MemberContact;
+use super::contact::VerifiedNodeRecord;
 use crate::signature::verify_with_key;
 use crate::signed_body::{MIN_BYTES, SignedBody};
 use crate::{AdmissionTicket, ClusterTag, Error, KeyManager, NodeId, record};
@@ -58,7 +58,7 @@ impl Admission {
     /// Return the reason why the node of a record may not join, or None if it may.
     pub(super) fn refusal(
         &self,
-        contact: &MemberContact,
+        contact: &VerifiedNodeRecord,
         cluster: ClusterTag,
         unix_seconds: u64,
     ) -> Option<&'static str> {
@@ -153,13 +153,13 @@ impl Ban {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::{NodeMetadata, NodeRecord, Precedence, Status};
+    use crate::{NodeMetadata, NodeRecord, Status, VersionedStatus};
 
-    fn record(ticket: Option<&AdmissionTicket>) -> MemberContact {
-        let alive = Precedence::new(1, Status::Alive).unwrap();
+    fn record(ticket: Option<&AdmissionTicket>) -> VerifiedNodeRecord {
+        let alive = VersionedStatus::new(1, Status::Alive).unwrap();
         let keys = KeyManager::from_seed(&[5; 32]);
         let place = NodeMetadata::default();
-        MemberContact::of(&NodeRecord::sign_run(&keys, alive, 0, "", "", &place, None, ticket).unwrap())
+        VerifiedNodeRecord::of(&NodeRecord::sign_run(&keys, alive, 0, "", "", &place, None, ticket).unwrap())
     }
 
     #[test]

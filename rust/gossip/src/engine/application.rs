@@ -51,7 +51,7 @@ impl Engine {
             return Err(Error::TooLong { what: "broadcast", max, got: payload.len() });
         }
         if self.buffer.is_full() {
-            return Err(Error::Full { what: "buffer of changes to tell", limit: self.config.buffer_capacity });
+            return Err(Error::Full { what: "gossip buffer", limit: self.config.buffer_capacity });
         }
         let mut content = Vec::with_capacity(HEAD + payload.len());
         content.extend_from_slice(&self.identity.incarnation.to_le_bytes());

@@ -4,11 +4,11 @@
 //! the ban once, and any member repeats the ban, at most once a second, when the node sends its record. That reply is shorter than the
 //! request, and goes to the address in the signed record. The banned node verifies and logs the ban, notifies its application and stops.
 
-use super::contact::MemberContact;
+use super::contact::VerifiedNodeRecord;
 use super::gossip::NO_LIMIT;
 use super::packets::BAN;
 use super::{Ban, Engine, Event};
-use crate::{Error, MAX_INCARNATION, Precedence, Priority, Status, record};
+use crate::{Error, MAX_INCARNATION, Priority, Status, VersionedStatus, record};
 
 impl Engine {
     /// Verify and apply an administrator's ban.
@@ -20,7 +20,7 @@ impl Engine {
         if !self.config.admission.may_ban(ban.body.public_key()) || !self.checks.body(&ban.body) {
             return Err(Error::Signature);
         }
-        let banned = Precedence::new(MAX_INCARNATION, Status::Banned)?;
+        let banned = VersionedStatus::new(MAX_INCARNATION, Status::Banned)?;
         let current = self.precedence_of(&subject);
         self.table.reserve_one(&subject)?;
         let own = subject == self.id;
@@ -43,7 +43,7 @@ impl Engine {
     }
 
     /// Notify a banned node of its ban. Send at most `received` bytes, the size of the node's own packet, to prevent amplification.
-    pub(super) fn send_ban(&mut self, contact: &MemberContact, received: usize) {
+    pub(super) fn send_ban(&mut self, contact: &VerifiedNodeRecord, received: usize) {
         let (Some(address), Some(ban)) = (contact.address, self.bans.get(&contact.id)) else { return };
         let packet = self.introduction_header(BAN, ban.as_bytes());
         if packet.len() <= received && self.may_answer(&contact.id) {

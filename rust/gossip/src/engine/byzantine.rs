@@ -2,7 +2,7 @@
 
 use super::wire::Message;
 use super::{Accusation, Engine, FailureCertificate};
-use crate::{NodeId, Precedence, Status, record};
+use crate::{NodeId, Status, VersionedStatus, record};
 
 /// Offsets of incarnation and status in the body of a node record.
 const INCARNATION: std::ops::Range<usize> = 32..40;
@@ -32,7 +32,7 @@ impl Engine {
     fn false_records(&self, subject: &NodeId, incarnation: u64) -> Vec<u8> {
         let mut records = Vec::new();
         let mut state = |subject: &NodeId, incarnation: u64, status: Status| {
-            if let Ok(precedence) = Precedence::new(incarnation, status) {
+            if let Ok(precedence) = VersionedStatus::new(incarnation, status) {
                 record::write_status(&mut records, subject, precedence);
             }
         };

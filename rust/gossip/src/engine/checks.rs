@@ -7,7 +7,7 @@ use std::cell::Cell;
 use std::collections::HashMap;
 use std::sync::{Arc, Mutex};
 
-use super::contact::MemberContact;
+use super::contact::VerifiedNodeRecord;
 use crate::id::half_hash;
 use crate::signed_body::SignedBody;
 use crate::{Error, NodeRecord};
@@ -18,7 +18,7 @@ pub struct SharedSignatureCache(Arc<Mutex<SignatureResults>>);
 
 #[derive(Debug, Default)]
 struct SignatureResults {
-    contacts: HashMap<[u8; 16], Result<Arc<MemberContact>, Error>>,
+    contacts: HashMap<[u8; 16], Result<Arc<VerifiedNodeRecord>, Error>>,
     bodies: HashMap<[u8; 16], bool>,
 }
 
@@ -41,13 +41,13 @@ impl SignatureChecker {
     }
 
     /// Parse the body of a node record and verify its signature.
-    pub(super) fn contact(&self, body: &[u8]) -> Result<Arc<MemberContact>, Error> {
+    pub(super) fn contact(&self, body: &[u8]) -> Result<Arc<VerifiedNodeRecord>, Error> {
         let read = || {
             let record = NodeRecord::decode(body)?;
             if self.enabled && !record.verify() {
                 return Err(Error::Signature);
             }
-            Ok(Arc::new(MemberContact::of(&record)))
+            Ok(Arc::new(VerifiedNodeRecord::of(&record)))
         };
         let contact = match self.shared_cache() {
             Some(mut shared_cache) => shared_cache.contacts.entry(half_hash(body)).or_insert_with(read).clone(),

@@ -4,14 +4,14 @@ use std::net::SocketAddr;
 use std::sync::Arc;
 
 use crate::membership::StoredRecord;
-use crate::{AdmissionTicket, ClusterTag, Hello, NodeId, NodeRecord, Precedence};
+use crate::{AdmissionTicket, ClusterTag, Hello, NodeId, NodeRecord, VersionedStatus};
 
 /// Verified and parsed record of a member: its address, keys, protocol versions and admission ticket.
 #[derive(Debug, Clone)]
-pub(super) struct MemberContact {
+pub(super) struct VerifiedNodeRecord {
     pub(super) id: NodeId,
     pub(super) public_key: [u8; 32],
-    pub(super) precedence: Precedence,
+    pub(super) precedence: VersionedStatus,
     pub(super) issued_at: u64,
     pub(super) address: Option<SocketAddr>,
     pub(super) epoch: u64,
@@ -23,7 +23,7 @@ pub(super) struct MemberContact {
     pub(super) stored: Arc<StoredRecord>,
 }
 
-impl MemberContact {
+impl VerifiedNodeRecord {
     pub(super) fn of(record: &NodeRecord) -> Self {
         let handshake_info = record.handshake_info();
         Self {

@@ -9,7 +9,7 @@ use super::Engine;
 use super::config::DetectionProtocol;
 use super::timers::Timer;
 use crate::rng::ln;
-use crate::{NodeId, Precedence, Status};
+use crate::{NodeId, Status, VersionedStatus};
 
 /// Maximum random delay of death timeouts after a suspected partition, in seconds, so that one node declares a death and gossips it.
 const SUSPENDED_DEATHS_SPREAD: f64 = 4.0;
@@ -47,7 +47,7 @@ impl Engine {
     /// Declare an unreachable member dead after its timeout, unless a partition is suspected.
     pub(super) fn declare_dead(&mut self, subject: NodeId, incarnation: u64) {
         let waiting = if self.is_other_protocol() { Status::Suspect } else { Status::Unreachable };
-        if self.precedence_of(&subject) != Precedence::new(incarnation, waiting).ok() {
+        if self.precedence_of(&subject) != VersionedStatus::new(incarnation, waiting).ok() {
             return;
         }
         self.check_partition();
@@ -58,7 +58,7 @@ impl Engine {
             self.timers.set(again, Timer::DeathTimeout(subject, incarnation));
             return;
         }
-        if let Ok(dead) = Precedence::new(incarnation, Status::Dead) {
+        if let Ok(dead) = VersionedStatus::new(incarnation, Status::Dead) {
             self.set_status(&subject, dead);
         }
     }
@@ -67,7 +67,7 @@ impl Engine {
     pub(super) fn force_leave(&mut self, subject: NodeId) {
         if let Some(stored) = self.precedence_of(&subject)
             && stored.status() == Status::Unreachable
-            && let Ok(dead) = Precedence::new(stored.incarnation(), Status::Dead)
+            && let Ok(dead) = VersionedStatus::new(stored.incarnation(), Status::Dead)
         {
             self.set_status(&subject, dead);
         }

@@ -3,8 +3,8 @@
 use std::net::SocketAddr;
 use std::sync::Arc;
 
-use super::contact::MemberContact;
-use crate::{AdmissionTicket, Error, HandshakeInfo, KeyManager, NodeMetadata, NodeRecord, Precedence};
+use super::contact::VerifiedNodeRecord;
+use crate::{AdmissionTicket, Error, HandshakeInfo, KeyManager, NodeMetadata, NodeRecord, VersionedStatus};
 
 /// Identity and secrets of a node. The caller generates all secrets.
 #[derive(Debug, Clone)]
@@ -30,14 +30,14 @@ pub struct Identity {
 impl Identity {
     pub(super) fn sign(
         &self,
-        precedence: Precedence,
+        precedence: VersionedStatus,
         issued_at: u64,
         handshake_info: &HandshakeInfo,
-    ) -> Result<Arc<MemberContact>, Error> {
+    ) -> Result<Arc<VerifiedNodeRecord>, Error> {
         let Self { keys, name, place, ticket, .. } = self;
         let (address, ticket) = (self.address.to_string(), ticket.as_ref());
         let record =
             NodeRecord::sign_run(keys, precedence, issued_at, name, &address, place, Some(handshake_info), ticket)?;
-        Ok(Arc::new(MemberContact::of(&record)))
+        Ok(Arc::new(VerifiedNodeRecord::of(&record)))
     }
 }

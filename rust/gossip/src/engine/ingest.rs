@@ -12,12 +12,12 @@
 
 use std::sync::Arc;
 
-use super::contact::MemberContact;
+use super::contact::VerifiedNodeRecord;
 use super::gossip::{NO_LIMIT, RENEWAL_SENDS};
 use super::{Accusation, Ban, Engine, Event, FailureCertificate};
 use crate::record::{self, RawRecord};
 use crate::signed_body::SignedBody;
-use crate::{ChangeKey, Error, MemberEntry, NodeId, NodeRecord, Precedence, Priority, SignedVitals, Status, Time};
+use crate::{ChangeKey, Error, MemberEntry, NodeId, NodeRecord, Priority, SignedVitals, Status, Time, VersionedStatus};
 
 /// Minimum cluster size assumed when computing how often a change is gossiped. The 4 transmissions of a cluster of nine would miss a member
 /// for one in 200 changes, and anti-entropy does not repair lost broadcasts.
@@ -112,7 +112,7 @@ impl Engine {
     }
 
     /// Merge an unsigned status record. Only "dead" is accepted this way, and only after a failure certificate.
-    fn handle_status(&mut self, subject: &NodeId, precedence: Precedence) {
+    fn handle_status(&mut self, subject: &NodeId, precedence: VersionedStatus) {
         let current = self.precedence_of(subject);
         let rules = &self.config.rules;
         let certified =
@@ -138,7 +138,7 @@ impl Engine {
     }
 
     /// Store a member's new status, which the caller has validated, and gossip it.
-    pub(super) fn set_status(&mut self, subject: &NodeId, precedence: Precedence) {
+    pub(super) fn set_status(&mut self, subject: &NodeId, precedence: VersionedStatus) {
         let current = self.precedence_of(subject);
         if self.merge_status(subject, precedence) {
             self.status_changed(subject, current);
@@ -149,7 +149,7 @@ impl Engine {
     }
 
     /// Merge a status into the table. Return whether it is new. The caller must then call [`Self::status_changed`].
-    pub(super) fn merge_status(&mut self, id: &NodeId, precedence: Precedence) -> bool {
+    pub(super) fn merge_status(&mut self, id: &NodeId, precedence: VersionedStatus) -> bool {
         let entry = MemberEntry { id: *id, precedence, last_heartbeat: Time::ZERO };
         self.table.join(&entry, self.clock.now).is_some()
     }
@@ -173,7 +173,7 @@ impl Engine {
             self.reuse_accusations(&certificate, current);
             return;
         }
-        let Ok(unreachable) = Precedence::new(incarnation, Status::Unreachable) else { return };
+        let Ok(unreachable) = VersionedStatus::new(incarnation, Status::Unreachable) else { return };
         let accusers = certificate.accusations.len();
         let mut record = Vec::new();
         certificate.write(&mut record);
@@ -239,8 +239,8 @@ impl Engine {
     /// traffic in an idle cluster.
     pub(super) fn log_and_gossip_node(
         &mut self,
-        contact: &MemberContact,
-        before: Option<&MemberContact>,
+        contact: &VerifiedNodeRecord,
+        before: Option<&VerifiedNodeRecord>,
         priority: Priority,
     ) {
         let renews = before.is_some_and(|before| NodeRecord::renews(contact.bytes(), before.bytes()));
@@ -250,7 +250,7 @@ impl Engine {
     }
 
     /// Update everything that depends on a member's status.
-    pub(super) fn status_changed(&mut self, id: &NodeId, before: Option<Precedence>) {
+    pub(super) fn status_changed(&mut self, id: &NodeId, before: Option<VersionedStatus>) {
         let Some(after) = self.precedence_of(id) else { return };
         if before.is_none_or(|before| before.incarnation() < after.incarnation()) {
             self.suspicions.by_subject.remove(id);
@@ -259,7 +259,7 @@ impl Engine {
                 self.buffer.withdraw(&ChangeKey { kind, subject: *id });
             }
         }
-        let (before, status) = (before.map(Precedence::status), after.status());
+        let (before, status) = (before.map(VersionedStatus::status), after.status());
         self.partition.count(before, Some(status));
         if status < Status::Dead {
             self.order.add(*id);

@@ -3,7 +3,7 @@
 use std::collections::HashMap;
 
 use super::config::{EngineConfig, PacketEncryption};
-use super::contact::MemberContact;
+use super::contact::VerifiedNodeRecord;
 use super::identity::Identity;
 use crate::envelope::{HEAD, PAIRWISE};
 use crate::link_runs::EpochLinks;
@@ -60,7 +60,7 @@ impl EngineLinks {
     }
 
     /// Derive the link keys for a member from its verified record. Fails if the member has restarted since it signed the record.
-    pub(super) fn establish(&mut self, contact: &MemberContact, cluster: ClusterTag) -> Result<(), Error> {
+    pub(super) fn establish(&mut self, contact: &VerifiedNodeRecord, cluster: ClusterTag) -> Result<(), Error> {
         match self {
             Self::Pairwise(links) => links.establish_from_record(&contact.hello(cluster).ok_or(Error::NoLink)?),
             Self::Model(links) => links.establish(contact),
@@ -123,7 +123,7 @@ struct SimulatedLink {
 const TAG: usize = 16;
 
 impl SimulatedLinks {
-    fn establish(&mut self, contact: &MemberContact) -> Result<(), Error> {
+    fn establish(&mut self, contact: &VerifiedNodeRecord) -> Result<(), Error> {
         if contact.exchange.is_none() {
             return Err(Error::NoLink);
         }

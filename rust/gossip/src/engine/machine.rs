@@ -8,7 +8,7 @@ use super::application::BroadcastTracker;
 use super::budget::SignatureBudget;
 use super::checks::SignatureChecker;
 use super::config::{DetectionProtocol, EngineConfig};
-use super::contact::MemberContact;
+use super::contact::VerifiedNodeRecord;
 use super::flap::FlapDamping;
 use super::gossip::GossipSchedule;
 use super::heal::{SeedState, min_renewal_age};
@@ -26,8 +26,8 @@ use super::timers::{EngineClock, Timer, Timers};
 use super::{Ban, ClockReading, Command, Counters, Event, FailureCertificate, Input, LogRecord, Output};
 use crate::rng::Rng;
 use crate::{
-    BroadcastBuffer, ClusterTag, Error, IdHashBuilder, MembershipTable, NodeId, Precedence, Priority, Status, Time,
-    Vitals, ceiling_for,
+    BroadcastBuffer, ClusterTag, Error, IdHashBuilder, MembershipTable, NodeId, Priority, Status, Time,
+    VersionedStatus, Vitals, ceiling_for,
 };
 
 /// Cluster node without sockets and clocks. [`crate::engine`] describes the contract.
@@ -44,7 +44,7 @@ pub struct Engine {
     pub(super) budget: SignatureBudget,
     pub(super) links: EngineLinks,
     pub(super) table: MembershipTable,
-    pub(super) contacts: HashMap<NodeId, Arc<MemberContact>, IdHashBuilder>,
+    pub(super) contacts: HashMap<NodeId, Arc<VerifiedNodeRecord>, IdHashBuilder>,
     pub(super) certificates: HashMap<NodeId, FailureCertificate, IdHashBuilder>,
     pub(super) bans: HashMap<NodeId, Ban, IdHashBuilder>,
     pub(super) tombstones: HashMap<NodeId, Tombstone, IdHashBuilder>,
@@ -82,7 +82,7 @@ pub struct Engine {
 /// Data that the node publishes about itself.
 #[derive(Debug, Clone)]
 pub(super) struct LocalNodeState {
-    pub(super) contact: Arc<MemberContact>,
+    pub(super) contact: Arc<VerifiedNodeRecord>,
     pub(super) vitals: Vitals,
     /// Load in the latest gossiped report.
     pub(super) gossiped: Vitals,
@@ -98,7 +98,7 @@ pub(super) struct LocalNodeState {
 /// Data kept about a forgotten member, so that old records cannot bring it back.
 #[derive(Debug, Clone, Copy)]
 pub(super) struct Tombstone {
-    pub(super) precedence: Precedence,
+    pub(super) precedence: VersionedStatus,
     /// Unix time at which the member was removed, in milliseconds.
     pub(super) removed_at: u64,
     pub(super) since: Time,
@@ -106,7 +106,7 @@ pub(super) struct Tombstone {
 
 impl Tombstone {
     /// Return whether the tombstone invalidates a record: one of the same or an earlier incarnation, signed before the member's removal.
-    pub(super) fn covers(&self, contact: &MemberContact) -> bool {
+    pub(super) fn covers(&self, contact: &VerifiedNodeRecord) -> bool {
         self.precedence >= contact.precedence && contact.issued_at <= self.removed_at
     }
 }
@@ -125,7 +125,7 @@ impl Engine {
         let checks = SignatureChecker::new(config.rules.shared.clone(), config.rules.check_signatures);
         let links = EngineLinks::new(&config, &identity, cluster, hasher)?;
         let clock = EngineClock::new(moment.now, moment.unix_millis);
-        let alive = Precedence::new(identity.incarnation, Status::Alive)?;
+        let alive = VersionedStatus::new(identity.incarnation, Status::Alive)?;
         let contact = identity.sign(alive, moment.unix_millis, &links.handshake_info(&config))?;
         let mut engine = Self {
             table: MembershipTable::new(id, config.max_members, hasher)?,
@@ -299,7 +299,7 @@ impl Engine {
 
     /// Sign and gossip this node's record.
     pub(super) fn publish_record(&mut self, incarnation: u64, status: Status) -> Result<(), Error> {
-        let precedence = Precedence::new(incarnation, status)?;
+        let precedence = VersionedStatus::new(incarnation, status)?;
         let issued_at = self.clock.unix_millis.max(self.own.contact.issued_at + 1);
         let contact = self.identity.sign(precedence, issued_at, &self.links.handshake_info(&self.config))?;
         let refutes = precedence.incarnation() > self.incarnation();
@@ -310,7 +310,7 @@ impl Engine {
         Ok(())
     }
 
-    fn store_own_record(&mut self, contact: Arc<MemberContact>, precedence: Precedence) {
+    fn store_own_record(&mut self, contact: Arc<VerifiedNodeRecord>, precedence: VersionedStatus) {
         let now = self.clock.now;
         // This node's row always exists, so neither call can fail.
         let _ = self.table.update(self.id, Some(precedence.incarnation()), precedence.status(), None, now);

@@ -3,7 +3,7 @@
 use std::net::SocketAddr;
 
 use super::Engine;
-use crate::{NodeId, NodeMetadata, NodeRecord, Precedence, Status, Time, Vitals};
+use crate::{NodeId, NodeMetadata, NodeRecord, Status, Time, VersionedStatus, Vitals};
 
 /// One member as the application sees it.
 #[derive(Debug, Clone, PartialEq)]
@@ -71,11 +71,11 @@ impl Engine {
 
     /// Return the known incarnation of a member.
     pub fn incarnation_of(&self, id: &NodeId) -> Option<u64> {
-        self.precedence_of(id).map(Precedence::incarnation)
+        self.precedence_of(id).map(VersionedStatus::incarnation)
     }
 
     /// Return a member's incarnation and status as stored in the membership table, without flap damping.
-    pub(super) fn precedence_of(&self, id: &NodeId) -> Option<Precedence> {
+    pub(super) fn precedence_of(&self, id: &NodeId) -> Option<VersionedStatus> {
         self.table.get(id).map(|entry| entry.precedence)
     }
 

@@ -2,7 +2,7 @@
 
 use super::gossip::NO_LIMIT;
 use super::{Accusation, DetectionProtocol, Engine};
-use crate::{Precedence, Priority, Status};
+use crate::{Priority, Status, VersionedStatus};
 
 impl Engine {
     /// Return whether a simulation has selected SWIM or memberlist instead of Palaver's failure detection.
@@ -28,7 +28,7 @@ impl Engine {
         if !new || accusers > confirmations {
             return;
         }
-        if let Ok(suspect) = Precedence::new(incarnation, Status::Suspect)
+        if let Ok(suspect) = VersionedStatus::new(incarnation, Status::Suspect)
             && self.merge_status(&subject, suspect)
         {
             self.status_changed(&subject, Some(current));

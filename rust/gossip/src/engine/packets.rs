@@ -21,7 +21,7 @@ use std::net::SocketAddr;
 use std::sync::Arc;
 
 use super::budget::SignatureSource;
-use super::contact::MemberContact;
+use super::contact::VerifiedNodeRecord;
 use super::heal::REFUSAL_REPORT_INTERVAL;
 use super::links::{EngineLinks, OVERHEAD};
 use super::wire::Message;
@@ -146,7 +146,7 @@ impl Engine {
     }
 
     /// Verify the record at the start of a packet, and check that its sender may join. Known records are not verified again.
-    fn check_newcomer(&mut self, stranger: SignatureSource, body: &[u8]) -> Result<Arc<MemberContact>, Error> {
+    fn check_newcomer(&mut self, stranger: SignatureSource, body: &[u8]) -> Result<Arc<VerifiedNodeRecord>, Error> {
         let id = SignedBody::signer_of(body)?;
         if let Some(known) = self.contacts.get(&id)
             && known.bytes() == body
@@ -161,7 +161,7 @@ impl Engine {
     }
 
     /// Check whether a verified record is acceptable: its age, its admission and its protocol versions.
-    pub(super) fn admit(&mut self, contact: &MemberContact) -> Result<(), Error> {
+    pub(super) fn admit(&mut self, contact: &VerifiedNodeRecord) -> Result<(), Error> {
         if self.bans.contains_key(&contact.id) {
             return Err(BANNED);
         }
@@ -189,7 +189,7 @@ impl Engine {
         self.clock.unix_millis.abs_diff(issued_at) as f64 > self.config.record_age * 1000.0
     }
 
-    fn answer_greeting(&mut self, contact: &MemberContact, received: usize) {
+    fn answer_greeting(&mut self, contact: &VerifiedNodeRecord, received: usize) {
         let Some(address) = contact.address else { return };
         if !self.may_answer(&contact.id) {
             return;
@@ -205,7 +205,7 @@ impl Engine {
 
     /// Send the newest known record of a node key to a sender that uses an outdated record of that key. The sender can then detect that
     /// another process uses its key, or that it has lost its saved incarnation.
-    fn send_later_record(&mut self, earlier: &MemberContact, received: usize) {
+    fn send_later_record(&mut self, earlier: &VerifiedNodeRecord, received: usize) {
         let Some(later) = self.contacts.get(&earlier.id).map(Arc::clone) else { return };
         let Some(address) = earlier.address else { return };
         let packet = self.introduction_header(GREETING, later.bytes());

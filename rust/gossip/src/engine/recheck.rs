@@ -8,7 +8,7 @@
 use super::Engine;
 use super::probe::NO_PROBE;
 use super::wire::Message;
-use crate::{NodeId, Precedence, Status};
+use crate::{NodeId, Status, VersionedStatus};
 
 /// Minimum interval between two pings to a suspected member, in seconds.
 const EXTRA_PING_INTERVAL: f64 = 1.0;
@@ -23,7 +23,7 @@ impl Engine {
         if self.is_other_protocol() {
             return;
         }
-        let status = self.precedence_of(sender).map(Precedence::status);
+        let status = self.precedence_of(sender).map(VersionedStatus::status);
         if uninformed && matches!(status, Some(Status::Unreachable | Status::Dead)) && self.may_answer(sender) {
             let mut records = Vec::new();
             self.write_evidence(sender, &mut records);

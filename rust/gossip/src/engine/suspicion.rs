@@ -9,7 +9,7 @@ use super::recheck::MAX_EXTRA_PINGS;
 use super::timers::Timer;
 use super::wire::Message;
 use super::{Accusation, Engine, Event, FailureCertificate};
-use crate::{Error, NodeId, Precedence, Status, record, rendezvous};
+use crate::{Error, NodeId, Status, VersionedStatus, record, rendezvous};
 
 /// Minimum interval for sending the same accusations to the observers again, in seconds.
 const NOTIFY_INTERVAL: f64 = 2.0;
@@ -41,7 +41,7 @@ impl Engine {
 
     /// Suspect a member after its direct and indirect probes have failed: sign an accusation, and send it to the member's observers.
     pub(super) fn suspect(&mut self, subject: &NodeId, incarnation: u64) {
-        if Precedence::new(incarnation, Status::Suspect).is_err() {
+        if VersionedStatus::new(incarnation, Status::Suspect).is_err() {
             return; // at the maximum incarnation, the subject could not refute the accusation
         }
         if !self.suspicions.is_own(subject) {
@@ -196,7 +196,7 @@ impl Engine {
 
     /// Keep the accusations of a failure certificate that lacks a quorum because it dates from a smaller cluster. Further accusations may
     /// complete the quorum.
-    pub(super) fn reuse_accusations(&mut self, certificate: &FailureCertificate, current: Precedence) {
+    pub(super) fn reuse_accusations(&mut self, certificate: &FailureCertificate, current: VersionedStatus) {
         if current.status() != Status::Alive || self.is_other_protocol() {
             return;
         }

@@ -8,7 +8,7 @@
 use std::collections::HashMap;
 use std::sync::Arc;
 
-use super::contact::MemberContact;
+use super::contact::VerifiedNodeRecord;
 use super::timers::Timer;
 use super::wire::Message;
 use super::{Engine, Event, FailureCertificate};
@@ -174,7 +174,7 @@ impl Engine {
     }
 
     /// Return the latest record of a member, or of this node.
-    pub(super) fn contact_of(&self, id: &NodeId) -> Option<&Arc<MemberContact>> {
+    pub(super) fn contact_of(&self, id: &NodeId) -> Option<&Arc<VerifiedNodeRecord>> {
         if *id == self.id { Some(&self.own.contact) } else { self.contacts.get(id) }
     }
 

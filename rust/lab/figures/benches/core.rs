@@ -9,8 +9,8 @@ use std::time::{Duration, Instant};
 use criterion::{BatchSize, Criterion, Throughput, criterion_group, criterion_main};
 use palaver_gossip::{
     BroadcastBuffer, ChangeKey, ClusterTag, IdHashBuilder, KeyManager, LogWriter, MemberEntry, MembershipTable,
-    MessageCache, MessageId, NodeId, NodeMetadata, PairwiseLinks, Precedence, Priority, SignedMessage, SignedVitals,
-    Status, Time, Vitals, record, replay, verify, verify_batch,
+    MessageCache, MessageId, NodeId, NodeMetadata, PairwiseLinks, Priority, SignedMessage, SignedVitals, Status, Time,
+    VersionedStatus, Vitals, record, replay, verify, verify_batch,
 };
 use palaver_toolkit::{FanoutStrategy, GossipStrategy, queue_news};
 
@@ -28,7 +28,7 @@ fn id(n: usize) -> NodeId {
 }
 
 fn alive(n: usize, incarnation: u64) -> MemberEntry {
-    let precedence = Precedence::new(incarnation, Status::Alive).unwrap();
+    let precedence = VersionedStatus::new(incarnation, Status::Alive).unwrap();
     MemberEntry { id: id(n), precedence, last_heartbeat: Time::ZERO }
 }
 
@@ -87,7 +87,7 @@ fn merge(c: &mut Criterion) {
     group.bench_function("newer and queued/10000", |b| {
         b.iter(|| {
             incarnation += 1;
-            let precedence = Precedence::new(incarnation, Status::Alive).unwrap();
+            let precedence = VersionedStatus::new(incarnation, Status::Alive).unwrap();
             let entry = MemberEntry { precedence, ..*next(&mut at, &rows) };
             for news in table.merge(&[entry], Time::ZERO).unwrap() {
                 add(&mut queue, &news);

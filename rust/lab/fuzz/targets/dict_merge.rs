@@ -5,7 +5,7 @@
 
 use libfuzzer_sys::fuzz_target;
 use palaver_fuzz::table;
-use palaver_gossip::{Error, MemberEntry, Precedence, Time};
+use palaver_gossip::{Error, MemberEntry, Time, VersionedStatus};
 
 fn entry(line: &str) -> Result<MemberEntry, Error> {
     let mut words = line.split(' ');
@@ -13,7 +13,7 @@ fn entry(line: &str) -> Result<MemberEntry, Error> {
     let (id, incarnation, status, heard) = (word(), word(), word(), word());
     Ok(MemberEntry {
         id: id.parse()?,
-        precedence: Precedence::new(incarnation.parse().map_err(|_| Error::Incarnation)?, status.parse()?)?,
+        precedence: VersionedStatus::new(incarnation.parse().map_err(|_| Error::Incarnation)?, status.parse()?)?,
         last_heartbeat: Time::new(heard.parse().unwrap_or(f64::NAN))?,
     })
 }

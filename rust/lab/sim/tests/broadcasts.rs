@@ -78,5 +78,5 @@ fn what_would_push_out_what_was_accepted_before_is_refused() {
     for payload in 0..3 {
         tell(payload).unwrap();
     }
-    assert_eq!(tell(3), Err(Error::Full { what: "buffer of changes to tell", limit: 3 }));
+    assert_eq!(tell(3), Err(Error::Full { what: "gossip buffer", limit: 3 }));
 }
