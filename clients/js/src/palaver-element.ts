@@ -19,7 +19,7 @@ import { canShareScreen } from "./palaver-sending.js";
 import type { Participant } from "./palaver-state.js";
 import { store, load } from "./palaver-storage.js";
 import { ElementBase, PalaverTile, upgradeProperty } from "./palaver-tile.js";
-import { INITIAL_VIEW, Visit, type View } from "./palaver-visit.js";
+import { INITIAL_VIEW, CallController, type View } from "./palaver-visit.js";
 
 export { PalaverPreview, PalaverTile };
 
@@ -162,7 +162,7 @@ export class PalaverCall extends ElementBase {
   /** Devices of this element, before and during a call. */
   readonly devices = new Devices();
   #token: Token | null = null;
-  #visit: Visit | null = null;
+  #visit: CallController | null = null;
   /** Whether the latest `join` succeeded. An expired token gets a different error message before and after the join. */
   #hasJoined = false;
   #panel: Panel | null = null;
@@ -195,11 +195,11 @@ export class PalaverCall extends ElementBase {
   }
 
   /** Underlying `Palaver` client, for requests and events that the element does not expose. Null outside of a call. */
-  get client(): Visit["client"] | null {
+  get client(): CallController["client"] | null {
     return this.#visit?.client ?? null;
   }
 
-  get call(): Visit["call"] | null {
+  get call(): CallController["call"] | null {
     return this.#visit?.call ?? null;
   }
 
@@ -241,7 +241,7 @@ export class PalaverCall extends ElementBase {
     const token = this.#token ?? this.getAttribute("token") ?? (() => this.#requestToken(displayName));
     if (!url) return this.#changed({ ...INITIAL_VIEW, state: "closed", error: new Error("<palaver-call> needs a url") });
     this.#hasJoined = false;
-    const visit = (this.#visit = new Visit({ url, room, token, name: displayName }, this.devices));
+    const visit = (this.#visit = new CallController({ url, room, token, name: displayName }, this.devices));
     visit.on("view", (view) => this.#changed(view));
     await visit.join();
   }

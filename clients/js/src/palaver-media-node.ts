@@ -4,7 +4,7 @@ import { withStereo } from "./palaver-audio.js";
 import { Call, assignTrack, newId, P2P, retryMs, assignedTrack, Transport, type Local, type Source, type Tracks } from "./palaver-call.js";
 import { PalaverError, RequestRefused, type WireError } from "./palaver-errors.js";
 import { setEncodings, encodingsOf, sendUpTo, SentLayers, canReuse } from "./palaver-layers.js";
-import { Preference } from "./palaver-preference.js";
+import { LayerRequester } from "./palaver-preference.js";
 import type { Producer } from "./palaver-room.js";
 import { unwatchSize, watchSize } from "./palaver-viewing.js";
 import type { Palaver } from "./palaver.js";
@@ -29,7 +29,7 @@ interface Consumer {
   /** Whether the event `track` was emitted for this subscription. */
   live: boolean;
   /** Received video track, and the controller that requests the simulcast layer for its displayed size. */
-  video?: { preference: Preference; track: MediaStreamTrack };
+  video?: { preference: LayerRequester; track: MediaStreamTrack };
 }
 
 const trackOf = ({ peer, source, kind, id: producer }: Producer) => ({ peer, source, kind, producer });
@@ -392,7 +392,7 @@ export class MediaNodeCall extends Call {
       const { track } = transceiver.receiver;
       this.emit("track", { ...trackOf(consumer.producer), track });
       if (track.kind === "audio") continue;
-      const preference = new Preference(this.client, consumer.id, SHARPNESS[consumer.producer.source]);
+      const preference = new LayerRequester(this.client, consumer.id, SHARPNESS[consumer.producer.source]);
       consumer.video = { preference, track };
       watchSize(track, (size) => preference.setSize(size));
     }

@@ -10,7 +10,7 @@ const HIDDEN_MS = 2000;
 /** Granularity of requested sizes, in pixels. */
 const STEP = 64;
 
-export class Preference {
+export class LayerRequester {
   #requested: DisplaySize = null;
   #isPaused = false;
   #timer: ReturnType<typeof setTimeout> | undefined;

@@ -10,7 +10,7 @@ import { watchLevel, detectSpeech } from "./palaver-voice.js";
 export const canShareScreen = (): boolean => Boolean(globalThis.navigator?.mediaDevices?.getDisplayMedia);
 
 /** Controller that publishes the tracks of `Devices` in a `Call`. No method rejects: the call or the devices emit failures as `problem`. */
-export class Sending {
+export class DevicePublisher {
   /** Functions that `end` calls to remove listeners. */
   protected readonly cleanups: (() => void)[];
   #screenTracks: Tracks = {};

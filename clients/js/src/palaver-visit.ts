@@ -8,7 +8,7 @@ import { PalaverError } from "./palaver-errors.js";
 import type { State } from "./palaver-events.js";
 import { WaitingGuests, type Guest } from "./palaver-guests.js";
 import { callOf } from "./palaver-media.js";
-import { Sending } from "./palaver-sending.js";
+import { DevicePublisher } from "./palaver-sending.js";
 import type { CallState, Participant } from "./palaver-state.js";
 import { Palaver, type JoinRequest } from "./palaver.js";
 
@@ -49,24 +49,24 @@ export const INITIAL_VIEW: View = {
   messages: [], guests: [], options: { microphone: [], camera: [], speaker: [] },
 };
 
-interface VisitEvents {
+interface CallControllerEvents {
   /** The connection state, participants, chat, waiting guests or devices have changed. Carries the new snapshot to render. */
   view: View;
   /** The media call was created: after the join, and again if the room is recreated with the other kind of call (SFU or peer-to-peer). */
-  call: { call: Call; sending: Sending };
+  call: { call: Call; sending: DevicePublisher };
 }
 
 /**
  * Controller that joins a room once, runs the media call, chat and waiting room, and exposes their state as `view`. Joining again needs a
- * new `Visit`. Tracks that a preview has opened in `devices` are published right after the join.
+ * new `CallController`. Tracks that a preview has opened in `devices` are published right after the join.
  */
-export class Visit extends Emitter<VisitEvents> {
+export class CallController extends Emitter<CallControllerEvents> {
   view: View;
   readonly chat: Chat;
   readonly guests: WaitingGuests;
   #options: Where;
   /** Media call and the controller of its local tracks. Null before the join, because the room determines the kind of call. */
-  #media: { call: Call; sending: Sending } | null = null;
+  #media: { call: Call; sending: DevicePublisher } | null = null;
   #hasLeft = false;
   readonly #cleanups: (() => void)[];
 
@@ -125,7 +125,7 @@ export class Visit extends Emitter<VisitEvents> {
   /** Create and start the media call, and publish the `wanted` devices as far as the token allows. */
   #startCall(wanted: Device[]): void {
     const call = this.makeCall();
-    const sending = this.makeSending(call);
+    const sending = this.makePublisher(call);
     this.#media = { call, sending };
     call.on("problem", ({ error }) => {
       if (error.reason === "other_call") this.#restartCall();
@@ -144,8 +144,8 @@ export class Visit extends Emitter<VisitEvents> {
     return callOf(this.client);
   }
 
-  protected makeSending(call: Call): Sending {
-    return new Sending(call, this.devices);
+  protected makePublisher(call: Call): DevicePublisher {
+    return new DevicePublisher(call, this.devices);
   }
 
   /** Replace the media call after the room was recreated with the other kind of call. */

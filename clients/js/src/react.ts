@@ -18,7 +18,7 @@ import "./palaver-element.js";
 import type { PalaverCall, PalaverPreview, PalaverTile } from "./palaver-element.js";
 import { followChoice } from "./palaver-preview.js";
 import type { Participant } from "./palaver-state.js";
-import { INITIAL_VIEW, Visit, type View, type Where } from "./palaver-visit.js";
+import { INITIAL_VIEW, CallController, type View, type Where } from "./palaver-visit.js";
 
 export type { Devices, Participant, View, Where };
 
@@ -81,8 +81,8 @@ export function useDevices(): DevicesInReact {
 /** Result of `useCall`: the current snapshot of the call, and the actions for its buttons. */
 export interface CallInReact extends View {
   /** Turn your microphone or camera on or off, or start or stop sharing your screen. */
-  toggle: Visit["toggle"];
-  leave: Visit["leave"];
+  toggle: CallController["toggle"];
+  leave: CallController["leave"];
   /** Send a message to the chat. */
   say: (text: string) => Promise<void>;
   /** Admit a waiting guest to the room. */
@@ -92,8 +92,8 @@ export interface CallInReact extends View {
   /** Choose one of `options`, and remember the choice in the browser. */
   choose: Devices["choose"];
   /** Underlying `Palaver` client, for requests and events that the hook does not expose. */
-  client: Visit["client"] | null;
-  call: Visit["call"] | null;
+  client: CallController["client"] | null;
+  call: CallController["call"] | null;
 }
 
 export interface CallRequest extends Omit<Where, "token"> {
@@ -110,7 +110,7 @@ export interface CallRequest extends Omit<Where, "token"> {
 export function useCall(options: CallRequest): CallInReact {
   const { url, room, token, devices } = options;
   const latest = useRef(options);
-  const [visit, setVisit] = useState<Visit | null>(null);
+  const [visit, setVisit] = useState<CallController | null>(null);
   const [view, setView] = useState(INITIAL_VIEW);
   useIsomorphicLayoutEffect(() => void (latest.current = options));
   const holder = typeof token === "string" ? holderOf(token) : token && "a function";
@@ -120,7 +120,7 @@ export function useCall(options: CallRequest): CallInReact {
       const { token } = latest.current;
       return (typeof token === "function" ? token() : token) ?? "";
     };
-    const visit = new Visit({ ...latest.current, url, room, token: typeof token === "string" ? token : current }, devices);
+    const visit = new CallController({ ...latest.current, url, room, token: typeof token === "string" ? token : current }, devices);
     const unsubscribe = visit.on("view", setView);
     // StrictMode unmounts and remounts a new component at once. Without the delay, other participants would see a join and a leave.
     const timer = setTimeout(() => void visit.join());

@@ -2,7 +2,7 @@
 import assert from "node:assert/strict";
 import { mock, test } from "node:test";
 import { encodingsOf, allowUpgrade, SentLayers, sendUpTo } from "../../../clients/js/dist/palaver-layers.js";
-import { Preference } from "../../../clients/js/dist/palaver-preference.js";
+import { LayerRequester } from "../../../clients/js/dist/palaver-preference.js";
 
 /** A camera that can do `most` lines. */
 function camera(height, most = height) {
@@ -85,7 +85,7 @@ test("encodings above what is watched end after a while, and the smallest never 
 test("a receiver asks for another size once it has settled, and for nothing while a picture is hidden", () => {
   mock.timers.enable({ apis: ["setTimeout"] });
   const client = listener();
-  const preference = new Preference(client, "c");
+  const preference = new LayerRequester(client, "c");
   for (const width of [300, 310, 640]) preference.setSize({ width, height: 180 });
   mock.timers.tick(200);
   preference.setSize({ width: 630, height: 170 });

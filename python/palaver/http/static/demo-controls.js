@@ -10,7 +10,7 @@ import { canShareScreen } from "./palaver-sending.js";
 export class Controls {
   /** Queue of the requests to raise or lower the hand, each of which toggles the previous result. */ #hand = Promise.resolve();
 
-  /** @param {import("./palaver-call.js").Call} call @param {import("./palaver-sending.js").Sending} sending */
+  /** @param {import("./palaver-call.js").Call} call @param {import("./palaver-sending.js").DevicePublisher} sending */
   constructor(call, sending) {
     this.client = call.client;
     for (const source of DEVICES) $(source).onclick = () => sending.toggle(source);

@@ -1,16 +1,16 @@
 // @ts-check
-/** Subclass of the package's `Sending` that shows notices when a moderator, the browser or a device changes the local tracks. */
+/** Subclass of the package's `DevicePublisher` that shows notices when a moderator, the browser or a device changes the local tracks. */
 
 import { translate } from "./demo-language.js";
 import { notice } from "./demo-notice.js";
 import { explainDevice, explainScreen } from "./demo-words.js";
 import { DEVICES } from "./palaver-devices.js";
-import { Sending as BaseSending } from "./palaver-sending.js";
+import { DevicePublisher } from "./palaver-sending.js";
 
 /** @typedef {import("./palaver-devices.js").Device} Device */
 /** @typedef {import("./palaver-call.js").Source} Source */
 
-export class Sending extends BaseSending {
+export class MeetingPublisher extends DevicePublisher {
   /** @param {import("./palaver-call.js").Call} call @param {import("./palaver-devices.js").Devices} devices */
   constructor(call, devices) {
     super(call, devices);

@@ -8,7 +8,7 @@ import { translate } from "./demo-language.js";
 const SURFACES = /** @type {const} */ (["monitor", "window", "browser"]);
 
 export class Sharing {
-  /** @param {import("./palaver-call.js").Call} call @param {import("./demo-sending.js").Sending} sending */
+  /** @param {import("./palaver-call.js").Call} call @param {import("./demo-sending.js").MeetingPublisher} sending */
   constructor(call, sending) {
     call.on("state", ({ participants: [you] }) => this.#draw(you?.tracks ?? {}));
     $("sharing-stop").onclick = () => {

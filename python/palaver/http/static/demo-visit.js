@@ -1,5 +1,5 @@
 // @ts-check
-/** Subclass of the package's `Visit` that creates the user interface of the meeting page for a call, and removes it at the end. */
+/** Subclass of the package's `CallController` that creates the user interface of the meeting page for a call, and removes it at the end. */
 
 import { PictureInPicture } from "./demo-apart.js";
 import { ScreenWakeLock } from "./demo-awake.js";
@@ -18,16 +18,16 @@ import { People } from "./demo-people.js";
 import { QualityMonitor } from "./demo-quality.js";
 import { Reactions } from "./demo-reactions.js";
 import { Recording } from "./demo-recording.js";
-import { Sending } from "./demo-sending.js";
+import { MeetingPublisher } from "./demo-sending.js";
 import { Sharing } from "./demo-sharing.js";
 import { Stage } from "./demo-stage.js";
 import { explain } from "./demo-words.js";
 import { DEVICES } from "./palaver-devices.js";
-import { Visit as BaseVisit } from "./palaver-visit.js";
+import { CallController } from "./palaver-visit.js";
 
 /** @typedef {import("./palaver-call.js").Call} Call */
 
-export class Visit extends BaseVisit {
+export class MeetingController extends CallController {
   /** @type {{end: () => void}[]} components that need cleanup */ #parts = [];
   #redraw = () => this.call?.state.changed();
 
@@ -41,7 +41,7 @@ export class Visit extends BaseVisit {
     new ChatPanel(this.chat);
     client.on("snapshot", () => client.you && (client.you.name ||= name));
     client.on("state", ({ state }) => this.#showState(state));
-    this.on("call", ({ call, sending }) => this.#begin(call, /** @type {Sending} */ (sending), records));
+    this.on("call", ({ call, sending }) => this.#begin(call, /** @type {MeetingPublisher} */ (sending), records));
     addEventListener("languagechosen", this.#redraw);
     show(null);
   }
@@ -54,11 +54,11 @@ export class Visit extends BaseVisit {
   }
 
   /** @override @protected @param {Call} call */
-  makeSending(call) {
-    return new Sending(call, this.devices);
+  makePublisher(call) {
+    return new MeetingPublisher(call, this.devices);
   }
 
-  /** @param {Call} call @param {Sending} sending @param {boolean} records */
+  /** @param {Call} call @param {MeetingPublisher} sending @param {boolean} records */
   #begin(call, sending, records) {
     const { client } = this;
     this.#end();

@@ -8,7 +8,7 @@ import { claims, readLink } from "./demo-links.js";
 import { initLanguage, translate } from "./demo-language.js";
 import { Lobby } from "./demo-lobby.js";
 import { prepareSettings } from "./demo-settings.js";
-import { Visit } from "./demo-visit.js";
+import { MeetingController } from "./demo-visit.js";
 import { explain, explainLink } from "./demo-words.js";
 import { isolated } from "./isolated.js";
 import { Devices } from "./palaver-devices.js";
@@ -21,7 +21,7 @@ const devices = new Devices();
 devices.nameOf = (kind, n) => `${translate(`device.${kind}`)} ${n}`;
 devices.watch();
 const lobby = new Lobby(devices);
-/** @type {Visit | null} */ let visit = null;
+/** @type {MeetingController | null} */ let visit = null;
 /** Whether the opened invitation is valid, after the node has replied. @type {Promise<boolean> | null} */ let invited = null;
 
 /** Fetch and cache `config.json`, which has the gateway's URL. A failure is not cached. */
@@ -124,7 +124,7 @@ async function submit() {
   try {
     const { gateway: url, records } = await loadConfig();
     const client = await takeClient(url, link.token);
-    visit = new Visit({ url, room, token: link.token, ...guest, ...(call && { call }) }, devices, client, { records, name });
+    visit = new MeetingController({ url, room, token: link.token, ...guest, ...(call && { call }) }, devices, client, { records, name });
     visit.on("view", showVisit);
     await visit.join();
   } catch (error) {
