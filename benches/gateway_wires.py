@@ -6,7 +6,7 @@ import json
 from collections.abc import Callable
 from typing import NamedTuple
 
-from palaver.bench.plan import Client, Flow, Message, OpeningStep, Part, Plan, Stage, Timing
+from palaver.bench.plan import Client, Flow, JoinStep, Message, Part, Plan, Stage, Timing
 from palaver.bench.sample_sdp import candidate, offer
 
 MESSAGE_BYTES = 2048
@@ -25,7 +25,7 @@ class ServerProtocol(NamedTuple):
     relayed: Callable[[int | str, bytes], tuple[Part, ...]]
     """Function that encodes a message, given the index of its receiver ("*" for all) and the JSON of its body without braces."""
     arrival: bytes
-    opening: Callable[[str], tuple[OpeningStep, ...]] = lambda id: ()
+    opening: Callable[[str], tuple[JoinStep, ...]] = lambda id: ()
     headers: str = ""
     reply: bytes | None = None
     error: bytes = b""
@@ -53,7 +53,7 @@ SOCKET_IO = ServerProtocol(
     lambda id, room: f"/socket.io/?EIO=4&transport=websocket&id={id}&room={room}",
     _wrapped('42["relay",{"to":"TO",', "}]"),
     b'42["relay"',
-    opening=lambda id: (OpeningStep(b'0{"sid"'), OpeningStep(b'40{"sid"', _text_message("40"))),
+    opening=lambda id: (JoinStep(b'0{"sid"'), JoinStep(b'40{"sid"', _text_message("40"))),
     error=b"44{",
     keepalive=(b"2", b"3"),
 )
@@ -76,7 +76,7 @@ PEERJS = ServerProtocol(
     lambda id, room: f"/peerjs?key=peerjs&id={id}&token=t&version=1",
     _wrapped('{"type":"OFFER","dst":"TO","payload":{', "}}"),
     b'"type":"OFFER"',
-    opening=lambda id: (OpeningStep(b'"OPEN"'),),
+    opening=lambda id: (JoinStep(b'"OPEN"'),),
     error=b'"type":"ERROR"',
 )
 

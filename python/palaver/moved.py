@@ -40,7 +40,7 @@ admin.views: http.admin_views place_of=room_sort_key
 admin.web: http.admin_web http.streams BODY_BYTES=MAX_BODY_BYTES BODY_SECONDS=BODY_TIMEOUT_SECONDS Streams=EventStreams
 bench.load_test: bench.run Measurement=RunMeasurement Progress=RunProgress Report=GeneratorReport Runner=LoadTestRun
     Sample=ServerSample
-bench.plan: Inquiry=LossInquiry Returns=ResumeSupport Step=OpeningStep
+bench.plan: Inquiry=LossProbe Returns=ResumeSupport Step=JoinStep
 bench.plan_builder: bench.wire AFTER=RETRY_DELAY_PREFIX ERROR=ERROR_MARKER FENCE=FENCE_REQUEST FENCED=FENCE_REPLY
     LEAVE=LEAVE_MESSAGE LETTER=TWO_BYTE_LETTER NUMBERED=EVENT_NUMBER_PREFIX PER_SOURCE=MAX_CONNECTIONS_PER_ADDRESS
     REASON=REASON_PREFIX REFUSED=REFUSED_ID_PREFIX SEEN=ACKNOWLEDGEMENT Target=NodeUnderTest joining=join_step
@@ -162,19 +162,19 @@ http.pages: console_policy=console_security_headers host_asked=requested_host po
     seen_through=gateway_url_for
 http.side_port: http.passing_on http.short_links EVERY_ANSWER=DEFAULT_HEADERS Gateway=palaver.gateway.ClientGateway
     passing_on=websocket_upgrade
-links.handshake: cluster.link_greeting Greeter=Handshaker Half=LinkConnection NotGreeted=HandshakeError
-    framed=with_length prepare=configure_socket
+links.handshake: cluster.link_greeting Greeter=Handshaker Half=LinkConnection Introduction=HandshakeProof
+    NotGreeted=HandshakeError framed=with_length prepare=configure_socket
 links.indirect: routing.detours Carried=RelayedMessage Detours=IndirectLinks
 links.link: cluster.link LinkFigures=LinkTraffic
 links.nats.connection: cluster.nats_connection NatsOwner=NatsConnectionListener
 links.nats.discovery: cluster.nats_meetings Links=palaver.links.nats.links.NatsLinks NatsMeetings=NatsDiscovery
-links.nats.handshake: cluster.nats_greeting Admission=MemberAdmission Call=LinkRequest
+links.nats.handshake: cluster.nats_greeting Admission=MemberAdmission Call=LinkRequest Introduction=HandshakeProof
     Subjects=palaver.links.nats.discovery.NatsSubjects
 links.nats.link: cluster.nats_link Missing=PacketStreamError
 links.nats.links: cluster.nats_links
 links.nats.member: cluster.nats_decrees cluster.nats_member NatsDecrees=NatsAuthorityNotices
 links.nats.roster: cluster.nats_roll NatsRoll=NatsRoster shown=as_gossip_member
-links.port: routing.ports
+links.port: routing.ports Member=NodeIncarnation
 links.tcp: cluster.link_dialler cluster.links Links=ClusterLinks
 listening: takes_both=is_dual_stack why_not=explain_bind_error
 media: AiortcMediaNode=palaver.media.node.AiortcMediaNode
@@ -225,7 +225,7 @@ rooms.peer_to_peer: rooms.peer_link rooms.peer_links PeerLink=PeerConnection Pee
 rooms.replica: rooms.record rooms.snapshot LinkRecord=PeerConnectionRecord Restoring=RoomRestorer
     SeatRecord=ParticipantRecord copy_of=record_of link_record=connection_record rebuild=restore_room
     relayed=relayed_event seat_record=participant_record take=take_snapshot
-rooms.rights: rooms.demotions rooms.mutes rooms.role Demotions=RoleRevocations Mutes=ModeratorMutes Need=RequiredGrant
+rooms.rights: rooms.demotions rooms.mutes rooms.role Demotions=RoleDemotions Mutes=ModeratorMutes Need=RequiredGrant
     REMEMBERED=MAX_REVOCATIONS
 rooms.room: rooms.changes rooms.gone rooms.knocks rooms.lock Changes=DirtyRecords Gone=DepartedPeers KNOCKS=MAX_KNOCKS
     Knocks=KnockThrottle united=merge_locks
@@ -249,8 +249,9 @@ sdp.description: rtc.description
 sdp.offer: rtc.offer NothingUsable=NoUsableMedia
 sdp.simulcast: rtc.simulcast
 sdp.text: rtc.sdp_text MediaText=ParsedMediaSection SdpText=ParsedSdp
-settings.addresses: settings.broken settings.ice_urls settings.origins Broken=BrokenRule is_entry=is_origin_entry
-    nearest_ice_url=suggest_ice_url normal_origin=normalize_origin
+settings: Source=SettingsSource
+settings.addresses: settings.broken settings.ice_urls settings.origins Broken=InvalidSetting
+    is_entry=is_origin_entry nearest_ice_url=suggest_ice_url normal_origin=normalize_origin
 settings.cluster_rules: advertised=parse_advertised
 settings.describe: settings.documents
 settings.dev: settings.lan ANY=ANY_ADDRESS is_taken=is_port_in_use on_the_network=lan_http_settings
@@ -306,8 +307,8 @@ signaling.media: signaling.ice_servers signaling.negotiation signaling.publishin
 signaling.message: signaling.rate_limit signaling.repeats Bucket=RateLimiter Meter=RateLimitState Meters=RateLimitStates
     change_once=apply_idempotently
 signaling.message_handler: MAX_REFUSALS=palaver.signaling.admission.MAX_REFUSALS
-signaling.ports: Away=RoomElsewhere Departure=ForwardedClient FarRoom=RemoteRoomQuery Forwarding=ClientForwarder
-    KeysAsked=KeyRefreshPending
+signaling.ports: Answer=MediaNodeSdp Away=RoomOwnedByOtherNode Departure=ForwardedClient FarRoom=RemoteRoomQuery
+    Forwarding=ClientForwarder KeysAsked=KeyRefreshPending
 signaling.router: signaling.questions signaling.relays Answer=RoomReply Question=RoomQuery Questions=RoomQueryHandler
     Relays=FastPathFactory Verb=HandlerMethod ask=query_owner
 signaling.tokens: signaling.jws signaling.payload signaling.plain_token signaling.token_faults Parts=TokenParts

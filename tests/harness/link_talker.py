@@ -13,7 +13,7 @@ import sys
 
 from palaver.cluster import ClusterMember
 from palaver.links.nats.member import NatsMember
-from palaver.links.port import Links, Member
+from palaver.links.port import Links, NodeIncarnation
 from palaver.node.membership import Membership, links_of
 from palaver.settings.groups import ClusterSettings
 
@@ -27,23 +27,23 @@ class MessageSender:
         self._links = links
         self._sent = 0
 
-    def linked(self, member: Member) -> None:
+    def linked(self, member: NodeIncarnation) -> None:
         self._talk(member)
 
     def check_stall(self) -> None:
         pass
 
-    def received(self, member: Member, messages: list[bytes]) -> None:
+    def received(self, member: NodeIncarnation, messages: list[bytes]) -> None:
         pass
 
-    def drained(self, member: Member) -> None:
+    def drained(self, member: NodeIncarnation) -> None:
         os.write(1, (self._sent - 1).to_bytes(8, "big"))
         self._talk(member)
 
-    def unlinked(self, member: Member, is_complete: bool) -> None:
+    def unlinked(self, member: NodeIncarnation, is_complete: bool) -> None:
         pass
 
-    def _talk(self, member: Member) -> None:
+    def _talk(self, member: NodeIncarnation) -> None:
         for _ in range(AT_ONCE):
             self._links.send(member, self._sent.to_bytes(8, "big").ljust(SIZE, b"."))
             self._sent += 1

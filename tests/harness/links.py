@@ -10,7 +10,7 @@ from collections.abc import Callable, Iterator
 from contextlib import contextmanager
 from typing import Protocol
 
-from palaver.links.port import MAX_MESSAGE_BYTES, Links, Member
+from palaver.links.port import MAX_MESSAGE_BYTES, Links, NodeIncarnation
 
 
 class RecordingListener:
@@ -18,18 +18,18 @@ class RecordingListener:
 
     def __init__(self, links: Links) -> None:
         self.links = links
-        self.heard: dict[Member, list[bytes]] = {}
-        self.linked_with: set[Member] = set()
-        self.links_seen: list[Member] = []
-        self.unlinked_from: list[Member] = []
-        self.drained_by: list[Member] = []
-        self.greets: Callable[[Member], None] = lambda member: None
-        self.answers: Callable[[Member, bytes], None] = lambda member, message: None
-        self.ended: Callable[[Member, bool], None] = lambda member, is_complete: None
+        self.heard: dict[NodeIncarnation, list[bytes]] = {}
+        self.linked_with: set[NodeIncarnation] = set()
+        self.links_seen: list[NodeIncarnation] = []
+        self.unlinked_from: list[NodeIncarnation] = []
+        self.drained_by: list[NodeIncarnation] = []
+        self.greets: Callable[[NodeIncarnation], None] = lambda member: None
+        self.answers: Callable[[NodeIncarnation, bytes], None] = lambda member, message: None
+        self.ended: Callable[[NodeIncarnation, bool], None] = lambda member, is_complete: None
         self._is_called = False
         links.listen(self)
 
-    def linked(self, member: Member) -> None:
+    def linked(self, member: NodeIncarnation) -> None:
         with self._alone():
             assert member not in self.linked_with
             assert member.node not in {other.node for other in self.linked_with}, "another life is linked"
@@ -41,7 +41,7 @@ class RecordingListener:
     def check_stall(self) -> None:
         pass
 
-    def received(self, member: Member, messages: list[bytes]) -> None:
+    def received(self, member: NodeIncarnation, messages: list[bytes]) -> None:
         with self._alone():
             assert member in self.linked_with
             assert messages
@@ -49,12 +49,12 @@ class RecordingListener:
             for message in messages:
                 self.answers(member, message)
 
-    def drained(self, member: Member) -> None:
+    def drained(self, member: NodeIncarnation) -> None:
         with self._alone():
             assert member in self.linked_with
             self.drained_by.append(member)
 
-    def unlinked(self, member: Member, is_complete: bool) -> None:
+    def unlinked(self, member: NodeIncarnation, is_complete: bool) -> None:
         with self._alone():
             self.linked_with.remove(member)
             self.unlinked_from.append(member)
@@ -73,7 +73,7 @@ class RecordingListener:
 class SenderProcess(Protocol):
     """Process that sends messages from `numbered_messages` as fast as the system accepts them."""
 
-    member: Member
+    member: NodeIncarnation
 
     async def kill(self) -> int:
         """Kill the process with SIGKILL. Return the last message number that the system had accepted."""
@@ -194,7 +194,7 @@ class LinkContractTests:
     async def test_who_is_linked_may_speak_and_end_it_at_once(self, world: LinkTestbed) -> None:
         a, b = await world.start("a"), await world.start("b")
 
-        def greet(member: Member) -> None:
+        def greet(member: NodeIncarnation) -> None:
             assert a.links.send(member, bytes(10_000) + str(len(a.links_seen)).encode())
             a.links.flush(member)
             if len(a.links_seen) < 3:

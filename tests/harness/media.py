@@ -19,7 +19,7 @@ from palaver.media import media_node as media_node_of
 from palaver.rtc import peer_connection
 from palaver.rtc.patterns import TestPicture
 from palaver.settings import MediaSettings
-from palaver.signaling.ports import Answer, LayerReason, TransportHandle, TransportState
+from palaver.signaling.ports import LayerReason, MediaNodeSdp, TransportHandle, TransportState
 
 LOOPBACK = ("127.0.0.1",)
 ENGINE = "aiortc"
@@ -138,7 +138,7 @@ class Peer:
             self.sinks[mid] = Sink(transceiver.receiver.track)
         return self.sinks[mid]
 
-    async def offer(self, handle: TransportHandle) -> Answer:
+    async def offer(self, handle: TransportHandle) -> MediaNodeSdp:
         pc = self.sending if handle == self.send else self.receiving
         await pc.setLocalDescription(await pc.createOffer())
         direction = "send" if handle == self.send else "recv"

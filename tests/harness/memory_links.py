@@ -22,7 +22,7 @@ from palaver.links.port import (
     SILENCE_SECONDS,
     CallLater,
     LinkListener,
-    Member,
+    NodeIncarnation,
     check_size,
 )
 
@@ -64,31 +64,31 @@ class MemoryNetwork:
             if life <= before.me.life:
                 raise ValueError(f"node {node} has had life {before.me.life}: {life} is no later one")
             self.kill(before.me)
-        process = self._processes[node] = MemoryLinks(self, Member(node, life))
+        process = self._processes[node] = MemoryLinks(self, NodeIncarnation(node, life))
         self._dial_all(process)
         return process
 
     # --- faults ---
 
-    def kill(self, member: Member) -> None:
+    def kill(self, member: NodeIncarnation) -> None:
         """Kill a process. Its buffered data still arrive, then the others get `unlinked`."""
         if process := self._stop(member):
             for way in process.ways.values():
                 self._send_parcel(way, _Parcel(ends=True))
 
-    def lose_machine(self, member: Member) -> None:
+    def lose_machine(self, member: NodeIncarnation) -> None:
         """Lose a machine. Its data in flight are lost, and the others get `unlinked` after the silence timeout."""
         if process := self._stop(member):
             process.is_lost = True
             self._notice_silence()
 
-    def stall(self, member: Member) -> None:
+    def stall(self, member: NodeIncarnation) -> None:
         """Suspend a process, which then neither receives nor sends. The others close the link after the silence timeout."""
         if process := self._running(member):
             process.is_stalled = True
             self._notice_silence()
 
-    def resume(self, member: Member) -> None:
+    def resume(self, member: NodeIncarnation) -> None:
         """Continue a suspended process. It receives everything that has arrived meanwhile."""
         process = self._running(member)
         if process is None or not process.is_stalled:
@@ -105,14 +105,14 @@ class MemoryNetwork:
             call()
         self._dial_all(process)
 
-    def cut(self, a: Member, b: Member, *, one_way: bool = False) -> None:
+    def cut(self, a: NodeIncarnation, b: NodeIncarnation, *, one_way: bool = False) -> None:
         """Block the packets between two nodes, or only those from `a` to `b`. Also applies to their later lives."""
         self._cuts.add((a.node, b.node))
         if not one_way:
             self._cuts.add((b.node, a.node))
         self._notice_silence()
 
-    def heal(self, a: Member, b: Member) -> None:
+    def heal(self, a: NodeIncarnation, b: NodeIncarnation) -> None:
         """Remove a cut in both directions. Held packets of surviving links arrive."""
         self._cuts -= {(a.node, b.node), (b.node, a.node)}
         self._notice_silence()
@@ -124,11 +124,11 @@ class MemoryNetwork:
         if a.node in self._processes and b.node in self._processes:
             self._dial(self._processes[a.node], self._processes[b.node])
 
-    def _running(self, member: Member) -> MemoryLinks | None:
+    def _running(self, member: NodeIncarnation) -> MemoryLinks | None:
         process = self._processes.get(member.node)
         return process if process is not None and process.me == member and process.runs else None
 
-    def _stop(self, member: Member) -> MemoryLinks | None:
+    def _stop(self, member: NodeIncarnation) -> MemoryLinks | None:
         """Mark the process as stopped. Return None if it was not running."""
         if process := self._running(member):
             process.runs = process.is_stalled = False
@@ -280,7 +280,7 @@ class MemoryLinks:
 
     listener: LinkListener
 
-    def __init__(self, network: MemoryNetwork, me: Member) -> None:
+    def __init__(self, network: MemoryNetwork, me: NodeIncarnation) -> None:
         self.me = me
         self._network = network
         self.ways: dict[str, _Direction] = {}
@@ -298,7 +298,7 @@ class MemoryLinks:
     def listen(self, listener: LinkListener) -> None:
         self.listener = listener
 
-    def send(self, to: Member, message: bytes) -> bool:
+    def send(self, to: NodeIncarnation, message: bytes) -> bool:
         check_size(message)
         way = self._way(to)
         if way is None:
@@ -312,10 +312,10 @@ class MemoryLinks:
                 self._network.end(way, gives_up=True)
         return True
 
-    def pipe(self, to: Member) -> None:
+    def pipe(self, to: NodeIncarnation) -> None:
         return None
 
-    def flush(self, to: Member) -> bool:
+    def flush(self, to: NodeIncarnation) -> bool:
         way = self._way(to)
         if way is None:
             return True
@@ -324,13 +324,13 @@ class MemoryLinks:
         way.owes_drained = True
         return False
 
-    def close(self, to: Member, why: str) -> None:
+    def close(self, to: NodeIncarnation, why: str) -> None:
         way = self._way(to)
         if way is not None and way.is_linked:
             self._network.push(way)
             self._network.end(way)
 
-    def _way(self, to: Member) -> _Direction | None:
+    def _way(self, to: NodeIncarnation) -> _Direction | None:
         """Return the direction to a member between its `linked` and `unlinked`, otherwise None."""
         way = self.ways.get(to.node) if self.runs else None
         return way if way is not None and way.target.me == to and way.was_linked else None

@@ -13,7 +13,7 @@ from harness.plane import Client, Stage, make_plane
 from harness.simulated_media import SimulatedMediaNode, VirtualFuture, run_coroutine
 from harness.virtual_time import VirtualTime
 from palaver.ledger import MemoryLedger
-from palaver.links.port import Member
+from palaver.links.port import NodeIncarnation
 from palaver.node.wiring import ClusterDirectory
 from palaver.rooms.observer import Observer
 from palaver.sharing import wire
@@ -40,7 +40,7 @@ class Node:
         self.name = name
         self.connections = count(life * 1_000_000 + 1)
         links = stage.network.join(_id(name), life)
-        self.member: Member = links.me
+        self.member: NodeIncarnation = links.me
         self.runs = True
         self.answer: RequestHandler = lambda request, reply: reply(503, b"")
         """Handler of admin requests from other nodes."""
@@ -113,7 +113,7 @@ class Node:
                 send()
 
     def _hand_over(
-        self, owner: Member, arrived: wire.ClientAttached, client: Connection, messages: list[bytes]
+        self, owner: NodeIncarnation, arrived: wire.ClientAttached, client: Connection, messages: list[bytes]
     ) -> bool:
         """Hand a client with its socket to another worker, unless messages to it are pending. Return whether that worked."""
         there = next((each for each in self._stage.nodes.values() if each.member == owner), None)

@@ -8,11 +8,11 @@ import subprocess
 import sys
 
 from harness import link_talker
-from palaver.links.port import Member
+from palaver.links.port import NodeIncarnation
 
 
 class SenderScript:
-    def __init__(self, process: subprocess.Popen[bytes], member: Member) -> None:
+    def __init__(self, process: subprocess.Popen[bytes], member: NodeIncarnation) -> None:
         self.member = member
         self._process = process
         self._taken = asyncio.create_task(asyncio.to_thread(lambda: process.communicate()[0]))
@@ -23,7 +23,7 @@ class SenderScript:
         process = subprocess.Popen([sys.executable, "-P", link_talker.__file__, where], stdout=subprocess.PIPE)
         assert process.stdout is not None
         who = json.loads(await asyncio.to_thread(process.stdout.readline))
-        return cls(process, Member(**who))
+        return cls(process, NodeIncarnation(**who))
 
     async def kill(self) -> int:
         self._process.kill()

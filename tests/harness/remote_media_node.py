@@ -10,7 +10,7 @@ from typing import Any
 from msgspec.structs import astuple
 
 from harness.memory_links import MemoryLinks, MemoryNetwork
-from palaver.links.port import Member
+from palaver.links.port import NodeIncarnation
 from palaver.sharing import wire
 from palaver.sharing.media.hosted_media import EngineFactory, HostedMedia
 from palaver.sharing.media.remote_media_node import RemoteMediaNode
@@ -53,16 +53,16 @@ class LinkEnd:
         self.is_linked = asyncio.Event()
         links.listen(self)
 
-    def linked(self, member: Member) -> None:
+    def linked(self, member: NodeIncarnation) -> None:
         self.is_linked.set()
 
     def check_stall(self) -> None: ...
-    def received(self, member: Member, messages: list[bytes]) -> None:
+    def received(self, member: NodeIncarnation, messages: list[bytes]) -> None:
         for message in messages:
             self.take(member, wire.decode(message))
 
-    def drained(self, member: Member) -> None: ...
-    def unlinked(self, member: Member, is_complete: bool) -> None: ...
+    def drained(self, member: NodeIncarnation) -> None: ...
+    def unlinked(self, member: NodeIncarnation, is_complete: bool) -> None: ...
 
 
 async def remote_media_node(carried: HostedMedia, events: MediaEvents) -> Any:
@@ -74,7 +74,7 @@ async def remote_media_node(carried: HostedMedia, events: MediaEvents) -> Any:
         owner, there.me, carried.engine.node, lambda room: 1, lambda: asyncio.get_running_loop().create_future()
     )
 
-    def hear(member: Member, message: Any) -> None:
+    def hear(member: NodeIncarnation, message: Any) -> None:
         if isinstance(message, wire.MediaResult):
             node.handle_result(message)
         else:

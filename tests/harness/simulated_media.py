@@ -5,7 +5,7 @@ from __future__ import annotations
 from collections.abc import Callable, Coroutine, Generator, Sequence
 from typing import Any
 
-from palaver.signaling.ports import Answer, MediaEvents, MediaUnavailable, TransportHandle
+from palaver.signaling.ports import MediaEvents, MediaNodeSdp, MediaUnavailable, TransportHandle
 
 Later = Callable[[float, Callable[[], None]], object]
 
@@ -80,19 +80,19 @@ class SimulatedMediaNode:
                 found.add((handle, sender))
         return found
 
-    async def accept_offer(self, handle: TransportHandle, direction: str, sdp: str) -> Answer:
+    async def accept_offer(self, handle: TransportHandle, direction: str, sdp: str) -> MediaNodeSdp:
         done = VirtualFuture(self._later)
         self._later(self.seconds, lambda: done.set_result(None))
         await done
         self.connected[handle] = sdp
         self._tell(handle, "connected")
         mids = {name: f"m{name}" for name, (at, _, _) in self.consumers.items() if at == handle}
-        return Answer(f"{sdp}s={self.node}\r\n", mids)
+        return MediaNodeSdp(f"{sdp}s={self.node}\r\n", mids)
 
-    async def make_offer(self, handle: TransportHandle, restart: str | None = None) -> Answer:
+    async def make_offer(self, handle: TransportHandle, restart: str | None = None) -> MediaNodeSdp:
         self.offered.add(handle)
         mids = {name: f"m{name}" for name, (at, _, _) in self.consumers.items() if at == handle}
-        return Answer(f"v=0\r\ns={self.node}\r\n", mids)
+        return MediaNodeSdp(f"v=0\r\ns={self.node}\r\n", mids)
 
     async def accept_answer(self, handle: TransportHandle, sdp: str) -> None:
         if handle not in self.offered:

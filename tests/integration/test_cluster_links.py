@@ -17,7 +17,7 @@ from harness.process_talker import SenderScript
 from palaver.cluster import ClusterMember
 from palaver.core import CoreError, KeyManager
 from palaver.links.handshake import Handshaker, configure_socket
-from palaver.links.port import Member
+from palaver.links.port import NodeIncarnation
 from palaver.links.tcp import ClusterLinks
 from palaver.settings.groups import ClusterSettings
 
@@ -107,7 +107,7 @@ async def test_who_is_no_member_gets_no_link_and_the_log_says_so_once(
     host, _, port = cluster.address.rpartition(":")
     for _ in range(3):
         keys = KeyManager()
-        stranger = Handshaker(keys, cluster.keeper.cluster, Member(keys.node_id, 1))
+        stranger = Handshaker(keys, cluster.keeper.cluster, NodeIncarnation(keys.node_id, 1))
         with socket.create_connection((host, int(port))) as connection:
             configure_socket(connection)
             with pytest.raises((CoreError, ConnectionResetError)):
@@ -139,7 +139,7 @@ async def test_a_member_without_links_is_a_member_all_the_same(world: SocketWorl
 async def test_a_listener_that_fails_keeps_its_links(world: SocketWorld, caplog: pytest.LogCaptureFixture) -> None:
     a, b = await linked_pair(world)
 
-    def fail(member: Member, message: bytes) -> None:
+    def fail(member: NodeIncarnation, message: bytes) -> None:
         if message == b"bad":
             raise RuntimeError("a fault of the listener")
 

@@ -24,7 +24,7 @@ from harness.media import (
 from palaver.media.embedded import EmbeddedMediaNode
 from palaver.rtc import peer_connection
 from palaver.rtc.patterns import TestPicture, TestTone, read_number
-from palaver.signaling.ports import Answer, BadSdp, Candidate, MediaUnavailable, Restart, TransportHandle
+from palaver.signaling.ports import BadSdp, Candidate, MediaNodeSdp, MediaUnavailable, Restart, TransportHandle
 
 
 @pytest.fixture(autouse=True, params=["aiortc", "native", "far native"])
@@ -181,7 +181,7 @@ async def test_the_node_can_be_the_one_that_offers() -> None:
             await bob.sink(offer.consumers[consumer]).wait_for_frames()
 
 
-async def answer_offer(node: EmbeddedMediaNode, peer: Peer, restart: Restart | None = None) -> Answer:
+async def answer_offer(node: EmbeddedMediaNode, peer: Peer, restart: Restart | None = None) -> MediaNodeSdp:
     """Let the media node offer what a peer receives, and answer the offer."""
     offer = await node.make_offer(peer.recv, restart)
     await peer.receiving.setRemoteDescription(RTCSessionDescription(offer.sdp, "offer"))

@@ -16,7 +16,7 @@ from palaver.core import KeyManager, sign_ban
 from palaver.links.nats.discovery import NatsDiscovery
 from palaver.links.nats.handshake import Greeting
 from palaver.links.nats.member import NatsMember
-from palaver.links.port import Member
+from palaver.links.port import NodeIncarnation
 from palaver.settings.groups import ClusterSettings
 
 pytestmark = needs_nats
@@ -93,7 +93,7 @@ async def test_who_is_banned_while_it_is_called_gets_no_link(nodes: Invited, mon
     callers = []
     call = NatsDiscovery._request_link
 
-    def call_and_ban(meetings: NatsDiscovery, member: Member, greeting: Greeting) -> None:
+    def call_and_ban(meetings: NatsDiscovery, member: NodeIncarnation, greeting: Greeting) -> None:
         call(meetings, member, greeting)
         caller = next(each for each in nodes.members.values() if each.open_links().discovery is meetings)
         caller.take_notice(nodes.authority.ban(member.node))

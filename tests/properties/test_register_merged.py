@@ -12,12 +12,12 @@ from harness.settings import node_settings
 from palaver.ledger import MemoryLedger
 from palaver.settings import LiveSettings
 from palaver.sharing.records import RecordDigests
-from palaver.signaling.invitations import Entry, Register
+from palaver.signaling.invitations import ReplicatedEntryStore, VersionedEntry
 
 NOW = 1_700_000_000.0
 
 entries = st.builds(
-    lambda kind, id, version, until, gone, body: Entry(kind, id, version, until, gone, b"" if gone else body),
+    lambda kind, id, version, until, gone, body: VersionedEntry(kind, id, version, until, gone, b"" if gone else body),
     st.sampled_from(["room", "invitation"]),
     st.sampled_from("ab"),
     st.integers(1, 3),
@@ -27,14 +27,14 @@ entries = st.builds(
 )
 
 
-def node(*told: Iterable[Entry]) -> Register:
-    register = Register(MemoryLedger().entries, LiveSettings(node_settings()), lambda: NOW)
+def node(*told: Iterable[VersionedEntry]) -> ReplicatedEntryStore:
+    register = ReplicatedEntryStore(MemoryLedger().entries, LiveSettings(node_settings()), lambda: NOW)
     for each in told:
         register.apply_replicated(each)
     return register
 
 
-def known(register: Register) -> Any:
+def known(register: ReplicatedEntryStore) -> Any:
     digests = RecordDigests(register.records())
     holding = [(kind, each.id) for kind in ("room", "invitation") for each in register.after(kind)]
     assert len(holding) == len(register)
@@ -42,7 +42,7 @@ def known(register: Register) -> Any:
 
 
 @given(told=st.lists(entries, max_size=12), cut=st.integers(0, 12), data=st.data())
-def test_merging_is_commutative_associative_and_idempotent(told: list[Entry], cut: int, data: Any) -> None:
+def test_merging_is_commutative_associative_and_idempotent(told: list[VersionedEntry], cut: int, data: Any) -> None:
     whole = known(node(told))
     assert known(node(data.draw(st.permutations(told)))) == whole
     assert known(node(told[cut:], told, told[:cut])) == whole

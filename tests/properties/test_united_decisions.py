@@ -9,7 +9,7 @@ from hypothesis import given
 from hypothesis import strategies as st
 
 from palaver.protocol.types import Role
-from palaver.rooms.rights import RANK, SOURCES, Claims, Grants, ModeratorMutes, RoleRevocations
+from palaver.rooms.rights import RANK, SOURCES, Claims, Grants, ModeratorMutes, RoleDemotions
 from palaver.rooms.room import RoomLock, merge_locks
 
 PEOPLE = ("alice", "bob", "carol")
@@ -56,7 +56,7 @@ def test_who_is_kept_out_by_either_lock_is_kept_out(ours: RoomLock | None, their
 @given(*[st.dictionaries(st.just("bob"), st.tuples(st.sampled_from(get_args(Role)), st.floats(1, 9)))] * 2)
 def test_the_lower_role_holds(ours: dict[str, tuple[Role, float]], theirs: dict[str, tuple[Role, float]]) -> None:
     claims = Claims("bob", 100.0, "key", Grants(), "owner", decided_at=0.0)
-    roles = [RoleRevocations({**each}).role_of(claims) for each in (ours, theirs)]
-    both = RoleRevocations({**ours})
-    both.merge(RoleRevocations(theirs))
+    roles = [RoleDemotions({**each}).role_of(claims) for each in (ours, theirs)]
+    both = RoleDemotions({**ours})
+    both.merge(RoleDemotions(theirs))
     assert both.role_of(claims) == min(roles, key=RANK.__getitem__)

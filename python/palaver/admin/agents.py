@@ -13,7 +13,7 @@ from palaver.protocol.errors import ProtocolError
 from palaver.protocol.methods.agent import Document
 from palaver.protocol.methods.producer import Changed
 from palaver.protocol.types import Name, Params, Result
-from palaver.rooms.room import RoomPlan
+from palaver.rooms.room import RoomPreset
 from palaver.rooms.session_manager import SessionManager
 from palaver.signaling.administration import Administration
 
@@ -53,7 +53,7 @@ class AgentsApi:
 
     def request(self, call: OperationCall) -> JobView:
         id, body = call.new_room, call.body
-        room = self._sessions.rooms.get(id) or self._administration.prepared.open(id, RoomPlan(), WAIT_SECONDS)
+        room = self._sessions.rooms.get(id) or self._administration.prepared.open(id, RoomPreset(), WAIT_SECONDS)
         return job_view(room, self._sessions.request_agent(room, body.agent, body.metadata, body.restart == "always"))
 
     def dismiss(self, call: OperationCall) -> Changed:

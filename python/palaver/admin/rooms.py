@@ -43,7 +43,7 @@ from palaver.protocol.methods.conversation import UpdatePeerResult
 from palaver.protocol.methods.media_control import MuteResult
 from palaver.protocol.methods.prepared import ChangeRoom
 from palaver.protocol.methods.room_admin import KickUserResult, VersionResult
-from palaver.rooms.room import Room, RoomPlan, new_lock
+from palaver.rooms.room import Room, RoomPreset, new_lock
 from palaver.rooms.session_manager import SessionManager
 from palaver.signaling.administration import OPERATOR, Administration, mute_as, unmute_as
 
@@ -190,7 +190,7 @@ class RoomsApi:
 
     def open_room(self, call: OperationCall) -> RoomView:
         id, body = call.new_room, call.body or OpenBody()
-        plan = RoomPlan(body.attributes, body.max_peers or None, empty_seconds=body.empty_s)
+        plan = RoomPreset(body.attributes, body.max_peers or None, empty_seconds=body.empty_s)
         self._administration.prepared.open(id, plan, body.wait_s)
         return self._view(id)
 

@@ -30,7 +30,7 @@ class Message(Struct, frozen=True):
     binary: bool = False
 
 
-class OpeningStep(Struct, frozen=True):
+class JoinStep(Struct, frozen=True):
     """Step of a client's join sequence after the WebSocket upgrade: send a message, then wait for one containing `expect`."""
 
     expect: bytes
@@ -47,7 +47,7 @@ class Client(Struct, frozen=True):
     """Path and query of the upgrade request."""
     headers: str = ""
     """Additional HTTP header lines of the upgrade request, each with a final CRLF."""
-    opening: tuple[OpeningStep, ...] = ()
+    opening: tuple[JoinStep, ...] = ()
     goodbye: Message | None = None
     """Message that makes the server close the connection when the client leaves. None: the client sends a close frame."""
     source: str | None = None
@@ -58,7 +58,7 @@ class Client(Struct, frozen=True):
     """Values for the placeholder WORD, such as tokens. Each join uses the next one."""
     churns: int | None = None
     """Index of the stage during which the client repeatedly joins and leaves. None: it stays for the whole run."""
-    back: OpeningStep | None = None
+    back: JoinStep | None = None
     """Step that resumes the session after a disconnect, in place of `opening`. None: the client does not reconnect."""
 
 
@@ -76,7 +76,7 @@ class Stage(Struct, frozen=True):
     churn: bool = False
 
 
-class LossInquiry(Struct, frozen=True):
+class LossProbe(Struct, frozen=True):
     """Requests that detect lost messages, for servers that silently drop rate-limited notifications."""
 
     fence: Message
@@ -106,7 +106,7 @@ class Flow(Struct, frozen=True):
     burst: int = 1
     limit: int | None = None
     """Number of bursts after which the flow stops. None: unlimited."""
-    inquiry: LossInquiry | None = None
+    inquiry: LossProbe | None = None
     """Requests that find out whether an overdue message was dropped. None: the flow keeps waiting for the message."""
 
 

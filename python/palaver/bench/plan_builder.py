@@ -15,9 +15,9 @@ from palaver.bench.plan import (
     WORD,
     Client,
     Flow,
-    LossInquiry,
+    JoinStep,
+    LossProbe,
     Message,
-    OpeningStep,
     Part,
     Plan,
     ResumeSupport,
@@ -211,13 +211,13 @@ class _PlanBuilder:
         return f"127.0.0.{address_index + 1}" if address_index and self._target.is_loopback else None
 
 
-def join_step(room: str) -> OpeningStep:
+def join_step(room: str) -> JoinStep:
     """Return the step that authenticates and joins in one message, and stores the peer id."""
     request = _message_with_placeholders("join", {"room": room, "token": _TOKEN}, id=1)
-    return OpeningStep(b'"result":{"session"', request, capture=b'"you":{"peer":"')
+    return JoinStep(b'"result":{"session"', request, capture=b'"you":{"peer":"')
 
 
-def resume_step(room: str) -> OpeningStep:
+def resume_step(room: str) -> JoinStep:
     """Return the step that resumes a session after the last received event."""
     resume = {"ticket": _TICKET, "lastSeq": _SEEN_NUMBER}
     request = _message_with_placeholders("join", {"room": room, "token": _TOKEN, "resume": resume}, id=1)
@@ -235,7 +235,7 @@ def relay_flow(pair: Sequence[int], size: int, replies: bool) -> Flow:
         messages=(request if replies else _message_with_placeholders("sdpOffer", params, receiver),),
         arrival=b'"method":"transportOffer"',
         reply=b'"result"' if replies else None,
-        inquiry=LossInquiry(FENCE_REQUEST, FENCE_REPLY, () if replies else (request,)),
+        inquiry=LossProbe(FENCE_REQUEST, FENCE_REPLY, () if replies else (request,)),
     )
 
 
@@ -252,7 +252,7 @@ def trickle_flow(pair: Sequence[int], size: int, burst: int) -> Flow:
         arrival=b'"method":"transportIce"',
         prologue=_message_with_placeholders("sdpOffer", {**base, "direction": "p2p", "sdp": offer(2048)}, receiver),
         burst=burst,
-        inquiry=LossInquiry(
+        inquiry=LossProbe(
             FENCE_REQUEST, FENCE_REPLY, (_message_with_placeholders("iceCandidate", params, receiver, id=_NUMBER),)
         ),
     )
@@ -284,7 +284,7 @@ def _broadcast_flow(room: Sequence[int], verb: str, params: dict[str, Any], arri
         receivers=tuple(receivers),
         messages=(_message_with_placeholders(verb, params),),
         arrival=arrival,
-        inquiry=LossInquiry(FENCE_REQUEST, FENCE_REPLY, (_message_with_placeholders(verb, params, id=_NUMBER),)),
+        inquiry=LossProbe(FENCE_REQUEST, FENCE_REPLY, (_message_with_placeholders(verb, params, id=_NUMBER),)),
     )
 
 

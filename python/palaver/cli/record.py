@@ -94,7 +94,7 @@ def record(
 
     async def live() -> None:
         client = connect(url, secret, addresses=tuple(address or ()), tls=trust, decode=False)
-        recorder = RoomRecorder(client, folder, waits=not for_node, report=Reporter(json).report)
+        recorder = RoomRecorder(client, folder, waits=not for_node, report=RecordingProgressPrinter(json).report)
         if for_node:  # node/recorders.py lists the signals
             node, give_way = os.getppid(), partial(recorder.stop, goes_on_elsewhere=True)
             # systemd restarts a crashed node only after its recorders have ended, so its recorders must exit at once.
@@ -109,7 +109,7 @@ def record(
     run_participant(live(), url, is_dev_token=token is None)
 
 
-class Reporter:
+class RecordingProgressPrinter:
     """Printer of a recorder's events, as sentences or as JSON lines. On a terminal, progress is updated in place."""
 
     def __init__(self, json: bool) -> None:

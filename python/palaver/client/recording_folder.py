@@ -44,7 +44,7 @@ class RecordedFile(Struct, rename="camel", kw_only=True):
     """Height of the first frame; 0: audio only."""
 
 
-class Index(Struct, rename="camel"):
+class RecordingIndex(Struct, rename="camel"):
     """Content of `recording.json`."""
 
     room: str
@@ -57,9 +57,9 @@ class Index(Struct, rename="camel"):
     """Messages about tracks that could not be recorded."""
 
 
-def read_index(folder: Path) -> Index:
+def read_index(folder: Path) -> RecordingIndex:
     """Return the index of a recording. Raise OSError or msgspec.DecodeError (a ValueError)."""
-    return msgspec.json.decode((folder / INDEX).read_bytes(), type=Index)
+    return msgspec.json.decode((folder / INDEX).read_bytes(), type=RecordingIndex)
 
 
 @contextmanager
@@ -88,7 +88,7 @@ class RecordingFolder:
             path.mkdir(parents=True, exist_ok=True)
             self.index = read_index(path)
         except FileNotFoundError:
-            self.index = Index(room, started)
+            self.index = RecordingIndex(room, started)
         except (OSError, msgspec.DecodeError) as error:
             raise RecordingError(f"{path} cannot be used for a recording: {error}") from error
         if self.index.room != room:

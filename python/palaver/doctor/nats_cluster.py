@@ -8,7 +8,7 @@ from typing import TYPE_CHECKING
 from palaver.doctor.finding import Finding
 from palaver.doctor.nats import check_servers
 from palaver.links.nats.discovery import NatsSubjects
-from palaver.links.port import Member
+from palaver.links.port import NodeIncarnation
 from palaver.nats_client import ConnectionEnd
 from palaver.settings import ClusterSettings
 
@@ -23,7 +23,7 @@ async def check(settings: ClusterSettings, cluster: str, seconds: float) -> list
 
     async def check_echo(client: Client, connection_end: ConnectionEnd) -> list[Finding]:
         """Publish a message that only this client receives."""
-        own, echo = subjects.of(Member("doctor", 0), "mark"), asyncio.get_running_loop().create_future()
+        own, echo = subjects.of(NodeIncarnation("doctor", 0), "mark"), asyncio.get_running_loop().create_future()
 
         async def on_message(message: Msg) -> None:
             echo.set_result(None)

@@ -56,14 +56,14 @@ class _ReplyOrEvent(Struct):
     error: _Error | None = None
 
 
-class _Position(Struct):
+class _EventSequence(Struct):
     """Parameters of an event, reduced to the event's sequence number in the room's log."""
 
     seq: int = 0
 
 
 _decode: Final = msgspec.msgpack.Decoder(_ReplyOrEvent).decode
-_position: Final = msgspec.msgpack.Decoder(_Position).decode
+_position: Final = msgspec.msgpack.Decoder(_EventSequence).decode
 _encode: Final = msgspec.msgpack.Encoder().encode
 
 EVENTS: Final[dict[str, type[events.Event]]] = {}

@@ -29,7 +29,7 @@ HTTP_STATUS: Final = STATUS | {
 Text = Annotated[str, Meta(max_length=128)]
 
 
-class Video(Struct, frozen=True):
+class VideoGrantsClaim(Struct, frozen=True):
     """Claim `video` of a token, which contains the grants."""
 
     room: Text = ""
@@ -41,7 +41,7 @@ class TokenClaims(Struct, frozen=True):
 
     iss: str = ""
     sub: str = ""
-    video: Video = Video()
+    video: VideoGrantsClaim = VideoGrantsClaim()
     job: object = None
     seat: object = None
 

@@ -5,7 +5,7 @@ from __future__ import annotations
 from collections.abc import Iterable, Mapping, Sequence
 
 from palaver.signaling.bans import BanRecord
-from palaver.signaling.invitations import Entry
+from palaver.signaling.invitations import VersionedEntry
 
 
 class MemoryLedger:
@@ -51,18 +51,18 @@ class MemoryLedger:
 
 class MemoryEntries:
     def __init__(self) -> None:
-        self._entries: dict[tuple[str, str], Entry] = {}
+        self._entries: dict[tuple[str, str], VersionedEntry] = {}
 
-    def load(self) -> Sequence[Entry]:
+    def load(self) -> Sequence[VersionedEntry]:
         return list(self._entries.values())
 
-    def record(self, entries: Sequence[Entry]) -> None:
+    def record(self, entries: Sequence[VersionedEntry]) -> None:
         for entry in entries:
             self._entries[entry.kind, entry.id] = entry
 
-    def erase(self, entries: Sequence[Entry]) -> None:
+    def erase(self, entries: Sequence[VersionedEntry]) -> None:
         for entry in entries:
             self._entries.pop((entry.kind, entry.id), None)
 
-    def read_changes(self) -> Sequence[Entry]:
+    def read_changes(self) -> Sequence[VersionedEntry]:
         return ()

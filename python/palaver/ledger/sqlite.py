@@ -24,7 +24,7 @@ from palaver.database import LOCKED_SECONDS, open_database
 from palaver.errors import StartError
 from palaver.file_owner import explain_file_error
 from palaver.signaling.bans import BanRecord
-from palaver.signaling.invitations import Entry
+from palaver.signaling.invitations import VersionedEntry
 
 log = logging.getLogger(__name__)
 
@@ -43,7 +43,7 @@ _SELECT_FROM_BOTH: Final = " UNION ALL ".join(
     f"SELECT id, until, body, checksum FROM {table} WHERE id = ?" for table in TABLES
 )
 
-_decode_entry = msgspec.msgpack.Decoder(Entry).decode
+_decode_entry = msgspec.msgpack.Decoder(VersionedEntry).decode
 
 
 class LedgerFile:
@@ -281,13 +281,13 @@ class SqliteEntries:
             "kind TEXT NOT NULL, id TEXT NOT NULL, record BLOB NOT NULL, checksum INTEGER NOT NULL, UNIQUE (kind, id))"
         )
 
-    def load(self) -> Sequence[Entry]:
+    def load(self) -> Sequence[VersionedEntry]:
         with self._file.reading():
             self._data_version = self._file.data_version  # must come first, so that no concurrent change is missed
             self._last_read = 0
             return self._read_new()
 
-    def record(self, entries: Sequence[Entry]) -> None:
+    def record(self, entries: Sequence[VersionedEntry]) -> None:
         with self._file.writing() as database:
             for entry in entries:
                 key = entry.kind, entry.id
@@ -300,12 +300,12 @@ class SqliteEntries:
                         (*key, record, zlib.crc32(record)),
                     )
 
-    def erase(self, entries: Sequence[Entry]) -> None:
+    def erase(self, entries: Sequence[VersionedEntry]) -> None:
         keys = [(entry.kind, entry.id) for entry in entries]
         with self._file.writing() as database:
             database.executemany("DELETE FROM entries WHERE kind = ? AND id = ?", keys)
 
-    def read_changes(self) -> Sequence[Entry]:
+    def read_changes(self) -> Sequence[VersionedEntry]:
         try:
             version = self._file.data_version
             if version == self._data_version:  # no other process has written
@@ -317,7 +317,7 @@ class SqliteEntries:
         self._data_version = version
         return entries
 
-    def _read_new(self) -> list[Entry]:
+    def _read_new(self) -> list[VersionedEntry]:
         rows = self._file.database.execute(
             "SELECT record, checksum, number FROM entries WHERE number > ? ORDER BY number", (self._last_read,)
         ).fetchall()
@@ -325,7 +325,7 @@ class SqliteEntries:
         self._last_read = rows[-1][2] if rows else self._last_read
         return entries
 
-    def _read(self, record: bytes, checksum: int) -> Entry:
+    def _read(self, record: bytes, checksum: int) -> VersionedEntry:
         """Decode a stored prepared room or invitation. Raise StartError if its checksum is wrong."""
         if checksum != zlib.crc32(record):
             raise self._file.damage_error("a prepared room or invitation is damaged")

@@ -17,7 +17,7 @@ from msgspec import DecodeError, Struct
 from msgspec.msgpack import decode, encode
 
 from palaver.core import CoreError, KeyManager, PairwiseLinks, node_id_of
-from palaver.links.port import Member
+from palaver.links.port import NodeIncarnation
 
 MAGIC: Final = b"PLNK"
 """First bytes of a link's TCP connection, which distinguish it from gossip connections on the same port."""
@@ -37,15 +37,15 @@ class Greeting(Struct):
     """Newest protocol version of the sender. Both sides use the lower of their versions."""
 
 
-class Introduction(Struct):
+class HandshakeProof(Struct):
     """Second, encrypted message of each side of a link handshake."""
 
     life: int
     """Incarnation number of the sender's process."""
     number: int
-    """Random initial sequence number for the packets that the sender of this introduction will receive."""
+    """Random initial sequence number for the packets that the sender of this proof will receive."""
     echo: int = 0
-    """Copy of the other side's `number`, which proves that this introduction is not a replay."""
+    """Copy of the other side's `number`, which shows that this message is not a replay."""
     link: int = 0
     """Random id that both connections of a link share."""
     dialler_sends: bool = True
@@ -63,7 +63,7 @@ class LinkConnection(Struct):
     """
 
     socket: socket.socket
-    member: Member
+    member: NodeIncarnation
     link: int
     is_outgoing: bool
     """Whether this process sends messages on the connection, rather than receives them."""
@@ -74,7 +74,7 @@ class LinkConnection(Struct):
 class Handshaker:
     """Both sides of the handshake that authenticates a TCP connection for a link."""
 
-    def __init__(self, keys: KeyManager, cluster: str, me: Member) -> None:
+    def __init__(self, keys: KeyManager, cluster: str, me: NodeIncarnation) -> None:
         self.pairwise = PairwiseLinks(keys, cluster=cluster, epoch=me.life)
         self._cluster = cluster
         self._me = me
@@ -87,10 +87,10 @@ class Handshaker:
             raise HandshakeError("another node answers at its address")
         self.pairwise.establish(greeting.hello)
         theirs = await self._receive_introduction(connection, node)
-        ours = Introduction(self._me.life, secrets.randbits(48), theirs.number, link, is_outgoing)
+        ours = HandshakeProof(self._me.life, secrets.randbits(48), theirs.number, link, is_outgoing)
         await _send(connection, with_length(self.pairwise.seal(node, encode(ours))))
         number = theirs.number if is_outgoing else ours.number
-        return LinkConnection(connection, Member(node, theirs.life), link, is_outgoing, number)
+        return LinkConnection(connection, NodeIncarnation(node, theirs.life), link, is_outgoing, number)
 
     async def accept(self, connection: socket.socket, admit: Callable[[str], Awaitable[None]]) -> LinkConnection:
         """Run the handshake with a node that has connected and sent `MAGIC`. Raises OSError and CoreError.
@@ -102,14 +102,16 @@ class Handshaker:
         node = self._sender_of(greeting)
         await admit(node)
         self.pairwise.establish(greeting.hello)
-        ours = Introduction(self._me.life, secrets.randbits(48))
+        ours = HandshakeProof(self._me.life, secrets.randbits(48))
         introduction = self.pairwise.seal(node, encode(ours))
         await _send(connection, with_length(encode(Greeting(self.pairwise.hello))) + with_length(introduction))
         theirs = await self._receive_introduction(connection, node)
         if theirs.echo != ours.number:
             raise HandshakeError("the introduction belongs to another connection")
         number = ours.number if theirs.dialler_sends else theirs.number
-        return LinkConnection(connection, Member(node, theirs.life), theirs.link, not theirs.dialler_sends, number)
+        return LinkConnection(
+            connection, NodeIncarnation(node, theirs.life), theirs.link, not theirs.dialler_sends, number
+        )
 
     def _sender_of(self, greeting: Greeting) -> str:
         return node_id_of(PairwiseLinks.greeter(greeting.hello, cluster=self._cluster))
@@ -117,11 +119,11 @@ class Handshaker:
     async def _receive_greeting(self, connection: socket.socket) -> Greeting:
         return _decode(await _receive_frame(connection), Greeting)
 
-    async def _receive_introduction(self, connection: socket.socket, node: str) -> Introduction:
+    async def _receive_introduction(self, connection: socket.socket, node: str) -> HandshakeProof:
         packet = self.pairwise.open(await _receive_frame(connection))
         if packet is None or packet.sender_id != node:
             raise HandshakeError("the introduction was replayed, or comes from another node")
-        return _decode(packet.payload, Introduction)
+        return _decode(packet.payload, HandshakeProof)
 
 
 def configure_socket(connection: socket.socket) -> None:

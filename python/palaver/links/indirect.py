@@ -21,7 +21,7 @@ import msgspec
 from msgspec import Struct
 from msgspec.structs import replace
 
-from palaver.links.port import MAX_MESSAGE_BYTES, CallLater, LinkListener, Links, Member, check_size
+from palaver.links.port import MAX_MESSAGE_BYTES, CallLater, LinkListener, Links, NodeIncarnation, check_size
 from palaver.native import LinkPipe
 
 log = logging.getLogger(__name__)
@@ -45,7 +45,7 @@ class RelayedMessage(Struct, frozen=True, array_like=True):
     """Message on an indirect link."""
 
     to: str
-    sender: Member
+    sender: NodeIncarnation
     """Sender, filled in by the relaying member."""
     kind: MessageKind
     number: int
@@ -61,7 +61,7 @@ _decode = msgspec.msgpack.Decoder(RelayedMessage).decode
 class _Route:
     """Open indirect link to a member."""
 
-    def __init__(self, relay: Member, number: int) -> None:
+    def __init__(self, relay: NodeIncarnation, number: int) -> None:
         self.relay = relay
         self.number = number
         self.pieces = bytearray()
@@ -76,7 +76,7 @@ class _Route:
 class _RouteSearch:
     """Pending search for a member that can relay messages to a node."""
 
-    def __init__(self, number: int, candidates: set[Member]) -> None:
+    def __init__(self, number: int, candidates: set[NodeIncarnation]) -> None:
         self.number = number
         self.candidates = candidates
         """Members that have been asked to relay and have not refused."""
@@ -91,10 +91,10 @@ class IndirectLinks:
         self._later = later
         self._clock = clock
         self._numbers = count(1)
-        self._linked: dict[str, Member] = {}
+        self._linked: dict[str, NodeIncarnation] = {}
         """Members with a direct or indirect link, as reported to the listener, by node id."""
-        self._direct: dict[str, Member] = {}
-        self._pipes: dict[Member, LinkPipe] = {}
+        self._direct: dict[str, NodeIncarnation] = {}
+        self._pipes: dict[NodeIncarnation, LinkPipe] = {}
         """Native message streams of the direct links, by member. After a link broke, its stream discards messages during the
         search for a relay."""
         self._routes: dict[str, _Route] = {}
@@ -103,12 +103,12 @@ class IndirectLinks:
         """Pairs of nodes between which this node relays: the ids of the other ends, by node id."""
         self._replaced_routes: dict[str, int] = {}
         """Id of the last indirect link that was replaced by a direct one, by node id."""
-        self._last_hello: dict[Member, int] = {}
+        self._last_hello: dict[NodeIncarnation, int] = {}
         """Greatest link id in a "hello" of each member, for ignoring duplicates that arrive through several relays."""
-        self._pending_routes: dict[Member, _Route] = {}
+        self._pending_routes: dict[NodeIncarnation, _Route] = {}
         """Indirect links that other members are opening while this side still has to close the direct link."""
         self._missing_since: dict[str, float] = {}
-        self._unflushed: dict[str, set[Member]] = {}
+        self._unflushed: dict[str, set[NodeIncarnation]] = {}
         """Destinations whose relayed messages are still queued on the link to the relay, by the relay's node id."""
         self._listener: LinkListener
 
@@ -122,7 +122,7 @@ class IndirectLinks:
         self._listener = listener
         self._links.listen(self)
 
-    def send(self, to: Member, message: bytes) -> bool:
+    def send(self, to: NodeIncarnation, message: bytes) -> bool:
         pipe = self._pipes.get(to)
         if pipe is not None:
             check_size(message)
@@ -142,10 +142,10 @@ class IndirectLinks:
         self._send_relayed(route, to.node, "last", message)
         return True
 
-    def pipe(self, to: Member) -> LinkPipe | None:
+    def pipe(self, to: NodeIncarnation) -> LinkPipe | None:
         return None if to.node in self._routes else self._links.pipe(to)
 
-    def flush(self, to: Member) -> bool:
+    def flush(self, to: NodeIncarnation) -> bool:
         route = self._routes.get(to.node)
         if route is None or route.sends_directly:
             return self._links.flush(to)
@@ -154,7 +154,7 @@ class IndirectLinks:
             self._unflushed.setdefault(route.relay.node, set()).add(to)
         return is_flushed
 
-    def close(self, to: Member, why: str) -> None:
+    def close(self, to: NodeIncarnation, why: str) -> None:
         route = self._routes.get(to.node)
         if route is None:
             self._links.close(to, why)
@@ -173,7 +173,7 @@ class IndirectLinks:
 
     # --- LinkListener ---
 
-    def linked(self, member: Member) -> None:
+    def linked(self, member: NodeIncarnation) -> None:
         node = member.node
         self._direct[node] = member
         route = self._routes.get(node)
@@ -187,7 +187,7 @@ class IndirectLinks:
     def check_stall(self) -> None:
         self._listener.check_stall()
 
-    def received(self, member: Member, messages: list[bytes]) -> None:
+    def received(self, member: NodeIncarnation, messages: list[bytes]) -> None:
         if MESSAGE_PREFIX[0] in map(_first_byte, messages):
             for message in messages:
                 if message[:1] == MESSAGE_PREFIX:
@@ -197,7 +197,7 @@ class IndirectLinks:
         else:
             self._deliver(member, messages)
 
-    def drained(self, member: Member) -> None:
+    def drained(self, member: NodeIncarnation) -> None:
         waiting = self._unflushed.pop(member.node, ())
         if self._linked.get(member.node) == member:
             self._listener.drained(member)
@@ -205,7 +205,7 @@ class IndirectLinks:
             if self._linked.get(remote.node) == remote:
                 self._listener.drained(remote)
 
-    def unlinked(self, member: Member, is_complete: bool) -> None:
+    def unlinked(self, member: NodeIncarnation, is_complete: bool) -> None:
         node = member.node
         del self._direct[node]
         for remote in self._relayed.pop(node, ()):
@@ -235,7 +235,7 @@ class IndirectLinks:
             self._send(member, RelayedMessage(node, self.me, "hello", search.number))
         self._later(SEARCH_SECONDS, lambda: self._end_search(node, search))
 
-    def _exclude_relay(self, node: str, search: _RouteSearch, member: Member) -> None:
+    def _exclude_relay(self, node: str, search: _RouteSearch, member: NodeIncarnation) -> None:
         """Record that a member cannot relay to the node."""
         search.candidates.discard(member)
         if not search.candidates:
@@ -262,7 +262,7 @@ class IndirectLinks:
             del self._routes[node]
             self._handle_loss(node, is_complete)
 
-    def _handle_hello(self, relay: Member, remote: Member, number: int) -> None:
+    def _handle_hello(self, relay: NodeIncarnation, remote: NodeIncarnation, number: int) -> None:
         if number <= self._last_hello.get(remote, 0):
             return
         self._last_hello[remote] = number
@@ -279,7 +279,7 @@ class IndirectLinks:
         elif remote.node not in self._searches:
             self._search(remote.node)
 
-    def _handle_welcome(self, relay: Member, remote: Member, number: int) -> None:
+    def _handle_welcome(self, relay: NodeIncarnation, remote: NodeIncarnation, number: int) -> None:
         search = self._searches.pop(remote.node, None)
         if search is not None and search.number == number:
             self._open_route(remote, _Route(relay, number))
@@ -290,7 +290,7 @@ class IndirectLinks:
                 self._direct[remote.node], "the direct link was opened at the same time as an indirect one"
             )
 
-    def _open_route(self, remote: Member, route: _Route, first_message: MessageKind | None = None) -> None:
+    def _open_route(self, remote: NodeIncarnation, route: _Route, first_message: MessageKind | None = None) -> None:
         if first_message is not None:
             self._send_relayed(route, remote.node, first_message)
         log.info("opened an indirect link to a member", extra={"member": remote.node, "by": route.relay.node})
@@ -298,7 +298,7 @@ class IndirectLinks:
         self._routes[remote.node] = route
         self._report_linked(remote)
 
-    def _report_linked(self, member: Member) -> None:
+    def _report_linked(self, member: NodeIncarnation) -> None:
         self._report_unlinked(member.node, False)
         self._linked[member.node] = member
         if (pipe := self.pipe(member)) is not None:
@@ -325,7 +325,7 @@ class IndirectLinks:
 
     # --- messages ---
 
-    def _deliver(self, member: Member, messages: list[bytes]) -> None:
+    def _deliver(self, member: NodeIncarnation, messages: list[bytes]) -> None:
         route = self._routes.get(member.node) if self._routes else None
         if route is not None and not route.receives_directly:
             route.buffered += messages
@@ -335,13 +335,13 @@ class IndirectLinks:
     def _send_relayed(self, route: _Route, node: str, kind: MessageKind, payload: bytes = b"") -> None:
         self._send(route.relay, RelayedMessage(node, self.me, kind, route.number, payload))
 
-    def _send(self, to: Member, message: RelayedMessage) -> None:
+    def _send(self, to: NodeIncarnation, message: RelayedMessage) -> None:
         self._links.send(to, MESSAGE_PREFIX + _encode(message))
 
     def _forward(self, message: RelayedMessage) -> None:
         self._send(self._direct[message.to], message)
 
-    def _handle_relayed(self, member: Member, encoded: bytes) -> None:
+    def _handle_relayed(self, member: NodeIncarnation, encoded: bytes) -> None:
         """Process a relayed message that is addressed to this node, or forward it to its addressee."""
         try:
             message = _decode(encoded)
@@ -354,9 +354,9 @@ class IndirectLinks:
             self._relayed.setdefault(member.node, set()).add(message.to)
             self._forward(replace(message, sender=member))
         elif message.kind != "lost":
-            self._send(member, RelayedMessage(member.node, Member(message.to, 0), "lost", message.number))
+            self._send(member, RelayedMessage(member.node, NodeIncarnation(message.to, 0), "lost", message.number))
 
-    def _handle_message(self, relay: Member, message: RelayedMessage) -> None:
+    def _handle_message(self, relay: NodeIncarnation, message: RelayedMessage) -> None:
         remote, number = message.sender, message.number
         if message.kind == "hello":
             self._handle_hello(relay, remote, number)

@@ -7,7 +7,7 @@ from collections import Counter
 from collections.abc import Callable
 from typing import Final, Generic, ParamSpec, Protocol, TypeVar
 
-from palaver.links.port import LinkListener, LinkTraffic, Member
+from palaver.links.port import LinkListener, LinkTraffic, NodeIncarnation
 
 log = logging.getLogger(__name__)
 
@@ -15,7 +15,7 @@ TOTALED_COUNTERS: Final = ("bytes_in", "bytes_out", "messages_in", "messages_out
 
 
 class OpenLink(Protocol):
-    member: Member
+    member: NodeIncarnation
     end_reason: str
     """Reason why the link has ended; empty while it is open."""
 
@@ -47,7 +47,7 @@ class OpenLinks(Generic[L]):
             for name in TOTALED_COUNTERS
         }
 
-    def _link(self, to: Member) -> L | None:
+    def _link(self, to: NodeIncarnation) -> L | None:
         link = self._links.get(to.node)
         return link if link is not None and link.member == to else None
 

@@ -24,22 +24,22 @@ down."""
 MAX_SILENT_HEARTBEATS: Final = round(SILENCE_SECONDS / HEARTBEAT_SECONDS)
 
 
-class Member(Struct, frozen=True, order=True):
-    """One run of a node's process. After a restart, the same node is a different member."""
+class NodeIncarnation(Struct, frozen=True, order=True):
+    """One run of a node's process, which identifies a member. After a restart, the same node is a different member."""
 
     node: str
     life: int
     """Incarnation number, which increases with every start."""
 
 
-NO_OWNER: Final = Member("", 0)
+NO_OWNER: Final = NodeIncarnation("", 0)
 """Sentinel returned as the owner of a room that does not exist."""
 
 
 class LinkListener(Protocol):
     """Receiver of messages and link events. Calls come one at a time from the event loop, never during a call to `Links`."""
 
-    def linked(self, member: Member) -> None:
+    def linked(self, member: NodeIncarnation) -> None:
         """Handle a new link. Any link with an earlier process of the same node has already been reported as `unlinked`."""
 
     def check_stall(self) -> None:
@@ -48,13 +48,13 @@ class LinkListener(Protocol):
         Called before the native fast path handles received messages, because rooms may have changed owner during a stall.
         """
 
-    def received(self, member: Member, messages: list[bytes]) -> None:
+    def received(self, member: NodeIncarnation, messages: list[bytes]) -> None:
         """Process messages that arrived together, in order."""
 
-    def drained(self, member: Member) -> None:
+    def drained(self, member: NodeIncarnation) -> None:
         """Handle the notification that the member's send queue is empty, after an earlier `Links.flush` returned False."""
 
-    def unlinked(self, member: Member, is_complete: bool) -> None:
+    def unlinked(self, member: NodeIncarnation, is_complete: bool) -> None:
         """Handle the permanent end of a link.
 
         `is_complete`: everything that the member sent has been received. This is true if the process was killed, but not
@@ -65,32 +65,32 @@ class LinkListener(Protocol):
 class Links(Protocol):
     """Links with all other members, at most one for each. Messages arrive once and in order until the link ends."""
 
-    me: Member
+    me: NodeIncarnation
 
     def listen(self, listener: LinkListener) -> None:
         """Set the listener and start to open links. Must be called once."""
 
-    def send(self, to: Member, message: bytes) -> bool:
+    def send(self, to: NodeIncarnation, message: bytes) -> bool:
         """Queue a message. Messages of one event-loop turn are sent together.
 
         Returns False if there is no link, and True between `linked` and `unlinked`. The link ends if more than `MAX_QUEUED_BYTES`
         bytes are queued because the member reads too slowly. Raises ValueError for a message above `MAX_MESSAGE_BYTES`.
         """
 
-    def pipe(self, to: Member) -> LinkPipe | None:
+    def pipe(self, to: NodeIncarnation) -> LinkPipe | None:
         """Return the pipe by which the native core exchanges messages with a member, or None if the link has no such fast path.
 
         Messages on the pipe do not pass through `send` and `received`. The pipe is valid until `unlinked`.
         """
 
-    def flush(self, to: Member) -> bool:
+    def flush(self, to: NodeIncarnation) -> bool:
         """Pass all queued messages to the kernel now.
 
         If this returns False, some remain, and `drained` or `unlinked` follows. Data that the kernel has accepted
         arrives even if this process is killed, but not if its machine or network fails.
         """
 
-    def close(self, to: Member, why: str) -> None:
+    def close(self, to: NodeIncarnation, why: str) -> None:
         """End a link from this side. `unlinked` follows. A new link may be opened soon after."""
 
 
@@ -108,7 +108,7 @@ def check_size(message: bytes) -> None:
 class LinkTraffic(Struct, frozen=True):
     """Traffic of one link since it was opened."""
 
-    member: Member
+    member: NodeIncarnation
     since: float
     """Time when the link was opened, in seconds since the Unix epoch."""
     bytes_in: int

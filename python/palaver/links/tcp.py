@@ -22,7 +22,7 @@ from palaver.gossip.member import ClusterMember
 from palaver.links.handshake import HandshakeError, Handshaker, LinkConnection, configure_socket
 from palaver.links.link import Link
 from palaver.links.open_links import OpenLinks
-from palaver.links.port import HEARTBEAT_SECONDS, MAX_QUEUED_BYTES, LinkListener, Member, check_size
+from palaver.links.port import HEARTBEAT_SECONDS, MAX_QUEUED_BYTES, LinkListener, NodeIncarnation, check_size
 from palaver.native import LinkPipe
 
 log = logging.getLogger(__name__)
@@ -47,11 +47,11 @@ class ClusterLinks(OpenLinks[Link]):
 
     def __init__(self, cluster: ClusterMember, *, max_waiting: int = MAX_QUEUED_BYTES) -> None:
         super().__init__()
-        self.me = Member(cluster.node_id, cluster.driver.incarnation)
+        self.me = NodeIncarnation(cluster.node_id, cluster.driver.incarnation)
         self._cluster = cluster
         self._max_waiting = max_waiting
         self.handshaker = Handshaker(cluster.keeper.keys, cluster.keeper.cluster, self.me)
-        self._unpaired: dict[tuple[Member, int], LinkConnection] = {}
+        self._unpaired: dict[tuple[NodeIncarnation, int], LinkConnection] = {}
         """Connections after the handshake that wait for the second connection of their link."""
         self._diallers: dict[str, Dialler] = {}
         """Tasks that open and reopen links, by node id. Of two nodes, only the one with the smaller id has such a task."""
@@ -71,7 +71,7 @@ class ClusterLinks(OpenLinks[Link]):
             self._update_member(member.node_id, member.status)
         self._send_heartbeats()
 
-    def send(self, to: Member, message: bytes) -> bool:
+    def send(self, to: NodeIncarnation, message: bytes) -> bool:
         check_size(message)
         link = self._link(to)
         if link is None:
@@ -79,15 +79,15 @@ class ClusterLinks(OpenLinks[Link]):
         link.send(message)
         return True
 
-    def pipe(self, to: Member) -> LinkPipe | None:
+    def pipe(self, to: NodeIncarnation) -> LinkPipe | None:
         link = self._link(to)
         return None if link is None else link.pipe
 
-    def flush(self, to: Member) -> bool:
+    def flush(self, to: NodeIncarnation) -> bool:
         link = self._link(to)
         return link is None or link.flush()
 
-    def close(self, to: Member, why: str) -> None:
+    def close(self, to: NodeIncarnation, why: str) -> None:
         link = self._link(to)
         if link is not None:
             link.flush()
@@ -212,7 +212,7 @@ class ClusterLinks(OpenLinks[Link]):
         else:
             self.open(other, link_connection)
 
-    def _drop_unpaired(self, key: tuple[Member, int], link_connection: LinkConnection) -> None:
+    def _drop_unpaired(self, key: tuple[NodeIncarnation, int], link_connection: LinkConnection) -> None:
         if self._unpaired.get(key) is link_connection:
             del self._unpaired[key]
             link_connection.socket.close()

@@ -16,7 +16,6 @@ from palaver.media.connection import LayerLimits, MediaConnection
 from palaver.media.transport import Consumer, Producer, Transport
 from palaver.sdp import Codec, Description, NoUsableMedia, Offer, SdpError, reject_all
 from palaver.signaling.ports import (
-    Answer,
     BadSdp,
     Candidate,
     CodecUnsupported,
@@ -24,6 +23,7 @@ from palaver.signaling.ports import (
     Kind,
     LayerReason,
     MediaEvents,
+    MediaNodeSdp,
     MediaUnavailable,
     Restart,
     TransportHandle,
@@ -92,7 +92,7 @@ class EmbeddedMediaNode(ABC):
 
     # negotiation
 
-    async def accept_offer(self, handle: TransportHandle, direction: Direction, sdp: str) -> Answer:
+    async def accept_offer(self, handle: TransportHandle, direction: Direction, sdp: str) -> MediaNodeSdp:
         with _convert_sdp_errors():
             offer = Offer.parse(sdp, self.codecs, data=self.data_channels)
         transport = self._transport(handle)
@@ -100,7 +100,7 @@ class EmbeddedMediaNode(ABC):
             self._check_open(transport)
             if offer.is_stopped and transport.was_answered:
                 self._close_connection(transport)
-                return Answer(sdp=reject_all(offer), consumers={})
+                return MediaNodeSdp(sdp=reject_all(offer), consumers={})
             with _convert_sdp_errors():
                 offer.require(self.codecs)
             connection = transport.connection
@@ -113,7 +113,7 @@ class EmbeddedMediaNode(ABC):
             await self._flush_candidates(transport)
             return described
 
-    async def make_offer(self, handle: TransportHandle, restart: Restart | None = None) -> Answer:
+    async def make_offer(self, handle: TransportHandle, restart: Restart | None = None) -> MediaNodeSdp:
         transport = self._transport(handle)
         async with transport.lock:
             self._check_open(transport)

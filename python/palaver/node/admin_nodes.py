@@ -8,7 +8,7 @@ from collections.abc import Callable
 from typing import TypeVar
 
 from palaver.admin import AdminResponse, NodeRef, RoomLocation
-from palaver.links.port import NO_OWNER, Member
+from palaver.links.port import NO_OWNER, NodeIncarnation
 from palaver.links.tcp import LINKABLE_STATUSES
 from palaver.node.cluster_rooms import ClusterRooms
 from palaver.node.membership import Membership
@@ -61,7 +61,7 @@ class AdminNodes:
     async def ask_owner(self, room: str, request: bytes, is_wanted: bool = False) -> AdminResponse | None:
         if not self._rooms.has_started or self._rooms.router.owns(room):
             return None
-        future: asyncio.Future[tuple[Member | None, wire.RoomReply | None]] = asyncio.Future()
+        future: asyncio.Future[tuple[NodeIncarnation | None, wire.RoomReply | None]] = asyncio.Future()
         self._rooms.router.owner_requests.send_to_owner(
             room, request, lambda owner, reply: _set_result(future, (owner, reply)), is_wanted=is_wanted
         )
@@ -94,7 +94,7 @@ class AdminNodes:
         answers = await asyncio.gather(*(self._ask(linked.get(node), request) for node in others))
         return [(self._ref(node), answer) for node, answer in zip(others, answers, strict=True)]
 
-    async def _ask(self, member: Member | None, request: bytes) -> AdminResponse | None:
+    async def _ask(self, member: NodeIncarnation | None, request: bytes) -> AdminResponse | None:
         if member is None:  # unreachable, or a release without links
             return None
         future: asyncio.Future[wire.RoomReply | None] = asyncio.Future()

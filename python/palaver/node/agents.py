@@ -24,7 +24,7 @@ from msgspec import Struct, field
 
 from palaver.admin.operation import Operation, OperationCall
 from palaver.admin.requests import AdminRequest, AdminResponse, decode_response
-from palaver.links.port import NO_OWNER, Member
+from palaver.links.port import NO_OWNER, NodeIncarnation
 from palaver.protocol.events import JobOffered
 from palaver.protocol.methods.agent import OfferStatus
 from palaver.protocol.types import Params, Result
@@ -63,7 +63,7 @@ STABLE_SECONDS: Final = 2.0
 MAX_DELAY_SECONDS: Final = 5.0
 """Maximum backoff between the starts of an agent that fails repeatedly, in seconds."""
 REMEMBERED_WORKERS: Final = 32
-"""Maximum number of workers that a job remembers having been offered to (`Dispatch.tried`)."""
+"""Maximum number of workers that a job remembers having been offered to (`JobDispatchState.tried`)."""
 
 AskOwner = Callable[[str, bytes, OwnerReplyCallback], None]
 """Function that sends an admin request to the owner of a room, such as `OwnerRequests.send_to_owner`."""
@@ -93,7 +93,7 @@ class WorkerCount(Result):
     workers: int
 
 
-class Dispatch(Struct):
+class JobDispatchState(Struct):
     """Dispatch state of one job, kept by the node that owns the job's room. Times are on the node's clock, in seconds."""
 
     waits_since: float
@@ -137,7 +137,7 @@ class AgentDispatcher:
         self._clock = clock
         self._wall = wall
         self._ask_owner = ask_owner
-        self._dispatches: dict[str, Dispatch] = {}
+        self._dispatches: dict[str, JobDispatchState] = {}
         """Dispatches by job id."""
         self._next_searches: dict[str, float] = {}
         """Earliest time of the next offer, by agent name, for names that had no available worker. Thousands of rooms
@@ -167,7 +167,9 @@ class AgentDispatcher:
             self._dispatch_arrivals()
         for room in [*self._sessions.index.staffed.values()]:
             for job in [*room.jobs.values()]:
-                dispatch = current[job.id] = self._dispatches.get(job.id) or Dispatch(now, void_number=job.number)
+                dispatch = current[job.id] = self._dispatches.get(job.id) or JobDispatchState(
+                    now, void_number=job.number
+                )
                 self._update(room, job, dispatch, now)
         self._dispatches = current
         self._next_searches = {agent: at for agent, at in self._next_searches.items() if now < at + MAX_DELAY_SECONDS}
@@ -192,7 +194,7 @@ class AgentDispatcher:
 
     # --- at the owner of a job's room ---
 
-    def _update(self, room: Room, job: Job, dispatch: Dispatch, now: float) -> None:
+    def _update(self, room: Room, job: Job, dispatch: JobDispatchState, now: float) -> None:
         """Advance a job's dispatch: detect a lost agent, end the job if it needs no further agent, or send an offer when due."""
         if job.participant and job.participant not in room.peer_of:
             self._end(room, job, "the participant of the job has left the room")
@@ -227,7 +229,7 @@ class AgentDispatcher:
         self._sessions.end_job(room, job.id, reason)
         self._sessions.deliver_all()
 
-    def _request_offer(self, room: Room, job: Job, dispatch: Dispatch) -> None:
+    def _request_offer(self, room: Room, job: Job, dispatch: JobDispatchState) -> None:
         """Ask the node that owns the workers' registry room to offer the job to a worker."""
         number = room.next_number()
         try:
@@ -278,7 +280,7 @@ class AgentDispatcher:
         `on_result` gets None if the registry does not exist or its owner does not reply.
         """
 
-        def handle_reply(owner: Member | None, reply: wire.RoomReply | None) -> None:
+        def handle_reply(owner: NodeIncarnation | None, reply: wire.RoomReply | None) -> None:
             if reply is not None:
                 on_result(decode_response(AdminResponse(reply.status, reply.body), kind))
             else:

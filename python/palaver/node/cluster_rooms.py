@@ -10,7 +10,7 @@ from typing import Final
 
 from palaver.core import events
 from palaver.gateway import ClientGateway
-from palaver.links.port import NO_OWNER, Member
+from palaver.links.port import NO_OWNER, NodeIncarnation
 from palaver.node.membership import Membership, RoomLinks, links_of
 from palaver.node.worker_handoff import WorkerHandoff
 from palaver.observe import IdleCpu
@@ -127,9 +127,9 @@ class ClusterRooms:
     async def is_elsewhere(self, room: str) -> bool:
         """Return whether another node owns the room. Waits until the owner is known."""
         while True:
-            found: asyncio.Future[Member | None] = asyncio.Future()
+            found: asyncio.Future[NodeIncarnation | None] = asyncio.Future()
 
-            def on_owner(owner: Member | None, found: asyncio.Future[Member | None] = found) -> None:
+            def on_owner(owner: NodeIncarnation | None, found: asyncio.Future[NodeIncarnation | None] = found) -> None:
                 if not found.done():  # the node may have been stopped
                     found.set_result(owner)
 

@@ -18,7 +18,7 @@ import msgspec
 from msgspec import Struct
 
 from palaver.gateway import ClientGateway, WebSocketConnection
-from palaver.links.port import Member
+from palaver.links.port import NodeIncarnation
 from palaver.protocol.close_codes import CloseCode
 from palaver.settings import GatewaySettings, Worker
 from palaver.settings.workers import worker_url
@@ -38,7 +38,7 @@ class WorkerAnnouncement(Struct, frozen=True, tag="Hello", array_like=True):
     """Message by which a worker tells the others its number and its identity in the cluster."""
 
     number: int
-    member: Member
+    member: NodeIncarnation
     is_answer: bool
 
 
@@ -65,13 +65,13 @@ class WorkerHandoff:
         }
         for inbox in self._inboxes.values():
             inbox.setblocking(False)
-        self._worker_by_member: dict[Member, int] = {}
+        self._worker_by_member: dict[NodeIncarnation, int] = {}
         self._buffer = bytearray(2 * MAX_CLIENT_BYTES)
-        self._own_member: Member
+        self._own_member: NodeIncarnation
         self._gateway: ClientGateway
         self._signaling: SignalingMessageHandler
 
-    def start(self, me: Member, gateway: ClientGateway, signaling: SignalingMessageHandler) -> None:
+    def start(self, me: NodeIncarnation, gateway: ClientGateway, signaling: SignalingMessageHandler) -> None:
         self._own_member, self._gateway, self._signaling = me, gateway, signaling
         asyncio.get_running_loop().add_reader(self._inboxes[self._number], self._read)
         for number in self._inboxes.keys() - {self._number}:
@@ -82,7 +82,7 @@ class WorkerHandoff:
         asyncio.get_running_loop().remove_reader(self._inboxes[self._number])
 
     def hand_over(
-        self, owner: Member, attached: wire.ClientAttached, connection: Connection, messages: list[bytes]
+        self, owner: NodeIncarnation, attached: wire.ClientAttached, connection: Connection, messages: list[bytes]
     ) -> bool:
         """Hand a client over to the worker that owns its room. Return False if the client must stay with this worker."""
         number = self._worker_by_member.get(owner)

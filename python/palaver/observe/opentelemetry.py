@@ -191,7 +191,7 @@ def _counting_exporter(target: SpanExporter) -> Any:
     """
     from opentelemetry.sdk.trace.export import SpanExporter, SpanExportResult
 
-    class Delivery(SpanExporter):
+    class CountingSpanExporter(SpanExporter):
         exported = failed = 0
         failing = ended = False
 
@@ -218,4 +218,4 @@ def _counting_exporter(target: SpanExporter) -> Any:
         def force_flush(self, timeout_millis: int = 30000) -> bool:
             return target.force_flush(timeout_millis)
 
-    return Delivery()
+    return CountingSpanExporter()

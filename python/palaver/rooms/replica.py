@@ -31,8 +31,17 @@ from palaver.rooms.participant import (
     WebRtcTransport,
 )
 from palaver.rooms.peer_to_peer import FilteredSdp, Key, PeerConnection
-from palaver.rooms.rights import Claims, Grants, JoinDecision, ModeratorMutes, RoleRevocations
-from palaver.rooms.room import KnockThrottle, LeaseTable, LeaveReason, Room, RoomLock, RoomPlan, RoomTimer, add_takeover
+from palaver.rooms.rights import ClaimOverrides, Claims, Grants, ModeratorMutes, RoleDemotions
+from palaver.rooms.room import (
+    KnockThrottle,
+    LeaseTable,
+    LeaveReason,
+    Room,
+    RoomLock,
+    RoomPreset,
+    RoomTimer,
+    add_takeover,
+)
 from palaver.rooms.session import LogEntry, RoomLog, SignalingSession, State
 from palaver.rooms.session_manager import SessionManager
 from palaver.rooms.speakers import SpeakerTracker
@@ -128,7 +137,7 @@ class SessionRecord(Record, frozen=True):
     connected_at: float = 0.0
     has_foreign_seq: bool = False
     common_seq: int = -1
-    decision: JoinDecision | None = None
+    decision: ClaimOverrides | None = None
     former_seq: int = -1
 
 
@@ -185,7 +194,7 @@ class RoomRecord(Record, frozen=True):
     attributes: dict[str, str]
     lock: RoomLock | None
     mutes: ModeratorMutes
-    role_revocations: RoleRevocations
+    role_revocations: RoleDemotions
     knocks: KnockThrottle
     closed: list[str]
     """Ids of recently closed producers."""
@@ -197,7 +206,7 @@ class RoomRecord(Record, frozen=True):
     term_history: dict[str, int] = {}
     call: CallKind = "node"
     leases: LeaseTable = field(default_factory=LeaseTable)
-    plan: RoomPlan | None = None
+    plan: RoomPreset | None = None
     recording: str = ""
     media_at: str = ""
     jobs: dict[str, Job] = {}

@@ -304,7 +304,7 @@ UNRESTRICTED: Final = MediaRights()
 NO_MEDIA: Final = MediaRights(frozenset(), frozenset())
 
 
-class JoinDecision(Struct, frozen=True):
+class ClaimOverrides(Struct, frozen=True):
     """Overrides of a participant's role, grants, name and attributes by the application's server or the admin API."""
 
     made_at: float
@@ -330,7 +330,7 @@ class JoinDecision(Struct, frozen=True):
             attributes={**token.attributes, **self.attributes},
         )
 
-    def with_token(self, token: Claims) -> JoinDecision | None:
+    def with_token(self, token: Claims) -> ClaimOverrides | None:
         """Carry the overrides over to a new token. Return None if the application issued that token after the overrides."""
         is_newer = token.decided_at is not None and token.decided_at > self.made_at
         return None if is_newer else replace(self, token=token)
@@ -340,7 +340,7 @@ MAX_REVOCATIONS: Final = 1000
 """Maximum number of demoted identities that a room remembers. The oldest are dropped first."""
 
 
-class RoleRevocations(Struct):
+class RoleDemotions(Struct):
     """Demotions in one room, remembered so that a participant cannot regain a role by joining again.
 
     A token that the application issues after the demotion restores the role. A token that a node has merely renewed
@@ -357,7 +357,7 @@ class RoleRevocations(Struct):
             self.roles[claims.identity] = (role, now)
         self._drop_oldest()
 
-    def merge(self, other: RoleRevocations) -> None:
+    def merge(self, other: RoleDemotions) -> None:
         """Add the demotions from the other side of a partition. For an identity in both, the lower role and later time apply."""
         for identity, remote in other.roles.items():
             local = self.roles.pop(identity, remote)

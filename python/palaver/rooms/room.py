@@ -34,7 +34,7 @@ from palaver.rooms.observer import (
 )
 from palaver.rooms.participant import Participant, Producer, ReplyCache
 from palaver.rooms.peer_to_peer import PeerNegotiation
-from palaver.rooms.rights import Claims, Grants, ModeratorMutes, RoleRevocations
+from palaver.rooms.rights import Claims, Grants, ModeratorMutes, RoleDemotions
 from palaver.rooms.room_media import RoomMedia
 from palaver.rooms.session import RoomLog
 from palaver.rooms.speakers import SpeakerTracker
@@ -266,7 +266,7 @@ def merge_locks(one: RoomLock | None, other: RoomLock | None) -> RoomLock | None
     return replace(stricter, admit=one.admit & other.admit)
 
 
-class RoomPlan(Struct, frozen=True, omit_defaults=True):
+class RoomPreset(Struct, frozen=True, omit_defaults=True):
     """Settings of a room, configured before its first join. Times are seconds since the Unix epoch; None means the default."""
 
     attributes: dict[str, str] = {}
@@ -368,7 +368,7 @@ class Room:
         self.max_peers: int | None = None
         """Maximum number of participants, if lower than the node's limit."""
         self.call: CallKind = "node"
-        self.plan: RoomPlan | None = None
+        self.plan: RoomPreset | None = None
         """Settings that were configured for the room before its first join, if any."""
         self.speakers = SpeakerTracker()
 
@@ -377,7 +377,7 @@ class Room:
         self.knocks = KnockThrottle()
         self.mutes = ModeratorMutes()
         """Mutes by moderators. Change them only inside `with muting(…)`."""
-        self.role_revocations = RoleRevocations()
+        self.role_revocations = RoleDemotions()
         self.leases = LeaseTable()
         self.trace_subscribers: dict[str, Participant] = {}
         """Participants who subscribed to traces, by peer id."""

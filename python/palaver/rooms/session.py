@@ -18,7 +18,7 @@ from palaver.protocol.events import (
     TransportOffer,
 )
 from palaver.protocol.types import Candidate, Source
-from palaver.rooms.rights import Claims, JoinDecision
+from palaver.rooms.rights import ClaimOverrides, Claims
 from palaver.rooms.timers import Timer
 
 if TYPE_CHECKING:
@@ -209,7 +209,7 @@ class SignalingSession(Listener):
         self.sink = sink
         self.state: State = "new"
         self.claims: Claims | None = None
-        self.decision: JoinDecision | None = None
+        self.decision: ClaimOverrides | None = None
         """Overrides of role and grants by the application's server, if any. `claims` already includes them."""
         self.room: Room | None = None
         self.participant: Participant | None = None

@@ -20,8 +20,8 @@ from palaver.rooms.fault_injection import FaultInjector
 from palaver.rooms.jobs import MAX_JOBS, REGISTRY, ROOM_AGENT, Job, has_callers, keep_messages
 from palaver.rooms.observer import ObservedEvent, Observer, RemovalCause
 from palaver.rooms.participant import Participant
-from palaver.rooms.rights import Claims, JoinDecision, RoomAgent, RoomConfig
-from palaver.rooms.room import DISCONNECTED_LEASE_SECONDS, LeaveReason, Room, RoomPlan, RoomTimer, is_unreplicated
+from palaver.rooms.rights import ClaimOverrides, Claims, RoomAgent, RoomConfig
+from palaver.rooms.room import DISCONNECTED_LEASE_SECONDS, LeaveReason, Room, RoomPreset, RoomTimer, is_unreplicated
 from palaver.rooms.session import MessageSink, RoomLog, SignalingSession
 from palaver.rooms.timers import TimerQueue, UpdateThrottle
 from palaver.settings import LimitSettings, RoomSettings
@@ -103,11 +103,11 @@ class SortedKeys(Generic[K]):
         return chain(islice(first, bisect_right(first, key), None), rest)
 
 
-def _plan_of(config: RoomConfig | None) -> RoomPlan | None:
+def _plan_of(config: RoomConfig | None) -> RoomPreset | None:
     if config is None:
         return None
     attributes = {LIVEKIT_METADATA: config.metadata} if config.metadata else {}
-    return RoomPlan(attributes, config.max_participants or None, empty_seconds=config.departure_timeout or None)
+    return RoomPreset(attributes, config.max_participants or None, empty_seconds=config.departure_timeout or None)
 
 
 RoomOrder = Literal["name", "people", "newest", "oldest"]
@@ -219,7 +219,7 @@ class JoinRequest(Struct, frozen=True):
     on_duplicate: Literal["replace", "reject"] = "replace"
     call: CallKind = "node"
     """Topology of the call (SFU or peer to peer) if this request creates the room."""
-    decision: JoinDecision | None = None
+    decision: ClaimOverrides | None = None
     """Overrides of role and grants by the application's server, already applied to `claims`."""
 
     @property
@@ -343,7 +343,7 @@ class SessionManager:
         if len(self.rooms) >= self.limits.rooms:
             raise ProtocolError("limit", f"this node holds at most {self.limits.rooms} rooms")
 
-    def open_room(self, id: str, call: CallKind, plan: RoomPlan | None, wait_seconds: float) -> Room:
+    def open_room(self, id: str, call: CallKind, plan: RoomPreset | None, wait_seconds: float) -> Room:
         """Open a room without participants, which closes unless somebody joins within `wait_seconds`.
 
         Raise ProtocolError node_draining or limit.
@@ -586,7 +586,7 @@ class SessionManager:
             if sink is not None:
                 sink.close(CloseCode.STATE_GAP, "the room continues on another node: resume")
 
-    def _open(self, id: str, call: CallKind, plan: RoomPlan | None = None) -> Room:
+    def _open(self, id: str, call: CallKind, plan: RoomPreset | None = None) -> Room:
         """Open a new room. The settings in `plan` apply unless the operator has prepared others for this room."""
         _, epoch = self._owner(id)
         epoch = self._epoch = max(epoch, self._epoch + 1)

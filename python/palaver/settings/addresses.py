@@ -13,7 +13,7 @@ from urllib.parse import urlsplit
 from palaver.errors import StartError
 
 
-class BrokenRule(NamedTuple):
+class InvalidSetting(NamedTuple):
     """Validation error with the paths of the settings involved. The first path is the setting to change."""
 
     paths: tuple[str, ...]

@@ -8,7 +8,7 @@ from collections.abc import Iterator
 from typing import Final
 from unicodedata import category
 
-from palaver.settings.addresses import BrokenRule, is_address
+from palaver.settings.addresses import InvalidSetting, is_address
 from palaver.settings.groups import DEFAULT_PORT, ClusterSettings, Settings
 from palaver.settings.keys import public_key_error
 
@@ -28,28 +28,28 @@ def is_cluster_name(text: str) -> bool:
     return _NAME.match(text) is not None
 
 
-def broken_cluster_rules(cluster: ClusterSettings, files: bool = True) -> Iterator[BrokenRule]:
+def broken_cluster_rules(cluster: ClusterSettings, files: bool = True) -> Iterator[InvalidSetting]:
     """Yield the validation errors of [cluster]. `files=False` skips admission, which depends on the state directory."""
     if not is_cluster_name(cluster.name):
-        yield BrokenRule(("cluster.name",), f"cluster.name must be {NAME_RULE}, not {cluster.name!r}")
+        yield InvalidSetting(("cluster.name",), f"cluster.name must be {NAME_RULE}, not {cluster.name!r}")
     for index, seed in enumerate(cluster.seeds):
         if not re.match("file:.", seed) and not is_address(seed, parse_seed):
             message = f"cluster.seeds must be host:port, [IPv6]:port or file:PATH, not {seed!r}"
-            yield BrokenRule((f"cluster.seeds.{index}", "cluster.seeds"), message)
+            yield InvalidSetting((f"cluster.seeds.{index}", "cluster.seeds"), message)
     for name in ("keys", "authorities"):
         for index, key in enumerate(getattr(cluster, name)):
             if reason := public_key_error(key):
-                yield BrokenRule((f"cluster.{name}.{index}", f"cluster.{name}"), f"cluster.{name}: {reason}")
+                yield InvalidSetting((f"cluster.{name}.{index}", f"cluster.{name}"), f"cluster.{name}: {reason}")
     if cluster.silence_leave_seconds <= cluster.silence_seconds:
         message = (
             f"cluster.silence_seconds ({cluster.silence_seconds}) must be below "
             f"cluster.silence_leave_seconds ({cluster.silence_leave_seconds})"
         )
-        yield BrokenRule(("cluster.silence_seconds", "cluster.silence_leave_seconds"), message)
+        yield InvalidSetting(("cluster.silence_seconds", "cluster.silence_leave_seconds"), message)
     yield from _broken_address_rules(cluster, files)
     if cluster.admission == "keys" and not cluster.keys:
         message = "cluster.admission by keys requires cluster.keys: without them, no node could join"
-        yield BrokenRule(("cluster.admission",), message, lacks="cluster.keys")
+        yield InvalidSetting(("cluster.admission",), message, lacks="cluster.keys")
 
 
 def parse_seed(entry: str) -> tuple[str, int]:
@@ -65,7 +65,7 @@ def parse_seed(entry: str) -> tuple[str, int]:
     return match["six"] or match["host"], port
 
 
-def broken_record_rules(settings: Settings) -> Iterator[BrokenRule]:
+def broken_record_rules(settings: Settings) -> Iterator[InvalidSetting]:
     """Yield violations of the size limits for the data that a node announces to other members."""
     cluster, node = settings.cluster, settings.node
     if cluster.nats or not (cluster.enabled or settings.gateway.workers > 1):
@@ -74,19 +74,19 @@ def broken_record_rules(settings: Settings) -> Iterator[BrokenRule]:
         max_bytes = RECORD_BYTES[path]
         if len(text.encode(errors="replace")) > max_bytes or any(category(character) == "Cc" for character in text):
             message = f"{path} can have at most {max_bytes} bytes without control characters in a cluster, not {text!r}"
-            yield BrokenRule((path,), message)
+            yield InvalidSetting((path,), message)
 
 
-def _broken_address_rules(cluster: ClusterSettings, files: bool) -> Iterator[BrokenRule]:
+def _broken_address_rules(cluster: ClusterSettings, files: bool) -> Iterator[InvalidSetting]:
     try:
         host = ipaddress.ip_address(cluster.host)
     except ValueError:
         message = f"cluster.host must be an IP address, not {cluster.host!r}"
-        yield BrokenRule(("cluster.host",), message)
+        yield InvalidSetting(("cluster.host",), message)
         return
     if cluster.advertise and parse_advertised(cluster.advertise) is None:
         message = f"cluster.advertise must be an IP address, with or without a port, not {cluster.advertise!r}"
-        yield BrokenRule(("cluster.advertise",), message)
+        yield InvalidSetting(("cluster.advertise",), message)
     if not cluster.enabled or cluster.nats:  # no port is bound
         return
     if host.is_unspecified and not cluster.advertise:
@@ -94,14 +94,14 @@ def _broken_address_rules(cluster: ClusterSettings, files: bool) -> Iterator[Bro
             f"cluster.host {cluster.host} is a wildcard address: set cluster.advertise to the address that other "
             "nodes should use"
         )
-        yield BrokenRule(("cluster.host",), message, lacks="cluster.advertise")
+        yield InvalidSetting(("cluster.host",), message, lacks="cluster.advertise")
     open_to_all = files and cluster.admission == "open" and not cluster.invitation
     if open_to_all and not host.is_loopback:
         message = (
             f"cluster.host {cluster.host} is not loopback, but cluster.admission is open, so any node could join; "
             f"{ADMISSION_ADVICE}"
         )
-        yield BrokenRule(("cluster.host",), message, lacks="cluster.invitation")
+        yield InvalidSetting(("cluster.host",), message, lacks="cluster.invitation")
 
 
 def parse_advertised(text: str) -> tuple[str, int | None] | None:

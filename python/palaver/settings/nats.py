@@ -10,7 +10,7 @@ from urllib.parse import unquote, urlsplit
 
 from msgspec import Struct
 
-from palaver.settings.addresses import BrokenRule
+from palaver.settings.addresses import InvalidSetting
 from palaver.settings.cluster_rules import ADMISSION_ADVICE
 from palaver.settings.groups import ClusterSettings, Settings
 from palaver.settings.tls import read_pem
@@ -82,7 +82,7 @@ def is_credentials(text: str) -> bool:
     return "BEGIN NATS USER JWT" in text and "BEGIN USER NKEY SEED" in text
 
 
-def broken_nats_rules(settings: Settings, files: bool) -> Iterator[BrokenRule]:
+def broken_nats_rules(settings: Settings, files: bool) -> Iterator[InvalidSetting]:
     """Yield the validation errors of the NATS settings. With `files`, also check the credentials and CA files."""
     cluster, events = settings.cluster, settings.events
     yield from _broken_access_rules("cluster", cluster, files)
@@ -93,24 +93,24 @@ def broken_nats_rules(settings: Settings, files: bool) -> Iterator[BrokenRule]:
             "events.nats_subject must be words of ASCII characters with dots between them, without blanks, * and >, "
             f"not {events.nats_subject!r}"
         )
-        yield BrokenRule(("events.nats_subject",), message)
+        yield InvalidSetting(("events.nats_subject",), message)
 
 
 def _is_subject(text: str) -> bool:
     return text.isascii() and text.isprintable() and not set(text) & set(" *>") and all(text.split("."))
 
 
-def _broken_access_rules(group: str, access: NatsAccess, files: bool) -> Iterator[BrokenRule]:
+def _broken_access_rules(group: str, access: NatsAccess, files: bool) -> Iterator[InvalidSetting]:
     named = {"nats_credentials": access.nats_credentials, "nats_ca": access.nats_ca}
     if not access.nats:
         for name in (name for name, file in named.items() if file):
             message = f"{group}.{name} requires {group}.nats, the servers that the setting is for"
-            yield BrokenRule((f"{group}.{name}",), message, lacks=f"{group}.nats")
+            yield InvalidSetting((f"{group}.{name}",), message, lacks=f"{group}.nats")
         return
     try:
         parse_servers(access.nats)
     except ValueError as rule:
-        yield BrokenRule((f"{group}.nats",), f"{group}.nats must be {rule}")
+        yield InvalidSetting((f"{group}.nats",), f"{group}.nats must be {rule}")
         return
     if files:
         for name, file in named.items():
@@ -124,26 +124,26 @@ _FILES: Final[dict[str, tuple[Callable[[str], bool], str]]] = {
 """Check of the file's content and description of valid content, for each NATS setting that names a file."""
 
 
-def _broken_file_rule(path: str, file: str, is_valid: Callable[[str], bool], rule: str) -> Iterator[BrokenRule]:
+def _broken_file_rule(path: str, file: str, is_valid: Callable[[str], bool], rule: str) -> Iterator[InvalidSetting]:
     if not file:
         return
     try:
         text = read_pem(file).decode(errors="replace")
     except (OSError, ValueError) as error:  # ValueError: a null character in the name
         reason = getattr(error, "strerror", None) or error
-        yield BrokenRule((path,), f"{path} ({file!r}) cannot be read: {reason}")
+        yield InvalidSetting((path,), f"{path} ({file!r}) cannot be read: {reason}")
     else:
         if not is_valid(text):
-            yield BrokenRule((path,), f"{path} ({file!r}) must be {rule}")
+            yield InvalidSetting((path,), f"{path} ({file!r}) must be {rule}")
 
 
-def _cluster_over_nats(cluster: ClusterSettings, files: bool) -> Iterator[BrokenRule]:
+def _cluster_over_nats(cluster: ClusterSettings, files: bool) -> Iterator[InvalidSetting]:
     """Yield the validation errors of a cluster that uses cluster.nats in place of gossip."""
     if not cluster.nats:
         return
     if cluster.seeds:
         message = "cluster.seeds are for gossip, which cluster.nats replaces: leave one of them empty"
-        yield BrokenRule(("cluster.seeds", "cluster.nats"), message)
+        yield InvalidSetting(("cluster.seeds", "cluster.nats"), message)
     if not cluster.enabled or cluster.admission != "open" or cluster.invitation or not files:
         return  # without files, the node's stored credentials are unknown
     with suppress(ValueError):  # reported by `_broken_access_rules`
@@ -153,4 +153,4 @@ def _cluster_over_nats(cluster: ClusterSettings, files: bool) -> Iterator[Broken
                 f"cluster.nats ({remote.url}) is not on loopback, but cluster.admission is open, so any node that "
                 f"reaches the server could join; {ADMISSION_ADVICE}"
             )
-            yield BrokenRule(("cluster.nats",), message, lacks="cluster.invitation")
+            yield InvalidSetting(("cluster.nats",), message, lacks="cluster.invitation")

@@ -15,7 +15,7 @@ from palaver.settings.addresses import (
     ANY_ADDRESS,
     ICE_URL_RULE,
     ORIGIN_RULE,
-    BrokenRule,
+    InvalidSetting,
     is_address,
     is_ice_url,
     is_origin_entry,
@@ -76,7 +76,7 @@ def _media_addresses(settings: Settings) -> Iterator[ListenAddress]:
             yield ListenAddress("media", host, media.port, media.port)
 
 
-def broken_port_rules(settings: Settings) -> Iterator[BrokenRule]:
+def broken_port_rules(settings: Settings) -> Iterator[InvalidSetting]:
     """Yield an error for each pair of settings groups that would listen on the same address and port."""
     reported = set()
     for first, second in itertools.combinations((*listen_addresses(settings), *_media_addresses(settings)), 2):
@@ -84,7 +84,7 @@ def broken_port_rules(settings: Settings) -> Iterator[BrokenRule]:
         if first.port == second.port and groups not in reported and _overlap(first.host, second.host):
             reported.add(groups)
             paths = tuple(f"{address.group}.{name}" for name in ("port", "host") for address in (second, first))
-            yield BrokenRule(paths, f"{second.name} must differ from {first.name} ({first.port}) on the same host")
+            yield InvalidSetting(paths, f"{second.name} must differ from {first.name} ({first.port}) on the same host")
 
 
 def _overlap(first: str, second: str) -> bool:
@@ -97,7 +97,7 @@ MAX_ALTERNATIVES_BYTES = 110
 """Space for URLs in the reason of a CLOSE frame, in bytes: 123 (RFC 6455 § 5.5) minus "go to " and a margin."""
 
 
-def broken_rules(settings: Settings, *, dev: bool = False, files: bool = True) -> Iterator[BrokenRule]:
+def broken_rules(settings: Settings, *, dev: bool = False, files: bool = True) -> Iterator[InvalidSetting]:
     """Yield all validation errors of the settings. `dev` allows weak secrets; `files=False` skips checks that read files."""
     yield from _broken_order_rules(settings)
     yield from _broken_text_rules(settings)
@@ -114,7 +114,7 @@ def broken_rules(settings: Settings, *, dev: bool = False, files: bool = True) -
     yield from broken_port_rules(settings)
     if settings.recording.folder and all(map(is_pem, settings.auth.keys.values())):
         message = "recording.folder requires a secret in auth.keys, which signs the tokens of the recorders"
-        yield BrokenRule(("recording.folder", "auth.keys"), message)
+        yield InvalidSetting(("recording.folder", "auth.keys"), message)
 
 
 # The first setting must be less than the second (<), or not greater (<=).
@@ -128,12 +128,12 @@ _ORDERED_SETTINGS: tuple[tuple[str, str, str], ...] = (
 )
 
 
-def _broken_order_rules(settings: Settings) -> Iterator[BrokenRule]:
+def _broken_order_rules(settings: Settings) -> Iterator[InvalidSetting]:
     for small, order, large in _ORDERED_SETTINGS:
         low, high = _value(settings, small), _value(settings, large)
         if not (low < high or (order == "<=" and low == high)):
             words = "must be below" if order == "<" else "must not exceed"
-            yield BrokenRule((small, large), f"{small} ({low}) {words} {large} ({high})")
+            yield InvalidSetting((small, large), f"{small} ({low}) {words} {large} ({high})")
 
 
 def _value(settings: Settings, path: str) -> Any:
@@ -179,40 +179,40 @@ _LIST_RULES: tuple[tuple[str, Callable[[str], object], str], ...] = (
 )
 
 
-def _broken_text_rules(settings: Settings) -> Iterator[BrokenRule]:
+def _broken_text_rules(settings: Settings) -> Iterator[InvalidSetting]:
     gateway = settings.gateway
     for path in ("gateway.host", "http.host"):
         host = _value(settings, path)
         if not host.strip():  # an empty host would bind all interfaces
-            yield BrokenRule((path,), f"{path} must not be empty; use 0.0.0.0 or :: for all interfaces")
+            yield InvalidSetting((path,), f"{path} must not be empty; use 0.0.0.0 or :: for all interfaces")
         elif not _HOST.fullmatch(host.strip()) or not _is_resolvable(host):
             message = f"{path} must only be an address or a name, such as :: or localhost, not {host!r}"
-            yield BrokenRule((path,), message)
+            yield InvalidSetting((path,), message)
     if not re.fullmatch(r"/[^\s?#]*", gateway.path) or not gateway.path.isascii():
         message = (
             "gateway.path must begin with / and contain only ASCII characters, without blanks, ? and #, not "
             f"{gateway.path!r}"
         )
-        yield BrokenRule(("gateway.path",), message)
+        yield InvalidSetting(("gateway.path",), message)
     for path, is_valid, rule in _LIST_RULES:
         for index, entry in enumerate(_value(settings, path)):
             if not is_valid(entry):
                 hint = _network_hint(entry) if path == "gateway.trusted_proxies" else ""
-                yield BrokenRule((f"{path}.{index}", path), f"{path} must be {rule}, not {entry!r}{hint}")
+                yield InvalidSetting((f"{path}.{index}", path), f"{path} must be {rule}, not {entry!r}{hint}")
     for path in ("auth.ask", "tracing.endpoint"):
         if (url := _value(settings, path)) and not _HTTP_URL.fullmatch(url):
-            yield BrokenRule((path,), f"{path} must be an http:// or https:// URL, not {url!r}")
+            yield InvalidSetting((path,), f"{path} must be an http:// or https:// URL, not {url!r}")
     if gateway.url and not _is_websocket_url(gateway.url):
-        yield BrokenRule(("gateway.url",), f"gateway.url must be a ws:// or wss:// URL, not {gateway.url!r}")
+        yield InvalidSetting(("gateway.url",), f"gateway.url must be a ws:// or wss:// URL, not {gateway.url!r}")
     for index, url in enumerate(gateway.alternatives):
         if len(url) > MAX_ALTERNATIVES_BYTES:
             message = f"gateway.alternatives must hold URLs of at most {MAX_ALTERNATIVES_BYTES} characters, not {url!r}"
-            yield BrokenRule((f"gateway.alternatives.{index}", "gateway.alternatives"), message)
+            yield InvalidSetting((f"gateway.alternatives.{index}", "gateway.alternatives"), message)
     yield from _broken_ice_rules(settings.media)
     media = settings.media
     if media.turn_servers and not media.turn_secret:
         message = "media.turn_servers requires media.turn_secret, the secret shared with the TURN servers"
-        yield BrokenRule(("media.turn_servers",), message, lacks="media.turn_secret")
+        yield InvalidSetting(("media.turn_servers",), message, lacks="media.turn_secret")
 
 
 def _is_resolvable(host: str) -> bool:
@@ -233,7 +233,7 @@ def _network_hint(text: str) -> str:
     return f"; use {network} for the whole network, or {text.partition('/')[0]} for the single address"
 
 
-def _broken_ice_rules(media: MediaSettings) -> Iterator[BrokenRule]:
+def _broken_ice_rules(media: MediaSettings) -> Iterator[InvalidSetting]:
     for name, scheme, urls in (
         ("ice_servers", "stun", media.ice_servers),
         ("turn_servers", "turn", media.turn_servers),
@@ -243,17 +243,17 @@ def _broken_ice_rules(media: MediaSettings) -> Iterator[BrokenRule]:
                 nearest = suggest_ice_url(url, scheme)
                 hint = f"; did you mean {nearest}?" if nearest else ""
                 message = f"media.{name} must be {ICE_URL_RULE}, not {url!r}{hint}"
-                yield BrokenRule((f"media.{name}.{index}", f"media.{name}"), message)
+                yield InvalidSetting((f"media.{name}.{index}", f"media.{name}"), message)
 
 
-def _broken_tls_rules(settings: Settings, group: str, files: bool) -> Iterator[BrokenRule]:
+def _broken_tls_rules(settings: Settings, group: str, files: bool) -> Iterator[InvalidSetting]:
     paths = (f"{group}.tls_certificate", f"{group}.tls_key")
     certificate, key = (_value(settings, path) for path in paths)
     if not certificate and not key:
         return
     if not certificate or not key:
         have, lack = paths if certificate else reversed(paths)
-        yield BrokenRule((have,), f"{have} also requires {lack}", lacks=lack)
+        yield InvalidSetting((have,), f"{have} also requires {lack}", lacks=lack)
         return
     if not files:
         return
@@ -269,40 +269,40 @@ def _broken_tls_rules(settings: Settings, group: str, files: bool) -> Iterator[B
         reason = error.reason or "not PEM"
         advice = mismatch_hint(certificate, key) if reason == "KEY_VALUES_MISMATCH" else ""
         message = f"{paths[0]} and {paths[1]} cannot be used together: {reason}{advice}"
-        yield BrokenRule(paths, message)
+        yield InvalidSetting(paths, message)
     except OSError as error:  # the file was removed after the previous check
-        yield BrokenRule(paths, f"{paths[0]} or {paths[1]} cannot be read: {_reason(error)}")
+        yield InvalidSetting(paths, f"{paths[0]} or {paths[1]} cannot be read: {_reason(error)}")
 
 
-def _unreadable(path: str, file: str) -> Iterator[BrokenRule]:
+def _unreadable(path: str, file: str) -> Iterator[InvalidSetting]:
     """Yield an error if a TLS file cannot be opened. load_cert_chain would not say which of its two files is the problem."""
     try:
         open(file, "rb").close()
     except (OSError, ValueError) as error:  # ValueError: a null character in the name
-        yield BrokenRule((path,), f"{path} ({file!r}) cannot be read: {_reason(error)}")
+        yield InvalidSetting((path,), f"{path} ({file!r}) cannot be read: {_reason(error)}")
 
 
 def _reason(error: Exception) -> str:
     return getattr(error, "strerror", None) or str(error)
 
 
-def _broken_key_rules(auth: AuthSettings, dev: bool) -> Iterator[BrokenRule]:
+def _broken_key_rules(auth: AuthSettings, dev: bool) -> Iterator[InvalidSetting]:
     if auth.weak_secrets and not dev:
-        yield BrokenRule(
+        yield InvalidSetting(
             ("auth.weak_secrets",), "auth.weak_secrets is only for palaver dev; use keys of at least 32 bytes"
         )
     for key_id, key in auth.keys.items():
         path = f"auth.keys.{key_id}"
         if not key_id.isprintable() or not 1 <= len(key_id) <= 128:
             message = f"auth.keys: the key id {key_id!r} must be 1–128 printable characters"
-            yield BrokenRule(("auth.keys",), message)
+            yield InvalidSetting(("auth.keys",), message)
         elif (pem := pem_of(key)) is not None:
             try:
                 public_key(pem)
             except ValueError as problem:
-                yield BrokenRule((path, "auth.keys"), f"{path} {problem}")
+                yield InvalidSetting((path, "auth.keys"), f"{path} {problem}")
         elif len(key.encode()) < MIN_SECRET_BYTES and not dev:
-            yield BrokenRule(
+            yield InvalidSetting(
                 (path, "auth.keys"),
                 f"{path} must be a secret of at least {MIN_SECRET_BYTES} bytes or a PEM public key"
                 f" (it has {len(key.encode())} bytes)",
@@ -312,19 +312,19 @@ def _broken_key_rules(auth: AuthSettings, dev: bool) -> Iterator[BrokenRule]:
                 f"{path} must be a secret or a PEM public key, not an ssh key or a JSON Web Key (convert an ssh key "
                 "with ssh-keygen -e -m PKCS8, and put a JSON Web Key into a file for auth.jwks)"
             )
-            yield BrokenRule((path, "auth.keys"), message)
+            yield InvalidSetting((path, "auth.keys"), message)
 
 
-def _broken_admin_rules(http: HttpSettings) -> Iterator[BrokenRule]:
+def _broken_admin_rules(http: HttpSettings) -> Iterator[InvalidSetting]:
     size = len(http.admin_token.encode())
     if 0 < size < MIN_SECRET_BYTES:
         message = f"http.admin_token must have at least {MIN_SECRET_BYTES} bytes (it has {size}), or be empty"
-        yield BrokenRule(("http.admin_token",), message)
+        yield InvalidSetting(("http.admin_token",), message)
     elif not all("!" <= character <= "~" for character in http.admin_token):
-        yield BrokenRule(("http.admin_token",), "http.admin_token must be printable ASCII without blanks")
+        yield InvalidSetting(("http.admin_token",), "http.admin_token must be printable ASCII without blanks")
 
 
-def _broken_signing_rules(settings: Settings, path: str, receiver: str) -> Iterator[BrokenRule]:
+def _broken_signing_rules(settings: Settings, path: str, receiver: str) -> Iterator[InvalidSetting]:
     """Check the key in setting `path`, which signs requests to the URLs in setting `receiver`."""
     if not _value(settings, receiver):
         return
@@ -333,4 +333,4 @@ def _broken_signing_rules(settings: Settings, path: str, receiver: str) -> Itera
     if key is None or is_pem(key):
         message = f"{path} must be the id of a secret in auth.keys, to sign requests to {receiver}"
         lacks = f"auth.keys.{name}" if name else path
-        yield BrokenRule((path, receiver), message, lacks=lacks if key is None else "")
+        yield InvalidSetting((path, receiver), message, lacks=lacks if key is None else "")

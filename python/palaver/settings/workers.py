@@ -9,7 +9,7 @@ from typing import Annotated, Final
 from msgspec import Meta, Struct
 from msgspec.structs import replace
 
-from palaver.settings.addresses import BrokenRule, url_host
+from palaver.settings.addresses import InvalidSetting, url_host
 from palaver.settings.cluster_rules import parse_advertised
 from palaver.settings.groups import ClusterSettings, GatewaySettings, Settings
 
@@ -40,12 +40,12 @@ class Worker(Struct, frozen=True):
     """Descriptors of listening sockets at the gateway's port, which a service manager has opened for all workers."""
 
 
-def broken_worker_rules(settings: Settings) -> Iterator[BrokenRule]:
+def broken_worker_rules(settings: Settings) -> Iterator[InvalidSetting]:
     """Yield the validation errors of gateway.worker_url, and of settings that conflict with several workers."""
     workers, url = settings.gateway.workers, settings.gateway.worker_url
     if url and not (url.startswith(("ws://", "wss://")) and ("{worker}" in url or "{port}" in url)):
         message = f"gateway.worker_url must be a ws:// or wss:// URL with {{worker}} or {{port}} in it, not {url!r}"
-        yield BrokenRule(("gateway.worker_url",), message)
+        yield InvalidSetting(("gateway.worker_url",), message)
     if workers == 1:
         return
     if settings.cluster.invitation:
@@ -53,7 +53,7 @@ def broken_worker_rules(settings: Settings) -> Iterator[BrokenRule]:
             "cluster.invitation only admits one node, but each of the gateway.workers is a node: admit them by "
             "cluster.keys (`palaver cluster id --state-dir …/node-1`, node-2, …)"
         )
-        yield BrokenRule(("cluster.invitation", "gateway.workers"), message)
+        yield InvalidSetting(("cluster.invitation", "gateway.workers"), message)
     ports = [("gateway.port", settings.gateway.port, workers), ("http.port", settings.http.port, workers - 1)]
     if settings.cluster.enabled:
         _, advertised_port = parse_advertised(settings.cluster.advertise) or ("", 0)
@@ -62,7 +62,7 @@ def broken_worker_rules(settings: Settings) -> Iterator[BrokenRule]:
     for path, port, steps in ports:
         if port and port + PORT_STRIDE * steps > MAX_PORT:
             message = f"{path} ({port}) leaves no room for {workers} workers, whose ports are {PORT_STRIDE} apart"
-            yield BrokenRule((path, "gateway.workers"), message)
+            yield InvalidSetting((path, "gateway.workers"), message)
 
 
 def rulings_file(settings: Settings, worker: Worker | None = None) -> Path:

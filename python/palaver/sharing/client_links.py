@@ -9,11 +9,11 @@ from __future__ import annotations
 from functools import partial
 from typing import Any
 
-from palaver.links.port import Links, Member
+from palaver.links.port import Links, NodeIncarnation
 from palaver.native import ClientLink
 
 
-class ClientLinks(dict[Member, ClientLink]):
+class ClientLinks(dict[NodeIncarnation, ClientLink]):
     """Native fast-path links by cluster member. The links append replicated SDP and ICE candidates directly to `replicas`."""
 
     def __init__(self, links: Links, replicas: dict[str, Any]) -> None:
@@ -21,13 +21,13 @@ class ClientLinks(dict[Member, ClientLink]):
         self._links = links
         self._replicas = replicas
 
-    def add(self, member: Member) -> None:
+    def add(self, member: NodeIncarnation) -> None:
         pipe = self._links.pipe(member)
         link = self[member] = ClientLink(member, partial(self._links.send, member), pipe, self._replicas)
         if pipe is not None:
             pipe.client_link = link
 
-    def flush(self, member: Member) -> bool:
+    def flush(self, member: NodeIncarnation) -> bool:
         """Write queued messages to a member's socket. Return False if the caller must write the rest with `Links.flush`."""
         link = self.get(member)
         try:

@@ -7,7 +7,7 @@ from functools import partial
 from itertools import count
 from typing import Final
 
-from palaver.links.port import NO_OWNER, CallLater, Links, Member
+from palaver.links.port import NO_OWNER, CallLater, Links, NodeIncarnation
 from palaver.sharing import wire
 from palaver.sharing.ownership import Ownership
 
@@ -23,7 +23,7 @@ RequestHandler = Callable[[bytes, Callable[[int, bytes], None]], None]
 must fit into one message of a link."""
 ReplyCallback = Callable[[wire.RoomReply | None], None]
 """Callback for an answer, or None after a timeout."""
-OwnerReplyCallback = Callable[[Member | None, wire.RoomReply | None], None]
+OwnerReplyCallback = Callable[[NodeIncarnation | None, wire.RoomReply | None], None]
 """Callback for a room's owner and its answer. The owner is None if it could not be found, and
 NO_OWNER if the room does not exist."""
 
@@ -43,11 +43,11 @@ class OwnerRequests:
         self._ownership = ownership
         self._later = later
         self._numbers = count(1)
-        self._pending: dict[int, tuple[Member, ReplyCallback]] = {}
+        self._pending: dict[int, tuple[NodeIncarnation, ReplyCallback]] = {}
         """Pending requests: member and callback by number."""
 
     def send(
-        self, member: Member, request: bytes, on_reply: ReplyCallback, room: str = "", by_client: bool = False
+        self, member: NodeIncarnation, request: bytes, on_reply: ReplyCallback, room: str = "", by_client: bool = False
     ) -> None:
         """Send a request to one member, about one room that the member owns, or about all of its rooms if `room` is empty."""
         number = next(self._numbers)
@@ -71,13 +71,13 @@ class OwnerRequests:
         If the room has no owner and `is_wanted` is set, an owner is elected first.
         """
 
-        def on_owner(owner: Member | None) -> None:
+        def on_owner(owner: NodeIncarnation | None) -> None:
             if owner in (None, NO_OWNER, self._links.me):
                 on_reply(owner, None)
             else:
                 self.send(owner, request, partial(handle_reply, owner), room, by_client)
 
-        def handle_reply(owner: Member, reply: wire.RoomReply | None) -> None:
+        def handle_reply(owner: NodeIncarnation, reply: wire.RoomReply | None) -> None:
             if reply is None or reply.status != MISDIRECTED:
                 on_reply(owner, reply)
             elif attempts == 1:
@@ -90,7 +90,7 @@ class OwnerRequests:
 
     # --- messages from members ---
 
-    def handle_request(self, member: Member, message: wire.RoomRequest) -> None:
+    def handle_request(self, member: NodeIncarnation, message: wire.RoomRequest) -> None:
         is_ours = not message.room or self._ownership.owns(message.room)
 
         def reply(status: int, body: bytes) -> None:
@@ -103,11 +103,11 @@ class OwnerRequests:
         else:
             self._answer(message.body, reply)
 
-    def handle_reply(self, member: Member, message: wire.RoomReply) -> None:
+    def handle_reply(self, member: NodeIncarnation, message: wire.RoomReply) -> None:
         if member == self._pending.get(message.number, (None,))[0]:
             self._complete(message.number, message)
 
-    def link_lost(self, member: Member) -> None:
+    def link_lost(self, member: NodeIncarnation) -> None:
         """Fail all requests to a member whose link has closed."""
         for number in [number for number, (receiver, _) in self._pending.items() if receiver == member]:
             self._complete(number, None)

@@ -13,7 +13,7 @@ from collections.abc import Callable, Collection, Iterable, Mapping
 from typing import Final, Protocol
 
 from palaver.core import rendezvous
-from palaver.links.port import NO_OWNER, CallLater, Links, Member
+from palaver.links.port import NO_OWNER, CallLater, Links, NodeIncarnation
 from palaver.sharing import wire
 from palaver.sharing.replica.replica_store import Replica, ReplicaStore
 
@@ -46,28 +46,28 @@ class LocalRooms(Protocol):
     def is_vacant(self, room: str) -> bool:
         """Return whether no participant of the room is connected."""
 
-    def surrender(self, room: str, owner: Member) -> None:
+    def surrender(self, room: str, owner: NodeIncarnation) -> None:
         """Give up a room that has two owners: send its state to the winning `owner`, and redirect all participants there."""
 
     def replicate_again(self, room: str) -> None:
         """Send a complete replica after this node's term has increased. The successor may have rejected the previous one."""
 
-    def return_suspended(self, room: str, owner: Member) -> None:
+    def return_suspended(self, room: str, owner: NodeIncarnation) -> None:
         """Send a room that this node closed on the smaller side of a partition to `owner`, which has continued the room."""
 
 
-OwnerCallback = Callable[[Member | None], None]
+OwnerCallback = Callable[[NodeIncarnation | None], None]
 """Callback for the result of `Ownership.find`: the owner, None after a timeout, or NO_OWNER if the room does not exist."""
 
 
 class _Claim:
     """State of this node's attempt to become the owner of a room, while it waits for the other members' answers."""
 
-    def __init__(self, members: Iterable[Member]) -> None:
+    def __init__(self, members: Iterable[NodeIncarnation]) -> None:
         self.unanswered = set(members)
         self.newest_version = (0, 0)
         """Term and sequence number of the newest replica that a member has reported."""
-        self.holder: Member | None = None
+        self.holder: NodeIncarnation | None = None
         """Member that has reported the newest replica; None once the replica has been requested."""
         self.has_unreachable_owner = False
         """Whether a member has reported an owner that this node cannot reach. The room may exist there, so the claim must
@@ -89,20 +89,20 @@ class Ownership:
         self._replicas = replicas
         self._later = later
         self._clock = clock
-        self._members: frozenset[Member] = frozenset()
+        self._members: frozenset[NodeIncarnation] = frozenset()
         """Other members with a link to this node."""
         self._weights: dict[str, int] = {}
         """Weights of the nodes that may own rooms."""
         self._is_settled = False
         self.is_cut_off = False
         """Whether this node must not own rooms, because it may be on the smaller side of a partition."""
-        self._members_by_node: dict[str, Member] = {}
+        self._members_by_node: dict[str, NodeIncarnation] = {}
         """Members by node id, this one included."""
         self._owned_terms: dict[str, int] = {}
         """Ownership terms of this node's rooms, by room. A room's term increases with each new owner."""
         self._unopened: dict[str, float] = {}
         """Times at which this node became the owner of rooms that it has not opened yet, by room."""
-        self._cached_owners: dict[str, Member] = {}
+        self._cached_owners: dict[str, NodeIncarnation] = {}
         self._claims: dict[str, _Claim] = {}
         self._callbacks: dict[str, list[OwnerCallback]] = {}
         self._wanted: set[str] = set()
@@ -163,14 +163,14 @@ class Ownership:
         if first != self._me:
             self._links.send(first, wire.encode(wire.NotOwner(room)))
 
-    def hand_over(self, room: str, successor: Member) -> None:
+    def hand_over(self, room: str, successor: NodeIncarnation) -> None:
         """Transfer ownership to another member. All members are notified before participants are redirected there."""
         del self._owned_terms[room]
         for member in self._members:
             self._links.send(member, wire.encode(wire.Handover(room) if member == successor else wire.NotOwner(room)))
         self._set_owner(room, successor)
 
-    def accept_handover(self, room: str, owner: Member) -> None:
+    def accept_handover(self, room: str, owner: NodeIncarnation) -> None:
         """Become the owner of a room that its previous `owner` hands over to this node, its successor."""
         replica = self._replicas.get(room)
         if replica is None or replica.owner != owner:
@@ -183,7 +183,7 @@ class Ownership:
         else:
             self._become_owner(room, replica)
 
-    def forget_owner(self, room: str, owner: Member) -> None:
+    def forget_owner(self, room: str, owner: NodeIncarnation) -> None:
         """Remove a member from the cache of owners after it turned out not to own the room."""
         if self._cached_owners.get(room) == owner:
             del self._cached_owners[room]
@@ -197,7 +197,7 @@ class Ownership:
     # --- membership ---
 
     def set_members(
-        self, members: frozenset[Member], weights: dict[str, int], is_settled: bool, is_cut_off: bool
+        self, members: frozenset[NodeIncarnation], weights: dict[str, int], is_settled: bool, is_cut_off: bool
     ) -> None:
         """Apply a membership change: forget departed owners, announce rooms to new members, and continue searches."""
         before, self._members = self._members, members
@@ -223,14 +223,14 @@ class Ownership:
         self._unopened.clear()
         self._claims.clear()
 
-    def _exchange_rooms(self, member: Member) -> None:
+    def _exchange_rooms(self, member: NodeIncarnation) -> None:
         """Send this node's rooms and pending claims over a new link. After a partition, this reveals rooms with two owners."""
         self._announce_rooms(member, self._owned_terms)
         for room, claim in self._claims.items():
             claim.unanswered.add(member)
             self._links.send(member, wire.encode(wire.OwnershipClaim([room])))
 
-    def _announce_rooms(self, member: Member, rooms: Iterable[str]) -> None:
+    def _announce_rooms(self, member: NodeIncarnation, rooms: Iterable[str]) -> None:
         terms = {room: self._owned_terms[room] for room in rooms}
         if terms:
             vacant = frozenset(filter(self._is_vacant, terms))
@@ -238,14 +238,14 @@ class Ownership:
 
     # --- messages from members ---
 
-    def handle_query(self, member: Member, room: str, is_wanted: bool = True) -> None:
+    def handle_query(self, member: NodeIncarnation, room: str, is_wanted: bool = True) -> None:
         self.forget_owner(room, member)
         if self._owner(room) is None and self._first_member(room) != self._me:
             self._send_owner(member, room, None)
         else:
             self.find(room, lambda owner: self._send_owner(member, room, owner), is_wanted)
 
-    def handle_reply(self, room: str, owner: Member | None) -> None:
+    def handle_reply(self, room: str, owner: NodeIncarnation | None) -> None:
         if owner == NO_OWNER and room not in self._wanted:
             self._notify_callbacks(room, NO_OWNER)
         elif owner is not None and self._is_reachable(owner):
@@ -253,11 +253,11 @@ class Ownership:
         else:
             self._search_again_later(room)
 
-    def handle_claim(self, member: Member, rooms: Iterable[str]) -> None:
+    def handle_claim(self, member: NodeIncarnation, rooms: Iterable[str]) -> None:
         known = {room: self._answer_claim(member, room) for room in rooms}
         self._links.send(member, wire.encode(wire.ClaimReply(known, self._rooms.epoch)))
 
-    def _answer_claim(self, claimant: Member, room: str) -> wire.KnownOwner:
+    def _answer_claim(self, claimant: NodeIncarnation, room: str) -> wire.KnownOwner:
         if room in self._owned_terms:
             return wire.KnownOwner(self._me, self._owned_terms[room])
         if room in self._claims:  # Both members consider themselves first. The greater id wins.
@@ -272,7 +272,7 @@ class Ownership:
         has_owner = replica.owner != self._me and self._is_reachable(replica.owner)
         return wire.KnownOwner(replica.owner if has_owner else None, replica.term, replica.seq)
 
-    def handle_claim_reply(self, member: Member, reply: wire.ClaimReply) -> None:
+    def handle_claim_reply(self, member: NodeIncarnation, reply: wire.ClaimReply) -> None:
         """Process a member's answer to this node's ownership claim.
 
         What the member reports about a third node counts only if this node has no link with the third node.
@@ -292,14 +292,14 @@ class Ownership:
             claim.has_unreachable_owner |= known.owner is not None and not self._is_reachable(known.owner)
             self._complete_claim(room)
 
-    def send_replica(self, member: Member, room: str) -> None:
+    def send_replica(self, member: NodeIncarnation, room: str) -> None:
         """Send the latest replica of a room to the member that takes over the room."""
         replica = self._replicas.pop(room, None)
         if replica is not None:
             wire.send_change(self._links, member, [*replica.transfer_messages(room, self._clock())])
         self._links.send(member, wire.encode(wire.ReplicaSent(room)))
 
-    def replica_received(self, member: Member, room: str) -> None:
+    def replica_received(self, member: NodeIncarnation, room: str) -> None:
         claim = self._claims.get(room)
         if claim is not None:
             claim.unanswered.discard(member)
@@ -309,7 +309,9 @@ class Ownership:
         """Give up ownership of a room without a known new owner."""
         del self._owned_terms[room]
 
-    def resolve_conflicts(self, member: Member, rooms: Mapping[str, int], vacant: Collection[str] = ()) -> None:
+    def resolve_conflicts(
+        self, member: NodeIncarnation, rooms: Mapping[str, int], vacant: Collection[str] = ()
+    ) -> None:
         """Decide who keeps the rooms that both this node and another member own.
 
         The side with connected participants wins, then the higher ownership term. If this node keeps a room, it announces the
@@ -341,20 +343,20 @@ class Ownership:
 
     # --- search for owners ---
 
-    def _owner(self, room: str) -> Member | None:
+    def _owner(self, room: str) -> NodeIncarnation | None:
         """Return the room's owner if known. Directly after a stall, this node does not count as the owner of its own rooms."""
         return self._me if self._is_settled and room in self._owned_terms else self._cached_owners.get(room)
 
-    def _first_member(self, room: str) -> Member:
+    def _first_member(self, room: str) -> NodeIncarnation:
         """Return the member that rendezvous hashing ranks first for the room, or this node if no node may own rooms."""
         if not self._weights:
             return self._me
         return self._members_by_node[rendezvous(room, self._weights)[0]]
 
-    def _is_reachable(self, member: Member) -> bool:
+    def _is_reachable(self, member: NodeIncarnation) -> bool:
         return member == self._me or member in self._members
 
-    def _send_owner(self, member: Member, room: str, owner: Member | None) -> None:
+    def _send_owner(self, member: NodeIncarnation, room: str, owner: NodeIncarnation | None) -> None:
         self._links.send(member, wire.encode(wire.OwnerReply(room, owner)))
 
     def _search_owner(self, room: str) -> None:
@@ -413,14 +415,14 @@ class Ownership:
             self._rooms.open_replica(replica)
         self._set_owner(room, self._me)
 
-    def _set_owner(self, room: str, owner: Member) -> None:
+    def _set_owner(self, room: str, owner: NodeIncarnation) -> None:
         if owner != self._me:
             self._cached_owners[room] = owner
             if len(self._cached_owners) > MAX_CACHED_OWNERS:
                 del self._cached_owners[next(iter(self._cached_owners))]
         self._notify_callbacks(room, owner)
 
-    def _notify_callbacks(self, room: str, owner: Member | None) -> None:
+    def _notify_callbacks(self, room: str, owner: NodeIncarnation | None) -> None:
         self._wanted.discard(room)
         for on_owner in self._callbacks.pop(room, ()):
             on_owner(owner)

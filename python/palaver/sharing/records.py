@@ -14,11 +14,11 @@ from typing import Final, Generic, NamedTuple, Protocol, TypeVar
 
 import msgspec
 
-from palaver.links.port import Links, Member
+from palaver.links.port import Links, NodeIncarnation
 from palaver.sharing import wire
 from palaver.signaling.administration import Administration
 from palaver.signaling.bans import BanRecord, BanStore
-from palaver.signaling.invitations import Entry, Register
+from palaver.signaling.invitations import ReplicatedEntryStore, VersionedEntry
 
 log = logging.getLogger(__name__)
 
@@ -111,11 +111,11 @@ class RecordSync(Generic[R]):
         self._messages = messages
         self._clock = clock
         self._next_sums_at = 0.0
-        self._members: dict[Member, None] = {}
+        self._members: dict[NodeIncarnation, None] = {}
         """Linked members as an ordered set, in the order in which they get their turn in the anti-entropy rounds."""
-        self._sums: dict[Member, dict[int, int]] = {}
+        self._sums: dict[NodeIncarnation, dict[int, int]] = {}
         """Per-bucket checksums that members have sent and that this node has not compared with its own yet."""
-        self._requested_from: Member | None = None
+        self._requested_from: NodeIncarnation | None = None
         self._missing: list[int] = []
         """Hash buckets whose records still have to be requested from the member that this node is synchronizing with."""
 
@@ -128,11 +128,11 @@ class RecordSync(Generic[R]):
         """Whether no member is known to have records that this node lacks."""
         return self._requested_from is None
 
-    def linked(self, member: Member) -> None:
+    def linked(self, member: NodeIncarnation) -> None:
         self._members[member] = None
         self._send_sums(member)
 
-    def unlinked(self, member: Member) -> None:
+    def unlinked(self, member: NodeIncarnation) -> None:
         del self._members[member]
         self._sums.pop(member, None)
         if self._requested_from == member:
@@ -159,20 +159,20 @@ class RecordSync(Generic[R]):
 
     # --- messages from members ---
 
-    def compare_sums(self, member: Member, sums: dict[int, int]) -> None:
+    def compare_sums(self, member: NodeIncarnation, sums: dict[int, int]) -> None:
         """Compare a member's per-bucket checksums with this node's, and request the records of the buckets that differ."""
         self._sums[member] = sums
         if self._requested_from is None:
             self._request_buckets()
 
-    def send_missing(self, member: Member, digests: Mapping[int, Iterable[int]]) -> None:
+    def send_missing(self, member: NodeIncarnation, digests: Mapping[int, Iterable[int]]) -> None:
         """Send the records that the member's digests do not cover."""
         *pieces, last = _pieces(self._digests.records_missing_from(digests))
         for piece in pieces:
             self._links.send(member, wire.encode(self._messages.records(piece, False)))
         self._links.send(member, wire.encode(self._messages.records(last, True)))
 
-    def request_next(self, member: Member) -> None:
+    def request_next(self, member: NodeIncarnation) -> None:
         """Send the next request for records, after a member has answered the previous request completely."""
         if member == self._requested_from:
             self._request_buckets()
@@ -188,7 +188,7 @@ class RecordSync(Generic[R]):
         buckets, self._missing = self._missing[:BUCKETS_AT_ONCE], self._missing[BUCKETS_AT_ONCE:]
         self._links.send(self._requested_from, wire.encode(self._messages.request(self._digests.digests_in(buckets))))
 
-    def _send_sums(self, member: Member) -> None:
+    def _send_sums(self, member: NodeIncarnation) -> None:
         self._links.send(member, wire.encode(self._messages.sums(self._digests.sums())))
 
 
@@ -228,9 +228,9 @@ class BanReplication:
     ) -> None:
         self._administration = administration
         self._rulings = rulings
-        self.clock_skews: dict[Member, float] = {}
+        self.clock_skews: dict[NodeIncarnation, float] = {}
         """Offsets of members' clocks from this node's clock, in seconds, if greater than MAX_CLOCK_SKEW_SECONDS."""
-        self._unconfirmed_skews: set[Member] = set()
+        self._unconfirmed_skews: set[NodeIncarnation] = set()
         """Members whose clock seemed wrong in one message only. A stall of this node may have delayed that message."""
         digests = RecordDigests(rulings.records())
         messages = SyncMessages(
@@ -241,7 +241,7 @@ class BanReplication:
         self.sync = RecordSync(links, digests, messages, clock)
         rulings.connect_replication(digests.toggle, self.sync.broadcast, lambda: self.sync.has_others)
 
-    def unlinked(self, member: Member) -> None:
+    def unlinked(self, member: NodeIncarnation) -> None:
         self.sync.unlinked(member)
         self._forget_skew(member)
 
@@ -251,7 +251,7 @@ class BanReplication:
             self._rulings.sweep(self._administration.wall())
 
     def handle_message(
-        self, member: Member, message: wire.BanDigestSums | wire.BanRecordsRequest | wire.BanRecords
+        self, member: NodeIncarnation, message: wire.BanDigestSums | wire.BanRecordsRequest | wire.BanRecords
     ) -> None:
         match message:
             case wire.BanDigestSums(sums=sums, now=now):
@@ -264,7 +264,7 @@ class BanReplication:
                 if message.is_last:
                     self.sync.request_next(member)
 
-    def _compare_clocks(self, member: Member, now: float | None) -> None:
+    def _compare_clocks(self, member: NodeIncarnation, now: float | None) -> None:
         """Record and log a member's clock skew, which matters because each node checks the expiry of tokens by its own clock."""
         ahead = 0.0 if now is None else now - self._administration.wall()
         if abs(ahead) <= MAX_CLOCK_SKEW_SECONDS:
@@ -277,21 +277,21 @@ class BanReplication:
                 log.warning("the clocks of this node and another one differ", extra=extra)
             self.clock_skews[member] = ahead
 
-    def _forget_skew(self, member: Member) -> None:
+    def _forget_skew(self, member: NodeIncarnation) -> None:
         self._unconfirmed_skews.discard(member)
         self.clock_skews.pop(member, None)
 
 
-_decode_entry = msgspec.msgpack.Decoder(Entry).decode
+_decode_entry = msgspec.msgpack.Decoder(VersionedEntry).decode
 
 
-class RegisterReplication:
+class EntryReplication:
     """Replication of prepared rooms and invitations between this node and all others."""
 
-    def __init__(self, links: Links, register: Register, clock: Callable[[], float]) -> None:
+    def __init__(self, links: Links, register: ReplicatedEntryStore, clock: Callable[[], float]) -> None:
         self._register = register
         digests = RecordDigests(register.records())
-        messages = SyncMessages(wire.RegisterDigestSums, wire.RegisterEntriesRequest, wire.RegisterEntries)
+        messages = SyncMessages(wire.EntryDigestSums, wire.EntryRecordsRequest, wire.EntryRecords)
         self.sync = RecordSync(links, digests, messages, clock)
         register.connect_replication(digests.toggle, self.sync.broadcast)
 
@@ -301,14 +301,14 @@ class RegisterReplication:
             self._register.sweep()
 
     def handle_message(
-        self, member: Member, message: wire.RegisterDigestSums | wire.RegisterEntriesRequest | wire.RegisterEntries
+        self, member: NodeIncarnation, message: wire.EntryDigestSums | wire.EntryRecordsRequest | wire.EntryRecords
     ) -> None:
         match message:
-            case wire.RegisterDigestSums(sums=sums):
+            case wire.EntryDigestSums(sums=sums):
                 self.sync.compare_sums(member, sums)
-            case wire.RegisterEntriesRequest(digests=digests):
+            case wire.EntryRecordsRequest(digests=digests):
                 self.sync.send_missing(member, digests)
-            case wire.RegisterEntries(entries=entries):
+            case wire.EntryRecords(entries=entries):
                 self._register.apply_replicated(decode_known(entries, _decode_entry))
                 if message.is_last:
                     self.sync.request_next(member)

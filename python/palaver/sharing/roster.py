@@ -7,7 +7,7 @@ from typing import Final
 
 from msgspec.structs import replace
 
-from palaver.links.port import HEARTBEAT_SECONDS, SILENCE_SECONDS, CallLater, Links, Member
+from palaver.links.port import HEARTBEAT_SECONDS, SILENCE_SECONDS, CallLater, Links, NodeIncarnation
 from palaver.sharing import wire
 
 SETTLE_TIMEOUT_SECONDS: Final = 5.0
@@ -19,7 +19,7 @@ seconds."""
 PROBE_NUMBER: Final = 0
 """Reserved `ConfirmationRequest.number` for requests that only check whether a member answers."""
 
-MembershipCallback = Callable[[frozenset[Member], dict[str, int], bool], None]
+MembershipCallback = Callable[[frozenset[NodeIncarnation], dict[str, int], bool], None]
 """Callback for a membership change. Arguments: the linked members, the weights of the nodes that may own rooms, and whether
 this node may own rooms yet (`Roster.is_settled`)."""
 
@@ -72,7 +72,7 @@ class Roster:
         self._clock = clock
         self._changed = changed
         self._is_in_sync = is_in_sync
-        self._statuses: dict[Member, wire.NodeStatus] = {}
+        self._statuses: dict[NodeIncarnation, wire.NodeStatus] = {}
         self._own_status = wire.NodeStatus(1, client_url, name=name, reads_answers=True)
         self._expected: frozenset[str] | None = None
         self._cluster_size = 0
@@ -84,7 +84,7 @@ class Roster:
         self._later = later
         self.lost_at: dict[str, float] = {}
         """Times at which links ended, by node id, for unreachable nodes that may still own rooms."""
-        self._unconfirmed: set[Member] = set()
+        self._unconfirmed: set[NodeIncarnation] = set()
         """Members that have not answered since this node started or stalled."""
         self._timeout_number = 0
         """Generation counter of the settle timeout. A timer of an earlier generation does nothing."""
@@ -109,20 +109,20 @@ class Roster:
         self._report_change()
         return True
 
-    def _probe(self, member: Member) -> None:
+    def _probe(self, member: NodeIncarnation) -> None:
         self._unconfirmed.add(member)
         self._links.send(member, wire.encode(wire.ConfirmationRequest(PROBE_NUMBER)))
 
-    def probe_answered(self, member: Member) -> None:
+    def probe_answered(self, member: NodeIncarnation) -> None:
         self._unconfirmed.discard(member)
         self.settle_if_complete()
 
     @property
-    def members(self) -> frozenset[Member]:
+    def members(self) -> frozenset[NodeIncarnation]:
         return frozenset(self._statuses)
 
     @property
-    def without_answers(self) -> frozenset[Member]:
+    def without_answers(self) -> frozenset[NodeIncarnation]:
         """Members whose release is too old to replicate cached `sendMessage` replies on their own, without the participant."""
         return frozenset(member for member, status in self._statuses.items() if not status.reads_answers)
 
@@ -163,7 +163,7 @@ class Roster:
             if self.is_settled:
                 self._announce_status()
 
-    def linked(self, member: Member) -> None:
+    def linked(self, member: NodeIncarnation) -> None:
         self._statuses[member] = wire.NodeStatus(0)
         self.lost_at.pop(member.node, None)
         if self.is_settled:
@@ -172,13 +172,13 @@ class Roster:
             self._probe(member)
         self._report_change()
 
-    def unlinked(self, member: Member, has_ended: bool) -> None:
+    def unlinked(self, member: NodeIncarnation, has_ended: bool) -> None:
         if self._statuses.pop(member).weight and not has_ended:
             self.lost_at[member.node] = self._clock()
         self._unconfirmed.discard(member)
         self._report_change()
 
-    def update_status(self, member: Member, status: wire.NodeStatus) -> None:
+    def update_status(self, member: NodeIncarnation, status: wire.NodeStatus) -> None:
         self._statuses[member] = status
         self._report_change()
 

@@ -24,7 +24,7 @@ from typing import Any, Final
 from msgspec.structs import replace
 
 from palaver.links.indirect import IndirectLinks
-from palaver.links.port import NO_OWNER, CallLater, CallSoon, Links, Member
+from palaver.links.port import NO_OWNER, CallLater, CallSoon, Links, NodeIncarnation
 from palaver.native import HeartbeatCaches
 from palaver.rooms.replica import Snapshot, take_snapshot
 from palaver.sharing import wire
@@ -39,10 +39,10 @@ from palaver.sharing.clients.proxies import (
 from palaver.sharing.clients.remote_clients import RemoteClients
 from palaver.sharing.media.hosted_media import HostedMedia
 from palaver.sharing.media.media_nodes import MediaNodes
-from palaver.sharing.media.remote_media_node import Promise
+from palaver.sharing.media.remote_media_node import FutureLike
 from palaver.sharing.owner_requests import OwnerReplyCallback, OwnerRequests, RequestHandler
 from palaver.sharing.ownership import Ownership
-from palaver.sharing.records import BanReplication, RegisterReplication
+from palaver.sharing.records import BanReplication, EntryReplication
 from palaver.sharing.replica.replica_sender import ReplicaSender
 from palaver.sharing.replica.replica_store import Replica, ReplicaStore
 from palaver.sharing.roster import PROBE_NUMBER, Roster, StallDetector
@@ -80,7 +80,7 @@ class RoomRouter:
         soon: CallSoon,
         clock: Callable[[], float],
         next_id: Callable[[], int],
-        promise: Callable[[], Promise],
+        promise: Callable[[], FutureLike],
         read: Callable[[], object],
         write: Callable[[], object],
         answer: RequestHandler,
@@ -104,9 +104,9 @@ class RoomRouter:
         self._local_nodes: frozenset[str] = frozenset()
         """Ids of the nodes on this machine. These nodes fail together, so replicas go to other machines if there are any."""
         self._stall_detector = StallDetector(clock)
-        self._buffered: list[tuple[Member, wire.Message]] | None = None
+        self._buffered: list[tuple[NodeIncarnation, wire.Message]] | None = None
         """Messages about clients received since a stall. None while this node knows which rooms it owns."""
-        self._pieces: dict[Member, bytearray] = {}
+        self._pieces: dict[NodeIncarnation, bytearray] = {}
         """Received parts of messages that are too long for a link, by sender."""
 
         links = self.links = IndirectLinks(links, later, clock)
@@ -160,7 +160,7 @@ class RoomRouter:
         self.partition_merger = PartitionMerger(links, self.ownership, self._merge, clock)
         self.takeovers = TakeoverLog(later)
         self.rulings = BanReplication(links, plane.administration, plane.rulings, clock)
-        self.register = RegisterReplication(links, plane.register, clock)
+        self.register = EntryReplication(links, plane.register, clock)
         self.hosted_media = hosted_media
         hosted_media.begin(links, plane)
         self.media = MediaNodes(
@@ -297,7 +297,7 @@ class RoomRouter:
     def merge_replica(self, replica: Replica) -> None:
         self._merge(replica.snapshot(), replica.clock_offset)
 
-    def _takeover_reason(self, owner: Member) -> TakeoverReason:
+    def _takeover_reason(self, owner: NodeIncarnation) -> TakeoverReason:
         if owner == self.links.me:
             return "cut"
         return "drain" if owner in self.roster.members else "lost"
@@ -308,7 +308,7 @@ class RoomRouter:
             participant.session.sink is None for participant in local_room.participants.values()
         )
 
-    def surrender(self, room: str, owner: Member) -> None:
+    def surrender(self, room: str, owner: NodeIncarnation) -> None:
         self._plane.sessions.deliver_all()
         self.partition_merger.send(owner, take_snapshot(self._plane.sessions.rooms[room]))
         self._release_room(owner, room, "parted")
@@ -320,7 +320,7 @@ class RoomRouter:
             self.replica_sender.send_complete(local_room)
             self._plane.streams.take_control(local_room)  # the other owner may have controlled the room's media
 
-    def return_suspended(self, room: str, owner: Member) -> None:
+    def return_suspended(self, room: str, owner: NodeIncarnation) -> None:
         replica = self.replicas.pop(room, None)
         if replica is not None:
             self.partition_merger.send(owner, replica.snapshot(), replica.clock_offset)
@@ -362,13 +362,15 @@ class RoomRouter:
         self._release_room(successor, room, "drain")
         return True
 
-    def _release_room(self, owner: Member, room: str, reason: ReleaseReason) -> None:
+    def _release_room(self, owner: NodeIncarnation, room: str, reason: ReleaseReason) -> None:
         participants = len(self._plane.sessions.rooms[room].participants)
         self.takeovers.record_release(room, participants, owner, reason)
         self.media.release_room(room)
         self._plane.sessions.hand_over(room)
 
-    def _membership_changed(self, members: frozenset[Member], weights: dict[str, int], is_settled: bool) -> None:
+    def _membership_changed(
+        self, members: frozenset[NodeIncarnation], weights: dict[str, int], is_settled: bool
+    ) -> None:
         refuses = self._plane.sessions.settings.partition == "refuse"
         self.ownership.set_members(members, weights, is_settled, refuses and self.roster.is_minority)
         on_other_machines = {node: weight for node, weight in weights.items() if node not in self._local_nodes}
@@ -398,7 +400,7 @@ class RoomRouter:
     def ask(self, room: str, question: bytes, on_reply: Callable[[bytes | None], None]) -> None:
         """Send a client's query to the owner of a room. `on_reply` receives the answer, or None after a timeout."""
 
-        def handle_reply(owner: Member | None, reply: wire.RoomReply | None) -> None:
+        def handle_reply(owner: NodeIncarnation | None, reply: wire.RoomReply | None) -> None:
             if owner in (NO_OWNER, self.links.me):
                 on_reply(self._answer_client(question))
             else:
@@ -411,7 +413,7 @@ class RoomRouter:
 
     # --- interface for the links ---
 
-    def linked(self, member: Member) -> None:
+    def linked(self, member: NodeIncarnation) -> None:
         self.check_stall()
         self.client_links.add(member)
         self.media.linked(member)
@@ -420,7 +422,7 @@ class RoomRouter:
         self.register.sync.linked(member)
         self.orphans.member_returned(member)
 
-    def unlinked(self, member: Member, is_complete: bool) -> None:
+    def unlinked(self, member: NodeIncarnation, is_complete: bool) -> None:
         self.check_stall()
         self._pieces.pop(member, None)
         if self._buffered:  # The member sends its requests to the new owners again.
@@ -440,7 +442,7 @@ class RoomRouter:
         del self.client_links[member]
         self._resume_writing()
 
-    def drained(self, member: Member) -> None:
+    def drained(self, member: NodeIncarnation) -> None:
         self.replica_sender.drained(member)
         self._resume_writing()
 
@@ -448,14 +450,14 @@ class RoomRouter:
         if self.may_write():
             self._write()
 
-    def received(self, member: Member, messages: list[bytes]) -> None:
+    def received(self, member: NodeIncarnation, messages: list[bytes]) -> None:
         self.check_stall()
         link = self.client_links[member]
         for message in messages:
             if not link.take(message):
                 self._dispatch(member, wire.decode(message))
 
-    def _dispatch(self, member: Member, message: wire.Message | None) -> None:
+    def _dispatch(self, member: NodeIncarnation, message: wire.Message | None) -> None:
         if message is None:
             log.debug("a message from a newer release was ignored", extra={"member": member.node})
         elif self._buffered is not None and isinstance(message, CLIENT_MESSAGES):
@@ -463,13 +465,13 @@ class RoomRouter:
         else:
             self._handlers[type(message)](member, message)
 
-    def _handle_piece(self, member: Member, piece: wire.MessageFragment) -> None:
+    def _handle_piece(self, member: NodeIncarnation, piece: wire.MessageFragment) -> None:
         pieces = self._pieces.setdefault(member, bytearray())
         pieces += piece.payload
         if piece.is_last:
             self._dispatch(member, wire.decode(bytes(self._pieces.pop(member))))
 
-    def _message_handlers(self) -> dict[type[wire.Message], Callable[[Member, Any], object]]:
+    def _message_handlers(self) -> dict[type[wire.Message], Callable[[NodeIncarnation, Any], object]]:
         """Return the handlers by message type. A table is faster than a `match` statement, which takes up to 16 µs."""
         remote_clients, proxies, ownership = self.remote_clients, self.proxies, self.ownership
         return {
@@ -506,13 +508,13 @@ class RoomRouter:
             wire.RoomReply: self.owner_requests.handle_reply,
             **dict.fromkeys((wire.BanDigestSums, wire.BanRecordsRequest, wire.BanRecords), self.rulings.handle_message),
             **dict.fromkeys(
-                (wire.RegisterDigestSums, wire.RegisterEntriesRequest, wire.RegisterEntries),
+                (wire.EntryDigestSums, wire.EntryRecordsRequest, wire.EntryRecords),
                 self.register.handle_message,
             ),
             **dict.fromkeys(wire.REPLICA_MESSAGES, self.replicas.apply),
         }
 
-    def _attach_client(self, member: Member, message: wire.ClientAttached) -> None:
+    def _attach_client(self, member: NodeIncarnation, message: wire.ClientAttached) -> None:
         if not self.owns(message.room):
             # The sender's cached owner is outdated. A new client is still attached, and forwarded from here.
             self._reply(member, wire.NotOwner(message.room))
@@ -521,17 +523,17 @@ class RoomRouter:
                 return
         self.remote_clients.attach(member, message)
 
-    def _update_status(self, member: Member, status: wire.NodeStatus) -> None:
+    def _update_status(self, member: NodeIncarnation, status: wire.NodeStatus) -> None:
         self.media.update_status(member, status)
         self.roster.update_status(member, status)
 
-    def _handle_confirmation(self, member: Member, message: wire.Confirmation) -> None:
+    def _handle_confirmation(self, member: NodeIncarnation, message: wire.Confirmation) -> None:
         if message.number == PROBE_NUMBER:
             self.roster.probe_answered(member)
         else:
             self.replica_sender.confirmations.handle_confirmation(member, message.number)
 
-    def _reply(self, member: Member, message: wire.Message) -> None:
+    def _reply(self, member: NodeIncarnation, message: wire.Message) -> None:
         self.links.send(member, wire.encode(message))
 
 

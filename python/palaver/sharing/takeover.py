@@ -9,7 +9,7 @@ from typing import Any, Final, Literal
 
 import msgspec
 
-from palaver.links.port import NO_OWNER, CallLater, Links, Member
+from palaver.links.port import NO_OWNER, CallLater, Links, NodeIncarnation
 from palaver.rooms.replica import Snapshot
 from palaver.sharing import wire
 from palaver.sharing.owner_requests import OwnerRequests
@@ -31,11 +31,11 @@ class OrphanedReplicas:
 
     def __init__(
         self,
-        me: Member,
+        me: NodeIncarnation,
         replicas: ReplicaStore,
         owner_requests: OwnerRequests,
         later: CallLater,
-        return_suspended: Callable[[str, Member], None],
+        return_suspended: Callable[[str, NodeIncarnation], None],
     ) -> None:
         """Set up the cleanup. `return_suspended(room, owner)` sends a room closed during a partition to its new owner."""
         self._me = me
@@ -43,10 +43,10 @@ class OrphanedReplicas:
         self._owner_requests = owner_requests
         self._later = later
         self._return_suspended = return_suspended
-        self._members: frozenset[Member] = frozenset()
+        self._members: frozenset[NodeIncarnation] = frozenset()
         self._searches: dict[str, Replica] = {}
 
-    def set_members(self, members: frozenset[Member]) -> None:
+    def set_members(self, members: frozenset[NodeIncarnation]) -> None:
         """Start a search for the new owner of each room whose owner is no longer linked.
 
         The search makes one node take the room over. Participants reconnect there, or are removed after the grace period.
@@ -57,7 +57,9 @@ class OrphanedReplicas:
                 self._searches[room] = replica
                 self._owner_requests.send_to_owner(room, b"", partial(self._owner_found, room, replica), by_client=True)
 
-    def _owner_found(self, room: str, replica: Replica, owner: Member | None, reply: wire.RoomReply | None) -> None:
+    def _owner_found(
+        self, room: str, replica: Replica, owner: NodeIncarnation | None, reply: wire.RoomReply | None
+    ) -> None:
         if self._searches.get(room) is replica:
             del self._searches[room]
         # Only the owner's own answer counts, because other members may have outdated information.
@@ -74,7 +76,7 @@ class OrphanedReplicas:
         else:
             del self._replicas[room]
 
-    def member_returned(self, member: Member) -> None:
+    def member_returned(self, member: NodeIncarnation) -> None:
         """Schedule the deletion of replicas that a reconnected member does not renew.
 
         Its rooms may have closed or changed their successor.
@@ -83,7 +85,7 @@ class OrphanedReplicas:
         if replicas:
             self._later(REREPLICATION_SECONDS, partial(self._drop_old, member, replicas))
 
-    def _drop_old(self, member: Member, replicas: list[tuple[str, Replica]]) -> None:
+    def _drop_old(self, member: NodeIncarnation, replicas: list[tuple[str, Replica]]) -> None:
         for room, replica in replicas if member in self._members else ():
             if self._replicas.get(room) is replica:
                 del self._replicas[room]
@@ -106,11 +108,11 @@ class PartitionMerger:
         self._ownership = ownership
         self._merge = merge
         self._clock = clock
-        self._incoming: dict[Member, dict[str, bytearray]] = {}
-        self._unconfirmed: dict[Member, dict[str, tuple[Snapshot, float]]] = {}
+        self._incoming: dict[NodeIncarnation, dict[str, bytearray]] = {}
+        self._unconfirmed: dict[NodeIncarnation, dict[str, tuple[Snapshot, float]]] = {}
         """Snapshots whose receipt is not confirmed yet, with their clock offsets, by receiver and room."""
 
-    def send(self, owner: Member, snapshot: Snapshot, clock_offset: float = 0.0) -> None:
+    def send(self, owner: NodeIncarnation, snapshot: Snapshot, clock_offset: float = 0.0) -> None:
         """Send a room's snapshot to the room's owner.
 
         `clock_offset` is this node's clock minus the snapshot's clock, in seconds.
@@ -123,7 +125,7 @@ class PartitionMerger:
             piece = wire.MergeOffer(room, now, records[start:end], end >= len(records))
             self._links.send(owner, wire.encode(piece))
 
-    def receive(self, member: Member, message: wire.MergeOffer) -> None:
+    def receive(self, member: NodeIncarnation, message: wire.MergeOffer) -> None:
         incoming = self._incoming.setdefault(member, {})
         records = incoming.setdefault(message.room, bytearray())
         records += message.piece
@@ -137,16 +139,16 @@ class PartitionMerger:
         on_owner = partial(self._owner_found, snapshot, self._clock() - message.now)
         self._ownership.find(message.room, on_owner)
 
-    def _owner_found(self, snapshot: Snapshot, clock_offset: float, owner: Member | None) -> None:
+    def _owner_found(self, snapshot: Snapshot, clock_offset: float, owner: NodeIncarnation | None) -> None:
         if owner == self._links.me:
             self._merge(snapshot, clock_offset)
         elif owner is not None:
             self.send(owner, snapshot, clock_offset)
 
-    def confirmed(self, member: Member, room: str) -> None:
+    def confirmed(self, member: NodeIncarnation, room: str) -> None:
         self._unconfirmed.get(member, {}).pop(room, None)
 
-    def link_lost(self, member: Member) -> None:
+    def link_lost(self, member: NodeIncarnation) -> None:
         """Send unconfirmed state to the current owner again after a link was lost."""
         self._incoming.pop(member, None)
         for room, (snapshot, clock_offset) in self._unconfirmed.pop(member, {}).items():
@@ -183,26 +185,26 @@ class TakeoverLog:
         self.takeovers = dict.fromkeys(TAKEOVER_MESSAGES, 0)
         self.releases = dict.fromkeys(RELEASE_MESSAGES, 0)
         self._later = later
-        self._unlogged: dict[tuple[str, Member], list[tuple[str, int]]] = {}
+        self._unlogged: dict[tuple[str, NodeIncarnation], list[tuple[str, int]]] = {}
         """Rooms with their numbers of participants, by log message and member."""
 
-    def record_takeover(self, room: str, participants: int, owner: Member, reason: TakeoverReason) -> None:
+    def record_takeover(self, room: str, participants: int, owner: NodeIncarnation, reason: TakeoverReason) -> None:
         """Record a room that this node has taken over from `owner`."""
         self.takeovers[reason] += 1
         self._queue(TAKEOVER_MESSAGES[reason], owner, room, participants)
 
-    def record_release(self, room: str, participants: int, owner: Member, reason: ReleaseReason) -> None:
+    def record_release(self, room: str, participants: int, owner: NodeIncarnation, reason: ReleaseReason) -> None:
         """Record a room that this node has given up. `owner` is the new owner, or this node if there is none yet."""
         self.releases[reason] += 1
         self._queue(RELEASE_MESSAGES[reason], owner, room, participants)
 
-    def _queue(self, message: str, member: Member, room: str, participants: int) -> None:
+    def _queue(self, message: str, member: NodeIncarnation, room: str, participants: int) -> None:
         rooms = self._unlogged.setdefault((message, member), [])
         if not rooms:
             self._later(COMBINE_SECONDS, lambda: self._write(message, member))
         rooms.append((room, participants))
 
-    def _write(self, message: str, member: Member) -> None:
+    def _write(self, message: str, member: NodeIncarnation) -> None:
         rooms = self._unlogged.pop((message, member))
         fields: dict[str, Any] = {
             "member": member.node,

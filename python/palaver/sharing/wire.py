@@ -11,7 +11,7 @@ from typing import ClassVar, Final, Union
 import msgspec
 from msgspec import Struct
 
-from palaver.links.port import MAX_MESSAGE_BYTES, Links, Member
+from palaver.links.port import MAX_MESSAGE_BYTES, Links, NodeIncarnation
 from palaver.rooms.peer_to_peer import Key
 
 PIECE_BYTES: Final = MAX_MESSAGE_BYTES // 2
@@ -182,7 +182,7 @@ class OwnerReply(Message, frozen=True, tag="There"):
 
     route = "first member", "member"
     room: str
-    owner: Member | None
+    owner: NodeIncarnation | None
     """Owner of the room; NO_OWNER if the room does not exist; None if the receiver must ask again."""
 
 
@@ -196,7 +196,7 @@ class OwnershipClaim(Message, frozen=True, tag="Claim"):
 class KnownOwner(Struct, frozen=True, array_like=True):
     """One member's knowledge about the owner and the replica of a room that another member claims."""
 
-    owner: Member | None
+    owner: NodeIncarnation | None
     """Owner of the room as far as the answering member knows, possibly that member itself."""
     term: int
     """Ownership term of the room if the answering member owns it or has a replica; otherwise 0."""
@@ -418,22 +418,22 @@ class BanRecords(Message, frozen=True, tag="Ruled"):
     """Whether this message is the last part of the answer to a `BanRecordsRequest`."""
 
 
-class RegisterDigestSums(Message, frozen=True, tag="EntrySums"):
+class EntryDigestSums(Message, frozen=True, tag="EntrySums"):
     """Checksums of the sender's prepared rooms and invitations by bucket."""
 
     route = "member", "member"
     sums: dict[int, int]
 
 
-class RegisterEntriesRequest(Message, frozen=True, tag="EntriesWanted"):
+class EntryRecordsRequest(Message, frozen=True, tag="EntriesWanted"):
     """Request for prepared rooms and invitations that the sender lacks, with the digests of its own by bucket."""
 
     route = "member", "member"
     digests: dict[int, list[int]]
 
 
-class RegisterEntries(Message, frozen=True, tag="Entries"):
-    """Prepared rooms and invitations: new ones, or the answer to `RegisterEntriesRequest`."""
+class EntryRecords(Message, frozen=True, tag="Entries"):
+    """Prepared rooms and invitations: new ones, or the answer to `EntryRecordsRequest`."""
 
     route = "member", "member"
     entries: list[bytes]
@@ -457,7 +457,7 @@ encode = msgspec.msgpack.Encoder().encode
 _decode: Final[Callable[[bytes], Message]] = msgspec.msgpack.Decoder(AnyMessage).decode
 
 
-def send(links: Links, to: Member, message: Message) -> None:
+def send(links: Links, to: NodeIncarnation, message: Message) -> None:
     """Send a message of any length, split into pieces if necessary."""
     encoded = encode(message)
     if len(encoded) <= MAX_MESSAGE_BYTES:
@@ -467,7 +467,7 @@ def send(links: Links, to: Member, message: Message) -> None:
         links.send(to, encode(MessageFragment(encoded[end - PIECE_BYTES : end], end >= len(encoded))))
 
 
-def send_change(links: Links, to: Member, messages: list[Message]) -> None:
+def send_change(links: Links, to: NodeIncarnation, messages: list[Message]) -> None:
     """Send changes of a replica that must be applied together, such as a room's state and the events about it."""
     if len(messages) > 1:
         links.send(to, encode(ReplicaChange(len(messages))))

@@ -37,7 +37,7 @@ from palaver.protocol.webhooks import EventName, WebhookActor, WebhookInvitation
 from palaver.rooms import observer
 from palaver.rooms.observer import EXTERNAL_ACTOR, ObservedEvent, RemovalCause
 from palaver.rooms.participant import Participant, Producer
-from palaver.rooms.rights import RANK, SOURCES, JoinDecision, sources_of
+from palaver.rooms.rights import RANK, SOURCES, ClaimOverrides, sources_of
 from palaver.rooms.room import Room, RoomLock, new_lock
 from palaver.rooms.session_manager import SessionManager
 from palaver.settings import LiveSettings
@@ -172,7 +172,7 @@ class Administration:
         session = target.session
         token = session.token_claims
         assert token is not None, "every participant has a token"
-        decision = session.decision or JoinDecision(self.wall(), token)
+        decision = session.decision or ClaimOverrides(self.wall(), token)
         changes = {name: value for name, value in asdict(grants).items() if value is not None}
         decision = replace(decision, made_at=self.wall(), grants=replace(decision.grants or JoinGrants(), **changes))
         session.decision, session.claims = decision, decision.claims

@@ -21,7 +21,7 @@ from palaver.protocol.joins import JoinQuestion
 from palaver.protocol.methods.conversation import MAX_DATA, SendMessage
 from palaver.protocol.methods.table import METHODS
 from palaver.protocol.types import MAX_ATTRIBUTES, Role, Source
-from palaver.rooms.rights import Claims, Grants, JoinDecision, RequiredGrant, is_moderator
+from palaver.rooms.rights import ClaimOverrides, Claims, Grants, RequiredGrant, is_moderator
 from palaver.rooms.session import SignalingSession, State
 from palaver.rooms.session_manager import JoinRequest
 from palaver.settings import LimitSettings, LiveSettings
@@ -532,7 +532,7 @@ async def authorize_join(
     if not reply.admit:
         reason = reply.reason or "the application has refused your join"
         raise ProtocolError("forbidden", reason, need="application")
-    decision = JoinDecision(now, claims, reply.role, reply.grants, reply.name, reply.attributes)
+    decision = ClaimOverrides(now, claims, reply.role, reply.grants, reply.name, reply.attributes)
     return replace(
         request,
         claims=decision.claims,

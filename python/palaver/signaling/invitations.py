@@ -1,4 +1,4 @@
-"""Invitations for guests without a token, and the replicated store (`Register`) for invitations and preconfigured rooms."""
+"""Invitations for guests without a token, and the `ReplicatedEntryStore` for invitations and preconfigured rooms."""
 
 from __future__ import annotations
 
@@ -34,8 +34,8 @@ Key = tuple[str, str]
 """Key of a stored entry: its kind ("room" or "invitation") and its id."""
 
 
-class Entry(Struct, frozen=True):
-    """One version of a prepared room or an invitation in the register. Times are in seconds since the Unix epoch."""
+class VersionedEntry(Struct, frozen=True):
+    """One version of a prepared room or an invitation. Times are in seconds since the Unix epoch."""
 
     kind: str
     """Type of the entry: "room" or "invitation". Nodes of other releases may replicate further kinds."""
@@ -69,7 +69,7 @@ class Entry(Struct, frozen=True):
         return not self.gone and now < self.end
 
 
-class Register:
+class ReplicatedEntryStore:
     """Replicated store of prepared rooms and invitations, by kind and id.
 
     Local changes are written to disk before they take effect. Expired and deleted entries are kept for a while, up to
@@ -81,8 +81,8 @@ class Register:
         self._store = store
         self._settings = settings
         self._wall = wall
-        self._entries: dict[Key, Entry] = {}
-        self._watchers: dict[str, list[Callable[[Entry], None]]] = {}
+        self._entries: dict[Key, VersionedEntry] = {}
+        self._watchers: dict[str, list[Callable[[VersionedEntry], None]]] = {}
         self._ids: dict[str, SortedKeys[str]] = {}
         """Ids of active entries by kind."""
         self._active: set[Key] = set()
@@ -99,8 +99,8 @@ class Register:
 
     def connect_replication(
         self,
-        on_record_changed: Callable[[Entry], None] = lambda entry: None,
-        on_local_change: Callable[[list[Entry]], None] = lambda entries: None,
+        on_record_changed: Callable[[VersionedEntry], None] = lambda entry: None,
+        on_local_change: Callable[[list[VersionedEntry]], None] = lambda entries: None,
     ) -> None:
         """Set the callbacks for replication.
 
@@ -113,19 +113,19 @@ class Register:
         """Return the number of active entries."""
         return len(self._active)
 
-    def records(self) -> Iterable[Entry]:
+    def records(self) -> Iterable[VersionedEntry]:
         """Return all entries, including expired entries and tombstones."""
         return self._entries.values()
 
-    def subscribe(self, kind: str, changed: Callable[[Entry], None]) -> None:
+    def subscribe(self, kind: str, changed: Callable[[VersionedEntry], None]) -> None:
         """Call `changed` with each new version of an entry of this kind, from any node."""
         self._watchers.setdefault(kind, []).append(changed)
 
-    def get(self, kind: str, id: str) -> Entry | None:
-        """Return the latest version of an entry, which may be expired or deleted (see `Entry.is_active`), or None."""
+    def get(self, kind: str, id: str) -> VersionedEntry | None:
+        """Return the latest version of an entry, which may be expired or deleted (see `VersionedEntry.is_active`), or None."""
         return self._entries.get((kind, id))
 
-    def after(self, kind: str, id: str = "") -> Iterator[Entry]:
+    def after(self, kind: str, id: str = "") -> Iterator[VersionedEntry]:
         """Yield the active entries with ids greater than `id`, sorted by id.
 
         Entries must not change during the iteration. The cost per entry does not depend on the total number.
@@ -134,7 +134,7 @@ class Register:
         for entry_id in self._ids.get(kind, SortedKeys()).after(id):
             yield self._entries[kind, entry_id]
 
-    def put(self, kind: str, id: str, body: bytes, until: float | None = None) -> Entry:
+    def put(self, kind: str, id: str, body: bytes, until: float | None = None) -> VersionedEntry:
         """Create or update an entry.
 
         Raise ProtocolError with `limit` if a new entry would exceed `limits.prepared`, or `unavailable` if the entry
@@ -145,16 +145,16 @@ class Register:
         most = self._settings.limits.prepared
         if (kind, id) not in self._active and len(self._active) >= most:
             raise ProtocolError("limit", f"this node stores at most {most} prepared rooms and invitations")
-        return self._write_version(Entry(kind, id, 0, None if until is None else float(until), body=body))
+        return self._write_version(VersionedEntry(kind, id, 0, None if until is None else float(until), body=body))
 
     def drop(self, kind: str, id: str) -> None:
         """Replace an entry with a tombstone. Raise ProtocolError with `unavailable` if the change cannot be written to disk."""
         self.catch_up()
         known = self.get(kind, id)
         if known is not None and not known.gone:
-            self._write_version(Entry(kind, id, 0, known.until, gone=True))
+            self._write_version(VersionedEntry(kind, id, 0, known.until, gone=True))
 
-    def _write_version(self, entry: Entry) -> Entry:
+    def _write_version(self, entry: VersionedEntry) -> VersionedEntry:
         """Give an entry its next version number, write the entry to disk, and then apply and replicate the change."""
         known = self._entries.get(entry.key)
         version = max(round(self._wall() * 1000), known.version + 1 if known is not None else 0)
@@ -177,7 +177,7 @@ class Register:
         if self._store is not None:
             self._apply(self._store.read_changes())
 
-    def apply_replicated(self, entries: Iterable[Entry]) -> None:
+    def apply_replicated(self, entries: Iterable[VersionedEntry]) -> None:
         """Apply entries from other cluster nodes, in any order, even if the entries cannot be written to disk."""
         # Entries of this node's workers must be read first, because they may be among those received.
         self.catch_up()
@@ -187,7 +187,7 @@ class Register:
         self._write()
         self.sweep()
 
-    def _apply(self, entries: Iterable[Entry]) -> list[Entry]:
+    def _apply(self, entries: Iterable[VersionedEntry]) -> list[VersionedEntry]:
         """Apply the entries that are newer than the known versions, notify subscribers, and return the applied entries."""
         news = []
         for entry in entries:
@@ -208,7 +208,7 @@ class Register:
 
     # --- records ---
 
-    def _put(self, entry: Entry) -> None:
+    def _put(self, entry: VersionedEntry) -> None:
         if (known := self._entries.get(entry.key)) is not None:
             self._remove(known)
         self._on_record_changed(entry)
@@ -221,7 +221,7 @@ class Register:
         if entry.until is not None:
             self._ends.add((entry.until, entry.key))
 
-    def _remove(self, entry: Entry) -> None:
+    def _remove(self, entry: VersionedEntry) -> None:
         self._on_record_changed(entry)
         del self._entries[entry.key]
         if entry.key in self._active:
@@ -229,7 +229,7 @@ class Register:
         else:
             self._ended.remove(_removal_key(entry))
 
-    def _end(self, entry: Entry) -> None:
+    def _end(self, entry: VersionedEntry) -> None:
         """Remove an entry from the indexes of active entries."""
         self._active.remove(entry.key)
         self._ids[entry.kind].remove(entry.id)
@@ -263,7 +263,7 @@ class Register:
                 self._store.erase(forgotten)
 
 
-def _removal_key(entry: Entry) -> tuple[float, int, Key]:
+def _removal_key(entry: VersionedEntry) -> tuple[float, int, Key]:
     """Return the key that orders expired and deleted entries for purging: time of removal, version and key.
 
     Entries without an expiry time sort last, by version.
@@ -280,7 +280,7 @@ partition are all kept, and neither side can undo a revocation."""
 ALPHABET: Final = "abcdefghijkmnpqrstuvwxyz23456789"
 """Base-32 alphabet of invitation codes, without the easily confused characters l, o, 0 and 1."""
 ROOM_LETTERS: Final = 3
-"""Length of the room hash that begins an invitation id. The hash keeps a room's invitations adjacent in the register."""
+"""Length of the room hash that begins an invitation id. The hash keeps a room's invitations adjacent in the entry store."""
 ID_LETTERS: Final = 7
 CODE_LETTERS: Final = 18
 """Length of an invitation code, which is the id followed by a secret. The secret has 55 bits: at a thousand guesses per
@@ -304,7 +304,7 @@ _PASS: Final = re.compile(rf"([{ALPHABET}]{{{CODE_LETTERS}}})(?:~([\w-]{{8,64}})
 _IDENTITY: Final = re.compile(rf"guest-([{ALPHABET}]{{{ID_LETTERS}}})-([{ALPHABET}]{{{GUEST_LETTERS}}})")
 
 
-class Record(Struct, frozen=True, omit_defaults=True):
+class InvitationRecord(Struct, frozen=True, omit_defaults=True):
     """Stored content of an invitation. Times are in seconds since the Unix epoch."""
 
     room: str
@@ -319,10 +319,10 @@ class Record(Struct, frozen=True, omit_defaults=True):
 
 
 class StoredInvitation(NamedTuple):
-    """Invitation from the register with its guests. The invitation may be revoked, expired or used up."""
+    """Stored invitation with its guests. The invitation may be revoked, expired or used up."""
 
     id: str
-    record: Record
+    record: InvitationRecord
     until: float | None
     guests: frozenset[str]
     """Identity suffixes of the guests who have joined or been approved. Emptied REJOIN_SECONDS after the invitation expires."""
@@ -356,7 +356,7 @@ _END_MESSAGES: Final = {
     "ended": "the invitation has expired",
     "used": "the invitation has reached its maximum number of guests",
 }
-_record_of: Final = msgspec.msgpack.Decoder(Record).decode
+_record_of: Final = msgspec.msgpack.Decoder(InvitationRecord).decode
 _encode: Final = msgspec.msgpack.encode
 
 
@@ -364,7 +364,7 @@ class Invitations:
     """Rules for creating and revoking invitations to rooms, and for admitting their guests."""
 
     def __init__(
-        self, register: Register, node: str, wall: Callable[[], float], entropy: Callable[[int], bytes]
+        self, register: ReplicatedEntryStore, node: str, wall: Callable[[], float], entropy: Callable[[int], bytes]
     ) -> None:
         """Create the rules on top of `register`.
 
@@ -386,7 +386,7 @@ class Invitations:
     def create(self, room: str, request: CreateInvitation, by: str, rank: int) -> Invitation:
         """Create an invitation. `by` is the creator, and `rank` the rank of the creator's role.
 
-        Raise ProtocolError with `forbidden` if the invited role ranks above `rank`, `limit` if the room or the register
+        Raise ProtocolError with `forbidden` if the invited role ranks above `rank`, `limit` if the room or the store
         has too many invitations, or `unavailable` if the invitation cannot be written to disk.
         """
         if RANK[request.role] > rank:
@@ -396,7 +396,7 @@ class Invitations:
             raise ProtocolError("limit", f"a room can have at most {MAX_PER_ROOM} invitations: revoke some first")
         now = self._wall()
         code = id + self._random_letters(CODE_LETTERS - ID_LETTERS)
-        record = Record(room, code, by, now, request.role, request.uses, request.knock, request.name)
+        record = InvitationRecord(room, code, by, now, request.role, request.uses, request.knock, request.name)
         until = None if request.ttl_s is None else now + request.ttl_s
         self._register.put(ENTRY_KIND, id, _encode(record), until)
         return self._to_wire(StoredInvitation(id, record, until, frozenset()), rank)
@@ -533,15 +533,15 @@ class Invitations:
         entry = self._register.get(ENTRY_KIND, id)
         return None if entry is None or entry.gone or id.endswith(GUESTS_SUFFIX) else self._stored(entry)
 
-    def _stored(self, entry: Entry) -> StoredInvitation:
+    def _stored(self, entry: VersionedEntry) -> StoredInvitation:
         guests = {guest for admitted in self._guest_entries(entry.id) for guest in admitted.body.decode().split()}
         return StoredInvitation(entry.id, _record_of(entry.body), entry.until, frozenset(guests))
 
-    def _guest_entries(self, id: str) -> Iterator[Entry]:
+    def _guest_entries(self, id: str) -> Iterator[VersionedEntry]:
         """Return the guest lists of an invitation from all nodes."""
         return takewhile(lambda entry: entry.id.startswith(f"{id}."), self._register.after(ENTRY_KIND, id))
 
-    def _entries(self, room: str) -> Iterator[Entry]:
+    def _entries(self, room: str) -> Iterator[VersionedEntry]:
         """Yield the invitations of a room, and of other rooms with the same hash prefix."""
         prefix = _letters_of(room.encode(), ROOM_LETTERS)
         for entry in self._register.after(ENTRY_KIND, prefix):

@@ -27,12 +27,12 @@ from palaver.rooms.session_manager import JoinRequest, SessionManager
 from palaver.settings import LiveSettings, MediaSettings
 from palaver.signaling.admission import require_publishing
 from palaver.signaling.ports import (
-    Answer,
     BadSdp,
     CodecUnsupported,
     DataChannelHandler,
     LayerReason,
     MediaNode,
+    MediaNodeSdp,
     MediaUnavailable,
     TransportHandle,
     TransportState,
@@ -282,7 +282,7 @@ class MediaNegotiator:
         except (BadSdp, MediaUnavailable) as error:
             raise to_protocol_error(error) from None
 
-    def result(self, answer: Answer, generation: int, identity: str) -> SdpOfferResult:
+    def result(self, answer: MediaNodeSdp, generation: int, identity: str) -> SdpOfferResult:
         return SdpOfferResult(answer.sdp, generation, self._streams.ice_servers(identity), answer.consumers)
 
 

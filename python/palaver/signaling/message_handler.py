@@ -40,7 +40,7 @@ from palaver.signaling.ports import (
     KeyRefreshPending,
     RemoteRoomQuery,
     RoomDirectory,
-    RoomElsewhere,
+    RoomOwnedByOtherNode,
     Tracer,
 )
 from palaver.signaling.router import FastPathFactory, Outcome, SignalingRouter, query_owner
@@ -145,7 +145,7 @@ class SignalingMessageHandler:
                     return
                 try:
                     self._decode(caller, MSGPACK if connection.binary else JSON, message)
-                except RoomElsewhere as elsewhere:
+                except RoomOwnedByOtherNode as elsewhere:
                     self._forward(caller, elsewhere, messages[index:])
                     return
             if not connection.is_open:
@@ -216,7 +216,7 @@ class SignalingMessageHandler:
             room.media.announce_failed_transports(participant)
         self._sessions.deliver_all()
 
-    def _forward(self, caller: Caller, elsewhere: RoomElsewhere, messages: list[bytes]) -> None:
+    def _forward(self, caller: Caller, elsewhere: RoomOwnedByOtherNode, messages: list[bytes]) -> None:
         """Forward a connection to the node that owns the room, together with the message that asks to join."""
         assert self._forwarding is not None, "a single node owns every room"
         connection, session = caller.connection, caller.session
@@ -288,7 +288,7 @@ class SignalingMessageHandler:
             outcome = self._router.route(message)
         except KeyRefreshPending as pending:
             outcome = self._route_after_key_refresh(message, pending)
-        except RoomElsewhere as elsewhere:
+        except RoomOwnedByOtherNode as elsewhere:
             if batch is not None and batch.joins > 1:
                 # Forwarding the first join would lead back to this node.
                 rule = "the rooms of this batch are on several nodes: send this request alone"
@@ -322,7 +322,7 @@ class SignalingMessageHandler:
             result = await outcome
         except RemoteRoomQuery as query:
             self._ask_owner(query.room, message, batch)
-        except (RoomElsewhere, KeyRefreshPending):
+        except (RoomOwnedByOtherNode, KeyRefreshPending):
             # The original message is no longer available to forward, or the issuer has not answered.
             self._complete(message, ProtocolError("unavailable", "ask again", after_ms=100), batch)
         except Exception as error:

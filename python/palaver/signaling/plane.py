@@ -29,7 +29,7 @@ from palaver.signaling.handlers.recording import RecordingHandler
 from palaver.signaling.handlers.room_admin import RoomAdminHandler
 from palaver.signaling.handlers.session import SessionHandler
 from palaver.signaling.handlers.transport import TransportHandler
-from palaver.signaling.invitations import Invitations, Register
+from palaver.signaling.invitations import Invitations, ReplicatedEntryStore
 from palaver.signaling.keys import load_keys
 from palaver.signaling.media import (
     MediaEventHandler,
@@ -124,7 +124,7 @@ class SignalingPlane:
         server = {"node": node, "region": settings.node.region, "version": version}
         self.admission = AdmissionController(live)
         self.rulings = BanStore(ledger, live)
-        self.register = Register(getattr(ledger, "entries", None), live, wall)
+        self.register = ReplicatedEntryStore(getattr(ledger, "entries", None), live, wall)
         self.invitations = Invitations(self.register, node, wall, entropy)
         self.administration = Administration(self.sessions, self.rulings, wall, self.invitations, lambda: self.prepared)
         self.prepared = PreparedRooms(self.register, self.sessions, self.streams, self.administration, wall)

@@ -25,7 +25,7 @@ if TYPE_CHECKING:
     from palaver.rooms.participant import Participant
     from palaver.rooms.room import Room
     from palaver.signaling.bans import BanRecord
-    from palaver.signaling.invitations import Entry
+    from palaver.signaling.invitations import VersionedEntry
 
 Direction = Literal["send", "recv"]
 TransportState = Literal["new", "connecting", "connected", "failed", "closed"]
@@ -119,7 +119,7 @@ class Tracer(Protocol):
         ...
 
 
-class Answer(Struct, frozen=True):
+class MediaNodeSdp(Struct, frozen=True):
     """SDP of a media node, answer or offer, with the assignment of consumers to its media sections."""
 
     sdp: str
@@ -186,11 +186,11 @@ class MediaNode(MediaCommands, Protocol):
     data_channels: bool
     """Whether the media node supports data channels. If not, it rejects the data section of an offer."""
 
-    async def accept_offer(self, handle: TransportHandle, direction: Direction, sdp: str) -> Answer:
+    async def accept_offer(self, handle: TransportHandle, direction: Direction, sdp: str) -> MediaNodeSdp:
         """Apply a client's offer, creating the transport if needed. Return the complete answer with all candidates."""
         ...
 
-    async def make_offer(self, handle: TransportHandle, restart: Restart | None = None) -> Answer:
+    async def make_offer(self, handle: TransportHandle, restart: Restart | None = None) -> MediaNodeSdp:
         """Create an offer with a section for each consumer, creating the transport if needed. The result's `sdp` is the offer.
 
         Without consumers, the first offer only lets the client connect in advance. An offer that the client has not answered
@@ -289,15 +289,15 @@ class Ledger(Protocol):
 class EntryStore(Protocol):
     """Durable storage of invitations and prepared rooms, which a Ledger offers as its attribute `entries`."""
 
-    def load(self) -> Iterable[Entry]: ...
+    def load(self) -> Iterable[VersionedEntry]: ...
 
-    def record(self, entries: Sequence[Entry]) -> None:
+    def record(self, entries: Sequence[VersionedEntry]) -> None:
         """Write all entries or none, replacing those with the same kind and id. Return when durable. Raise OSError on failure."""
 
-    def erase(self, entries: Sequence[Entry]) -> None:
+    def erase(self, entries: Sequence[VersionedEntry]) -> None:
         """Delete entries durably. Raise OSError on failure."""
 
-    def read_changes(self) -> Iterable[Entry]:
+    def read_changes(self) -> Iterable[VersionedEntry]:
         """Return entries that other processes have recorded since `load` or the previous call. Never raise."""
 
 
@@ -378,7 +378,7 @@ class ClientForwarder(Protocol):
         """Return the id of the media node for a room whose first offer comes from this client."""
 
 
-class RoomElsewhere(PalaverError):
+class RoomOwnedByOtherNode(PalaverError):
     """Raised for a join to a room that another node owns. The connection must be forwarded; nothing has been changed."""
 
     def __init__(self, room: str) -> None:

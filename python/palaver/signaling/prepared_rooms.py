@@ -20,19 +20,19 @@ from palaver.protocol.errors import ProtocolError
 from palaver.protocol.methods.conversation import UpdateRoom
 from palaver.protocol.methods.prepared import ChangeRoom, PrepareRoom
 from palaver.protocol.methods.room_admin import VersionResult
-from palaver.rooms.room import Room, RoomPlan, new_lock
+from palaver.rooms.room import Room, RoomPreset, new_lock
 from palaver.rooms.session_manager import SessionManager
 from palaver.rooms.timers import Timer
 from palaver.signaling.administration import OPERATOR, Administration
 from palaver.signaling.admission import changed_attributes, check_attributes
-from palaver.signaling.invitations import Entry, Register
+from palaver.signaling.invitations import ReplicatedEntryStore, VersionedEntry
 from palaver.signaling.media import StreamRouter
 
 ENTRY_KIND: Final = "room"
 ROOM_EXPIRED: Final = "the room has expired"
 
 _encode: Final = msgspec.msgpack.Encoder().encode
-_decoder: Final = msgspec.msgpack.Decoder(RoomPlan)
+_decoder: Final = msgspec.msgpack.Decoder(RoomPreset)
 
 
 class PreparedRoom(NamedTuple):
@@ -40,7 +40,7 @@ class PreparedRoom(NamedTuple):
 
     id: str
     version: int
-    plan: RoomPlan
+    plan: RoomPreset
 
 
 class PreparedRooms:
@@ -48,7 +48,7 @@ class PreparedRooms:
 
     def __init__(
         self,
-        register: Register,
+        register: ReplicatedEntryStore,
         sessions: SessionManager,
         streams: StreamRouter,
         administration: Administration,
@@ -81,7 +81,7 @@ class PreparedRooms:
             raise ProtocolError("conflict", "this room is prepared already: change it, or close it first")
         check_attributes(request.attributes)
         lock = None if request.lock is None else new_lock(request.lock, None)
-        plan = RoomPlan(
+        plan = RoomPreset(
             request.attributes,
             request.max_peers or None,
             lock,
@@ -138,7 +138,7 @@ class PreparedRooms:
             self._register.drop(ENTRY_KIND, id)
         return 0 if room is None else self._administration.close_room(room, OPERATOR, reason)
 
-    def open(self, id: str, plan: RoomPlan, wait_seconds: float) -> Room:
+    def open(self, id: str, plan: RoomPreset, wait_seconds: float) -> Room:
         """Open a room, which closes unless somebody joins within `wait_seconds`.
 
         In an open or prepared room, only the attributes and maximum size of `plan` apply. Raise ProtocolError room_not_open,
@@ -155,7 +155,7 @@ class PreparedRooms:
             self._administration.update_room(room, update, OPERATOR)
         return room
 
-    def _put(self, id: str, plan: RoomPlan) -> PreparedRoom:
+    def _put(self, id: str, plan: RoomPreset) -> PreparedRoom:
         opens, ends = plan.opens_at, plan.ends_at
         if ends is not None and ends <= max(self._wall(), opens or 0.0):
             rule = "a room must close after it opens, and in the future"
@@ -164,7 +164,7 @@ class PreparedRooms:
 
     # --- interface for joins ---
 
-    def admit(self, id: str) -> RoomPlan | None:
+    def admit(self, id: str) -> RoomPreset | None:
         """Check the opening hours of a room for a join. Return the room's prepared settings, or None if it has none.
 
         Raise ProtocolError room_not_open or room_over.
@@ -197,7 +197,7 @@ class PreparedRooms:
     def apply_to_open_room(self, room: Room) -> None:
         """Apply changes of a room's prepared settings while the room is open. Unrelated changes by moderators remain."""
         prepared = self.get(room.id)
-        before, plan = room.plan or RoomPlan(), None if prepared is None else prepared.plan
+        before, plan = room.plan or RoomPreset(), None if prepared is None else prepared.plan
         if plan is not None and plan != room.plan:
             room.plan = plan
             room.mark_changed(OPERATOR.peer)
@@ -236,19 +236,19 @@ class PreparedRooms:
                 self._schedule_end(room)
 
 
-def _decode_plan(entry: Entry) -> RoomPlan:
+def _decode_plan(entry: VersionedEntry) -> RoomPreset:
     """Decode the prepared settings in a stored entry. Return default settings if a newer release wrote an unknown format."""
     try:
         return _decoder.decode(entry.body)
     except msgspec.DecodeError:
-        return RoomPlan(ends_at=entry.until)
+        return RoomPreset(ends_at=entry.until)
 
 
-def _prepared(entry: Entry) -> PreparedRoom:
+def _prepared(entry: VersionedEntry) -> PreparedRoom:
     return PreparedRoom(entry.id, entry.version, _decode_plan(entry))
 
 
-def _apply_changes(plan: RoomPlan, request: ChangeRoom) -> RoomPlan:
+def _apply_changes(plan: RoomPreset, request: ChangeRoom) -> RoomPreset:
     lock = request.lock
     requested = {
         "max_peers": UNSET if request.max_peers is None else request.max_peers or None,

@@ -206,7 +206,7 @@ _NULL: Final = Raw(b"null")
 _TRUE: Final = Raw(b"true")
 
 
-class ServerPayload(Struct, kw_only=True):
+class BasePayload(Struct, kw_only=True):
     """JWT claims as decoded from JSON. `sub` is optional, because tokens of an application's server have no identity.
 
     Optional claims stay raw JSON, so that unusable values do not invalidate the token.
@@ -238,14 +238,14 @@ class ServerPayload(Struct, kw_only=True):
         return [accepted] if isinstance(accepted, str) else accepted
 
 
-class Payload(ServerPayload, kw_only=True):
+class Payload(BasePayload, kw_only=True):
     """Claims of a participant's token."""
 
     sub: Name
 
 
-_decoders: Final[dict[type[ServerPayload], Callable[[bytes], ServerPayload]]] = {
-    kind: msgspec.json.Decoder(kind).decode for kind in (Payload, ServerPayload)
+_decoders: Final[dict[type[BasePayload], Callable[[bytes], BasePayload]]] = {
+    kind: msgspec.json.Decoder(kind).decode for kind in (Payload, BasePayload)
 }
 _seconds: Final = msgspec.json.Decoder(Seconds).decode
 _token_id: Final = msgspec.json.Decoder(Annotated[str, Meta(min_length=1, max_length=128)]).decode
@@ -258,7 +258,7 @@ _room_config: Final = msgspec.json.Decoder(RoomConfig).decode
 _audiences: Final = msgspec.json.Decoder(str | list[str]).decode
 
 
-def read_payload(text: bytes, kind: type[ServerPayload] = Payload) -> ServerPayload:
+def read_payload(text: bytes, kind: type[BasePayload] = Payload) -> BasePayload:
     """Decode the claims. Raise ProtocolError token_invalid with the path of an invalid claim."""
     try:
         payload = _decoders[kind](text)
@@ -280,7 +280,7 @@ def _invalid_claims(rule: str, path: str) -> ProtocolError:
     return ProtocolError("token_invalid", f"the token has invalid claims: {rule} - at `{path}`")
 
 
-def claims_of(payload: ServerPayload, key_id: str, max_lifetime: float) -> Claims:
+def claims_of(payload: BasePayload, key_id: str, max_lifetime: float) -> Claims:
     """Convert a decoded payload to Claims. `max_lifetime` is the maximum lifetime of a token, in seconds."""
     video = payload.video if isinstance(payload.video, VideoGrants) else VideoGrants()
     can_publish = video.can_publish is not False
@@ -332,7 +332,7 @@ def _decode_optional(claim: Raw, read: Callable[[Raw], T]) -> T | None:
         return None
 
 
-def _issued_at(payload: ServerPayload, max_lifetime: float) -> float | None:
+def _issued_at(payload: BasePayload, max_lifetime: float) -> float | None:
     """Return the issue time of a token: `iat`, or else `nbf`, or None.
 
     Some issuers set `nbf` to a date long ago. Such a value is ignored if the token would exceed `max_lifetime` with it.
@@ -367,7 +367,7 @@ def _attributes(claim: Raw) -> dict[str, str]:
     return valid
 
 
-def _livekit_attributes(payload: ServerPayload, video: VideoGrants) -> dict[str, str]:
+def _livekit_attributes(payload: BasePayload, video: VideoGrants) -> dict[str, str]:
     """Convert LiveKit's claims `metadata` and `kind` to participant attributes."""
     kind = "agent" if video.agent else _decode_optional(payload.kind, _text) or "standard"
     attributes = {LIVEKIT_METADATA: in_nfc(_decode_optional(payload.metadata, _text) or "")}
@@ -447,7 +447,7 @@ class TokenVerifier:
 
     def verify_server(self, token: str) -> Claims:
         """Return the claims of a valid token of an application's server, which may lack an identity. Raise like `verify`."""
-        return self._check_time(*self._verify_uncached(_strip_bounded(token).encode(), ServerPayload))
+        return self._check_time(*self._verify_uncached(_strip_bounded(token).encode(), BasePayload))
 
     def _check_time(self, claims: Claims, not_before: float) -> Claims:
         now, leeway = self._wall(), self._settings.leeway_seconds
@@ -512,7 +512,7 @@ class TokenVerifier:
         }
         return jwt.encode(payload, key.material, algorithm="HS256")
 
-    def _verify_uncached(self, token: bytes, kind: type[ServerPayload]) -> tuple[Claims, float]:
+    def _verify_uncached(self, token: bytes, kind: type[BasePayload]) -> tuple[Claims, float]:
         """Verify a token that is not cached. Return its claims and `nbf`. Raise ProtocolError token_invalid."""
         text, key_id = self._verify_signature(token)
         payload = read_payload(text, kind)

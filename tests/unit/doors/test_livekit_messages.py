@@ -12,8 +12,8 @@ from livekit.protocol.rtc import JoinRequest, SignalResponse, WrappedJoinRequest
 from palaver.doors.livekit.ids import producer_of, track_sid
 from palaver.doors.livekit.join_request import MAX_JOIN_REQUEST_BYTES, BadJoinRequest, read_join_request
 from palaver.doors.livekit.media_sections import (
-    SentTrack,
-    ShownTrack,
+    PublishedTrack,
+    SubscribedTrack,
     first_tracks,
     name_tracks,
     sent_tracks,
@@ -59,7 +59,7 @@ def test_tracks_of_an_offer_are_those_that_the_client_sends() -> None:
             section("application", "3", "sendrecv"),
         )
     )
-    assert sent_tracks(offer) == {"1": SentTrack("video", "camera-1"), "3": SentTrack("appli", "")}
+    assert sent_tracks(offer) == {"1": PublishedTrack("video", "camera-1"), "3": PublishedTrack("appli", "")}
 
 
 @pytest.mark.parametrize(
@@ -78,12 +78,12 @@ def test_an_answer_names_tracks_and_deactivates_free_sections() -> None:
             section("video", "2", "recvonly"),
         )
     )
-    named = name_tracks(answer, {"0": ShownTrack("p1", "my microphone")})
+    named = name_tracks(answer, {"0": SubscribedTrack("p1", "my microphone")})
     assert "a=msid:PA_p1|TR_my%20microphone TR_my%20microphone\r\n" in named
     assert "stream-0" not in named and "a=ssrc:1 cname:c" in named
     assert section("video", "1", "inactive") in named and section("video", "2", "recvonly") in named
     assert shown_tracks(named) == {"0": "my microphone"}
-    in_sync = name_tracks(answer, {"0": ShownTrack("p1", "mic", "camera")})
+    in_sync = name_tracks(answer, {"0": SubscribedTrack("p1", "mic", "camera")})
     assert "a=msid:PA_p1|camera TR_mic\r\n" in in_sync
     assert shown_tracks(in_sync) == {"0": "mic"}
     assert first_tracks(named) == {"0": "", "1": "", "2": ""}

@@ -11,7 +11,7 @@ from harness.links import LinkContractTests, RecordingListener, numbered_message
 from harness.memory_links import MemoryNetwork
 from harness.virtual_time import VirtualTime
 from palaver.links.indirect import SEARCH_SECONDS, IndirectLinks
-from palaver.links.port import SILENCE_SECONDS, Links, Member
+from palaver.links.port import SILENCE_SECONDS, Links, NodeIncarnation
 from unit.links.test_memory_links import MemoryWorld
 
 BETWEEN = "m"
@@ -23,15 +23,15 @@ SOON = 0.3
 class Blind(RecordingListener):
     """Hears nothing of the node in between."""
 
-    def linked(self, member: Member) -> None:
+    def linked(self, member: NodeIncarnation) -> None:
         if member.node != BETWEEN:
             super().linked(member)
 
-    def drained(self, member: Member) -> None:
+    def drained(self, member: NodeIncarnation) -> None:
         if member.node != BETWEEN:
             super().drained(member)
 
-    def unlinked(self, member: Member, is_complete: bool) -> None:
+    def unlinked(self, member: NodeIncarnation, is_complete: bool) -> None:
         if member.node != BETWEEN:
             super().unlinked(member, is_complete)
 
@@ -53,7 +53,7 @@ class IndirectWorld(MemoryWorld):
     async def start(self, node: str) -> RecordingListener:
         for other in self.processes:
             if BETWEEN not in (node, other) and node != other:
-                self.network.cut(Member(node, 0), Member(other, 0))
+                self.network.cut(NodeIncarnation(node, 0), NodeIncarnation(other, 0))
         witness = self.witness(node, Blind)
         self._look()
         return witness
@@ -98,12 +98,12 @@ class Strict(RecordingListener):
     """Numbers what it sends over each link, and insists on hearing what the other side numbers, from the first on."""
 
     def __init__(self, links: Links) -> None:
-        self.sent: dict[Member, list[int]] = {}
-        self.next: dict[Member, list[int]] = {}
+        self.sent: dict[NodeIncarnation, list[int]] = {}
+        self.next: dict[NodeIncarnation, list[int]] = {}
         self.begun = 0
         super().__init__(links)
 
-    def linked(self, member: Member) -> None:
+    def linked(self, member: NodeIncarnation) -> None:
         self.begun += 1
         self.sent[member] = [self.begun, 0]
         self.next.pop(member, None)
@@ -115,7 +115,7 @@ class Strict(RecordingListener):
             assert self.links.send(member, b"%d %d" % (link, number))
             self.sent[member][1] += 1
 
-    def received(self, member: Member, messages: list[bytes]) -> None:
+    def received(self, member: NodeIncarnation, messages: list[bytes]) -> None:
         super().received(member, messages)
         for message in messages:
             link, number = map(int, message.split())

@@ -13,14 +13,14 @@ from msgspec.msgpack import decode, encode
 from palaver.core import CoreError, KeyManager
 from palaver.links.handshake import HandshakeError, Handshaker, LinkConnection, configure_socket, with_length
 from palaver.links.link import MAX_SILENT_HEARTBEATS, Link
-from palaver.links.port import MAX_QUEUED_BYTES, Member
+from palaver.links.port import MAX_QUEUED_BYTES, NodeIncarnation
 
 MAGIC = b"PLNK"
 
 
 def greeter(keys: KeyManager | None = None, *, cluster: str = "test", life: int = 1) -> Handshaker:
     keys = keys or KeyManager()
-    return Handshaker(keys, cluster, Member(keys.node_id, life))
+    return Handshaker(keys, cluster, NodeIncarnation(keys.node_id, life))
 
 
 async def admit_all(node: str) -> None:
@@ -61,8 +61,8 @@ async def test_two_that_greet_agree_on_who_they_are_and_on_the_numbers(stack: Ex
     a, b = greeter(life=7), greeter(life=9)
     for is_outgoing in (True, False):
         dialled, welcomed = await Wire(stack).greet(a, b, is_outgoing=is_outgoing)
-        assert dialled.member == Member(b.pairwise.node_id, 9)
-        assert welcomed.member == Member(a.pairwise.node_id, 7)
+        assert dialled.member == NodeIncarnation(b.pairwise.node_id, 9)
+        assert welcomed.member == NodeIncarnation(a.pairwise.node_id, 7)
         assert (dialled.is_outgoing, welcomed.is_outgoing) == (is_outgoing, not is_outgoing)
         assert dialled.number == welcomed.number
         assert dialled.link == welcomed.link == 5
@@ -107,7 +107,7 @@ async def test_a_later_version_may_say_more(stack: ExitStack) -> None:
         wire.dialler.sendall(with_length(a.pairwise.seal(b.pairwise.node_id, encode(ours))))
 
     await asyncio.to_thread(introduce)
-    assert (await task).member == Member(a.pairwise.node_id, 3)
+    assert (await task).member == NodeIncarnation(a.pairwise.node_id, 3)
 
 
 async def test_who_is_not_admitted_costs_no_signature_and_hears_nothing(stack: ExitStack) -> None:

@@ -11,7 +11,7 @@ import pytest
 from harness.links import LinkContractTests, RecordingListener
 from harness.memory_links import MemoryNetwork
 from harness.virtual_time import VirtualTime
-from palaver.links.port import SILENCE_SECONDS, Member
+from palaver.links.port import SILENCE_SECONDS, NodeIncarnation
 
 
 class MemoryWorld:
@@ -142,7 +142,7 @@ def history(seed: int) -> list[tuple[str, object]]:
     log: list[tuple[str, object]] = []
     witnesses: dict[str, RecordingListener] = {}
     everybody: list[RecordingListener] = []
-    sent: dict[tuple[Member, Member], int] = {}
+    sent: dict[tuple[NodeIncarnation, NodeIncarnation], int] = {}
     lives = 0
     for _ in range(300):
         name, other = chance.sample("abcd", 2)

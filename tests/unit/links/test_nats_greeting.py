@@ -12,7 +12,7 @@ from palaver.core import CoreError, KeyManager, PairwiseLinks, ProductionNode, s
 from palaver.gossip.credential_keeper import CredentialKeeper
 from palaver.links.nats.discovery import NatsSubjects
 from palaver.links.nats.handshake import Greeting, MemberAdmission
-from palaver.links.port import Member
+from palaver.links.port import NodeIncarnation
 from palaver.settings.groups import ClusterSettings
 
 
@@ -24,7 +24,7 @@ def invited(directory: Path, authority: Authority, name: str) -> CredentialKeepe
 def test_a_greeting_says_whose_it_is(tmp_path: Path) -> None:
     admission = MemberAdmission(CredentialKeeper(ClusterSettings(), tmp_path), 77)
     keeper = CredentialKeeper(ClusterSettings(), tmp_path)
-    assert admission.sender_of(admission.greeting) == Member(keeper.keys.node_id, 77)
+    assert admission.sender_of(admission.greeting) == NodeIncarnation(keeper.keys.node_id, 77)
     other = MemberAdmission(CredentialKeeper(ClusterSettings(name="other"), None), 1)
     with pytest.raises(CoreError):
         admission.sender_of(other.greeting)
@@ -68,7 +68,7 @@ def test_listed_keys_count_and_the_own_one(tmp_path: Path) -> None:
 
 def test_a_cluster_name_is_one_word_of_a_subject() -> None:
     for name in ("palaver", "a.b", "*", ">", "x/y%z", "all"):
-        subject = NatsSubjects(name).of(Member("n", 5), "packet")
+        subject = NatsSubjects(name).of(NodeIncarnation("n", 5), "packet")
         assert subject.count(".") == 4
         assert not set("*> ") & set(subject)
     assert NatsSubjects("a.b").prefix != NatsSubjects("a%2Eb").prefix

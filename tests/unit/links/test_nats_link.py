@@ -8,7 +8,7 @@ from hypothesis import strategies as st
 
 from palaver.links.nats.handshake import Greeting
 from palaver.links.nats.link import MAX_SILENT_HEARTBEATS, SEAL_BYTES, WINDOW_BYTES, NatsLink, PacketStreamError
-from palaver.links.port import Member
+from palaver.links.port import NodeIncarnation
 
 
 class End:
@@ -17,7 +17,7 @@ class End:
     def __init__(self, max_payload: int = 1 << 20, number: int = 7, links: int = 1) -> None:
         self.packets: list[bytes] = []
         self.link = NatsLink(
-            member=Member("b", 1),
+            member=NodeIncarnation("b", 1),
             number=number,
             greeting=Greeting(b""),
             publish=self._publish,

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from palaver.core import events as told
 from palaver.links.nats.roster import FIRST_REPORT_HEARTBEATS, FORGET_HEARTBEATS, NatsRoster
-from palaver.links.port import Member
+from palaver.links.port import NodeIncarnation
 
 
 class Heard(NatsRoster):
@@ -24,7 +24,7 @@ def roll_with(names: str) -> Heard:
     roll = Heard()
     roll.connected()
     for name in names:
-        roll.linked(Member(name, 1), name)
+        roll.linked(NodeIncarnation(name, 1), name)
     roll.wait(FIRST_REPORT_HEARTBEATS)
     return roll
 
@@ -33,7 +33,7 @@ def test_nothing_is_told_before_members_had_time_to_answer() -> None:
     roll = Heard()
     roll.wait(10 * FIRST_REPORT_HEARTBEATS)  # no connection yet
     roll.connected()
-    roll.linked(Member("a", 1), "a")
+    roll.linked(NodeIncarnation("a", 1), "a")
     roll.wait(FIRST_REPORT_HEARTBEATS - 1)
     assert not roll.events
     roll.wait(1)
@@ -43,20 +43,20 @@ def test_nothing_is_told_before_members_had_time_to_answer() -> None:
 
 def test_who_says_goodbye_is_gone_and_who_does_not_is_missed() -> None:
     roll = roll_with("ab")
-    roll.departed(Member("a", 1))
+    roll.departed(NodeIncarnation("a", 1))
     for name in "ab":
-        roll.unlinked(Member(name, 1))
+        roll.unlinked(NodeIncarnation(name, 1))
     assert roll.standing() == {"b": "unreachable"}
     assert roll.has_missing_members
-    roll.linked(Member("b", 2), "b")
+    roll.linked(NodeIncarnation("b", 2), "b")
     assert roll.standing() == {"b": "alive"}
 
 
 def test_the_larger_part_forgets_whom_it_misses_and_the_smaller_one_does_not() -> None:
     larger, smaller = roll_with("ab"), roll_with("ab")
-    larger.unlinked(Member("b", 1))
-    smaller.unlinked(Member("a", 1))
-    smaller.unlinked(Member("b", 1))
+    larger.unlinked(NodeIncarnation("b", 1))
+    smaller.unlinked(NodeIncarnation("a", 1))
+    smaller.unlinked(NodeIncarnation("b", 1))
     for roll in (larger, smaller):
         roll.wait(FORGET_HEARTBEATS)
         assert "unreachable" in roll.standing().values()

@@ -10,7 +10,7 @@ from harness.nodes import Cluster, MediaCluster, WaitingClient
 from harness.plane import SDP
 from harness.simulated_calls import SimulatedMeeting, node_of
 from harness.takeover import drain
-from palaver.links.port import Member
+from palaver.links.port import NodeIncarnation
 from palaver.rooms.participant import Participant, TransportHandle
 from palaver.rooms.room import Room
 from palaver.sharing import wire
@@ -223,7 +223,7 @@ def test_a_media_node_that_has_started_again_outlives_the_doubt_about_its_earlie
     call.begin()
     media = call.cluster.nodes[call.owner].router.media
     before = call.cluster.nodes[call.home].member
-    again = Member(before.node, before.life + 1)
+    again = NodeIncarnation(before.node, before.life + 1)
     media.unlinked(before, has_ended=False, has_stalled=True)
     media.update_status(again, wire.NodeStatus(1, media_capacity=500))
     engine = media.by_node[again.node]

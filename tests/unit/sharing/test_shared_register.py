@@ -6,7 +6,7 @@ import pytest
 
 from harness.nodes import Cluster
 from palaver.sharing import wire
-from palaver.signaling.invitations import Register
+from palaver.signaling.invitations import ReplicatedEntryStore
 
 NODES = "abcde"
 
@@ -16,7 +16,7 @@ def cluster() -> Cluster:
     return Cluster(*NODES)
 
 
-def register(cluster: Cluster, node: str) -> Register:
+def register(cluster: Cluster, node: str) -> ReplicatedEntryStore:
     return cluster.nodes[node].plane.register
 
 
@@ -77,7 +77,7 @@ def test_two_sides_of_a_partition_agree_on_the_later_change_however_their_clocks
 
 def test_an_entry_of_a_kind_that_only_a_later_release_has_is_kept_for_it(cluster: Cluster) -> None:
     register(cluster, "a").put("pipeline", "x", b"?")
-    message = wire.RegisterEntries([b"\xc1", wire.encode({"kind": "room", "id": "y", "version": 1, "colour": "red"})])
+    message = wire.EntryRecords([b"\xc1", wire.encode({"kind": "room", "id": "y", "version": 1, "colour": "red"})])
     cluster.nodes["b"].router.received(cluster.nodes["a"].member, [wire.encode(message)])
     cluster.advance(0.1)
     assert {register(cluster, name).get("pipeline", "x").body for name in NODES} == {b"?"}

@@ -7,7 +7,7 @@ import pytest
 from harness.nodes import Cluster
 from harness.plane import Refusal
 from harness.takeover import Takeover
-from palaver.links.port import Member
+from palaver.links.port import NodeIncarnation
 from palaver.rooms.observer import ObservedEvent, Observer
 from palaver.signaling.administration import OPERATOR
 
@@ -52,7 +52,7 @@ def test_an_operator_of_a_woken_node_reaches_the_owner_of_today(clients_first: b
     takeover.settle()
     for client in takeover.away:
         takeover.resumed_client(client)
-    found: list[Member | None] = []
+    found: list[NodeIncarnation | None] = []
     cluster.resume(before, clients_first)
     cluster.nodes[before].router.owner_requests.send_to_owner("room", b"", lambda owner, reply: found.append(owner))
     cluster.advance(2.0)

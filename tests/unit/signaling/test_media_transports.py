@@ -11,7 +11,7 @@ from harness.plane import SDP, Client, Refusal, Stage
 from harness.slow_media import PendingOffer, QuietMedia
 from palaver.rooms.participant import TransportHandle
 from palaver.settings import LimitSettings
-from palaver.signaling.ports import Answer, BadSdp
+from palaver.signaling.ports import BadSdp, MediaNodeSdp
 
 CAP = LimitSettings().media_transports_per_peer
 
@@ -23,14 +23,14 @@ class CountingMedia(QuietMedia):
         self.open: set[TransportHandle] = set()
         self.most = 0
 
-    async def accept_offer(self, handle: TransportHandle, direction: str, sdp: str) -> Answer:
+    async def accept_offer(self, handle: TransportHandle, direction: str, sdp: str) -> MediaNodeSdp:
         self.open.add(handle)
         self.most = max(self.most, len(self.open))
         await PendingOffer()
         if "bad" in sdp:
             self.open.discard(handle)
             raise BadSdp("bad")
-        return Answer(SDP, {})
+        return MediaNodeSdp(SDP, {})
 
     def close_transport(self, handle: TransportHandle) -> None:
         self.open.discard(handle)

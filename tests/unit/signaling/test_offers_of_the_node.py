@@ -7,7 +7,7 @@ import pytest
 from harness.plane import SDP, Client, Refusal, Stage
 from harness.slow_media import QuietMedia
 from palaver.rooms.participant import TransportHandle
-from palaver.signaling.ports import Answer, BadSdp
+from palaver.signaling.ports import BadSdp, MediaNodeSdp
 
 
 class OfferingMedia(QuietMedia):
@@ -23,9 +23,9 @@ class OfferingMedia(QuietMedia):
         self.consumers.append(consumer)
         return None
 
-    async def make_offer(self, handle: TransportHandle, restart: str | None = None) -> Answer:
+    async def make_offer(self, handle: TransportHandle, restart: str | None = None) -> MediaNodeSdp:
         self.offered.append(restart)
-        return Answer(SDP, {consumer: str(mid) for mid, consumer in enumerate(dict.fromkeys(self.consumers))})
+        return MediaNodeSdp(SDP, {consumer: str(mid) for mid, consumer in enumerate(dict.fromkeys(self.consumers))})
 
     async def accept_answer(self, handle: TransportHandle, sdp: str) -> None:
         if "bad" in sdp:

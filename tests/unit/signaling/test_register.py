@@ -15,7 +15,13 @@ from palaver.errors import StartError
 from palaver.ledger import MemoryLedger, SqliteLedger
 from palaver.protocol.errors import ProtocolError
 from palaver.settings import LiveSettings
-from palaver.signaling.invitations import KEEP_ENDED_SECONDS, MAX_EXCESS_ENTRIES, SWEEP_SECONDS, Entry, Register
+from palaver.signaling.invitations import (
+    KEEP_ENDED_SECONDS,
+    MAX_EXCESS_ENTRIES,
+    SWEEP_SECONDS,
+    ReplicatedEntryStore,
+    VersionedEntry,
+)
 
 Ledger = MemoryLedger | SqliteLedger
 
@@ -25,11 +31,11 @@ def clock() -> Clock:
     return Clock(1_700_000_000.0)
 
 
-def register_of(ledger: Ledger, clock: Clock, **limits: int) -> Register:
-    return Register(ledger.entries, LiveSettings(node_settings(limits=limits)), clock)
+def register_of(ledger: Ledger, clock: Clock, **limits: int) -> ReplicatedEntryStore:
+    return ReplicatedEntryStore(ledger.entries, LiveSettings(node_settings(limits=limits)), clock)
 
 
-def ids(register: Register, after: str = "", kind: str = "room") -> list[str]:
+def ids(register: ReplicatedEntryStore, after: str = "", kind: str = "room") -> list[str]:
     return [each.id for each in register.after(kind, after)]
 
 
@@ -109,7 +115,7 @@ def test_what_cannot_be_kept_does_not_hold(clock: Clock, monkeypatch: pytest.Mon
         register.put("room", "a", b"")
     assert refused.value.reason == "unavailable"
     assert register.get("room", "a") is None
-    told = Entry("room", "b", 1)
+    told = VersionedEntry("room", "b", 1)
     register.apply_replicated([told])
     assert ids(register) == ["b"]
     monkeypatch.undo()
@@ -119,7 +125,7 @@ def test_what_cannot_be_kept_does_not_hold(clock: Clock, monkeypatch: pytest.Mon
 
 
 def test_a_ledger_of_a_program_that_keeps_no_entries_refuses_them(clock: Clock) -> None:
-    register = Register(None, LiveSettings(node_settings()), clock)
+    register = ReplicatedEntryStore(None, LiveSettings(node_settings()), clock)
     with pytest.raises(ProtocolError, match="cannot store prepared rooms"):
         register.put("room", "a", b"")
 

@@ -40,7 +40,7 @@ from palaver.doors.livekit.participant import AGENT_STORE, SERVER_INFO
 from palaver.doors.livekit.room_service import AdminApi, Administer
 from palaver.doors.livekit.twirp import TwirpError
 from palaver.doors.requests import address_of, bearer_of, claims_of, host_of
-from palaver.doors.server import DoorRequest
+from palaver.doors.server import DoorConnection
 from palaver.gateway import ClientGateway
 from palaver.protocol import events
 from palaver.protocol.close_codes import CloseCode
@@ -91,7 +91,7 @@ class Conversation(Result):
     messages: list[ChatMessage]
 
 
-class SeatHolder(Result):
+class AcceptedOffer(Result):
     number: int = 0
     """Number of the job offer that the job's current agent accepted, or 0 if no agent of the job is in the room."""
 
@@ -115,7 +115,7 @@ class AgentWorkerDoor:
             Operation("GET", "/v1/rooms/{room}/agents/{job}/chat", "getAgentChat",
                       "Get the conversation of an agent.", self._show_chat, Conversation),
             Operation("GET", "/v1/rooms/{room}/agents/{job}/seat", "getAgentSeat",
-                      "Get the offer whose agent has the seat of a job.", self._show_seat, SeatHolder),
+                      "Get the offer whose agent has the seat of a job.", self._show_seat, AcceptedOffer),
         )  # fmt: skip
         """Internal admin operations that other nodes of the cluster call on this node."""
 
@@ -127,15 +127,15 @@ class AgentWorkerDoor:
         job = None if room is None else room.jobs.get(call.path["job"])
         return Conversation([] if job is None else job.chat)
 
-    def _show_seat(self, call: OperationCall) -> SeatHolder:
+    def _show_seat(self, call: OperationCall) -> AcceptedOffer:
         room = self._rooms.get(call.path["room"])
         seat = None if room is None else room.participants.get(room.peer_of.get(call.path["job"], ""))
-        return SeatHolder(0 if seat is None or seat.session.claims is None else seat.session.claims.job)
+        return AcceptedOffer(0 if seat is None or seat.session.claims is None else seat.session.claims.job)
 
     async def _find_holder(self, room: str, job: str) -> int:
         """Return the number of the job offer that the job's current agent accepted, or 0 if unknown."""
         try:
-            return (await self._call("getAgentSeat", SeatHolder, room=room, job=job)).number
+            return (await self._call("getAgentSeat", AcceptedOffer, room=room, job=job)).number
         except TwirpError:
             return 0
 
@@ -175,7 +175,7 @@ class AgentWorkerDoor:
         worker = AgentWorker(websocket, connect, self._create_token, self._find_chat, self._find_holder)
         try:
             if await worker.register():
-                cast(DoorRequest, request.protocol).release()
+                cast(DoorConnection, request.protocol).release()
                 await worker.serve()
         except ConnectionError as error:
             log.debug("an agent worker has disconnected: %s", error)

@@ -97,7 +97,7 @@ class DataPackets:
         room.media.send_data(label, peers, packet.SerializeToString())
 
 
-class Binary(Struct):
+class Base64Payload(Struct):
     """Representation of a binary payload in a message of the signaling protocol."""
 
     base64: bytes
@@ -108,7 +108,7 @@ def data_of(payload: bytes) -> Any:
     try:
         text = payload.decode()
     except UnicodeDecodeError:
-        return msgspec.to_builtins(Binary(payload))
+        return msgspec.to_builtins(Base64Payload(payload))
     if text.startswith(("{", "[")):
         try:
             return msgspec.json.decode(text)
@@ -118,12 +118,12 @@ def data_of(payload: bytes) -> Any:
 
 
 def payload_of(data: Any) -> bytes:
-    """Convert message data to the payload of a LiveKit packet: text as UTF-8, `Binary` as bytes, and all else as JSON."""
+    """Convert message data to the payload of a LiveKit packet: text as UTF-8, `Base64Payload` as bytes, and all else as JSON."""
     if isinstance(data, str):
         return data.encode(errors="replace")
     if isinstance(data, dict) and data.keys() == {"base64"}:
         try:
-            return msgspec.convert(data, Binary).base64
+            return msgspec.convert(data, Base64Payload).base64
         except msgspec.ValidationError:
             pass
     return msgspec.json.encode(data)

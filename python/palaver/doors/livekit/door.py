@@ -17,7 +17,7 @@ from palaver.doors.livekit.participant import LiveKitParticipant
 from palaver.doors.livekit.seat import split_seat
 from palaver.doors.livekit.signal_socket import SignalSocket
 from palaver.doors.requests import HTTP_STATUS, address_of, bearer_of, claims_of, host_of
-from palaver.doors.server import DoorRequest
+from palaver.doors.server import DoorConnection
 from palaver.gateway import ClientGateway
 from palaver.protocol import events
 from palaver.protocol.methods.auth import Auth, AuthResult
@@ -69,7 +69,7 @@ class LiveKitDoor:
             may_stay = await participant.enter(room, token, seat, join_request)
             await socket.open(request)
             if may_stay:
-                cast(DoorRequest, request.protocol).release()
+                cast(DoorConnection, request.protocol).release()
                 if is_agent:
                     reports = asyncio.create_task(report_agent(participant.client), name="reports of an agent")
                 await participant.serve(join_request)
@@ -88,7 +88,9 @@ class LiveKitDoor:
         if (refusal := self._refusal_of(request, claims_of(token).video.room)) is not None:
             return refusal
         address = address_of(self._gateway, request)
-        client = InProcessClient(self._gateway, _Silent(), address=address, host=host_of(request), can_resume=False)
+        client = InProcessClient(
+            self._gateway, _NullListener(), address=address, host=host_of(request), can_resume=False
+        )
         try:
             await client.call("auth", Auth(token), AuthResult)
         except RequestRefused as error:
@@ -107,7 +109,7 @@ class LiveKitDoor:
         return _refusal(HTTPStatus.UNAUTHORIZED, "the token is missing or invalid, or lacks the grant `room`")
 
 
-class _Silent:
+class _NullListener:
     """Listener for a client that never joins a room."""
 
     def on_event(self, event: events.Event) -> None: ...

@@ -23,7 +23,7 @@ _RIDS: Final = "qhf"
 """LiveKit's rids of simulcast layers, the smallest first: quarter, half and full."""
 
 
-class SentTrack(NamedTuple):
+class PublishedTrack(NamedTuple):
     """Track that a client sends, as its offer describes it."""
 
     kind: str
@@ -31,7 +31,7 @@ class SentTrack(NamedTuple):
     """Client's own id of the track, which is `cid` in its `add_track` request."""
 
 
-class ShownTrack(NamedTuple):
+class SubscribedTrack(NamedTuple):
     """Track that a client receives, with the ids for the `a=msid` line in the node's SDP."""
 
     peer: str
@@ -74,13 +74,13 @@ def sort_layers(offer: str) -> str:
     return _SIMULCAST.sub(sort, offer)
 
 
-def sent_tracks(offer: str) -> dict[str, SentTrack]:
+def sent_tracks(offer: str) -> dict[str, PublishedTrack]:
     """Return the tracks that the client sends, by mid."""
     tracks = {}
     for section in _SECTIONS.split(offer)[1:]:
         mid, stream = _MID.search(section), _MSID.search(section)
         if mid is not None and _SENDS.search(section):
-            tracks[mid[1]] = SentTrack(section[2:7], "" if stream is None else stream[2])
+            tracks[mid[1]] = PublishedTrack(section[2:7], "" if stream is None else stream[2])
     return tracks
 
 
@@ -98,7 +98,7 @@ def first_tracks(sdp: str) -> dict[str, str]:
     """Return the id of the producer in each media section of the node's SDP, by mid, if it is the section's first producer.
 
     The value is empty for a section without a track, and for a reused section, whose stream id ends with the track's sid (see
-    `ShownTrack.stream`).
+    `SubscribedTrack.stream`).
     """
     tracks = {}
     for section in _SECTIONS.split(sdp)[1:]:
@@ -109,7 +109,7 @@ def first_tracks(sdp: str) -> dict[str, str]:
     return tracks
 
 
-def name_tracks(sdp: str, tracks: Mapping[str, ShownTrack]) -> str:
+def name_tracks(sdp: str, tracks: Mapping[str, SubscribedTrack]) -> str:
     """Return the node's SDP with LiveKit's stream and track ids in `a=msid`. Sections without a track stop sending."""
     first, *sections = _SECTIONS.split(sdp)
     named = [first]

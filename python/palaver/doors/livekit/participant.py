@@ -19,9 +19,9 @@ from livekit.protocol.rtc import LeaveRequest, RequestResponse, SignalResponse
 from palaver.doors.client import InProcessClient, RequestRefused
 from palaver.doors.livekit.ids import participant_sid, producer_of, track_sid
 from palaver.doors.livekit.media_sections import (
+    PublishedTrack,
     ReceivingSections,
-    SentTrack,
-    ShownTrack,
+    SubscribedTrack,
     first_tracks,
     name_tracks,
     receiving_sections,
@@ -30,7 +30,14 @@ from palaver.doors.livekit.media_sections import (
     sort_layers,
 )
 from palaver.doors.livekit.room_view import MIME_TYPES, RoomView, Track, mute_request
-from palaver.doors.livekit.seat import GENERATION_STEP, MAX_ANNOUNCED, VERSION_STEP, Seat, add_seat, fit_into_token
+from palaver.doors.livekit.seat import (
+    GENERATION_STEP,
+    MAX_ANNOUNCED,
+    VERSION_STEP,
+    ResumeState,
+    add_seat,
+    fit_into_token,
+)
 from palaver.doors.livekit.signal_socket import PING_SECONDS, SILENT_SECONDS, SignalSocket
 from palaver.doors.livekit.subscriber_connection import SUBSCRIBER, SubscriberConnection
 from palaver.doors.livekit.subscriptions import Subscriptions
@@ -89,7 +96,7 @@ _unknown_requests: set[str] = set()
 """Unsupported request types that have been logged, so that each type is logged only once."""
 
 
-class Announcement(NamedTuple):
+class PendingTrack(NamedTuple):
     """Track that a client has announced with `add_track`. The track is published once an offer contains it."""
 
     id: str
@@ -101,7 +108,7 @@ class LiveKitParticipant:
     """One signaling connection of a LiveKit client. Call `enter`, and then `serve` if `enter` returns True.
 
     A resume creates a new instance, possibly at another node. State that must outlast a connection is therefore restored from
-    the room, from the client's `sync_state`, or from the `Seat` in the client's token.
+    the room, from the client's `sync_state`, or from the `ResumeState` in the client's token.
     """
 
     def __init__(
@@ -129,7 +136,7 @@ class LiveKitParticipant:
         self._token = ""
         self._is_agent = False
         """Whether the client is an agent that has joined with the token of a job offer."""
-        self._seat: Seat | None = None
+        self._seat: ResumeState | None = None
         """Resume state in the last token that was sent to the client."""
         self._generation = 0
         """Counter that increases with each SDP offer of the client, sent as `generation` in `sdpOffer`."""
@@ -138,7 +145,7 @@ class LiveKitParticipant:
         """Whether tracks may share a MediaStream for lip sync. Firefox cannot tell the ids of such tracks apart."""
         self._first_producers: dict[str, str] = {}
         """Id of the first producer that each media section has carried, by mid. Used to detect reused sections."""
-        self._announced: dict[str, Announcement] = {}
+        self._announced: dict[str, PendingTrack] = {}
         """Announced tracks that no offer has contained yet, by the client's track id."""
         self._permission: rtc.SubscriptionPermission | None = None
         """Client's rule for who may subscribe to its tracks. None allows everybody."""
@@ -167,7 +174,7 @@ class LiveKitParticipant:
         assert self._subscriptions is not None, "the client has joined"
         return self._subscriptions
 
-    async def enter(self, room: str, token: str, seat: Seat | None, request: rtc.JoinRequest) -> bool:
+    async def enter(self, room: str, token: str, seat: ResumeState | None, request: rtc.JoinRequest) -> bool:
         """Join the room or resume a session, and queue the first messages.
 
         Return False if the client was sent a `leave` message instead. Raise RequestRefused if the token is invalid, or
@@ -228,7 +235,7 @@ class LiveKitParticipant:
         self._socket.send(SignalResponse(join=response))
         self.subscriptions.update()
 
-    async def _resume(self, room: str, seat: Seat, sid: str) -> bool:
+    async def _resume(self, room: str, seat: ResumeState, sid: str) -> bool:
         """Resume a session. Return False if the client must rejoin: its session, missed events or transport are lost."""
         point = Resume(seat.ticket, seat.last_seq, seat.epoch)
         joined = await self.client.join(Join(room, token=self._token, resume=point))
@@ -259,7 +266,7 @@ class LiveKitParticipant:
         )
         return view
 
-    def _restore_publishing(self, seat: Seat) -> None:
+    def _restore_publishing(self, seat: ResumeState) -> None:
         """Restore the subscription permission and the announced but unpublished tracks of a resuming client."""
         # The last token may not have reached the client, so the allow-lists of published tracks count, too.
         allow_lists = [track.allow for track in self.view.tracks.values() if track.allow is not None]
@@ -276,7 +283,7 @@ class LiveKitParticipant:
             if id not in self.view.tracks:
                 with contextlib.suppress(DecodeError):
                     request = rtc.AddTrackRequest.FromString(serialized)
-                    self._announced[request.cid] = Announcement(id, request)
+                    self._announced[request.cid] = PendingTrack(id, request)
 
     def _restart(self) -> None:
         """Ask the client to join again with new peer connections. The new session replaces the current one."""
@@ -285,13 +292,13 @@ class LiveKitParticipant:
         self._socket.finish()
 
     def _refresh_token(self) -> None:
-        """Send the client a token with its current resume state (`Seat`), if that state has changed."""
+        """Send the client a token with its current resume state (`ResumeState`), if that state has changed."""
         point = self.client.resume_point
         if point is None or point.epoch is None:
             return
         audience = self._allowed_for(None)
         announced = [(id, request.SerializeToString()) for id, request in self._announced.values()]
-        seat = Seat(
+        seat = ResumeState(
             point.ticket,
             point.last_seq,
             point.epoch,
@@ -414,7 +421,7 @@ class LiveKitParticipant:
         """Assign an id to a track that the client is about to offer."""
         if len(self._announced) >= MAX_ANNOUNCED:
             del self._announced[next(iter(self._announced))]
-        announced = self._announced[request.cid] = Announcement(secrets.token_hex(8), request)
+        announced = self._announced[request.cid] = PendingTrack(secrets.token_hex(8), request)
         track = _track_of(announced, self.view.me)
         response = rtc.TrackPublishedResponse(cid=request.cid, track=track.info)
         self._refresh_token()  # first, so that a client that knows the id can resume with the announcement
@@ -454,7 +461,7 @@ class LiveKitParticipant:
             self._refresh_token()
         self._request_offer()
 
-    async def _publish(self, sent: Mapping[str, SentTrack]) -> None:
+    async def _publish(self, sent: Mapping[str, PublishedTrack]) -> None:
         """Publish the announced tracks in an SDP offer, and close producers whose section was reused or has stopped sending."""
         view = self.view
         own = {track.mid: track for track in view.tracks.values() if track.peer == view.me}
@@ -527,7 +534,7 @@ class LiveKitParticipant:
             if allowed.all_tracks or sid in allowed.track_sids
         ) - {""}
 
-    def _announcement_of(self, sent: SentTrack, is_published: bool) -> Announcement | None:
+    def _announcement_of(self, sent: PublishedTrack, is_published: bool) -> PendingTrack | None:
         """Remove and return the `add_track` announcement for a track in an SDP offer, or return None.
 
         Some browsers use a different track id in the offer. For an unpublished section with an unknown id, take the
@@ -541,7 +548,7 @@ class LiveKitParticipant:
 
     # --- receiving ---
 
-    def _tracks_of(self, producers: Mapping[str, str]) -> dict[str, ShownTrack]:
+    def _tracks_of(self, producers: Mapping[str, str]) -> dict[str, SubscribedTrack]:
         """Return the track for each mid of `producers`. Skip producers that have been closed.
 
         Browsers read the track id of a media section only once. When a section is used again, the stream id therefore contains
@@ -551,7 +558,9 @@ class LiveKitParticipant:
         for mid, id in producers.items():
             if track := self.view.tracks.get(id):
                 is_first = self._first_producers.setdefault(mid, id) == id
-                shown[mid] = ShownTrack(track.peer, id, track.sync_group if is_first and self._syncs_tracks else "")
+                shown[mid] = SubscribedTrack(
+                    track.peer, id, track.sync_group if is_first and self._syncs_tracks else ""
+                )
         return shown
 
     async def _accept_answer(self, answer: rtc.SessionDescription) -> None:
@@ -602,7 +611,7 @@ def _ice_servers(joined: JoinResult) -> list[rtc.ICEServer]:
     ]
 
 
-def _track_of(announced: Announcement, peer: str) -> Track:
+def _track_of(announced: PendingTrack, peer: str) -> Track:
     id, request = announced
     kind: Kind = "video" if request.type else "audio"
     default: Source = "camera" if kind == "video" else "microphone"

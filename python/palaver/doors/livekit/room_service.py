@@ -23,7 +23,7 @@ from palaver.doors.livekit.room_view import Track, permission_of, profile_of
 from palaver.doors.livekit.track_sources import FROM_LIVEKIT
 from palaver.doors.livekit.twirp import Method, TwirpError
 from palaver.protocol.types import LIVEKIT_METADATA
-from palaver.rooms.rights import RANK, Claims, RoleRevocations, is_moderator
+from palaver.rooms.rights import RANK, Claims, RoleDemotions, is_moderator
 from palaver.signaling.plane import SignalingPlane
 
 T = TypeVar("T")
@@ -97,14 +97,14 @@ class AdminTokens:
         self._call = AdminApi(administer)
         self.operations = (
             Operation("GET", "/v1/rooms/{room}/demotions/{identity}", "getDemotion",
-                      "Get the role that a participant was demoted to.", self._show_demotion, RoleRevocations),
+                      "Get the role that a participant was demoted to.", self._show_demotion, RoleDemotions),
         )  # fmt: skip
         """Internal admin operations that other nodes of the cluster call on this node."""
 
-    def _show_demotion(self, call: OperationCall) -> RoleRevocations:
+    def _show_demotion(self, call: OperationCall) -> RoleDemotions:
         room, identity = self._rooms.get(call.path["room"]), call.path["identity"]
         demotion = None if room is None else room.role_revocations.roles.get(identity)
-        return RoleRevocations({} if demotion is None else {identity: demotion})
+        return RoleDemotions({} if demotion is None else {identity: demotion})
 
     async def verify(self, token: str) -> Claims:
         """Return the claims of a token, with the current role of its holder. Raise ProtocolError or TwirpError."""
@@ -112,7 +112,7 @@ class AdminTokens:
         room, identity = claims.grants.room, claims.identity
         if not (claims.grants.room_admin and room and identity):
             return claims
-        demotions = await self._call("getDemotion", RoleRevocations, room=room, identity=identity)
+        demotions = await self._call("getDemotion", RoleDemotions, room=room, identity=identity)
         role = demotions.role_of(claims)
         if role == claims.role:
             return claims

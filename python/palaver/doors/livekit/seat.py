@@ -20,11 +20,11 @@ MAX_ANNOUNCED: Final = 32
 
 T = TypeVar("T")
 
-SeatCounter = Annotated[int, Meta(ge=0, le=2**31)]
+ResumeCounter = Annotated[int, Meta(ge=0, le=2**31)]
 """Counter in the resume state from a client, bounded so that it still fits LiveKit's 32-bit fields after a resume raises it."""
 
 
-class Seat(Struct, frozen=True, array_like=True):
+class ResumeState(Struct, frozen=True, array_like=True):
     """State that a LiveKit client needs to resume its session.
 
     The state is not signed: the ticket works only with a token of the same identity, and other fields affect only that client.
@@ -33,9 +33,9 @@ class Seat(Struct, frozen=True, array_like=True):
     ticket: str
     last_seq: int
     epoch: int
-    version: SeatCounter
+    version: ResumeCounter
     """Highest `ParticipantInfo.version` that the client had been sent when the token was issued."""
-    generation: SeatCounter
+    generation: ResumeCounter
     """Counter of the client's SDP offers, as last sent in `generation` of `sdpOffer`."""
     joined_at: Annotated[int, Meta(ge=0, le=2**62)] = 0
     """Time of the join, in seconds since the Unix epoch."""
@@ -56,18 +56,18 @@ def fit_into_token(items: Iterable[T]) -> tuple[T, ...]:
     return tuple(fitting)
 
 
-def add_seat(token: str, seat: Seat) -> str:
+def add_seat(token: str, seat: ResumeState) -> str:
     """Return the JWT with the encoded resume state appended as a fourth segment. LiveKit clients treat tokens as opaque."""
     return f"{token}.{base64.urlsafe_b64encode(msgspec.msgpack.encode(seat)).decode().rstrip('=')}"
 
 
-def split_seat(token: str) -> tuple[str, Seat | None]:
+def split_seat(token: str) -> tuple[str, ResumeState | None]:
     """Split a token into the plain JWT and the appended resume state, which is None if it is missing or invalid."""
     if token.count(".") != 3:
         return token, None
     token, _, text = token.rpartition(".")
     try:
         packed = base64.urlsafe_b64decode(text + "=" * (-len(text) % 4))
-        return token, msgspec.msgpack.decode(packed, type=Seat)
+        return token, msgspec.msgpack.decode(packed, type=ResumeState)
     except (ValueError, msgspec.DecodeError):
         return token, None

@@ -11,7 +11,7 @@ from typing import Final
 from livekit.protocol.rtc import SessionDescription, SignalResponse
 
 from palaver.doors.client import InProcessClient, RequestRefused
-from palaver.doors.livekit.media_sections import ReceivingSections, ShownTrack, name_tracks
+from palaver.doors.livekit.media_sections import ReceivingSections, SubscribedTrack, name_tracks
 from palaver.protocol.methods.session import Empty
 from palaver.protocol.methods.transport import RequestOffer, RequestOfferResult, SdpAnswer
 from palaver.protocol.types import Restart
@@ -36,7 +36,7 @@ class SubscriberConnection:
         self,
         client: InProcessClient,
         sections: ReceivingSections,
-        tracks_of: Callable[[Mapping[str, str]], dict[str, ShownTrack]],
+        tracks_of: Callable[[Mapping[str, str]], dict[str, SubscribedTrack]],
         send: Callable[[SignalResponse], None],
     ) -> None:
         """Create the connection state. `tracks_of` maps producers by mid to tracks by mid, and skips closed producers."""

@@ -17,11 +17,11 @@ from palaver.gossip.credential_keeper import CredentialKeeper
 from palaver.links.nats.handshake import (
     INTRODUCTION,
     Greeting,
-    Introduction,
+    HandshakeProof,
     LinkRequest,
     MemberAdmission,
 )
-from palaver.links.port import Member
+from palaver.links.port import NodeIncarnation
 
 if TYPE_CHECKING:
     from palaver.links.nats.links import NatsLinks
@@ -48,13 +48,13 @@ class NatsSubjects:
         self.prefix = f"palaver.{quote(cluster, safe='').replace('.', '%2E')}"
         self.all_members = f"{self.prefix}.all"
 
-    def of(self, member: Member, what: str) -> str:
+    def of(self, member: NodeIncarnation, what: str) -> str:
         """Return a member's subject for one kind of message: "greeting", "call" (a LinkRequest), "packet", or "*" for all."""
         return f"{self.prefix}.{member.node}.{member.life}.{what}"
 
 
 class _PendingRequest(Struct):
-    member: Member
+    member: NodeIncarnation
     greeting: Greeting
     link: int
     heartbeats: int = 0
@@ -67,7 +67,7 @@ class NatsDiscovery:
     """
 
     def __init__(
-        self, keeper: CredentialKeeper, banned: Container[str], me: Member, name: str, links: NatsLinks
+        self, keeper: CredentialKeeper, banned: Container[str], me: NodeIncarnation, name: str, links: NatsLinks
     ) -> None:
         self.subjects = NatsSubjects(keeper.cluster)
         self.admission = MemberAdmission(keeper, me.life, banned)
@@ -106,7 +106,7 @@ class NatsDiscovery:
         self._heartbeats_since_announcement = 0
         self._links.connection.publish(self.subjects.all_members, encode(self.admission.greeting))
 
-    def _greet(self, member: Member) -> None:
+    def _greet(self, member: NodeIncarnation) -> None:
         subject = self.subjects.of(member, "greeting")
         self._links.connection.publish(subject, encode(self.admission.greeting))
 
@@ -133,7 +133,7 @@ class NatsDiscovery:
             self._establish(member, greeting)
             self._request_link(member, greeting)
 
-    def _admit(self, greeting: Greeting) -> Member | None:
+    def _admit(self, greeting: Greeting) -> NodeIncarnation | None:
         """Return the sender of a greeting, or None if it is not admitted or the rate limit is exceeded."""
         self._greeting_count += 1
         if self._greeting_count > GREETINGS_PER_HEARTBEAT:
@@ -147,18 +147,18 @@ class NatsDiscovery:
             return None
         return member
 
-    def _log_refusal(self, member: Member, reason: str) -> None:
+    def _log_refusal(self, member: NodeIncarnation, reason: str) -> None:
         now = asyncio.get_running_loop().time()
         if now - self._refusal_logged_at >= REFUSAL_LOG_SECONDS:
             self._refusal_logged_at = now
             log.warning("refused a link to a node that may not be a member: %s", reason, extra={"member": member.node})
 
-    def _is_linked(self, member: Member) -> bool:
+    def _is_linked(self, member: NodeIncarnation) -> bool:
         """Return whether there is a link with the member, or with a newer process of the same node."""
         link = self._links.link_with(member.node)
         return link is not None and link.member.life >= member.life
 
-    def _establish(self, member: Member, greeting: Greeting) -> None:
+    def _establish(self, member: NodeIncarnation, greeting: Greeting) -> None:
         """Verify the signature of a greeting, and end the link with an earlier process of the node."""
         self.pairwise.establish(greeting.hello)
         link = self._links.link_with(member.node)
@@ -167,14 +167,14 @@ class NatsDiscovery:
 
     # --- link requests ---
 
-    def _request_link(self, member: Member, greeting: Greeting) -> None:
+    def _request_link(self, member: NodeIncarnation, greeting: Greeting) -> None:
         link = secrets.randbits(63)
         self._pending_requests[member.node] = _PendingRequest(member, greeting, link)
         request = LinkRequest(self.admission.greeting, self._introduction(member, link))
         self._links.connection.publish(self.subjects.of(member, "call"), encode(request))
 
-    def _introduction(self, member: Member, link: int) -> bytes:
-        return self.pairwise.seal(member.node, encode(Introduction(link, self._name)), type=INTRODUCTION)
+    def _introduction(self, member: NodeIncarnation, link: int) -> bytes:
+        return self.pairwise.seal(member.node, encode(HandshakeProof(link, self._name)), type=INTRODUCTION)
 
     def handle_request(self, request: LinkRequest) -> None:
         member = self._admit(request.greeting)
@@ -184,7 +184,7 @@ class NatsDiscovery:
         opened = self.pairwise.open(request.introduction)
         if opened is None or (opened.sender_id, opened.type) != (member.node, INTRODUCTION):
             return
-        introduction = decode(opened.payload, type=Introduction)
+        introduction = decode(opened.payload, type=HandshakeProof)
         link = self._links.link_with(member.node)
         if link is not None:
             self._links.end_replaced_link(link, "the other node has opened another link")
@@ -194,7 +194,7 @@ class NatsDiscovery:
 
     def handle_answer(self, opened: Opened) -> None:
         """Open a link after the other member has answered this node's link request with its introduction."""
-        introduction = decode(opened.payload, type=Introduction)
+        introduction = decode(opened.payload, type=HandshakeProof)
         pending = self._pending_requests.get(opened.sender_id)
         if pending is None or pending.link != introduction.link:
             return

@@ -1,9 +1,9 @@
 """Handshake of links over NATS, and the admission of members.
 
 Each node regularly publishes a `Greeting` to all others. A node without a link to the sender replies with its own. Once both
-have the other's greeting, the node with the smaller id sends a `LinkRequest` with an encrypted `Introduction`, and the other one
-replies with its own `Introduction`. Anybody can send or replay greetings. Encrypted messages can only come from their sender,
-and are accepted once.
+have the other's greeting, the node with the smaller id sends a `LinkRequest` with an encrypted `HandshakeProof`, and the other
+one replies with its own `HandshakeProof`. Anybody can send or replay greetings. Encrypted messages can only come from their
+sender, and are accepted once.
 """
 
 from __future__ import annotations
@@ -17,7 +17,7 @@ from msgspec import Struct
 from palaver.core import PairwiseLinks, node_id_of
 from palaver.gossip.credential_keeper import CredentialKeeper
 from palaver.gossip.invitation import TICKET_BYTES, is_signed
-from palaver.links.port import Member
+from palaver.links.port import NodeIncarnation
 
 VERSION: Final = 1
 INTRODUCTION: Final = 5
@@ -41,10 +41,10 @@ class LinkRequest(Struct, frozen=True):
 
     greeting: Greeting
     introduction: bytes
-    """Encrypted Introduction, which proves the sender's identity and contains the id of the new link."""
+    """Encrypted `HandshakeProof`, which proves the sender's identity and contains the id of the new link."""
 
 
-class Introduction(Struct, frozen=True):
+class HandshakeProof(Struct, frozen=True):
     """Encrypted message by which each side of a new link proves its identity."""
 
     link: int
@@ -66,10 +66,10 @@ class MemberAdmission:
         credentials = self._keeper.credentials
         return Greeting(self.pairwise.hello, b"" if credentials is None else credentials.ticket)
 
-    def sender_of(self, greeting: Greeting) -> Member:
+    def sender_of(self, greeting: Greeting) -> NodeIncarnation:
         """Return the claimed sender of a greeting, without verification. Raises CoreError for a greeting of another cluster."""
         public_key = PairwiseLinks.greeter(greeting.hello, cluster=self._keeper.cluster)
-        return Member(node_id_of(public_key), int.from_bytes(greeting.hello[16:24], "little"))
+        return NodeIncarnation(node_id_of(public_key), int.from_bytes(greeting.hello[16:24], "little"))
 
     def refusal_reason(self, greeting: Greeting) -> str | None:
         """Return why the sender of a greeting is not admitted, or None if it is."""

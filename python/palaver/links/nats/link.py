@@ -14,7 +14,7 @@ from typing import Final, Literal
 
 from palaver.core import CoreError
 from palaver.links.nats.handshake import Greeting
-from palaver.links.port import MAX_MESSAGE_BYTES, MAX_SILENT_HEARTBEATS, LinkTraffic, Member
+from palaver.links.port import MAX_MESSAGE_BYTES, MAX_SILENT_HEARTBEATS, LinkTraffic, NodeIncarnation
 
 HEADER: Final = Struct("<QQQ")
 """Packet header: link id, packet number, and number of bytes received in the other direction."""
@@ -51,7 +51,7 @@ class NatsLink:
     def __init__(
         self,
         *,
-        member: Member,
+        member: NodeIncarnation,
         number: int,
         greeting: Greeting,
         publish: Callable[[PacketType, bytes], int],

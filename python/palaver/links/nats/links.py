@@ -32,13 +32,13 @@ from palaver.links.nats.handshake import (
     INTRODUCTION,
     TICKET_RENEWAL,
     Greeting,
-    Introduction,
+    HandshakeProof,
     LinkRequest,
 )
 from palaver.links.nats.link import DATA, LINK_ABORTED, LINK_CLOSED, NODE_LEFT, NatsLink, PacketType
 from palaver.links.nats.roster import NatsRoster
 from palaver.links.open_links import OpenLinks
-from palaver.links.port import HEARTBEAT_SECONDS, MAX_QUEUED_BYTES, LinkListener, Member, check_size
+from palaver.links.port import HEARTBEAT_SECONDS, MAX_QUEUED_BYTES, LinkListener, NodeIncarnation, check_size
 from palaver.settings.groups import ClusterSettings
 
 log = logging.getLogger(__name__)
@@ -68,7 +68,7 @@ class NatsLinks(OpenLinks[NatsLink]):
         contains signed bans by node id. These nodes get no link, and the bans are sent to every new member.
         """
         super().__init__()
-        self.me = Member(keeper.keys.node_id, life)
+        self.me = NodeIncarnation(keeper.keys.node_id, life)
         self._roster = roster
         self._banned = banned
         self._on_notice = on_notice
@@ -89,7 +89,7 @@ class NatsLinks(OpenLinks[NatsLink]):
         self.connection.start()
         self._heartbeat_timer = asyncio.get_running_loop().call_later(HEARTBEAT_SECONDS, self._send_heartbeats)
 
-    def send(self, to: Member, message: bytes) -> bool:
+    def send(self, to: NodeIncarnation, message: bytes) -> bool:
         check_size(message)
         link = self._link(to)
         if link is None:
@@ -103,10 +103,10 @@ class NatsLinks(OpenLinks[NatsLink]):
                 self._end_link(link, f"the member reads too slowly: {link.waiting} bytes are queued", LINK_ABORTED)
         return True
 
-    def pipe(self, to: Member) -> None:
+    def pipe(self, to: NodeIncarnation) -> None:
         return None
 
-    def flush(self, to: Member) -> bool:
+    def flush(self, to: NodeIncarnation) -> bool:
         link = self._link(to)
         if link is None:
             return True
@@ -118,7 +118,7 @@ class NatsLinks(OpenLinks[NatsLink]):
         self.connection.request_confirmation()
         return False
 
-    def close(self, to: Member, why: str) -> None:
+    def close(self, to: NodeIncarnation, why: str) -> None:
         link = self._link(to)
         if link is not None:
             self._end_link(link, why, LINK_CLOSED)
@@ -183,7 +183,7 @@ class NatsLinks(OpenLinks[NatsLink]):
         self._end_link(link, why)
         self._report_end(link)
 
-    def open_link(self, member: Member, greeting: Greeting, introduction: Introduction) -> None:
+    def open_link(self, member: NodeIncarnation, greeting: Greeting, introduction: HandshakeProof) -> None:
         """Open a link after the handshake."""
         pairwise, subject = self.discovery.pairwise, self.discovery.subjects.of(member, "packet")
 
@@ -218,7 +218,7 @@ class NatsLinks(OpenLinks[NatsLink]):
             self._send(link.member, TICKET_RENEWAL, encode(self.discovery.admission.greeting))
         self.check_admission()
 
-    def _send(self, member: Member, kind: int, payload: bytes) -> None:
+    def _send(self, member: NodeIncarnation, kind: int, payload: bytes) -> None:
         sealed = self.discovery.pairwise.seal(member.node, payload, type=kind)
         self.connection.publish(self.discovery.subjects.of(member, "packet"), sealed)
 

@@ -14,7 +14,7 @@ from typing import Final
 from msgspec import Struct
 
 from palaver.core import Status, events
-from palaver.links.port import HEARTBEAT_SECONDS, Member
+from palaver.links.port import HEARTBEAT_SECONDS, NodeIncarnation
 from palaver.observe import member_names
 
 FIRST_REPORT_HEARTBEATS: Final = round(1.0 / HEARTBEAT_SECONDS)
@@ -25,7 +25,7 @@ FORGET_HEARTBEATS: Final = round(60.0 / HEARTBEAT_SECONDS)
 
 
 class _KnownMember(Struct):
-    member: Member
+    member: NodeIncarnation
     name: str
     is_linked: bool = True
     missing_heartbeats: int = 0
@@ -52,18 +52,18 @@ class NatsRoster:
         if self._heartbeats_left is None:
             self._heartbeats_left = FIRST_REPORT_HEARTBEATS
 
-    def linked(self, member: Member, name: str) -> None:
+    def linked(self, member: NodeIncarnation, name: str) -> None:
         self._known[member.node] = _KnownMember(member, name)
         member_names.set_name(member.node, name)
         self._report()
 
-    def unlinked(self, member: Member) -> None:
+    def unlinked(self, member: NodeIncarnation) -> None:
         known = self._known.get(member.node)
         if known is not None:
             known.is_linked = False
             self._report()
 
-    def departed(self, member: Member) -> None:
+    def departed(self, member: NodeIncarnation) -> None:
         self._known.pop(member.node, None)
 
     def tick(self) -> None:
@@ -84,7 +84,7 @@ class NatsRoster:
             self._changed(events.ViewChanged(()) if self._known else events.Alone())
 
 
-def as_gossip_member(member: Member, name: str, is_linked: bool) -> events.Member:
+def as_gossip_member(member: NodeIncarnation, name: str, is_linked: bool) -> events.Member:
     """Convert a member of a NATS cluster to the gossip driver's `events.Member`, with default values for unknown fields."""
     status: Status = "alive" if is_linked else "unreachable"
     return events.Member(

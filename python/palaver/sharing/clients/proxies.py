@@ -12,7 +12,7 @@ from typing import Final
 
 from msgspec import UNSET
 
-from palaver.links.port import CallSoon, Links, Member
+from palaver.links.port import CallSoon, Links, NodeIncarnation
 from palaver.native import ClientLink, ClientProxy, HeartbeatCache, HeartbeatCaches
 from palaver.protocol.close_codes import CloseCode
 from palaver.protocol.codec import JSON, MSGPACK, split_frames
@@ -36,7 +36,7 @@ MIN_HEARTBEAT_SECONDS: Final = 1.0
 """Minimum interval between heartbeats that this node answers itself, in seconds. More frequent ones go to the room's owner,
 which enforces the rate limits."""
 
-ProcessHandoff = Callable[[Member, wire.ClientAttached, Connection, list[bytes]], bool]
+ProcessHandoff = Callable[[NodeIncarnation, wire.ClientAttached, Connection, list[bytes]], bool]
 """Function that passes a client with its socket and buffered messages to another process on this machine.
 Returns False if the client stays here."""
 
@@ -84,7 +84,7 @@ class _ProxiedClient:
         self.buffered = BufferedMessages(client.messages)
         self.resume_point = ResumePoint(client.session, client.connection.binary)
         self.heartbeats = HeartbeatCache(caches, self.resume_point, self.connection.binary)
-        self.owner: Member | None = None
+        self.owner: NodeIncarnation | None = None
         """Node to which the client is forwarded; None during the search for the room's owner."""
         self.link: ClientLink | None = None
         """Native link to the room's owner, which forwards the client's messages."""
@@ -133,7 +133,7 @@ class ClientProxies:
         else:  # Messages received together with the request must arrive first.
             self._soon(find)
 
-    def _owner_found(self, proxy: _ProxiedClient, owner: Member | None) -> None:
+    def _owner_found(self, proxy: _ProxiedClient, owner: NodeIncarnation | None) -> None:
         connection, resume_point = proxy.connection, proxy.resume_point
         if proxy.span is not None:
             proxy.span.end(resume_point.session, proxy.room)
@@ -174,7 +174,7 @@ class ClientProxies:
                 self.received_together(connection, [message])
             self._open_fast_path(proxy, owner)
 
-    def _open_fast_path(self, proxy: _ProxiedClient, owner: Member) -> None:
+    def _open_fast_path(self, proxy: _ProxiedClient, owner: NodeIncarnation) -> None:
         """Let the native core forward the client's messages from now on, if they are JSON."""
         connection, link = proxy.connection, self._client_links.get(owner)
         if link is not None and connection.is_open and not connection.binary:
@@ -216,7 +216,7 @@ class ClientProxies:
 
     # --- from the room's owner ---
 
-    def send_frames(self, member: Member, number: int, frames: bytes) -> None:
+    def send_frames(self, member: NodeIncarnation, number: int, frames: bytes) -> None:
         proxy = self._proxies.get(number)
         if proxy is None or proxy.owner != member:
             return
@@ -228,19 +228,19 @@ class ClientProxies:
             self._slow.add(number)
             self._report_backpressure(proxy, True)
 
-    def close(self, member: Member, message: wire.CloseClient) -> None:
+    def close(self, member: NodeIncarnation, message: wire.CloseClient) -> None:
         proxy = self._proxies.get(message.client)
         if proxy is not None and proxy.owner == member:
             proxy.connection.close(message.code, message.reason)
 
-    def redirect(self, member: Member, number: int) -> None:
+    def redirect(self, member: NodeIncarnation, number: int) -> None:
         """Forward a client to the new owner of its room."""
         proxy = self._proxies.get(number)
         if proxy is not None and proxy.owner == member:
             self._links.send(member, wire.encode(wire.ClientDetached(number, CloseCode.STATE_GAP)))
             self._find_new_owner(proxy)
 
-    def link_lost(self, member: Member) -> None:
+    def link_lost(self, member: NodeIncarnation) -> None:
         """Forward the clients of a lost node to the new owners of their rooms."""
         for proxy in [proxy for proxy in self._proxies.values() if proxy.owner == member]:
             self._find_new_owner(proxy)

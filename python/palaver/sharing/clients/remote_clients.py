@@ -6,7 +6,7 @@ import logging
 from collections.abc import Callable
 from typing import Final, Self
 
-from palaver.links.port import CallSoon, Links, Member
+from palaver.links.port import CallSoon, Links, NodeIncarnation
 from palaver.native import ClientLink, Outbox, Outboxes
 from palaver.protocol.close_codes import CloseCode
 from palaver.protocol.codec import BINARY, TEXT, data_frame
@@ -50,7 +50,7 @@ class RemoteClient(Outbox):
         outboxes: Outboxes[RemoteClient],
         links: Links,
         link: ClientLink,
-        home: Member,
+        home: NodeIncarnation,
         id: int,
         attached: wire.ClientAttached,
     ) -> None:
@@ -145,7 +145,7 @@ class RemoteClients:
     def __len__(self) -> int:
         return sum(len(link.remote_clients) for link in self._client_links.values())
 
-    def attach(self, home: Member, message: wire.ClientAttached) -> None:
+    def attach(self, home: NodeIncarnation, message: wire.ClientAttached) -> None:
         link = self._client_links[home]
         client = RemoteClient(
             outboxes=self._outboxes, links=self._links, link=link, home=home, id=self._next_id(), attached=message
@@ -153,7 +153,7 @@ class RemoteClients:
         link.remote_clients[message.client] = client
         self._signaling.connected(client, message.session, message.last_seq)
 
-    def received(self, home: Member, number: int, messages: list[bytes]) -> None:
+    def received(self, home: NodeIncarnation, number: int, messages: list[bytes]) -> None:
         client = self._clients_of(home).get(number)
         if client is not None and client.is_open:
             try:
@@ -161,18 +161,18 @@ class RemoteClients:
             except Exception as error:
                 client.fail(error)
 
-    def set_slow(self, home: Member, message: wire.ClientBackpressure) -> None:
+    def set_slow(self, home: NodeIncarnation, message: wire.ClientBackpressure) -> None:
         client = self._clients_of(home).get(message.client)
         if client is not None:
             client.set_slow(message.is_slow)
 
-    def detach(self, home: Member, number: int, code: int) -> None:
+    def detach(self, home: NodeIncarnation, number: int, code: int) -> None:
         """Disconnect a remote client whose socket has closed, or that is now forwarded to another node."""
         client = self._clients_of(home).pop(number, None)
         if client is not None:
             self._disconnect(client, code)
 
-    def home_lost(self, home: Member, code: int) -> None:
+    def home_lost(self, home: NodeIncarnation, code: int) -> None:
         """Disconnect all clients of a node whose link has closed."""
         clients = self._clients_of(home)
         disconnected = [*clients.values()]
@@ -197,7 +197,7 @@ class RemoteClients:
         for client, _ in self._outboxes.flush():
             client.flush()
 
-    def _clients_of(self, home: Member) -> dict[int, RemoteClient]:
+    def _clients_of(self, home: NodeIncarnation) -> dict[int, RemoteClient]:
         """Return the remote clients of one node, by their connection ids at that node."""
         return self._client_links[home].remote_clients
 

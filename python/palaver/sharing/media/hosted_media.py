@@ -10,7 +10,7 @@ from typing import Any, Final, cast
 from msgspec import Struct
 from msgspec.structs import astuple
 
-from palaver.links.port import CallLater, CallSoon, Links, Member
+from palaver.links.port import CallLater, CallSoon, Links, NodeIncarnation
 from palaver.rooms.participant import LOSSY_CHANNEL
 from palaver.sharing import wire
 from palaver.sharing.media.rpc import COMMANDS, EVENTS, room_of
@@ -36,7 +36,7 @@ class _HostedRoom:
     """Media of one room that another node owns."""
 
     def __init__(self) -> None:
-        self.owner: Member | None = None
+        self.owner: NodeIncarnation | None = None
         """Node that owns the room and controls its media; None until the next owner takes over."""
         self.term = 0
         self.transports: set[TransportHandle] = set()
@@ -77,7 +77,7 @@ class HostedMedia:
 
     # --- from a room's owner ---
 
-    def handle_call(self, member: Member, message: wire.MediaCall) -> None:
+    def handle_call(self, member: NodeIncarnation, message: wire.MediaCall) -> None:
         signature = COMMANDS.get(message.method)
         call = None if signature is None else signature.decode(message.arguments)
         hosted = None if call is None else self._room_for(member, message)
@@ -98,7 +98,7 @@ class HostedMedia:
             if message.method == "keep_only":
                 self._deliver_soon(message.room)
 
-    def _room_for(self, member: Member, message: wire.MediaCall) -> _HostedRoom | None:
+    def _room_for(self, member: NodeIncarnation, message: wire.MediaCall) -> _HostedRoom | None:
         """Return the hosted room that a command is for, or None if the sender must not control the room's media.
 
         A new owner continues existing media with the command `keep_only`. Any other first command starts with new media.
@@ -132,7 +132,7 @@ class HostedMedia:
         except MediaUnavailable as error:
             log.info("the media node did not carry out a command: %s", error, extra={"verb": method})
 
-    async def _call_and_reply(self, member: Member, message: wire.MediaCall, call: Struct) -> None:
+    async def _call_and_reply(self, member: NodeIncarnation, message: wire.MediaCall, call: Struct) -> None:
         error_class, error_message, line, result = "", "", None, b""
         try:
             result = wire.encode(await self._plane.within(getattr(self.engine, message.method)(*astuple(call))))
@@ -147,13 +147,13 @@ class HostedMedia:
 
     # --- change of owner ---
 
-    def owner_left(self, member: Member, room: str) -> None:
+    def owner_left(self, member: NodeIncarnation, room: str) -> None:
         hosted = self._rooms.get(room)
         if hosted is not None and hosted.owner == member:
             hosted.owner = None
             self._start_timeout(room, hosted)
 
-    def unlinked(self, member: Member) -> None:
+    def unlinked(self, member: NodeIncarnation) -> None:
         for room in [room for room, hosted in self._rooms.items() if hosted.owner == member]:
             self.owner_left(member, room)
 

@@ -7,11 +7,11 @@ from typing import Final, cast
 
 from msgspec.structs import astuple
 
-from palaver.links.port import CallLater, Links, Member
+from palaver.links.port import CallLater, Links, NodeIncarnation
 from palaver.sharing import wire
 from palaver.sharing.clients.remote_clients import RemoteClient
 from palaver.sharing.media.hosted_media import HostedMedia
-from palaver.sharing.media.remote_media_node import Promise, RemoteMediaNode
+from palaver.sharing.media.remote_media_node import FutureLike, RemoteMediaNode
 from palaver.sharing.media.rpc import EVENTS, room_of
 from palaver.sharing.ownership import Ownership
 from palaver.signaling.plane import SignalingPlane
@@ -39,7 +39,7 @@ class MediaNodes:
         plane: SignalingPlane,
         hosted_media: HostedMedia,
         later: CallLater,
-        promise: Callable[[], Promise],
+        promise: Callable[[], FutureLike],
     ) -> None:
         self.by_node = by_node
         if hosted_media.engine is not None:
@@ -51,10 +51,10 @@ class MediaNodes:
         self._later = later
         self._promise = promise
         self._machines: Mapping[str, str] = {}
-        self._remote_nodes: dict[Member, RemoteMediaNode] = {}
+        self._remote_nodes: dict[NodeIncarnation, RemoteMediaNode] = {}
         self._free_capacities: dict[str, int] = {}
         """Free capacity of the engines by node id."""
-        self._unreachable: set[Member] = set()
+        self._unreachable: set[NodeIncarnation] = set()
         self._unreported_losses: set[str] = set()
         """Lost nodes whose clients have not been notified, because there is no other media node yet."""
 
@@ -84,7 +84,7 @@ class MediaNodes:
     def set_own_capacity(self, free_capacity: int) -> None:
         self._free_capacities[self._links.me.node] = free_capacity
 
-    def update_status(self, member: Member, status: wire.NodeStatus) -> None:
+    def update_status(self, member: NodeIncarnation, status: wire.NodeStatus) -> None:
         """Record a member's free media capacity. Stop using a draining member at once if there is another media node."""
         self._free_capacities[member.node] = status.media_capacity
         if not status.media_capacity:
@@ -99,7 +99,7 @@ class MediaNodes:
             for node in [*self._unreported_losses]:
                 self._report_loss(node)
 
-    def linked(self, member: Member) -> None:
+    def linked(self, member: NodeIncarnation) -> None:
         """Restore control of the rooms' media at a reconnected media node, and repeat its unanswered commands."""
         if member in self._unreachable:
             self._unreachable.remove(member)
@@ -108,7 +108,7 @@ class MediaNodes:
                     self._plane.streams.take_control(room)
             self._remote_nodes[member].retry_pending()
 
-    def unlinked(self, member: Member, has_ended: bool, has_stalled: bool) -> None:
+    def unlinked(self, member: NodeIncarnation, has_ended: bool, has_stalled: bool) -> None:
         """Remove a media node whose link has closed.
 
         `has_ended`: its process has exited. `has_stalled`: this process has just stalled.
@@ -121,11 +121,11 @@ class MediaNodes:
                 REMOVAL_DELAY_AFTER_STALL_SECONDS if has_stalled else 0.0, lambda: self._remove_unreachable(member)
             )
 
-    def _remove_unreachable(self, member: Member) -> None:
+    def _remove_unreachable(self, member: NodeIncarnation) -> None:
         if member in self._unreachable:
             self._remove(member)
 
-    def _remove(self, member: Member) -> None:
+    def _remove(self, member: NodeIncarnation) -> None:
         self._unreachable.discard(member)
         remote_node = self._remote_nodes.pop(member, None)
         if remote_node is not None:
@@ -165,11 +165,11 @@ class MediaNodes:
 
     # --- messages from media nodes ---
 
-    def handle_result(self, member: Member, message: wire.MediaResult) -> None:
+    def handle_result(self, member: NodeIncarnation, message: wire.MediaResult) -> None:
         if member in self._remote_nodes:
             self._remote_nodes[member].handle_result(message)
 
-    def handle_event(self, member: Member, message: wire.MediaEvent) -> None:
+    def handle_event(self, member: NodeIncarnation, message: wire.MediaEvent) -> None:
         event = EVENTS.get(message.event)
         call = None if event is None else event.decode(message.arguments)
         room = None if call is None else self._plane.sessions.rooms.get(room_of(call))

@@ -10,16 +10,16 @@ from typing import Any, Final, Protocol
 import msgspec
 from msgspec import Struct
 
-from palaver.links.port import Links, Member
+from palaver.links.port import Links, NodeIncarnation
 from palaver.sharing import wire
 from palaver.sharing.media.rpc import COMMANDS, room_of
 from palaver.sharing.media.sections import RoomSections
 from palaver.signaling.ports import (
-    Answer,
     BadSdp,
     CodecUnsupported,
     Direction,
     Kind,
+    MediaNodeSdp,
     MediaUnavailable,
     Restart,
     TransportHandle,
@@ -28,7 +28,7 @@ from palaver.signaling.ports import (
 ERROR_CLASSES: Final = {kind.__name__: kind for kind in (BadSdp, CodecUnsupported, MediaUnavailable)}
 
 
-class Promise(Protocol):
+class FutureLike(Protocol):
     """Awaitable result, compatible with asyncio.Future."""
 
     def done(self) -> bool: ...
@@ -47,7 +47,12 @@ class RemoteMediaNode:
     """Whether data channels may be offered. Always true, because an engine without them rejects only their media section."""
 
     def __init__(
-        self, links: Links, member: Member, name: str, term_of: Callable[[str], int], promise: Callable[[], Promise]
+        self,
+        links: Links,
+        member: NodeIncarnation,
+        name: str,
+        term_of: Callable[[str], int],
+        promise: Callable[[], FutureLike],
     ) -> None:
         self.node = name
         self.member = member
@@ -55,7 +60,7 @@ class RemoteMediaNode:
         self._term_of = term_of
         self._promise = promise
         self._numbers = count(1)
-        self._pending: dict[int, tuple[Promise, str, Struct]] = {}
+        self._pending: dict[int, tuple[FutureLike, str, Struct]] = {}
         """Commands without an answer so far, by number."""
         self._sections: dict[str, RoomSections] = {}
         """Predicted assignment of consumers to SDP media sections, by room."""
@@ -73,19 +78,19 @@ class RemoteMediaNode:
 
     # --- methods with local state ---
 
-    async def accept_offer(self, handle: TransportHandle, direction: Direction, sdp: str) -> Answer:
+    async def accept_offer(self, handle: TransportHandle, direction: Direction, sdp: str) -> MediaNodeSdp:
         return await self._negotiate("accept_offer", handle, direction, sdp)
 
-    async def make_offer(self, handle: TransportHandle, restart: Restart | None = None) -> Answer:
+    async def make_offer(self, handle: TransportHandle, restart: Restart | None = None) -> MediaNodeSdp:
         offer = await self._negotiate("make_offer", handle, restart)
         self._sections_of(handle.room).transport(handle).expect_changes()  # the client may reject sections
         return offer
 
-    async def _negotiate(self, command: str, handle: TransportHandle, *arguments: Any) -> Answer:
+    async def _negotiate(self, command: str, handle: TransportHandle, *arguments: Any) -> MediaNodeSdp:
         transport = self._sections_of(handle.room).transport(handle)
         transport.offers += 1
         try:
-            answer: Answer = await self._call_and_wait(command, handle, *arguments)
+            answer: MediaNodeSdp = await self._call_and_wait(command, handle, *arguments)
         finally:
             transport.offers -= 1
         transport.apply_answer(answer)
@@ -132,7 +137,7 @@ class RemoteMediaNode:
         self._send(method, COMMANDS[method].arguments(*arguments, **keywords), answer)
         return await answer
 
-    def _send(self, method: str, call: Struct, answer: Promise | None = None) -> None:
+    def _send(self, method: str, call: Struct, answer: FutureLike | None = None) -> None:
         number, room = 0, room_of(call)
         if answer is not None:
             number = next(self._numbers)

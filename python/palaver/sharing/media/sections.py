@@ -8,7 +8,7 @@ an offer, and the answer contains the actual assignment.
 from __future__ import annotations
 
 from palaver.sdp.streams import find_section
-from palaver.signaling.ports import Answer, Kind, TransportHandle
+from palaver.signaling.ports import Kind, MediaNodeSdp, TransportHandle
 
 
 class TransportSections:
@@ -29,7 +29,7 @@ class TransportSections:
         self._sections: dict[str, Kind] = {}
         """Media kinds by mid, in the order in which the media node assigns the sections."""
 
-    def apply_answer(self, answer: Answer) -> None:
+    def apply_answer(self, answer: MediaNodeSdp) -> None:
         self._sections, self._streams = answer.sections, answer.streams
         self._is_uncertain = False
         for consumer, (kind, _) in self.consumers.items():

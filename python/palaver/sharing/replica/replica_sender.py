@@ -15,7 +15,7 @@ from typing import Final
 from msgspec.structs import replace
 
 from palaver.core import rendezvous
-from palaver.links.port import CallSoon, Links, Member
+from palaver.links.port import CallSoon, Links, NodeIncarnation
 from palaver.native import RelayCopies
 from palaver.rooms import replica
 from palaver.rooms.room import Room
@@ -39,17 +39,17 @@ class PendingConfirmations:
         self._links = links
         self.waiting: list[tuple[str, ConfirmedCallback]] = []
         """Rooms and callbacks for which no confirmation has been requested yet."""
-        self._sent: dict[Member, dict[int, list[tuple[str, ConfirmedCallback]]]] = {}
+        self._sent: dict[NodeIncarnation, dict[int, list[tuple[str, ConfirmedCallback]]]] = {}
         """Rooms and callbacks of unanswered confirmation requests, by successor and request number."""
         self._last_number = 0
 
     def wait(self, room: str, confirmed: ConfirmedCallback) -> None:
         self.waiting.append((room, confirmed))
 
-    def send(self, successor_of: Callable[[str], Member | None]) -> None:
+    def send(self, successor_of: Callable[[str], NodeIncarnation | None]) -> None:
         """Request confirmations for the changes sent so far. Rooms without a successor are confirmed immediately."""
         waiting, self.waiting = self.waiting, []
-        by_successor: dict[Member, list[tuple[str, ConfirmedCallback]]] = {}
+        by_successor: dict[NodeIncarnation, list[tuple[str, ConfirmedCallback]]] = {}
         for room, confirmed in waiting:
             successor = successor_of(room)
             if successor is None:
@@ -61,7 +61,7 @@ class PendingConfirmations:
             self._sent.setdefault(successor, {})[self._last_number] = callbacks
             self._links.send(successor, wire.encode(wire.ConfirmationRequest(self._last_number)))
 
-    def handle_confirmation(self, successor: Member, number: int) -> None:
+    def handle_confirmation(self, successor: NodeIncarnation, number: int) -> None:
         for _, confirmed in self._sent.get(successor, {}).pop(number, ()):
             confirmed()
 
@@ -73,7 +73,7 @@ class PendingConfirmations:
             for confirmed in done:
                 confirmed()
 
-    def set_members(self, members: frozenset[Member]) -> None:
+    def set_members(self, members: frozenset[NodeIncarnation]) -> None:
         """Apply a membership change: callbacks that waited for a lost successor now wait for their room's next successor."""
         for departed in self._sent.keys() - members:
             for callbacks in self._sent.pop(departed).values():
@@ -81,7 +81,7 @@ class PendingConfirmations:
 
 
 class _ReplicationState:
-    def __init__(self, successor: Member, former_successors: frozenset[Member]) -> None:
+    def __init__(self, successor: NodeIncarnation, former_successors: frozenset[NodeIncarnation]) -> None:
         self.successor = successor
         self.former_successors = former_successors
         """Previous successors, which keep their replicas until the new one is complete."""
@@ -91,7 +91,7 @@ class _ReplicationState:
         """Whether the successor accepts the replica. After a partition, the successor may prefer another owner's replica."""
 
     @property
-    def holders(self) -> frozenset[Member]:
+    def holders(self) -> frozenset[NodeIncarnation]:
         return self.former_successors | {self.successor}
 
 
@@ -116,22 +116,22 @@ class ReplicaSender:
         self._term_of = term_of
         self.confirmations = PendingConfirmations(links)
         self._weights: dict[str, int] = {}
-        self._members_by_node: dict[str, Member] = {}
-        self._without_answers: frozenset[Member] = frozenset()
+        self._members_by_node: dict[str, NodeIncarnation] = {}
+        self._without_answers: frozenset[NodeIncarnation] = frozenset()
         self._changed: list[str] = []
         self._states: dict[str, _ReplicationState] = {}
-        self._relays: dict[Member, RelayCopies] = {}
+        self._relays: dict[NodeIncarnation, RelayCopies] = {}
         """Native buffers of relayed offers, answers and candidates that still have to be replicated, by successor."""
-        self._unflushed: set[Member] = set()
+        self._unflushed: set[NodeIncarnation] = set()
         """Successors with queued messages."""
-        self.blocked: set[Member] = set()
+        self.blocked: set[NodeIncarnation] = set()
         """Successors whose link cannot accept more data. While there are any, nothing may be written to clients."""
         self._tracebacks = RateLimiter(rate=1.0, burst=10.0)
 
     # --- successors ---
 
     def set_members(
-        self, members: frozenset[Member], weights: dict[str, int], without_answers: frozenset[Member]
+        self, members: frozenset[NodeIncarnation], weights: dict[str, int], without_answers: frozenset[NodeIncarnation]
     ) -> None:
         """Choose each room's successor among the members that may own rooms. `without_answers`: members of an older release."""
         self._without_answers = without_answers
@@ -154,7 +154,7 @@ class ReplicaSender:
             self.drop_replicas(room.id)
         else:
             state = self._states.get(room.id)
-            former_successors = frozenset[Member]() if state is None else state.holders - {successor}
+            former_successors = frozenset[NodeIncarnation]() if state is None else state.holders - {successor}
             self._states[room.id] = _ReplicationState(successor, former_successors)
             room.log.stir()
 
@@ -165,7 +165,7 @@ class ReplicaSender:
             room.log.follow(None, room.id)
             room.log.stir()
 
-    def mark_rejected(self, successor: Member, room: str) -> None:
+    def mark_rejected(self, successor: NodeIncarnation, room: str) -> None:
         """Record that the successor has rejected the replica in favour of another owner's."""
         if self.successor(room) == successor:
             self._states[room].is_accepted = False
@@ -174,12 +174,12 @@ class ReplicaSender:
         """Return whether the successor can take over the room, as far as this node knows."""
         return room in self._states and self._states[room].is_accepted
 
-    def successor(self, room: str) -> Member | None:
+    def successor(self, room: str) -> NodeIncarnation | None:
         """Return the member that has a replica of the room, or is receiving one."""
         state = self._states.get(room)
         return None if state is None else state.successor
 
-    def next_successor(self, room: str) -> Member | None:
+    def next_successor(self, room: str) -> NodeIncarnation | None:
         """Return the member that rendezvous hashing selects as the room's successor with the current membership."""
         return self._members_by_node[rendezvous(room, self._weights)[0]] if self._weights else None
 
@@ -197,7 +197,7 @@ class ReplicaSender:
         state = self._states.pop(room, None)
         self._send_drops(room, () if state is None else state.holders)
 
-    def _drop_previous(self, room: str, former_successors: frozenset[Member]) -> None:
+    def _drop_previous(self, room: str, former_successors: frozenset[NodeIncarnation]) -> None:
         """Ask former successors to delete their replicas, now that the new successor has confirmed a complete one."""
         state = self._states.get(room)
         if state is not None:
@@ -205,7 +205,7 @@ class ReplicaSender:
             former_successors -= {state.successor}
         self._send_drops(room, former_successors)
 
-    def _send_drops(self, room: str, members: Iterable[Member]) -> None:
+    def _send_drops(self, room: str, members: Iterable[NodeIncarnation]) -> None:
         for member in members:
             self._links.send(member, wire.encode(wire.ReplicaDropped(room)))
 
@@ -254,7 +254,7 @@ class ReplicaSender:
                 self.blocked.add(member)
         return not self.blocked
 
-    def drained(self, member: Member) -> None:
+    def drained(self, member: NodeIncarnation) -> None:
         self.blocked.discard(member)
 
     def _try_replicate(self, room: Room, state: _ReplicationState) -> None:

@@ -8,7 +8,7 @@ from typing import Any
 import msgspec
 from msgspec.structs import replace
 
-from palaver.links.port import Links, Member
+from palaver.links.port import Links, NodeIncarnation
 from palaver.native import LogTail
 from palaver.protocol.events import Message
 from palaver.rooms.participant import MAX_REPLIES
@@ -29,7 +29,7 @@ from palaver.sharing import wire
 class Replica:
     """Replica of one room. Only messages from the owner change its records."""
 
-    def __init__(self, owner: Member, limits: LimitSettings) -> None:
+    def __init__(self, owner: NodeIncarnation, limits: LimitSettings) -> None:
         self.owner = owner
         self.is_owner_unreachable = False
         """Whether the owner has become unreachable without shutting down, so that its last changes may be missing here."""
@@ -85,7 +85,7 @@ class Replica:
         self.progress.pop("\n".join(key), None)
         _put(self.peer_connections, key, record)
 
-    def skip_sequence_numbers(self, me: Member) -> None:
+    def skip_sequence_numbers(self, me: NodeIncarnation) -> None:
         """Leave a gap in the numbers of events and webhooks, because the lost owner may have used more than it replicated.
 
         Clients that resume from within the gap get a snapshot. That snapshot takes its chat messages from the log, so the
@@ -165,11 +165,11 @@ class ReplicaStore(dict[str, Replica]):
         self._links = links
         self._limits = limits
         self._clock = clock
-        self._changes: dict[Member, tuple[int, list[wire.Message]]] = {}
+        self._changes: dict[NodeIncarnation, tuple[int, list[wire.Message]]] = {}
         """Atomic changes that have arrived in part, by sender: the expected number of messages, and the messages received so
         far."""
 
-    def store(self, me: Member, snapshot: Snapshot, term: int) -> None:
+    def store(self, me: NodeIncarnation, snapshot: Snapshot, term: int) -> None:
         """Keep a replica of a room that this node has closed because it is on the smaller side of a partition."""
         replica = self[snapshot.room.id] = Replica(me, self._limits())
         replica.term, replica.clock_offset, replica.room = term, 0.0, wire.encode(snapshot.room)
@@ -181,26 +181,26 @@ class ReplicaStore(dict[str, Replica]):
         )
         replica.add_events(events)
 
-    def rooms_of(self, owner: Member) -> list[str]:
+    def rooms_of(self, owner: NodeIncarnation) -> list[str]:
         """Return the names of the rooms whose replicas come from the given owner."""
         return [room for room, replica in self.items() if replica.owner == owner]
 
-    def orphaned(self, members: frozenset[Member]) -> list[tuple[str, Replica]]:
+    def orphaned(self, members: frozenset[NodeIncarnation]) -> list[tuple[str, Replica]]:
         """Return the replicas whose owner is not among the members."""
         return [(room, replica) for room, replica in self.items() if replica.owner not in members]
 
-    def unlinked(self, owner: Member, has_ended: bool) -> None:
+    def unlinked(self, owner: NodeIncarnation, has_ended: bool) -> None:
         """Handle the closed link to an owner. `has_ended`: the owner has shut down and all of its messages have arrived."""
         self._changes.pop(owner, None)
         if not has_ended:
             self.mark_incomplete(owner)
 
-    def mark_incomplete(self, owner: Member) -> None:
+    def mark_incomplete(self, owner: NodeIncarnation) -> None:
         """Record that the replicas from an unreachable owner may lack its last changes."""
         for room in self.rooms_of(owner):
             self[room].skip_sequence_numbers(self._links.me)
 
-    def apply(self, owner: Member, message: wire.Message) -> None:
+    def apply(self, owner: NodeIncarnation, message: wire.Message) -> None:
         """Apply a message from a room's owner. Changes that consist of several messages are applied once complete."""
         if isinstance(message, wire.ReplicaChange):
             self._changes[owner] = message.count, []
@@ -212,7 +212,7 @@ class ReplicaStore(dict[str, Replica]):
             for part in change:
                 self._apply(owner, part)
 
-    def _apply(self, owner: Member, message: wire.Message) -> None:
+    def _apply(self, owner: NodeIncarnation, message: wire.Message) -> None:
         match message:
             case wire.ReplicatedRoom(room=room):
                 existing = self.get(room)
@@ -238,7 +238,7 @@ class ReplicaStore(dict[str, Replica]):
             case wire.ReplicaDropped(room=room) if self._is_from_owner(owner, room):
                 del self[room]
 
-    def _is_from_owner(self, owner: Member, room: str) -> bool:
+    def _is_from_owner(self, owner: NodeIncarnation, room: str) -> bool:
         replica = self.get(room)
         return replica is not None and replica.owner == owner
 

@@ -18,7 +18,7 @@ from palaver.protocol.methods.auth import (
     ValidateTokenResult,
 )
 from palaver.protocol.types import Role, Source
-from palaver.rooms.rights import Claims, JoinDecision, RequiredGrant
+from palaver.rooms.rights import ClaimOverrides, Claims, RequiredGrant
 from palaver.rooms.session import SignalingSession
 from palaver.rooms.session_manager import SessionManager
 from palaver.settings import LiveSettings
@@ -150,7 +150,7 @@ class AuthHandler:
             raise ProtocolError("forbidden", "a new token must have the same identity as the session")
         return claims
 
-    def assign_claims(self, caller: Caller, claims: Claims, decision: JoinDecision | None = None) -> None:
+    def assign_claims(self, caller: Caller, claims: Claims, decision: ClaimOverrides | None = None) -> None:
         """Assign verified claims to the caller's session. `decision` contains overrides by the application's server."""
         session = caller.session
         caller.is_forwarded = False

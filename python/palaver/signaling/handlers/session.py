@@ -32,8 +32,8 @@ from palaver.protocol.methods.session import (
 )
 from palaver.rooms.jobs import find_agent, has_agent, list_missed_messages
 from palaver.rooms.participant import Participant, Producer
-from palaver.rooms.rights import Claims, JoinDecision, is_moderator
-from palaver.rooms.room import Room, RoomLock, RoomPlan
+from palaver.rooms.rights import ClaimOverrides, Claims, is_moderator
+from palaver.rooms.room import Room, RoomLock, RoomPreset
 from palaver.rooms.session_manager import JoinRequest, SessionManager
 from palaver.settings import LiveSettings
 from palaver.signaling.admission import (
@@ -52,7 +52,7 @@ from palaver.signaling.ports import (
     MediaNode,
     RemoteRoomQuery,
     RoomDirectory,
-    RoomElsewhere,
+    RoomOwnedByOtherNode,
     TransportHandle,
 )
 from palaver.signaling.router import HandlerMethod
@@ -73,7 +73,7 @@ class JoinAuthenticator(Protocol):
 
     def claims_of(self, message: Message, token: str | None) -> Claims: ...
 
-    def assign_claims(self, caller: Caller, claims: Claims, decision: JoinDecision | None = None) -> None: ...
+    def assign_claims(self, caller: Caller, claims: Claims, decision: ClaimOverrides | None = None) -> None: ...
 
     def check_rulings(self, claims: Claims, room: str | None) -> None: ...
 
@@ -97,7 +97,7 @@ class SessionHandler:
         is_here: Callable[[str], bool],
         join_policy: JoinPolicy | None,
         node: str,
-        plan_of: Callable[[str], RoomPlan | None],
+        plan_of: Callable[[str], RoomPreset | None],
     ) -> None:
         """Create the handler of joins and leaves.
 
@@ -137,7 +137,7 @@ class SessionHandler:
         """Join a room, or resume a session in it.
 
         All checks precede the first change, so a rejected join changes nothing, not even the session's token. Raise
-        RoomElsewhere for a room that another node owns.
+        RoomOwnedByOtherNode for a room that another node owns.
         """
         session = message.session
         claims = self._auth.claims_of(message, params.token)
@@ -145,7 +145,7 @@ class SessionHandler:
         if not claims.grants.admits(params.room):
             raise ProtocolError("forbidden", "the token is for another room", need="room")
         if session.state != "joined" and not self._is_here(params.room):
-            raise RoomElsewhere(params.room)
+            raise RoomOwnedByOtherNode(params.room)
         open_room = self._sessions.rooms.get(params.room)
         message.work = len(params.producers) + (0 if open_room is None else _snapshot_size(open_room))
         if session.state == "joined":
@@ -344,11 +344,11 @@ class SessionHandler:
                 del self._joining[request.claims.identity]
 
     def _recheck_join(self, message: Message, request: JoinRequest, params: Join) -> None:
-        """Repeat the checks of a join after an `await`. Raise RoomElsewhere if the room has moved, or ProtocolError."""
+        """Repeat the checks of a join after an `await`. Raise RoomOwnedByOtherNode if the room has moved, or ProtocolError."""
         if message.session.state not in ("new", "authed"):
             raise ProtocolError("wrong_state", "the session has been resumed or has ended in the meantime")
         if not self._is_here(request.room):
-            raise RoomElsewhere(request.room)
+            raise RoomOwnedByOtherNode(request.room)
         self._check_join(message, request, params)
 
     async def _negotiate_and_join(
@@ -368,9 +368,9 @@ class SessionHandler:
                     result = self._add_participant(message, request, params, media)
                 else:
                     media.close_transport(handle)
-            except (ProtocolError, RoomElsewhere) as error:
+            except (ProtocolError, RoomOwnedByOtherNode) as error:
                 media.close_transport(handle)
-                if isinstance(error, RoomElsewhere) or self._streams.is_connected(media):
+                if isinstance(error, RoomOwnedByOtherNode) or self._streams.is_connected(media):
                     raise
         room, participant = message.room_and_participant
         transport = self._publishing.transport(room, participant, offer.transport)

@@ -30,7 +30,7 @@ from palaver.rooms.room import Room
 from palaver.settings import LiveSettings
 from palaver.signaling.media import MediaNegotiator, ProducerManager, StreamRouter, declare_media, require_media
 from palaver.signaling.message import Message
-from palaver.signaling.ports import Answer, Direction, MediaNode, TransportHandle
+from palaver.signaling.ports import Direction, MediaNode, MediaNodeSdp, TransportHandle
 from palaver.signaling.router import HandlerMethod
 
 OFFERS_IN_FLIGHT: Final = 4
@@ -43,7 +43,7 @@ RESTART_WINDOW: Final = 60.0
 RESTART_PAUSE: Final = 5.0
 
 
-MediaRequest = Callable[[MediaNode, TransportHandle], Awaitable[Answer]]
+MediaRequest = Callable[[MediaNode, TransportHandle], Awaitable[MediaNodeSdp]]
 """Function that asks a media node for an SDP answer or offer on a transport."""
 
 
@@ -95,7 +95,7 @@ class TransportHandler:
             raise ProtocolError("unavailable", "earlier offers are still being answered", after_ms=100)
         direction = params.direction
 
-        def request(media: MediaNode, handle: TransportHandle) -> Awaitable[Answer]:
+        def request(media: MediaNode, handle: TransportHandle) -> Awaitable[MediaNodeSdp]:
             return media.accept_offer(handle, direction, params.sdp)
 
         return self._negotiate(room, participant, transport, direction, params.generation, media, request)
@@ -124,7 +124,7 @@ class TransportHandler:
         message.work = len(participant.consumers)
         generation = 1 if transport.generation is None else transport.generation + 1
 
-        def request(media: MediaNode, handle: TransportHandle) -> Awaitable[Answer]:
+        def request(media: MediaNode, handle: TransportHandle) -> Awaitable[MediaNodeSdp]:
             return media.make_offer(handle, params.restart)
 
         work = self._negotiate(room, participant, transport, "recv", generation, media, request)
@@ -174,7 +174,7 @@ class TransportHandler:
         transport: WebRtcTransport,
         generation: int,
         media: MediaNode,
-        answer: Answer,
+        answer: MediaNodeSdp,
     ) -> SdpOfferResult:
         """Record the result of a negotiation, and return it for the client."""
         handle = room.media.handle(participant, transport.id)
@@ -199,7 +199,7 @@ class TransportHandler:
         transport: str,
         media: MediaNode,
         request: MediaRequest,
-    ) -> tuple[MediaNode, Answer]:
+    ) -> tuple[MediaNode, MediaNodeSdp]:
         """Send a request to the media node. Repeat the request with another media node if the first one is lost meanwhile."""
         while True:
             handle = room.media.handle(participant, transport)
