@@ -49,6 +49,17 @@ impl Error {
         if got.is_finite() && got > 0.0 { Ok(()) } else { Err(Self::NotPositive { what, got }) }
     }
 
+    /// Check that the capacity of the container called `what` is from 1 to `max`.
+    pub fn check_capacity(what: &'static str, got: usize, max: usize) -> Result<(), Self> {
+        if (1..=max).contains(&got) { Ok(()) } else { Err(Self::Capacity { what, max }) }
+    }
+
+    /// Check that the size of the data called `what` is at most `max` bytes.
+    #[inline]
+    pub fn check_size(what: &'static str, got: usize, max: usize) -> Result<(), Self> {
+        if got <= max { Ok(()) } else { Err(Self::TooLong { what, max, got }) }
+    }
+
     /// Return the argument called `what` as an array, if it has exactly `N` bytes.
     pub fn check_length<'a, const N: usize>(what: &'static str, bytes: &'a [u8]) -> Result<&'a [u8; N], Self> {
         bytes.try_into().map_err(|_| Self::Length { what, expected: N, got: bytes.len() })
@@ -58,62 +69,56 @@ impl Error {
 impl fmt::Display for Error {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {
-            Self::NodeId => write!(f, "a node id is a text of 1 to 128 characters, none of them a control character")?,
-            Self::NodeIdLength(got) => write!(f, "a node id given as bytes has 16 of them, not {got}")?,
-            Self::Status => write!(f, "a status is one of alive, suspect, unreachable, dead, left, banned")?,
+            Self::NodeId => write!(f, "a node id is a text of 1 to 128 characters, none of them a control character"),
+            Self::NodeIdLength(got) => write!(f, "a node id given as bytes has 16 of them, not {got}"),
+            Self::Status => write!(f, "a status is one of alive, suspect, unreachable, dead, left, banned"),
             Self::OwnStatus => {
-                write!(f, "a node says of itself only that it is alive or has left; the rest is for others to say")?
+                write!(f, "a node says of itself only that it is alive or has left; the rest is for others to say")
             }
-            Self::Stopped => write!(f, "the node has left or is banned")?,
-            Self::NoAuthority => write!(f, "with no authority nobody could join")?,
+            Self::Stopped => write!(f, "the node has left or is banned"),
+            Self::NoAuthority => write!(f, "with no authority nobody could join"),
             Self::AuthoritiesAlone => {
-                write!(f, "authorities decide alone: give neither allowed keys nor administrators with them")?
+                write!(f, "authorities decide alone: give neither allowed keys nor administrators with them")
             }
-            Self::Priority => write!(f, "a priority is one of refutation, gone, suspect, alive, application")?,
+            Self::Priority => write!(f, "a priority is one of refutation, gone, suspect, alive, application"),
             Self::Incarnation => write!(
                 f,
                 "an incarnation is a whole number from 0 to 2^61 - 1, and at the last one a node can only be alive or banned"
-            )?,
-            Self::UnixTime => write!(f, "a Unix time is at most 2^45 - 1 seconds")?,
+            ),
+            Self::UnixTime => write!(f, "a Unix time is at most 2^45 - 1 seconds"),
             Self::NoIncarnation => write!(
                 f,
                 "the last incarnation, 2^61 - 1, has been reserved before: take a new key, which gives a new node id"
-            )?,
-            Self::Time(got) => write!(f, "a time is a finite number of seconds from 0 on, not {got}")?,
-            Self::Full { what, limit } => write!(f, "the {what} is full: it may hold {limit} and would need more")?,
-            Self::Memory { what } => write!(f, "the system has no memory for a {what} of this size")?,
-            Self::NotPositive { what, got } => write!(f, "{what} is a finite number above zero, not {got}")?,
-            Self::Negative { what, got } => write!(f, "{what} is a finite number from 0 on, not {got}")?,
-            Self::OutOfRange { what, least, most, got } => {
-                write!(f, "{what} is from {least} to {most}, not {got}")?;
-            }
-            Self::Whole { what, max } => write!(f, "{what} is a whole number from 0 to {max}")?,
-            Self::WholeWeight => write!(f, "a weight is a whole number from 0 to 2^32 - 1")?,
-            Self::Capacity { what, max } => write!(f, "the capacity of a {what} is from 1 to {max}")?,
+            ),
+            Self::Time(got) => write!(f, "a time is a finite number of seconds from 0 on, not {got}"),
+            Self::Full { what, limit } => write!(f, "the {what} is full: it may hold {limit} and would need more"),
+            Self::Memory { what } => write!(f, "the system has no memory for a {what} of this size"),
+            Self::NotPositive { what, got } => write!(f, "{what} is a finite number above zero, not {got}"),
+            Self::Negative { what, got } => write!(f, "{what} is a finite number from 0 on, not {got}"),
+            Self::OutOfRange { what, least, most, got } => write!(f, "{what} is from {least} to {most}, not {got}"),
+            Self::Whole { what, max } => write!(f, "{what} is a whole number from 0 to {max}"),
+            Self::WholeWeight => write!(f, "a weight is a whole number from 0 to 2^32 - 1"),
+            Self::Capacity { what, max } => write!(f, "the capacity of a {what} is from 1 to {max}"),
             Self::Pairs { what, expected, got } => {
-                write!(f, "there is one {what} for each node: {expected}, not {got}")?;
+                write!(f, "there is one {what} for each node: {expected}, not {got}")
             }
-            Self::Version => write!(f, "it speaks no version of the protocol that is spoken here")?,
-            Self::Decode(rule) => write!(f, "malformed bytes: {rule}")?,
-            Self::NoLink => write!(f, "no link with this node has been established: greet first")?,
-            Self::StaleHello => write!(f, "the greeting is one's own, or not later than the one held")?,
-            Self::Signature => write!(f, "a signature is not that of its signer")?,
-            Self::Length { what, expected, got } => {
-                write!(f, "a {what} has {expected} bytes, not {got}")?;
-            }
-            Self::Count { what } => write!(f, "the number of {what} is a whole number from 0 on")?,
-            Self::Path => write!(f, "a path ends in the name of what it leads to")?,
+            Self::Version => write!(f, "it speaks no version of the protocol that is spoken here"),
+            Self::Decode(rule) => write!(f, "malformed bytes: {rule}"),
+            Self::NoLink => write!(f, "no link with this node has been established: greet first"),
+            Self::StaleHello => write!(f, "the greeting is one's own, or not later than the one held"),
+            Self::Signature => write!(f, "a signature is not that of its signer"),
+            Self::Length { what, expected, got } => write!(f, "a {what} has {expected} bytes, not {got}"),
+            Self::Count { what } => write!(f, "the number of {what} is a whole number from 0 on"),
+            Self::Path => write!(f, "a path ends in the name of what it leads to"),
             Self::PublicKey => write!(
                 f,
                 "these 32 bytes are not an Ed25519 public key: no point of the curve, not in canonical form, or of small order"
-            )?,
-            Self::TooLong { what, max, got } => write!(f, "a {what} has at most {max} bytes, not {got}")?,
-            Self::Batch { max } => write!(f, "the changes of one append have at most {max} bytes together")?,
-            Self::Surrogate => write!(f, "a text has no lone surrogates: UTF-8 has no form for them")?,
-            Self::Text { what, max } => {
-                write!(f, "a {what} is at most {max} bytes of text without control characters")?;
-            }
-        }
+            ),
+            Self::TooLong { what, max, got } => write!(f, "a {what} has at most {max} bytes, not {got}"),
+            Self::Batch { max } => write!(f, "the changes of one append have at most {max} bytes together"),
+            Self::Surrogate => write!(f, "a text has no lone surrogates: UTF-8 has no form for them"),
+            Self::Text { what, max } => write!(f, "a {what} is at most {max} bytes of text without control characters"),
+        }?;
         f.write_str("; nothing was changed")
     }
 }
