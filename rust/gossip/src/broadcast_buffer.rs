@@ -129,9 +129,7 @@ impl BroadcastBuffer {
 
     /// Create an empty buffer for at most `capacity` changes.
     pub fn new(capacity: usize, hasher: IdHashBuilder) -> Result<Self, Error> {
-        if !(1..NONE as usize).contains(&capacity) {
-            return Err(Error::Capacity { what: "broadcast buffer", max: NONE as usize - 1 });
-        }
+        Error::check_capacity("broadcast buffer", capacity, NONE as usize - 1)?;
         Ok(Self {
             capacity,
             members: 1,
@@ -177,9 +175,7 @@ impl BroadcastBuffer {
         bytes: &[u8],
         times: u8,
     ) -> Result<bool, Error> {
-        if bytes.len() > Self::MAX_CHANGE {
-            return Err(Error::TooLong { what: "change", max: Self::MAX_CHANGE, got: bytes.len() });
-        }
+        Error::check_size("change", bytes.len(), Self::MAX_CHANGE)?;
         if let Some(&slot) = self.index.get(&key) {
             self.unlink(slot);
             let change = &mut self.slab[slot as usize];
@@ -192,7 +188,7 @@ impl BroadcastBuffer {
             self.link(slot);
             return Ok(true);
         }
-        if self.index.len() == self.capacity {
+        if self.is_full() {
             let Some(worst) = self.least_urgent().filter(|&slot| self.slab[slot as usize].priority >= priority) else {
                 return Ok(false);
             };

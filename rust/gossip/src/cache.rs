@@ -47,9 +47,7 @@ impl MessageCache {
 
     /// Create an empty cache, and allocate all of its memory.
     pub fn new(capacity: usize, hasher: IdHashBuilder) -> Result<Self, Error> {
-        if !(1..=Self::MAX_CAPACITY).contains(&capacity) {
-            return Err(Error::Capacity { what: "message cache", max: Self::MAX_CAPACITY });
-        }
+        Error::check_capacity("message cache", capacity, Self::MAX_CAPACITY)?;
         let generation = || {
             let mut ids = HashSet::with_hasher(hasher);
             ids.try_reserve(capacity).map_err(|_| Error::Memory { what: "message cache" })?;

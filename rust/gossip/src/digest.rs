@@ -143,9 +143,8 @@ fn fingerprints(blocks: &[HashInput]) -> [u128; LANES] {
             &mut hashes,
         );
     }
-    std::array::from_fn(|lane| {
-        u128::from_le_bytes(hashes[32 * lane..32 * lane + 16].try_into().expect("sixteen bytes"))
-    })
+    let (halves, _) = hashes.as_chunks();
+    std::array::from_fn(|lane| u128::from_le_bytes(halves[2 * lane]))
 }
 
 #[cfg(test)]

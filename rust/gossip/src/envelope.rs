@@ -109,9 +109,7 @@ impl GossipEnvelope {
 
     /// Sign a payload.
     pub fn seal(keys: &KeyManager, header: PacketHeader, payload: &[u8]) -> Result<Self, Error> {
-        if payload.len() > Self::MAX_PAYLOAD {
-            return Err(Error::TooLong { what: "payload", max: Self::MAX_PAYLOAD, got: payload.len() });
-        }
+        Error::check_size("payload", payload.len(), Self::MAX_PAYLOAD)?;
         let sender = keys.node_id();
         let mut bytes = Vec::with_capacity(Self::OVERHEAD + payload.len());
         bytes.extend_from_slice(&header.head(ED25519, &sender));

@@ -54,20 +54,20 @@ mod tests {
 
     #[test]
     fn an_earlier_life_counts_until_a_packet_of_the_later_is_opened() {
-        let mut runs = EpochLinks::of(1).add_later(2);
-        assert_eq!((*runs.selected(), runs.latest), (2, 2));
-        assert!(runs.select(|run| *run == 1) && *runs.selected() == 1);
-        runs.confirm(|run| *run == 1);
-        assert!(runs.find_mut(|run| *run == 1).is_some() && *runs.selected() == 1);
-        runs.confirm(|run| *run == 2);
-        assert!(runs.find_mut(|run| *run == 1).is_none() && !runs.select(|run| *run == 1));
-        assert_eq!(*runs.selected(), 2);
+        let mut epochs = EpochLinks::of(1).add_later(2);
+        assert_eq!((*epochs.selected(), epochs.latest), (2, 2));
+        assert!(epochs.select(|epoch| *epoch == 1) && *epochs.selected() == 1);
+        epochs.confirm(|epoch| *epoch == 1);
+        assert!(epochs.find_mut(|epoch| *epoch == 1).is_some() && *epochs.selected() == 1);
+        epochs.confirm(|epoch| *epoch == 2);
+        assert!(epochs.find_mut(|epoch| *epoch == 1).is_none() && !epochs.select(|epoch| *epoch == 1));
+        assert_eq!(*epochs.selected(), 2);
     }
 
     #[test]
     fn of_lives_that_only_greeted_the_last_is_kept_beside_the_proven_one() {
-        let mut runs = EpochLinks::of(1).add_later(2).add_later(3);
-        assert!([1, 3].iter().all(|run| runs.select(|other| other == run)));
-        assert!(!runs.select(|run| *run == 2));
+        let mut epochs = EpochLinks::of(1).add_later(2).add_later(3);
+        assert!([1, 3].iter().all(|epoch| epochs.select(|other| other == epoch)));
+        assert!(!epochs.select(|epoch| *epoch == 2));
     }
 }

@@ -81,9 +81,7 @@ impl PairwiseLinks {
         max_peers: usize,
         hasher: IdHashBuilder,
     ) -> Result<Self, Error> {
-        if max_peers == 0 {
-            return Err(Error::Capacity { what: "list of links", max: usize::MAX });
-        }
+        Error::check_capacity("list of links", max_peers, usize::MAX)?;
         let exchange = MontgomeryPoint::mul_base_clamped(secret).to_bytes();
         Ok(Self {
             secret: Zeroizing::new(secret),
@@ -113,22 +111,20 @@ impl PairwiseLinks {
         self.link(theirs, |_| true, true)
     }
 
-    fn link(&mut self, theirs: &Hello, verify: impl Fn(&Hello) -> bool, beside: bool) -> Result<(), Error> {
+    fn link(&mut self, theirs: &Hello, verify: impl Fn(&Hello) -> bool, keep_previous: bool) -> Result<(), Error> {
         let node_id = theirs.node_id();
-        if let Some(runs) = self.links.get_mut(&node_id) {
-            if runs.select(|link| link.hello.content() == theirs.content()) {
+        if let Some(epochs) = self.links.get_mut(&node_id) {
+            if epochs.select(|link| link.hello.content() == theirs.content()) {
                 return Ok(());
             }
-            if runs.latest.hello.epoch() >= theirs.epoch() {
+            if epochs.latest.hello.epoch() >= theirs.epoch() {
                 return Err(Error::StaleHello);
             }
         } else if self.links.len() >= self.max_peers {
             return Err(Error::Full { what: "list of links", limit: self.max_peers });
         }
-        if self.dropped.get(&node_id).is_some_and(|link| link.epoch > theirs.epoch()) {
-            return Err(Error::StaleHello);
-        }
-        if node_id == self.hello.node_id() {
+        let is_outdated = self.dropped.get(&node_id).is_some_and(|link| link.epoch > theirs.epoch());
+        if is_outdated || node_id == self.hello.node_id() {
             return Err(Error::StaleHello);
         }
         if !verify(theirs) {
@@ -147,11 +143,11 @@ impl PairwiseLinks {
         let before = self.dropped.recall(&node_id).filter(|link| link.epoch == theirs.epoch());
         let (received, forged) = before.map_or((None, 0), |link| (link.received, link.forged));
         let link = Link { hello: theirs.clone(), send_key, receive_key, received, forged };
-        let runs = match self.links.remove(&node_id).filter(|_| beside) {
-            Some(runs) => runs.add_later(link),
+        let epochs = match self.links.remove(&node_id).filter(|_| keep_previous) {
+            Some(epochs) => epochs.add_later(link),
             None => EpochLinks::of(link),
         };
-        self.links.insert(node_id, runs);
+        self.links.insert(node_id, epochs);
         Ok(())
     }
 
@@ -166,10 +162,7 @@ impl PairwiseLinks {
 
     /// Encrypt in place. `packet[start..]` must hold [`PairwiseLinks::HEAD`] free bytes and then the payload; the tag is appended.
     pub fn seal_in_place(&mut self, peer: &NodeId, kind: u8, packet: &mut Vec<u8>, start: usize) -> Result<(), Error> {
-        let (max, got) = (GossipEnvelope::MAX_PAYLOAD, packet.len() - start - HEAD);
-        if got > max {
-            return Err(Error::TooLong { what: "payload", max, got });
-        }
+        Error::check_size("payload", packet.len() - start - HEAD, GossipEnvelope::MAX_PAYLOAD)?;
         let link = self.links.get(peer).ok_or(Error::NoLink)?.selected();
         let Some(following) = self.next_seq.checked_add(1) else {
             return Err(Error::Full { what: "numbering of packets", limit: usize::MAX });
@@ -209,10 +202,10 @@ impl PairwiseLinks {
         sealed: impl FnOnce() -> B,
     ) -> Result<Option<(NodeId, PacketHeader, B)>, Error> {
         let (header, sender) = PacketHeader::read(head, PAIRWISE, self.cluster)?;
-        let runs = self.links.get_mut(&sender).ok_or(Error::NoLink)?;
+        let epochs = self.links.get_mut(&sender).ok_or(Error::NoLink)?;
         let (epoch, seq) = (header.epoch, header.seq);
         // Without such a link, the packet is of an earlier epoch, or of one without a handshake so far.
-        let link = runs.find_mut(|link| link.hello.epoch() == epoch).ok_or(Error::NoLink)?;
+        let link = epochs.find_mut(|link| link.hello.epoch() == epoch).ok_or(Error::NoLink)?;
         if link.forged >= Self::MAX_FORGED {
             return Err(Error::NoLink);
         }
@@ -225,15 +218,15 @@ impl PairwiseLinks {
             return Err(Error::Signature);
         }
         link.received.get_or_insert_with(|| ReplayWindow::starting_at(epoch, seq)).accept(epoch, seq);
-        runs.confirm(|link| link.hello.epoch() == epoch);
+        epochs.confirm(|link| link.hello.epoch() == epoch);
         Ok(Some((sender, header, payload)))
     }
 
     /// Drop the link to a node that is gone. Return whether there was one. The state of its replay window is kept, so old packets stay
     /// invalid after a new handshake.
     pub fn forget(&mut self, peer: &NodeId) -> bool {
-        let Some(runs) = self.links.remove(peer) else { return false };
-        let Link { hello, received, forged, .. } = runs.latest;
+        let Some(epochs) = self.links.remove(peer) else { return false };
+        let Link { hello, received, forged, .. } = epochs.latest;
         self.dropped.remember(*peer, DroppedLink { epoch: hello.epoch(), received, forged });
         true
     }
@@ -241,7 +234,7 @@ impl PairwiseLinks {
     /// Return whether a packet from `peer` has been decrypted. A handshake message can be a replay, but a packet proves that the peer is
     /// running and has received this node's handshake message.
     pub fn is_confirmed(&self, peer: &NodeId) -> bool {
-        self.links.get(peer).is_some_and(|runs| runs.latest.received.is_some())
+        self.links.get(peer).is_some_and(|epochs| epochs.latest.received.is_some())
     }
 
     /// Return whether there is a link to the node.

@@ -64,9 +64,7 @@ impl MembershipTable {
 
     /// Create a table with its own node only, which is alive at incarnation 0.
     pub fn new(self_id: NodeId, max_members: usize, hasher: IdHashBuilder) -> Result<Self, Error> {
-        if !(1..=Self::MAX_MEMBERS).contains(&max_members) {
-            return Err(Error::Capacity { what: "membership table", max: Self::MAX_MEMBERS });
-        }
+        Error::check_capacity("membership table", max_members, Self::MAX_MEMBERS)?;
         let mut table = Self {
             hasher,
             max_members,
@@ -163,16 +161,16 @@ impl MembershipTable {
     /// `age` must be longer than any message may be delayed and any node be disconnected, because an old statement would make the member
     /// known again. Clusters use a day.
     pub fn expire(&mut self, age: Time, now: Time) -> Vec<NodeId> {
-        let mut gone = Vec::new();
+        let mut expired = Vec::new();
         let mut row = self.rows.len();
         while row > OWN + 1 {
             row -= 1; // from the end, so that the row that is moved here has been checked already
             if self.rows[row].precedence.status() >= Status::Dead && now.since(self.changed[row]) >= age.seconds() {
-                gone.push(self.rows[row].id);
+                expired.push(self.rows[row].id);
                 self.remove(row);
             }
         }
-        gone
+        expired
     }
 
     /// Remove a member from the table. The local node is never removed.

@@ -188,9 +188,6 @@ pub fn write_buckets(buckets: &[u128; 256]) -> Vec<u8> {
 /// Parse the bucket hashes of a membership table in the format of [`write_buckets`].
 pub fn read_buckets(bytes: &[u8]) -> Result<[u128; 256], Error> {
     let bytes: &[u8; 256 * 16] = Error::check_length("list of bucket sums", bytes)?;
-    let mut buckets = [0; 256];
-    for (bucket, sum) in buckets.iter_mut().zip(bytes.chunks_exact(16)) {
-        *bucket = u128::from_le_bytes(sum.try_into().expect("chunks of 16"));
-    }
-    Ok(buckets)
+    let (sums, _) = bytes.as_chunks();
+    Ok(std::array::from_fn(|bucket| u128::from_le_bytes(sums[bucket])))
 }

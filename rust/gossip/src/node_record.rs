@@ -22,7 +22,7 @@ const TAG_NAME: u8 = 1;
 const TAG_REGION: u8 = 2;
 const TAG_ZONE: u8 = 3;
 const TAG_ADDRESS: u8 = 4;
-const TAG_RUN: u8 = 5;
+const TAG_HANDSHAKE: u8 = 5;
 const TAG_ADMISSION: u8 = 6;
 const TAG_LINKS: u8 = 7;
 
@@ -68,7 +68,7 @@ impl AdmissionTicket {
     }
 }
 
-const RUN_BYTES: usize = 42;
+const HANDSHAKE_BYTES: usize = 42;
 
 /// Signed record of a node about itself. `decode` does not check the signature; `verify` does.
 #[derive(Debug, Clone, PartialEq)]
@@ -106,12 +106,12 @@ impl NodeRecord {
         address: &str,
         metadata: &NodeMetadata,
     ) -> Result<Self, Error> {
-        Self::sign_run(keys, precedence, issued_at, name, address, metadata, None, None)
+        Self::sign_full(keys, precedence, issued_at, name, address, metadata, None, None)
     }
 
     /// Sign the record of a running node, including its handshake fields (epoch, X25519 key) and admission ticket.
     #[expect(clippy::too_many_arguments, reason = "the fields of the record, each once")]
-    pub(crate) fn sign_run(
+    pub(crate) fn sign_full(
         keys: &KeyManager,
         precedence: VersionedStatus,
         issued_at: u64,
@@ -144,16 +144,16 @@ impl NodeRecord {
                 bytes.extend_from_slice(text.as_bytes());
             }
         }
-        if let Some(handshake_info) = handshake_info {
-            bytes.extend_from_slice(&[TAG_RUN, RUN_BYTES as u8, handshake_info.versions.0, handshake_info.versions.1]);
-            bytes.extend_from_slice(&handshake_info.epoch.to_le_bytes());
-            bytes.extend_from_slice(&handshake_info.exchange);
+        if let Some(info) = handshake_info {
+            bytes.extend_from_slice(&[TAG_HANDSHAKE, HANDSHAKE_BYTES as u8, info.versions.0, info.versions.1]);
+            bytes.extend_from_slice(&info.epoch.to_le_bytes());
+            bytes.extend_from_slice(&info.exchange);
         }
         if let Some(ticket) = admission {
             bytes.extend_from_slice(&[TAG_ADMISSION, AdmissionTicket::BYTES as u8]);
             bytes.extend_from_slice(&ticket.to_bytes());
         }
-        if handshake_info.is_some_and(|handshake_info| handshake_info.takes_links) {
+        if handshake_info.is_some_and(|info| info.takes_links) {
             bytes.extend_from_slice(&[TAG_LINKS, 0]);
         }
         Self::decode(SignedBody::sign(CONTEXT, keys, &bytes).as_bytes())
@@ -198,16 +198,12 @@ impl NodeRecord {
                 TAG_REGION => region = text()?,
                 TAG_ZONE => zone = text()?,
                 TAG_ADDRESS => text()?.clone_into(&mut self.address),
-                TAG_RUN => self.handshake_info = Some(parse_run(value)?),
+                TAG_HANDSHAKE => self.handshake_info = Some(parse_handshake_info(value)?),
                 TAG_ADMISSION => {
-                    self.admission = Some(
-                        AdmissionTicket::from_bytes(value)
-                            .map_err(|_| Error::Decode("the admission of a node record has 72 bytes"))?,
-                    )
+                    let malformed = Error::Decode("the admission of a node record has 72 bytes");
+                    self.admission = Some(AdmissionTicket::from_bytes(value).or(Err(malformed))?);
                 }
-                TAG_LINKS => {
-                    self.handshake_info.iter_mut().for_each(|handshake_info| handshake_info.takes_links = true)
-                }
+                TAG_LINKS => self.handshake_info.iter_mut().for_each(|info| info.takes_links = true),
                 _ => {} // a field of a later version, which is kept in the encoded record
             }
             (last, rest) = (*tag, tail);
@@ -315,8 +311,8 @@ impl RecordOrder {
     }
 }
 
-fn parse_run(value: &[u8]) -> Result<HandshakeInfo, Error> {
-    let value: &[u8; RUN_BYTES] =
+fn parse_handshake_info(value: &[u8]) -> Result<HandshakeInfo, Error> {
+    let value: &[u8; HANDSHAKE_BYTES] =
         value.try_into().map_err(|_| Error::Decode("the life of a node record has 42 bytes"))?;
     let (low, high) = (value[0], value[1]);
     if low > high {
@@ -355,7 +351,7 @@ mod tests {
         let takes_links = |takes_links| {
             let handshake_info = HandshakeInfo { epoch: 1, exchange: [2; 32], versions: (1, 1), takes_links };
             let place = NodeMetadata::default();
-            let record = NodeRecord::sign_run(&keys, alive, 0, "", "", &place, Some(&handshake_info), None).unwrap();
+            let record = NodeRecord::sign_full(&keys, alive, 0, "", "", &place, Some(&handshake_info), None).unwrap();
             (record.as_bytes().len(), record.handshake_info().unwrap().takes_links)
         };
         assert_eq!((takes_links(false), takes_links(true)), ((157, false), (159, true)));

@@ -31,9 +31,7 @@ pub struct ReplayGuard {
 impl ReplayGuard {
     /// Create a filter without any senders.
     pub fn new(max_senders: usize, hasher: IdHashBuilder) -> Result<Self, Error> {
-        if max_senders == 0 {
-            return Err(Error::Capacity { what: "replay guard", max: usize::MAX });
-        }
+        Error::check_capacity("replay guard", max_senders, usize::MAX)?;
         Ok(Self { max_senders, windows: HashMap::with_hasher(hasher) })
     }
 

@@ -41,7 +41,7 @@ impl TrustedKey {
         // Only one thread gets this number, so only one computes the table. After an overflow there is another attempt.
         if self.checks.fetch_add(1, Ordering::Relaxed) == PRECOMPUTE_AFTER && self.tables.try_reserve() {
             let made = self.multiples.set(PrecomputedKey::of(&self.key));
-            debug_assert!(made.is_ok(), "whoever is not the BUSY-th goes on without");
+            debug_assert!(made.is_ok(), "only one thread computes the table");
         }
         verify(&signed)
     }

@@ -82,10 +82,8 @@ impl LogWriter {
 
     /// Append the next frame to `out`. Return its number.
     pub fn frame(&mut self, out: &mut Vec<u8>, kind: u8, change: &[u8]) -> Result<u64, Error> {
-        let length = u32::try_from(change.len()).ok().filter(|&length| length as usize <= Self::MAX_CHANGE);
-        let Some(length) = length else {
-            return Err(Error::TooLong { what: "change", max: Self::MAX_CHANGE, got: change.len() });
-        };
+        Error::check_size("change", change.len(), Self::MAX_CHANGE)?;
+        let length = change.len() as u32; // at most MAX_CHANGE
         let seq = self.next_seq;
         let Some(following) = seq.checked_add(1) else {
             return Err(Error::Full { what: "numbering of the log", limit: usize::MAX });

@@ -47,9 +47,7 @@ impl GossipBackoff {
     pub fn new(limits: BackoffLimits, seed: u64, hasher: IdHashBuilder) -> Result<Self, Error> {
         Error::check_positive("base", limits.base)?;
         Error::check_positive("cap", limits.cap)?;
-        if limits.max_nodes == 0 {
-            return Err(Error::Capacity { what: "gossip backoff", max: usize::MAX });
-        }
+        Error::check_capacity("gossip backoff", limits.max_nodes, usize::MAX)?;
         let gcra = Gcra::new(limits.rate, f64::from(limits.burst))?;
         Ok(Self { limits, gcra, rng: Rng::new(seed), peers: HashMap::with_hasher(hasher) })
     }

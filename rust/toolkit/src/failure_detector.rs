@@ -45,9 +45,7 @@ impl FailureDetector {
     pub fn new(threshold: f64, expected_interval: f64, max_nodes: usize, hasher: IdHashBuilder) -> Result<Self, Error> {
         Error::check_positive("threshold", threshold)?;
         Error::check_positive("expected_interval", expected_interval)?;
-        if max_nodes == 0 {
-            return Err(Error::Capacity { what: "failure detector", max: usize::MAX });
-        }
+        Error::check_capacity("failure detector", max_nodes, usize::MAX)?;
         let intervals = HashMap::with_hasher(hasher);
         Ok(Self { threshold, expected_interval, max_nodes, intervals })
     }

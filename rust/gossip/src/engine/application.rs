@@ -46,10 +46,7 @@ impl BroadcastTracker {
 impl Engine {
     /// Sign an application payload and queue it for gossip to all members. Fails if the payload is too long or the gossip buffer is full.
     pub(super) fn broadcast(&mut self, priority: Priority, payload: &[u8]) -> Result<(), Error> {
-        let max = EngineConfig::MAX_BROADCAST;
-        if payload.len() > max {
-            return Err(Error::TooLong { what: "broadcast", max, got: payload.len() });
-        }
+        Error::check_size("broadcast", payload.len(), EngineConfig::MAX_BROADCAST)?;
         if self.buffer.is_full() {
             return Err(Error::Full { what: "gossip buffer", limit: self.config.buffer_capacity });
         }
@@ -117,7 +114,7 @@ impl Engine {
         if let Ok(report) = SignedVitals::sign(&self.identity.keys, incarnation, seq, self.own.vitals) {
             self.own.gossiped = self.own.vitals;
             self.own.vitals_scheduled = true;
-            self.timers.set(self.clock.after(VITALS_INTERVAL), Timer::LoadReport);
+            self.schedule(VITALS_INTERVAL, Timer::LoadReport);
             self.queue(self.id, Priority::Application, &report.framed(), NO_LIMIT);
         }
     }

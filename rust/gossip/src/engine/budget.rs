@@ -50,11 +50,11 @@ impl Default for SignatureBudget {
 
 impl SignatureBudget {
     fn allows(&self, source: SignatureSource, now: f64) -> bool {
-        let left = |due: Option<&f64>| self.per_source.admit(due.copied().unwrap_or(0.0), now, 1).is_some();
+        let has_budget = |due: Option<&f64>| self.per_source.admit(due.copied().unwrap_or(0.0), now, 1).is_some();
         match source {
-            SignatureSource::Member(id) => left(self.members.get(&id)),
+            SignatureSource::Member(id) => has_budget(self.members.get(&id)),
             SignatureSource::Stranger(from) => {
-                left(self.strangers.get(&from)) && self.shared_limit.admit(self.strangers_total, now, 1).is_some()
+                has_budget(self.strangers.get(&from)) && self.shared_limit.admit(self.strangers_total, now, 1).is_some()
             }
         }
     }

@@ -178,7 +178,7 @@ impl EngineConfig {
                 return Err(Error::OutOfRange { what, least, most, got });
             }
         }
-        let above = [
+        let positive = [
             ("tombstone_age beyond twice record_age", self.tombstone_age - 2.0 * self.record_age),
             ("record_age beyond twice resign_interval", self.record_age - 2.0 * self.resign_interval),
             ("quorum", self.quorum as f64),
@@ -186,12 +186,7 @@ impl EngineConfig {
             ("gossip_fanout", self.gossip_fanout as f64),
             ("packet_bytes beyond 600", self.packet_bytes as f64 - 600.0),
         ];
-        for (what, got) in above {
-            if got.is_nan() || got <= 0.0 {
-                return Err(Error::NotPositive { what, got });
-            }
-        }
-        Ok(())
+        positive.into_iter().try_for_each(|(what, got)| Error::check_positive(what, got))
     }
 }
 

@@ -34,12 +34,12 @@ impl Engine {
         // Jitter lets one node time out first and gossip the death to the others.
         let jitter = if self.is_other_protocol() { 1.0 } else { 1.0 + 0.2 * self.rng.unit() };
         let wait = least * self.time_scale() * factor * jitter;
-        self.timers.set(self.clock.after(wait), Timer::DeathTimeout(*subject, incarnation));
+        self.schedule(wait, Timer::DeathTimeout(*subject, incarnation));
     }
 
     /// Return the unit of suspicion timeouts in seconds. It grows with the number of periods that gossip needs to reach all members.
     fn time_scale(&self) -> f64 {
-        let members = (self.order.members().len() + 1) as f64;
+        let members = self.size() as f64;
         let least = if self.is_other_protocol() { 1.0 } else { MIN_SCALE };
         (ln(members) / LN_10).max(least) * self.config.probe_interval
     }

@@ -85,7 +85,7 @@ impl Engine {
         let hold = damped.max(self.config.return_hold);
         *flap = FlapState { penalty, at: now, is_down: failed, is_hidden: hold > 0.0, returns };
         if returned && hold > 0.0 {
-            self.timers.set(self.clock.after(hold), Timer::FlapHoldEnd(*id, returns));
+            self.schedule(hold, Timer::FlapHoldEnd(*id, returns));
         }
     }
 
@@ -96,7 +96,7 @@ impl Engine {
             return;
         }
         flap.is_hidden = false;
-        if self.precedence_of(&id).is_some_and(|stored| stored.status() == Status::Alive) {
+        if self.has_status(&id, Status::Alive) {
             self.record_view_change(&id, Some(Status::Unreachable));
         }
     }

@@ -53,10 +53,10 @@ impl Engine {
 
     /// Send a round of gossip if the scheduled time has come.
     pub(super) fn gossip(&mut self) {
-        if self.gossip_schedule.next.is_none_or(|next| next > self.clock.now) {
-            return; // an earlier timer has already sent this round
+        // An earlier timer may have sent this round already.
+        if self.gossip_schedule.next.is_some_and(|next| next <= self.clock.now) {
+            self.gossip_now();
         }
-        self.gossip_now();
     }
 
     /// Send queued changes to a few members at once, and schedule the next round.
@@ -81,16 +81,16 @@ impl Engine {
         // Unreachable members may still receive packets. Their copy does not count, so that reachable members do not get fewer.
         if !self.is_other_protocol()
             && self.unreachable_count() > 0
-            && let Some(lost) = self.random_member(false)
+            && let Some(unreachable) = self.random_member(false)
         {
             // The failure reports about the member matter most, because it must refute them.
             let news = records.len();
-            self.write_evidence(&lost, &mut records);
+            self.write_evidence(&unreachable, &mut records);
             if records.len() > self.record_space(0) {
-                self.send(&lost, &Message::Gossip { records: &records[news..] });
+                self.send(&unreachable, &Message::Gossip { records: &records[news..] });
                 records.truncate(news);
             }
-            self.send(&lost, &Message::Gossip { records: &records });
+            self.send(&unreachable, &Message::Gossip { records: &records });
         }
         if !self.buffer.is_empty() {
             let at = self.clock.after(self.config.gossip_interval);
@@ -108,16 +108,16 @@ impl Engine {
             return self.next_members(count);
         }
         let own = self.own.contact.zone;
-        let some_lost = in_reach < members;
+        let has_unreachable = in_reach < members;
         // Enough candidates to contain some that are reachable, and some in other zones.
         let tries = (if own == 0 { count } else { 3 * count }) * members.div_ceil(in_reach.max(1));
         let picks = self.fanout.select(members, tries);
         let mut picks: Vec<NodeId> = picks.into_iter().map(|index| self.order.members()[index]).collect();
-        if own != 0 || some_lost {
+        if own != 0 || has_unreachable {
             // The order within a selection is not random.
             self.rng.shuffle(&mut picks);
         }
-        if some_lost && picks.iter().any(|id| self.is_reachable(id)) {
+        if has_unreachable && picks.iter().any(|id| self.is_reachable(id)) {
             picks.retain(|id| self.is_reachable(id));
         }
         if own != 0 {

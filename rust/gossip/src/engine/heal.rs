@@ -67,8 +67,8 @@ impl Engine {
             self.output.events.push(Event::Alone);
         }
         let pause = f64::from(self.seeds.attempts).min(MAX_BACKOFF);
-        let at = self.clock.after(pause * (0.75 + 0.5 * self.rng.unit()));
-        self.timers.set(at, Timer::Join);
+        let jitter = 0.75 + 0.5 * self.rng.unit();
+        self.schedule(pause * jitter, Timer::Join);
     }
 
     /// Load the membership records saved before a restart. Valid ones are merged, and all their addresses serve as further seeds.
@@ -98,7 +98,7 @@ impl Engine {
 
     /// Contact one dead member or unused seed, so that partitions heal without an operator.
     pub(super) fn heal(&mut self) {
-        self.timers.set(self.clock.after(self.config.heal_interval), Timer::Heal);
+        self.schedule(self.config.heal_interval, Timer::Heal);
         if !self.config.rules.heal || self.leaving.is_leaving() {
             return;
         }
@@ -140,7 +140,7 @@ impl Engine {
     pub(super) fn renew_record(&mut self) {
         let interval = self.config.resign_interval;
         let jitter = 0.9 + 0.2 * self.rng.unit();
-        self.timers.set(self.clock.after(interval * jitter), Timer::Renewal);
+        self.schedule(interval * jitter, Timer::Renewal);
         self.renew_if_older(min_renewal_age(interval));
     }
 
@@ -158,8 +158,8 @@ impl Engine {
         self.renew_if_older(2.0 * self.config.resign_interval); // timers do not advance while a machine sleeps
         self.budget.sweep(now);
         let is_old = |id: &NodeId| self.contacts.get(id).is_none_or(|contact| self.is_old(contact.issued_at));
-        let gone = self.proven_statuses().filter(|(_, status)| matches!(status, Status::Dead | Status::Left));
-        let mut old: Vec<NodeId> = gone.map(|(id, _)| id).filter(|id| *id != self.id && is_old(id)).collect();
+        let departed = self.proven_statuses().filter(|(_, status)| matches!(status, Status::Dead | Status::Left));
+        let mut old: Vec<NodeId> = departed.map(|(id, _)| id).filter(|id| *id != self.id && is_old(id)).collect();
         old.sort_unstable();
         for id in old {
             self.replace_with_tombstone(&id);

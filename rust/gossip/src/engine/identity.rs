@@ -37,7 +37,7 @@ impl Identity {
         let Self { keys, name, place, ticket, .. } = self;
         let (address, ticket) = (self.address.to_string(), ticket.as_ref());
         let record =
-            NodeRecord::sign_run(keys, precedence, issued_at, name, &address, place, Some(handshake_info), ticket)?;
+            NodeRecord::sign_full(keys, precedence, issued_at, name, &address, place, Some(handshake_info), ticket)?;
         Ok(Arc::new(VerifiedNodeRecord::of(&record)))
     }
 }

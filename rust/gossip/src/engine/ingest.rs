@@ -123,16 +123,14 @@ impl Engine {
             self.refute_unverified(precedence.incarnation());
             return;
         }
+        let is_newer = current.is_some_and(|stored| precedence > stored);
         let believed = match precedence.status() {
             Status::Dead => (certified || is_other_protocol || !rules.certified_deaths) && known,
             Status::Suspect => is_other_protocol && known,
-            Status::Alive => !rules.own_revival_only && current.is_some_and(|stored| precedence > stored),
+            Status::Alive => !rules.own_revival_only && is_newer,
             Status::Unreachable | Status::Left | Status::Banned => false,
-        } || (!rules.own_incarnation_only && current.is_some_and(|stored| precedence > stored));
-        if !believed || current.is_some_and(|stored| stored >= precedence) {
-            return;
-        }
-        if *subject != self.id {
+        } || (!rules.own_incarnation_only && is_newer);
+        if believed && is_newer && *subject != self.id {
             self.set_status(subject, precedence);
         }
     }
@@ -268,7 +266,7 @@ impl Engine {
             self.suspicions.by_subject.remove(id);
         }
         let least = if self.is_other_protocol() { 1 } else { MIN_ASSUMED_MEMBERS };
-        self.buffer.set_members((self.order.members().len() + 1).max(least));
+        self.buffer.set_members(self.size().max(least));
         self.record_view_change(id, before); // before `record_flap` hides the member
         self.record_flap(id, before, status);
     }

@@ -56,7 +56,7 @@ impl Engine {
         for id in self.leaving.unacknowledged.clone() {
             self.send(&id, &Message::Leave { records: &records });
         }
-        self.timers.set(self.clock.after(RETRY_INTERVAL), Timer::Leave);
+        self.schedule(RETRY_INTERVAL, Timer::Leave);
     }
 
     /// Return whether enough members have acknowledged the departure, and pending broadcasts have been sent.
@@ -78,7 +78,7 @@ impl Engine {
 
     pub(super) fn handle_leave(&mut self, sender: &NodeId, records: &[u8]) -> Result<(), Error> {
         self.ingest(records)?;
-        if self.precedence_of(sender).is_some_and(|stored| stored.status() == Status::Left) {
+        if self.has_status(sender, Status::Left) {
             self.send(sender, &Message::LeaveAck);
         }
         Ok(())

@@ -127,22 +127,22 @@ impl SimulatedLinks {
         if contact.exchange.is_none() {
             return Err(Error::NoLink);
         }
-        if let Some(runs) = self.peers.get_mut(&contact.id) {
-            if runs.select(|link| link.epoch == contact.epoch) {
+        if let Some(epochs) = self.peers.get_mut(&contact.id) {
+            if epochs.select(|link| link.epoch == contact.epoch) {
                 return Ok(());
             }
-            if runs.latest.epoch > contact.epoch {
+            if epochs.latest.epoch > contact.epoch {
                 return Err(Error::StaleHello);
             }
         } else if self.peers.len() >= self.max_peers {
             return Err(Error::Full { what: "list of links", limit: self.max_peers });
         }
         let link = SimulatedLink { epoch: contact.epoch, received: None };
-        let runs = match self.peers.remove(&contact.id) {
-            Some(runs) => runs.add_later(link),
+        let epochs = match self.peers.remove(&contact.id) {
+            Some(epochs) => epochs.add_later(link),
             None => EpochLinks::of(link),
         };
-        self.peers.insert(contact.id, runs);
+        self.peers.insert(contact.id, epochs);
         Ok(())
     }
 
@@ -163,8 +163,8 @@ impl SimulatedLinks {
             return Err(Error::Decode("a packet has at least 64 bytes"));
         };
         let (header, sender) = PacketHeader::read(head, PAIRWISE, self.cluster)?;
-        let runs = self.peers.get_mut(&sender).ok_or(Error::NoLink)?;
-        let link = runs.find_mut(|link| link.epoch == header.epoch).ok_or(Error::NoLink)?;
+        let epochs = self.peers.get_mut(&sender).ok_or(Error::NoLink)?;
+        let link = epochs.find_mut(|link| link.epoch == header.epoch).ok_or(Error::NoLink)?;
         let (content, tag) = packet.split_at(packet.len() - TAG);
         if checksum(content, &self.own, self.epoch) != *tag {
             return Err(Error::Signature);
@@ -172,7 +172,7 @@ impl SimulatedLinks {
         let (epoch, seq) = (header.epoch, header.seq);
         let new =
             link.received.get_or_insert_with(|| Box::new(ReplayWindow::starting_at(epoch, seq))).accept(epoch, seq);
-        runs.confirm(|link| link.epoch == header.epoch);
+        epochs.confirm(|link| link.epoch == header.epoch);
         let opened = DecryptedPacket { sender, header, payload: content[HEAD..].to_vec() };
         Ok((new || !self.replay_window).then_some(opened))
     }

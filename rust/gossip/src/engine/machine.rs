@@ -136,7 +136,7 @@ impl Engine {
             vitals: HashMap::with_hasher(hasher),
             last_replies: HashMap::with_hasher(hasher),
             own: LocalNodeState {
-                contact: Arc::clone(&contact),
+                contact,
                 vitals: Vitals::default(),
                 gossiped: Vitals::default(),
                 vitals_seq: 0,
@@ -179,16 +179,15 @@ impl Engine {
             budget: SignatureBudget::default(),
             links,
         };
-        engine.store_own_record(contact, alive);
+        engine.store_own_record();
         let phase = engine.rng.unit();
-        engine.timers.set(engine.clock.after(engine.config.probe_interval * phase), Timer::NextProbe);
-        engine.timers.set(engine.clock.after(engine.config.heal_interval * phase), Timer::Heal);
-        engine.timers.set(engine.clock.after(SWEEP_INTERVAL * phase), Timer::Sweep);
+        engine.schedule(engine.config.probe_interval * phase, Timer::NextProbe);
+        engine.schedule(engine.config.heal_interval * phase, Timer::Heal);
+        engine.schedule(SWEEP_INTERVAL * phase, Timer::Sweep);
         // Renewals are spread evenly from the first interval on, even if all nodes start together, but never disturb the initial join.
         let interval = engine.config.resign_interval;
         let quiet = min_renewal_age(interval);
-        let resign = quiet + (interval - quiet) * phase;
-        engine.timers.set(engine.clock.after(resign), Timer::Renewal);
+        engine.schedule(quiet + (interval - quiet) * phase, Timer::Renewal);
         Ok(engine)
     }
 
@@ -253,7 +252,7 @@ impl Engine {
             Timer::ViewReport => self.report_view(),
             Timer::Sweep => {
                 self.sweep();
-                self.timers.set(self.clock.after(SWEEP_INTERVAL), Timer::Sweep);
+                self.schedule(SWEEP_INTERVAL, Timer::Sweep);
             }
             Timer::Join => self.contact_seeds(),
             Timer::Leave => self.repeat_leave(),
@@ -292,6 +291,11 @@ impl Engine {
         issued
     }
 
+    /// Start a timer that fires `seconds` from now.
+    pub(super) fn schedule(&mut self, seconds: f64, timer: Timer) {
+        self.timers.set(self.clock.after(seconds), timer);
+    }
+
     /// Return the node's current incarnation.
     pub fn incarnation(&self) -> u64 {
         self.own.contact.precedence.incarnation()
@@ -304,17 +308,18 @@ impl Engine {
         let contact = self.identity.sign(precedence, issued_at, &self.links.handshake_info(&self.config))?;
         let refutes = precedence.incarnation() > self.incarnation();
         let before = std::mem::replace(&mut self.own.contact, Arc::clone(&contact));
-        self.store_own_record(Arc::clone(&contact), precedence);
+        self.store_own_record();
         let priority = if refutes { Priority::Refutation } else { Priority::of(status) }; // a refutation is urgent
         self.log_and_gossip_node(&contact, Some(&before), priority);
         Ok(())
     }
 
-    fn store_own_record(&mut self, contact: Arc<VerifiedNodeRecord>, precedence: VersionedStatus) {
-        let now = self.clock.now;
+    /// Copy this node's current record to its row in the membership table.
+    fn store_own_record(&mut self) {
+        let (precedence, now) = (self.own.contact.precedence, self.clock.now);
         // This node's row always exists, so neither call can fail.
         let _ = self.table.update(self.id, Some(precedence.incarnation()), precedence.status(), None, now);
-        self.table.store_record(&self.id, Arc::clone(&contact.stored));
+        self.table.store_record(&self.id, Arc::clone(&self.own.contact.stored));
     }
 
     /// Emit a log record that reserves the current incarnation number, so that it is not reused after a restart.

@@ -79,6 +79,11 @@ impl Engine {
         self.table.get(id).map(|entry| entry.precedence)
     }
 
+    /// Return whether the membership table has this status for a member, without flap damping.
+    pub(super) fn has_status(&self, id: &NodeId, status: Status) -> bool {
+        self.precedence_of(id).is_some_and(|stored| stored.status() == status)
+    }
+
     /// Return one member.
     pub fn member(&self, id: &NodeId) -> Option<Member> {
         let entry = self.table.get(id)?;
@@ -96,9 +101,7 @@ impl Engine {
             vitals: if own { self.own.vitals } else { self.vitals.get(id).copied().unwrap_or_default() },
             last_heartbeat: self.clock.to_caller(if own { self.clock.now } else { entry.last_heartbeat }),
             round_trip: self.round_trips.smoothed(self.contacts.get(id).map_or(0, |contact| contact.zone)),
-            takes_links: record
-                .and_then(NodeRecord::handshake_info)
-                .is_some_and(|handshake_info| handshake_info.takes_links),
+            takes_links: record.and_then(NodeRecord::handshake_info).is_some_and(|info| info.takes_links),
         })
     }
 

@@ -52,12 +52,12 @@ const VERSIONS_DIFFER: &str = "it speaks no version of the protocol that is spok
 impl Engine {
     pub(super) fn receive(&mut self, from: SocketAddr, bytes: &[u8], stream: bool) {
         self.counters.received += 1;
-        let taken = if bytes.starts_with(&MAGIC) {
+        let result = if bytes.starts_with(&MAGIC) {
             self.handle_introduction(from, bytes, stream)
         } else {
             self.receive_sealed(bytes, stream)
         };
-        if taken.is_err() {
+        if result.is_err() {
             self.counters.refused += 1;
         }
     }
@@ -252,17 +252,20 @@ impl Engine {
             return;
         }
         let Ok(packet) = self.links.seal(to, message.kind(), &message.encode()) else { return };
-        let is_new = self.clock.now.since(self.own.since) < RECORD_PROPAGATION;
         let fits = stream || HEAD + self.own.contact.bytes().len() + packet.len() <= self.config.packet_bytes;
-        let packet = if (introduce || is_new) && fits { self.prepend_own_record(&packet) } else { packet };
+        let packet =
+            if (introduce || self.has_just_started()) && fits { self.prepend_own_record(&packet) } else { packet };
         self.transmit(address, packet, stream);
     }
 
     /// Return how many bytes of records fit into a datagram that already has `taken` bytes of payload.
     pub(super) fn record_space(&self, taken: usize) -> usize {
-        let front = HEAD + self.own.contact.bytes().len();
-        let is_new = self.clock.now.since(self.own.since) < RECORD_PROPAGATION;
-        self.config.packet_bytes.saturating_sub(OVERHEAD + taken + if is_new { front } else { 0 })
+        let introduction = if self.has_just_started() { HEAD + self.own.contact.bytes().len() } else { 0 };
+        self.config.packet_bytes.saturating_sub(OVERHEAD + taken + introduction)
+    }
+
+    fn has_just_started(&self) -> bool {
+        self.clock.now.since(self.own.since) < RECORD_PROPAGATION
     }
 
     pub(super) fn introduction_header(&self, flags: u8, body: &[u8]) -> Vec<u8> {

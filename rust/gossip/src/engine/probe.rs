@@ -75,7 +75,7 @@ impl Engine {
     /// Probe the next member, and schedule the following probe.
     pub(super) fn probe_next(&mut self) {
         let interval = self.config.probe_interval;
-        self.timers.set(self.clock.after(interval * self.health.factor()), Timer::NextProbe);
+        self.schedule(interval * self.health.factor(), Timer::NextProbe);
         self.check_partition();
         if self.config.rules.byzantine {
             self.send_false_records();
@@ -107,7 +107,7 @@ impl Engine {
         self.ping(&target, nonce, false, false);
         if regular {
             let wait = self.direct_timeout(&target) * self.health.factor();
-            self.timers.set(self.clock.after(wait), Timer::ProbeTimeout(nonce));
+            self.schedule(wait, Timer::ProbeTimeout(nonce));
         } else {
             self.probe_indirectly(nonce);
         }
@@ -127,14 +127,10 @@ impl Engine {
 
     /// Continue a probe after a timeout: start the indirect probes, or end it as failed.
     pub(super) fn probe_timed_out(&mut self, nonce: u32) {
-        match self.probes.running.get(&nonce) {
-            None => {}
-            Some(probe) if !probe.indirect => self.probe_indirectly(nonce),
-            Some(_) => {
-                if let Some(probe) = self.probes.running.remove(&nonce) {
-                    self.probe_failed(&probe);
-                }
-            }
+        if self.probes.running.get(&nonce).is_some_and(|probe| !probe.indirect) {
+            self.probe_indirectly(nonce);
+        } else if let Some(probe) = self.probes.running.remove(&nonce) {
+            self.probe_failed(&probe);
         }
     }
 
@@ -160,7 +156,7 @@ impl Engine {
             self.ping(&target, nonce, false, true); // the first ping may have been lost, or encrypted for an earlier epoch
             helpers.iter().map(|id| self.direct_timeout(id)).fold(direct, f64::max) + direct
         };
-        self.timers.set(self.clock.after(wait * self.health.factor()), Timer::ProbeTimeout(nonce));
+        self.schedule(wait * self.health.factor(), Timer::ProbeTimeout(nonce));
         if let Some(probe) = self.probes.running.get_mut(&nonce) {
             probe.indirect = true;
             probe.helpers = helpers;
@@ -176,7 +172,7 @@ impl Engine {
         if probe.regular && !confirms {
             self.counters.probes_failed += 1;
             // If other members have no answer either, the target is at fault, and not this node (Lifeguard §III-A).
-            let missing = probe.helpers.len() - probe.nacks.min(probe.helpers.len());
+            let missing = probe.helpers.len().saturating_sub(probe.nacks);
             self.health.record_failures(if probe.helpers.is_empty() { 1 } else { missing as u32 });
         }
         self.suspect(&probe.target, probe.incarnation);
@@ -185,16 +181,19 @@ impl Engine {
     /// Send a ping. Gossip is piggybacked on it, and so are failure reports about the target, so that the target can refute them.
     pub(super) fn ping(&mut self, target: &NodeId, nonce: u32, stream: bool, introduce: bool) {
         let records = self.ping_records(target, introduce);
-        let (root, vitals) = (self.table.cached_root(), self.own.vitals);
-        let message = Message::Ping(Ping { nonce, root, vitals, records: &records });
+        let message = Message::Ping(self.ping_payload(nonce, &records));
         self.send_as(target, &message, stream, introduce);
+    }
+
+    fn ping_payload<'a>(&mut self, nonce: u32, records: &'a [u8]) -> Ping<'a> {
+        Ping { nonce, root: self.table.cached_root(), vitals: self.own.vitals, records }
     }
 
     fn ping_records(&mut self, target: &NodeId, introduce: bool) -> Vec<u8> {
         let mut records = Vec::new();
         self.write_evidence(target, &mut records);
-        let room = self.record_space(PING).saturating_sub(records.len());
         if !introduce {
+            let room = self.record_space(PING).saturating_sub(records.len());
             self.buffer.next_batch(room, |change| records.extend_from_slice(change));
         }
         records
@@ -224,8 +223,7 @@ impl Engine {
             return Ok(());
         }
         let records = self.ping_records(sender, false);
-        let (root, vitals) = (self.table.cached_root(), self.own.vitals);
-        let ack = Message::Ack(Ping { nonce: ping.nonce, root, vitals, records: &records });
+        let ack = Message::Ack(self.ping_payload(ping.nonce, &records));
         self.send_as(sender, &ack, stream, false);
         self.compare_roots(sender, ping.root);
         Ok(())
@@ -239,8 +237,8 @@ impl Engine {
             && let Some(IndirectProbe { requester, nonce, .. }) = self.probes.indirect_probes.remove(&ack.nonce)
         {
             self.clear_suspicion(sender);
-            let (root, vitals) = (self.table.cached_root(), self.own.vitals);
-            self.send(&requester, &Message::Ack(Ping { nonce, root, vitals, records: &[] }));
+            let ack = Message::Ack(self.ping_payload(nonce, &[]));
+            self.send(&requester, &ack);
             return Ok(());
         }
         let Some(probe) = self.probes.running.get(&ack.nonce) else {
@@ -283,7 +281,7 @@ impl Engine {
         if self.config.rules.detection != DetectionProtocol::Swim {
             // Before the asker gives up (Lifeguard: at 80 % of the timeout).
             let wait = 0.8 * self.direct_timeout(subject);
-            self.timers.set(self.clock.after(wait), Timer::IndirectProbeTimeout(own));
+            self.schedule(wait, Timer::IndirectProbeTimeout(own));
         }
     }
 

@@ -36,8 +36,8 @@ impl Engine {
         }
     }
 
-    pub(super) fn ping_suspects(&mut self, missed: &[NodeId]) {
-        for subject in missed {
+    pub(super) fn ping_suspects(&mut self, suspects: &[NodeId]) {
+        for subject in suspects {
             if self.suspicions.may_ping(subject, &self.clock, EXTRA_PING_INTERVAL) {
                 self.last_extra_ping = Some(self.clock.now);
                 self.ping(subject, NO_PROBE, false, false);

@@ -26,17 +26,12 @@ const MAX_ACCUSATION_BYTES: usize = 8 * (3 + Accusation::LENGTH);
 impl Engine {
     /// Return the number of accusers needed for a failure certificate: the configured quorum, but at most half of a small cluster.
     pub(super) fn quorum(&self) -> usize {
-        let members = self.order.members().len() + 1;
-        self.config.quorum.min(members.div_ceil(2)).max(1)
+        self.config.quorum.min(self.size().div_ceil(2)).max(1)
     }
 
     /// Return whether a member is alive and not suspected by this node.
     pub(super) fn is_reachable(&self, id: &NodeId) -> bool {
-        self.is_alive(id) && !self.suspicions.is_own(id)
-    }
-
-    fn is_alive(&self, id: &NodeId) -> bool {
-        self.precedence_of(id).is_some_and(|stored| stored.status() == Status::Alive)
+        self.has_status(id, Status::Alive) && !self.suspicions.is_own(id)
     }
 
     /// Suspect a member after its direct and indirect probes have failed: sign an accusation, and send it to the member's observers.
@@ -74,7 +69,7 @@ impl Engine {
     /// membership tables, and span two zones if possible.
     pub(super) fn observers(&self, subject: &NodeId) -> Vec<NodeId> {
         let members = self.order.members().iter().copied().chain([self.id]);
-        let candidates = members.filter(|id| id != subject && self.is_alive(id));
+        let candidates = members.filter(|id| id != subject && self.has_status(id, Status::Alive));
         let nodes: Vec<(NodeId, u32)> = candidates.map(|id| (id, 1)).collect();
         let mut observers = rendezvous(subject.as_bytes(), &nodes, self.config.observers);
         if let Some(first) = observers.first().map(|id| self.zone_hash(id))
@@ -182,7 +177,7 @@ impl Engine {
             if let Some(suspicion) = self.suspicions.by_subject.get_mut(subject)
                 && !std::mem::replace(&mut suspicion.awaits_second_zone, true)
             {
-                self.timers.set(self.clock.after(ZONE_WAIT), Timer::SecondZoneTimeout(*subject, incarnation));
+                self.schedule(ZONE_WAIT, Timer::SecondZoneTimeout(*subject, incarnation));
             }
             return;
         }

@@ -51,10 +51,10 @@ impl Suspicions {
 
     /// Return up to `count` members suspected by this node, starting with those whose latest ping is the oldest.
     pub(super) fn longest_unpinged(&self, count: usize) -> Vec<NodeId> {
-        let mut missed: Vec<NodeId> = self.own().copied().collect();
-        missed.sort_unstable_by_key(|subject| (self.by_subject[subject].pinged_at, *subject));
-        missed.truncate(count);
-        missed
+        let mut suspects: Vec<NodeId> = self.own().copied().collect();
+        suspects.sort_unstable_by_key(|subject| (self.by_subject[subject].pinged_at, *subject));
+        suspects.truncate(count);
+        suspects
     }
 
     /// Return whether a suspected member can be pinged again after `interval` seconds, and record the ping.

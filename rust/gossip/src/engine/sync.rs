@@ -137,7 +137,7 @@ impl Engine {
         let pushed = self.push_records(sender, buckets, &theirs);
         if merged + pushed as u64 > REPEAT_THRESHOLD && !self.is_other_protocol() {
             let wait = self.config.sync_interval * (1.0 + 0.5 * self.rng.unit());
-            self.timers.set(self.clock.after(wait), Timer::AntiEntropy);
+            self.schedule(wait, Timer::AntiEntropy);
         }
         if std::mem::take(&mut self.seeds.joining) {
             self.output.events.push(Event::Joined);

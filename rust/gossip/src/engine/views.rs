@@ -8,7 +8,7 @@ impl Engine {
     /// Add a member to the next batch of membership changes for the application. `before` is its previous status.
     pub(super) fn record_view_change(&mut self, id: &NodeId, before: Option<Status>) {
         if self.status_before.is_empty() {
-            self.timers.set(self.clock.after(self.config.view_window), Timer::ViewReport);
+            self.schedule(self.config.view_window, Timer::ViewReport);
         }
         let before = before.map(|status| self.flaps.visible(id, status));
         self.status_before.entry(*id).or_insert(before);
