@@ -52,7 +52,7 @@ struct QueueState {
 #[derive(Debug)]
 enum DiskTask {
     Append(Vec<u8>),
-    View(Vec<u8>),
+    Snapshot(Vec<u8>),
     /// Sync the log, because no other task has arrived for [`SYNC_INTERVAL`].
     Sync,
 }
@@ -76,9 +76,8 @@ impl MembershipStorage {
         let seq = saved.as_ref().map_or(0, |state| state.seq);
         let path = directory.join("membership.log");
         let (log, _) = Log::open(&path, SyncPolicy::Interval, SYNC_INTERVAL, salt, seq + 1)?;
-        let view = saved.map(|state| state.snapshot).unwrap_or_default();
-        let snapshot_bytes = view.len() as u64;
-        let mut records = view;
+        let mut records = saved.map(|state| state.snapshot).unwrap_or_default();
+        let snapshot_bytes = records.len() as u64;
         let bytes = log.read()?;
         for frame in replay(&bytes)?.frames.iter().filter(|frame| frame.kind == RECORDS && frame.seq > seq) {
             records.extend_from_slice(frame.change);
@@ -129,7 +128,7 @@ impl MembershipStorage {
 
     /// Queue a snapshot, which replaces the log.
     pub(crate) fn save(&self, view: Vec<u8>) {
-        self.queue_task(DiskTask::View(view));
+        self.queue_task(DiskTask::Snapshot(view));
     }
 
     pub(crate) fn lost_bytes(&self) -> u64 {
@@ -152,7 +151,7 @@ impl DiskTask {
     fn size(&self) -> usize {
         match self {
             Self::Append(records) => records.len(),
-            Self::View(_) => 1,
+            Self::Snapshot(_) => 1,
             Self::Sync => 0,
         }
     }
@@ -178,7 +177,7 @@ impl DiskWriter {
             };
             let done = match &task {
                 DiskTask::Append(records) => self.append(records),
-                DiskTask::View(view) => self.save(view),
+                DiskTask::Snapshot(view) => self.save(view),
                 DiskTask::Sync => self.log.sync(),
             };
             self.record_result(done, &task);
@@ -222,7 +221,7 @@ impl DiskWriter {
                     self.events.push(DriverEvent::LogFailed(failure.to_string()));
                 }
             }
-            Ok(()) if matches!(task, DiskTask::View(_)) => self.failed = false,
+            Ok(()) if matches!(task, DiskTask::Snapshot(_)) => self.failed = false,
             Ok(()) => {} // an earlier failure has left a gap, which only a snapshot closes
         }
     }
@@ -234,9 +233,9 @@ mod tests {
     use std::path::PathBuf;
 
     /// Temporary directory, removed when dropped.
-    struct Place(PathBuf);
+    struct TempDir(PathBuf);
 
-    impl Place {
+    impl TempDir {
         fn new() -> Self {
             static COUNT: AtomicUsize = AtomicUsize::new(0);
             let name = format!("palaver-disk-{}-{}", std::process::id(), COUNT.fetch_add(1, Relaxed));
@@ -253,13 +252,13 @@ mod tests {
         }
     }
 
-    impl Drop for Place {
+    impl Drop for TempDir {
         fn drop(&mut self) {
             let _ = std::fs::remove_dir_all(&self.0);
         }
     }
 
-    fn await_wish(disk: &MembershipStorage) {
+    fn await_snapshot_request(disk: &MembershipStorage) {
         while !disk.needs_snapshot() {
             std::thread::yield_now(); // the writer has not finished yet
         }
@@ -269,22 +268,22 @@ mod tests {
 
     #[test]
     fn what_is_appended_comes_back_in_order() {
-        let place = Place::new();
-        let (disk, before) = place.open();
+        let directory = TempDir::new();
+        let (disk, before) = directory.open();
         assert_eq!(before, b"");
         disk.append(b"one".to_vec());
         disk.append(vec![b'.'; 3 * palaver_gossip::LogWriter::MAX_CHANGE]);
         disk.append(b"two".to_vec());
         drop(disk);
-        let (_disk, after) = place.open();
+        let (_disk, after) = directory.open();
         assert_eq!(after.len(), 6 + 3 * palaver_gossip::LogWriter::MAX_CHANGE);
         assert!(after.starts_with(b"one.") && after.ends_with(b".two"));
     }
 
     #[test]
     fn a_disk_that_hangs_loses_a_bounded_queue_and_gets_the_whole_view_when_it_goes_on() {
-        let place = Place::new();
-        let (disk, _) = place.open();
+        let directory = TempDir::new();
+        let (disk, _) = directory.open();
         let store = Arc::clone(&disk.store);
         let hangs = locked(&store); // blocks the writer in its next task
         disk.save(b"old view".to_vec());
@@ -295,26 +294,26 @@ mod tests {
         assert!(disk.queue.queued_bytes.load(Relaxed) <= MAX_QUEUED);
         assert!(!disk.needs_snapshot(), "not while it hangs");
         drop(hangs);
-        await_wish(&disk);
+        await_snapshot_request(&disk);
         disk.save(b"view".to_vec());
         disk.append(b" and later".to_vec());
         drop(disk);
-        assert_eq!(place.open().1, b"view and later");
+        assert_eq!(directory.open().1, b"view and later");
     }
 
     #[test]
     fn a_long_log_is_replaced_by_the_view() {
-        let place = Place::new();
-        let (disk, _) = place.open();
+        let directory = TempDir::new();
+        let (disk, _) = directory.open();
         for _ in 0..6 {
             disk.append(vec![2; MIB]);
         }
-        await_wish(&disk);
-        assert!(place.log_length() > MIN_REPLACED_LOG);
+        await_snapshot_request(&disk);
+        assert!(directory.log_length() > MIN_REPLACED_LOG);
         disk.save(b"view".to_vec());
         drop(disk);
-        assert!(place.log_length() < 1_000);
-        let (_disk, after) = place.open();
+        assert!(directory.log_length() < 1_000);
+        let (_disk, after) = directory.open();
         assert_eq!(after, b"view");
     }
 }

@@ -142,10 +142,15 @@ impl Driver {
         Ok(Self { shared, jobs, waker, thread: Mutex::new(Some(thread)), bound, advertised, process })
     }
 
+    /// Return whether this process is a fork of the one that started the node. The thread then belongs to the parent.
+    fn is_forked(&self) -> bool {
+        self.process != std::process::id()
+    }
+
     /// Run a closure on the node's thread, and wait for its result.
     fn call<R: Send + 'static>(&self, job: impl FnOnce(&mut Reactor) -> R + Send + 'static) -> Result<R, NodeStopped> {
-        if self.process != std::process::id() {
-            return Err(NodeStopped); // a forked process: the thread belongs to the parent
+        if self.is_forked() {
+            return Err(NodeStopped);
         }
         let (answer, answered) = sync_channel(1);
         let job: Job = Box::new(move |reactor| {
@@ -230,25 +235,25 @@ impl Driver {
     /// Wait up to `seconds` for the end of the thread. Return whether it has ended.
     pub fn wait(&self, seconds: f64) -> bool {
         let until = clock::monotonic() + seconds;
-        loop {
-            let over = self.has_exited();
-            if over || clock::monotonic() >= until {
-                return over;
+        while !self.has_exited() {
+            if clock::monotonic() >= until {
+                return false;
             }
             std::thread::sleep(std::time::Duration::from_millis(5));
         }
+        true
     }
 
     /// Return whether the thread has ended. False while another caller waits for its end in `close`.
     fn has_exited(&self) -> bool {
-        self.process != std::process::id()
+        self.is_forked()
             || self.thread.try_lock().is_ok_and(|thread| thread.as_ref().is_none_or(JoinHandle::is_finished))
     }
 
     /// End the node without leaving the cluster, and wait until files and sockets are closed.
     pub fn close(&self) {
-        if self.process != std::process::id() {
-            return; // a forked process: the thread belongs to the parent
+        if self.is_forked() {
+            return;
         }
         let _ = self.call(Reactor::end); // fails if the node has already ended
         let mut thread = self.thread.lock().unwrap_or_else(PoisonError::into_inner); // a second caller waits here for the end, too

@@ -109,10 +109,10 @@ impl EventQueue {
     }
 
     /// Queue an event, and wake the application if the queue was empty.
-    pub(crate) fn push(&self, notice: DriverEvent) {
+    pub(crate) fn push(&self, event: DriverEvent) {
         let mut queued = self.lock();
         let empty = queued.slots.is_empty();
-        queued.put(notice);
+        queued.put(event);
         if empty && !queued.slots.is_empty() {
             // Fails only when the counter is full, and then it is readable anyway.
             let _ = rustix::io::write(&self.signal, &1_u64.to_ne_bytes());
@@ -127,8 +127,8 @@ impl EventQueue {
 }
 
 impl QueuedEvents {
-    fn put(&mut self, notice: DriverEvent) {
-        match notice {
+    fn put(&mut self, event: DriverEvent) {
+        match event {
             DriverEvent::Engine(Event::View(changes)) => {
                 if self.changes.is_empty() {
                     self.slots.push_back(QueueEntry::Changes);
@@ -136,7 +136,7 @@ impl QueuedEvents {
                 for change in changes {
                     self.changes
                         .entry(change.node)
-                        .and_modify(|held| *held = MemberChange { before: held.before, ..change })
+                        .and_modify(|queued| *queued = MemberChange { before: queued.before, ..change })
                         .or_insert(change);
                 }
             }
@@ -202,12 +202,12 @@ impl QueuedEvents {
                     }
                 }
                 QueueEntry::Suspicions => {
-                    let notices = take(&mut self.suspicions).into_iter();
-                    taken
-                        .extend(notices.map(|(node, suspect)| DriverEvent::Engine(Event::Suspected { node, suspect })));
+                    for (node, suspect) in take(&mut self.suspicions) {
+                        taken.push(DriverEvent::Engine(Event::Suspected { node, suspect }));
+                    }
                 }
                 QueueEntry::Broadcast { event, .. } => taken.push(DriverEvent::Engine(event)),
-                QueueEntry::Link(notice) | QueueEntry::Other(notice) | QueueEntry::End(notice) => taken.push(notice),
+                QueueEntry::Link(event) | QueueEntry::Other(event) | QueueEntry::End(event) => taken.push(event),
             }
         }
         taken
@@ -232,12 +232,12 @@ mod tests {
         DriverEvent::Engine(Event::Broadcast { origin: id(1), priority, payload: vec![number] })
     }
 
-    fn payloads(notices: &[DriverEvent]) -> Vec<u8> {
-        let payload = |notice: &DriverEvent| match notice {
+    fn payloads(events: &[DriverEvent]) -> Vec<u8> {
+        let payload = |event: &DriverEvent| match event {
             DriverEvent::Engine(Event::Broadcast { payload, .. }) => Some(payload[0]),
             _ => None,
         };
-        notices.iter().filter_map(payload).collect()
+        events.iter().filter_map(payload).collect()
     }
 
     fn readable(queue: &EventQueue) -> bool {
@@ -282,15 +282,15 @@ mod tests {
             queue.push(broadcast(number, Priority::Application)); // 3 and 4 are dropped
         }
         queue.push(broadcast(9, Priority::Gone)); // 0 is dropped
-        let notices = queue.drain();
-        assert_eq!(notices[0], DriverEvent::BroadcastsLost(3));
-        assert_eq!(payloads(&notices), [1, 2, 9]);
+        let events = queue.drain();
+        assert_eq!(events[0], DriverEvent::BroadcastsLost(3));
+        assert_eq!(payloads(&events), [1, 2, 9]);
         for number in 0..5 {
             queue.push(broadcast(number, Priority::Gone)); // 3 and 4 are dropped, because all others are urgent, too
         }
-        let notices = queue.drain();
-        assert_eq!(notices[0], DriverEvent::BroadcastsLost(2));
-        assert_eq!(payloads(&notices), [0, 1, 2]);
+        let events = queue.drain();
+        assert_eq!(events[0], DriverEvent::BroadcastsLost(2));
+        assert_eq!(payloads(&events), [0, 1, 2]);
         assert_eq!(queue.total_lost(), 5);
     }
 
@@ -305,10 +305,10 @@ mod tests {
             queue.push(DriverEvent::Engine(Event::Paused(f64::from(round))));
         }
         queue.push(DriverEvent::Stopped { acknowledged: 2, why: "left".to_owned() });
-        let notices = queue.drain();
-        assert_eq!(notices.len(), 1 + 1 + 5 + 8 + MAX_OTHER_EVENTS + 1);
-        assert!(notices.contains(&DriverEvent::Engine(Event::Paused(9_999.0))));
-        assert_eq!(notices.last(), Some(&DriverEvent::Stopped { acknowledged: 2, why: "left".to_owned() }));
+        let events = queue.drain();
+        assert_eq!(events.len(), 1 + 1 + 5 + 8 + MAX_OTHER_EVENTS + 1);
+        assert!(events.contains(&DriverEvent::Engine(Event::Paused(9_999.0))));
+        assert_eq!(events.last(), Some(&DriverEvent::Stopped { acknowledged: 2, why: "left".to_owned() }));
     }
     #[test]
     fn of_links_the_latest_wait_and_the_others_are_closed() {

@@ -89,16 +89,15 @@ impl Reactor {
 
     /// Restore `records`, join through `seeds`, and run the event loop until the node stops. The last event gives the reason.
     pub(crate) fn run(mut self, records: Vec<u8>, seeds: Vec<SocketAddr>) {
-        let begun = if records.is_empty() { Ok(()) } else { self.command(Command::Restore(records)) };
         // The saved records may be of another version or another cluster. Other members have the current ones.
-        if let Err(error) = begun {
+        if !records.is_empty()
+            && let Err(error) = self.command(Command::Restore(records))
+        {
             self.shared.events.push(DriverEvent::LogFailed(error.to_string()));
         }
         let _ = self.join(seeds); // Join cannot fail
-        let (acknowledged, why) = match self.run_until_ended() {
-            Ok(over) => over,
-            Err(error) => (0, format!("the system refuses: {error}")),
-        };
+        let (acknowledged, why) =
+            self.run_until_ended().unwrap_or_else(|error| (0, format!("the system refuses: {error}")));
         if let Some(disk) = self.disk.take() {
             disk.save(self.engine.snapshot()); // written when the disk is dropped
         }
@@ -111,8 +110,8 @@ impl Reactor {
         let mut scratch = vec![0; DATAGRAM];
         let (mut datagrams_wait, mut accepts_wait) = (true, true);
         loop {
-            if let Some(over) = self.ended.take() {
-                return Ok(over);
+            if let Some(ended) = self.ended.take() {
+                return Ok(ended);
             }
             let wait = if datagrams_wait { 0.0 } else { self.next_timeout() };
             match self.poll.poll(&mut events, Some(Duration::from_secs_f64(wait))) {
@@ -131,7 +130,7 @@ impl Reactor {
             if datagrams_wait {
                 datagrams_wait = self.receive(&mut scratch);
             }
-            self.deadline();
+            self.run_timers();
             while let Ok(job) = self.jobs.try_recv() {
                 job(self);
             }
@@ -169,15 +168,14 @@ impl Reactor {
         true
     }
 
-    fn deadline(&mut self) {
+    fn run_timers(&mut self) {
         if self.engine.deadline().is_some_and(|due| due.seconds() <= monotonic()) {
             let _ = self.handle(Input::Deadline);
         }
     }
 
     fn stream_ready(&mut self, token: Token) {
-        let received = self.streams.ready(token, self.poll.registry(), &mut self.counts);
-        match received {
+        match self.streams.ready(token, self.poll.registry(), &mut self.counts) {
             None => {}
             Some((from, ReceivedStream::Message(bytes))) => {
                 let _ = self.handle(Input::Stream { from, bytes: &bytes });
@@ -196,10 +194,10 @@ impl Reactor {
     /// Pass an input to the engine, and carry out the output. Only commands can fail.
     fn handle(&mut self, input: Input<'_>) -> Result<(), Error> {
         let mut output = std::mem::take(&mut self.output);
-        let taken = self.engine.handle(input, moment(), &mut output);
+        let result = self.engine.handle(input, moment(), &mut output);
         self.process_output(&mut output);
         self.output = output;
-        taken
+        result
     }
 
     /// Carry out the engine's output: write its log records to disk, then send its messages, then queue its events.
@@ -269,7 +267,7 @@ impl Reactor {
     }
 
     fn check_watchdog(&mut self, now: f64) {
-        let notice = match self.watchdog.check(self.shared.heartbeats.load(Relaxed), now) {
+        let event = match self.watchdog.check(self.shared.heartbeats.load(Relaxed), now) {
             None => return,
             Some(WatchdogEvent::Expired(_)) => {
                 if self.leave_reason.is_none() {
@@ -280,7 +278,7 @@ impl Reactor {
             Some(WatchdogEvent::Blocked(seconds)) => DriverEvent::Blocked(seconds),
             Some(WatchdogEvent::Unblocked(seconds)) => DriverEvent::Unblocked(seconds),
         };
-        self.shared.events.push(notice);
+        self.shared.events.push(event);
         let _ = self.set_vitals(self.vitals); // SetVitals cannot fail
     }
 

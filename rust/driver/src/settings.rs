@@ -98,9 +98,7 @@ impl Settings {
                 return Err(Error::NotPositive { what, got }.into());
             }
         }
-        if self.queue == 0 || self.queue > Self::MAX_QUEUE {
-            return Err(Error::Capacity { what: "queue", max: Self::MAX_QUEUE }.into());
-        }
+        Error::check_capacity("queue", self.queue, Self::MAX_QUEUE)?;
         let address = self.advertise.unwrap_or(self.bind);
         if address.ip().is_unspecified() || (address.port() == 0 && self.advertise.is_some()) {
             return Err(StartError::Unspecified(address));

@@ -105,20 +105,16 @@ impl TcpStreams {
         true
     }
 
+    /// Close the oldest incoming connection from the address that has the most.
     fn make_room(&mut self) {
-        let mut of: HashMap<IpAddr, usize> = HashMap::new();
+        let mut per_address: HashMap<IpAddr, usize> = HashMap::new();
         for inbound in self.inbound.values() {
-            *of.entry(inbound.from.ip()).or_default() += 1;
+            *per_address.entry(inbound.from.ip()).or_default() += 1;
         }
-        let oldest = self
-            .inbound
-            .iter()
-            .max_by(|(_, a), (_, b)| {
-                let count = |inbound: &InboundStream| of.get(&inbound.from.ip()).copied().unwrap_or_default();
-                count(a).cmp(&count(b)).then(b.since.total_cmp(&a.since))
-            })
-            .map(|(token, _)| *token);
-        if let Some(token) = oldest {
+        let count = |inbound: &InboundStream| per_address[&inbound.from.ip()];
+        let oldest =
+            self.inbound.iter().max_by(|(_, a), (_, b)| count(a).cmp(&count(b)).then(b.since.total_cmp(&a.since)));
+        if let Some((&token, _)) = oldest {
             self.inbound.remove(&token);
         }
     }
@@ -140,15 +136,12 @@ impl TcpStreams {
         bytes.extend_from_slice(&(message.len() as u32).to_le_bytes());
         bytes.extend_from_slice(message);
         let token = self.token();
-        let begun = TcpStream::connect(to).and_then(|mut socket| {
-            registry.register(&mut socket, token, Interest::WRITABLE)?;
-            Ok(socket)
-        });
-        match begun {
-            Ok(socket) => {
-                self.outbound.insert(token, OutboundStream { socket, bytes, written: 0, since: now });
-            }
-            Err(_) => counts.streams_failed += 1,
+        if let Ok(mut socket) = TcpStream::connect(to)
+            && registry.register(&mut socket, token, Interest::WRITABLE).is_ok()
+        {
+            self.outbound.insert(token, OutboundStream { socket, bytes, written: 0, since: now });
+        } else {
+            counts.streams_failed += 1;
         }
     }
 
@@ -212,7 +205,7 @@ impl InboundStream {
                     LENGTH + length
                 }
             };
-            if self.bytes.len() >= LENGTH && self.bytes.len() == wanted {
+            if self.bytes.len() == wanted {
                 return Ok(true);
             }
             let room = (wanted - self.bytes.len()).min(scratch.len());

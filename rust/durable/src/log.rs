@@ -68,20 +68,20 @@ impl Log {
         }
         let path = &with_path(path, std::path::absolute(path))?; // stays valid if the process changes its directory
         let lock = files::lock(&files::with_suffix(path, "lock"))?;
-        let mut found = LogDamage::default();
+        let mut damage = LogDamage::default();
         let (writer, bytes) = match files::read(path)? {
             None => Self::fresh(salt, first_seq),
             // A new log gets its name only with its header, so an empty file has lost its content, like any damaged one.
             Some(bytes) => match replay(&bytes) {
                 Err(_) => {
-                    found.quarantine(path)?;
+                    damage.quarantine(path)?;
                     Self::fresh(salt, first_seq)
                 }
                 Ok(read) => {
                     match read.end {
                         LogEnd::Clean => {}
-                        LogEnd::Torn => found.torn_bytes = bytes.len() - read.valid_bytes,
-                        LogEnd::Corrupt => found.quarantine(path)?,
+                        LogEnd::Torn => damage.torn_bytes = bytes.len() - read.valid_bytes,
+                        LogEnd::Corrupt => damage.quarantine(path)?,
                     }
                     if read.writer.next_seq() < first_seq {
                         Self::fresh(salt, first_seq) // a saved state includes everything in this log
@@ -113,7 +113,7 @@ impl Log {
             lock: Some(lock),
             scratch: Vec::new(),
         };
-        Ok((log, found))
+        Ok((log, damage))
     }
 
     /// Return the path of the log.
@@ -206,36 +206,35 @@ impl Log {
     /// Sync all changes to the disk. After a failure, the log stays unusable: the system may have dropped the pages, and a second fsync
     /// would report success.
     pub fn sync(&mut self) -> Result<(), StorageError> {
-        let Some(written) = self.pending_sync()? else { return Ok(()) };
-        let sync_result = written.file.sync_data();
-        self.finish_sync(&written, sync_result)
+        let Some(pending) = self.pending_sync()? else { return Ok(()) };
+        let result = pending.file.sync_data();
+        self.finish_sync(&pending, result)
     }
 
     /// Begin a sync: return the file and length to fsync, or None if nothing is pending. The caller then calls `finish_sync`.
     pub(crate) fn pending_sync(&mut self) -> Result<Option<PendingSync>, StorageError> {
         let file = self.open_file()?;
-        let written = || PendingSync { file: Arc::clone(file), length: self.length, at: Instant::now() };
-        let written = self.unsynced_since.map(|_| written());
-        self.is_syncing = written.is_some();
-        Ok(written)
+        let pending = self.unsynced_since.map(|_| PendingSync {
+            file: Arc::clone(file),
+            length: self.length,
+            at: Instant::now(),
+        });
+        self.is_syncing = pending.is_some();
+        Ok(pending)
     }
 
     /// Record the result of a sync. Changes appended in the meantime are still pending.
-    pub(crate) fn finish_sync(
-        &mut self,
-        written: &PendingSync,
-        sync_result: io::Result<()>,
-    ) -> Result<(), StorageError> {
+    pub(crate) fn finish_sync(&mut self, pending: &PendingSync, result: io::Result<()>) -> Result<(), StorageError> {
         self.is_syncing = false;
-        if !self.file.as_ref().is_some_and(|file| Arc::ptr_eq(file, &written.file)) {
+        if !self.file.as_ref().is_some_and(|file| Arc::ptr_eq(file, &pending.file)) {
             return Ok(()); // closed, or replaced because a saved state includes its changes
         }
-        if let Err(failed) = with_path(&self.path, sync_result.and_then(|()| self.check(&written.file))) {
+        if let Err(failed) = with_path(&self.path, result.and_then(|()| self.check(&pending.file))) {
             self.file = None;
             return Err(failed.into());
         }
-        self.synced = self.synced.max(written.length);
-        self.unsynced_since = (self.length > self.synced).then_some(written.at);
+        self.synced = self.synced.max(pending.length);
+        self.unsynced_since = (self.length > self.synced).then_some(pending.at);
         Ok(())
     }
 

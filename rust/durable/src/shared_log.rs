@@ -63,9 +63,9 @@ impl SharedState {
     /// Sync the log to disk. The log's lock is released during the fsync, so that others can append.
     fn sync(&self) -> Result<(), StorageError> {
         let _turn = self.lock_sync();
-        let Some(written) = self.lock().log.pending_sync()? else { return Ok(()) };
-        let sync_result = written.file.sync_data();
-        self.lock().log.finish_sync(&written, sync_result)
+        let Some(pending) = self.lock().log.pending_sync()? else { return Ok(()) };
+        let result = pending.file.sync_data();
+        self.lock().log.finish_sync(&pending, result)
     }
 
     fn lock_sync(&self) -> Option<MutexGuard<'_, ()>> {
