@@ -206,6 +206,11 @@ pub(crate) fn random<const N: usize>() -> PyResult<[u8; N]> {
     Ok(bytes)
 }
 
+/// Return the given seed, or a random one from the operating system.
+pub(crate) fn seed_or_random(seed: Option<u64>) -> PyResult<u64> {
+    seed.map_or_else(|| random().map(u64::from_le_bytes), Ok)
+}
+
 /// Copy the listed fields of a struct into a Python dict, with the field names as keys.
 macro_rules! set_fields {
     ($dict:ident, $struct:ident: $($name:ident),+) => {

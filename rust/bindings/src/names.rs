@@ -12,15 +12,15 @@ use crate::convert::{hasher, text, wrong_type};
 use crate::error::{CoreException, CoreResult};
 
 /// Maximum number of stored long node names: the default maximum of members in a table. A UUID takes about 150 bytes.
-const MAX_TEXTS: usize = DEFAULT_MAX_MEMBERS;
+const MAX_LONG_NAMES: usize = DEFAULT_MAX_MEMBERS;
 
 type LongNames = HashMap<NodeId, Py<PyString>, IdHashBuilder>;
 
 /// Original names of hashed node ids. The lock is never held while Python code runs.
-static TEXTS: LazyLock<RwLock<LongNames>> = LazyLock::new(|| RwLock::new(HashMap::with_hasher(hasher())));
+static LONG_NAMES: LazyLock<RwLock<LongNames>> = LazyLock::new(|| RwLock::new(HashMap::with_hasher(hasher())));
 
 /// Whether any long node name is stored. Most processes have none, and skip the lookup.
-static HAS_TEXTS: AtomicBool = AtomicBool::new(false);
+static HAS_LONG_NAMES: AtomicBool = AtomicBool::new(false);
 
 /// Node id argument, as a str or 16 bytes. For lookups only: a long name is hashed to an id, but not stored for converting the id back.
 pub(crate) struct IdArgument(pub(crate) NodeId);
@@ -77,21 +77,21 @@ fn remember(py: Python<'_>, id: NodeId, name: &str) -> CoreResult<()> {
         return Ok(());
     }
     let name = PyString::new(py, name).unbind();
-    let mut texts = TEXTS.write().unwrap_or_else(PoisonError::into_inner);
-    if texts.len() >= MAX_TEXTS {
-        return Err(Error::Full { what: "memory of long node ids", limit: MAX_TEXTS }.into());
+    let mut names = LONG_NAMES.write().unwrap_or_else(PoisonError::into_inner);
+    if names.len() >= MAX_LONG_NAMES {
+        return Err(Error::Full { what: "memory of long node ids", limit: MAX_LONG_NAMES }.into());
     }
-    texts.insert(id, name);
-    HAS_TEXTS.store(true, Ordering::Release);
+    names.insert(id, name);
+    HAS_LONG_NAMES.store(true, Ordering::Release);
     Ok(())
 }
 
 fn remembered<'py>(py: Python<'py>, id: &NodeId) -> Option<Bound<'py, PyString>> {
-    if !HAS_TEXTS.load(Ordering::Acquire) {
+    if !HAS_LONG_NAMES.load(Ordering::Acquire) {
         return None;
     }
-    let texts = TEXTS.read().unwrap_or_else(PoisonError::into_inner);
-    texts.get(id).map(|text| text.bind(py).clone())
+    let names = LONG_NAMES.read().unwrap_or_else(PoisonError::into_inner);
+    names.get(id).map(|text| text.bind(py).clone())
 }
 
 /// Convert a node id to a Python str: the original name if it was hashed in this process, otherwise the short name or hex digits.

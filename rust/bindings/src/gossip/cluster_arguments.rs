@@ -3,11 +3,11 @@
 use std::net::SocketAddr;
 
 use palaver_gossip::engine::{Admission, EngineConfig};
-use palaver_gossip::{Error, PublicKey};
+use palaver_gossip::{AdmissionTicket, Error, PublicKey};
 use pyo3::exceptions::PyOverflowError;
 use pyo3::prelude::*;
 
-use crate::arguments::BytesArgument;
+use crate::arguments::{BorrowedBytesArgument, BytesArgument};
 use crate::convert::{DictItems, TextArgument, text, with_rule};
 use crate::error::{ArgumentError, CoreException, CoreResult};
 use crate::listed::ListArgument;
@@ -33,6 +33,10 @@ pub(crate) fn admission(
 ) -> CoreResult<Admission> {
     let administrators = administrators.map(keys).transpose()?.unwrap_or_default();
     Ok(Admission::of(authorities.map(keys).transpose()?, allowed.map(keys).transpose()?, administrators)?)
+}
+
+pub(crate) fn admission_ticket(given: Option<BorrowedBytesArgument<'_>>) -> Result<Option<AdmissionTicket>, Error> {
+    given.map(|bytes| AdmissionTicket::from_bytes(&bytes)).transpose()
 }
 
 pub(crate) struct Address(pub(crate) SocketAddr);

@@ -5,14 +5,14 @@ use std::sync::{Arc, Mutex, PoisonError};
 
 use palaver_driver::{Driver, NodeStopped, Settings};
 use palaver_gossip::engine::{Ban, Command, Counters, EngineConfig};
-use palaver_gossip::{AdmissionTicket, ClusterTag, Priority, Vitals};
+use palaver_gossip::{ClusterTag, Priority, Vitals};
 use pyo3::prelude::*;
 use pyo3::types::{PyDict, PyString};
 
 use crate::arguments::{BorrowedBytesArgument, BytesArgument, InstanceArgument, PathArgument, boolean};
 use crate::convert::{DictItems, NumberArgument, TextArgument, seconds, set_fields, status_text};
 use crate::error::{ArgumentError, CoreResult, StoppedError};
-use crate::gossip::cluster_arguments::{Address, PublicKeys, addresses, admission, configure};
+use crate::gossip::cluster_arguments::{Address, PublicKeys, addresses, admission, admission_ticket, configure};
 use crate::gossip::events;
 use crate::gossip::keys::KeyManager;
 use crate::gossip::metadata::NodeMetadata;
@@ -83,7 +83,7 @@ impl ClusterDriver {
             keys: (*keys.keys(py)).clone(),
             name: name.0.to_owned(),
             place: metadata.map(|given| given.0.clone()).unwrap_or_default(),
-            ticket: ticket.map(|given| AdmissionTicket::from_bytes(&given)).transpose()?,
+            ticket: admission_ticket(ticket)?,
             state_dir: state_dir.map(|given| given.0),
             bind: loopback,
             advertise: None,
@@ -111,12 +111,12 @@ impl ClusterDriver {
             ..self.settings.clone()
         };
         py.detach(|| {
-            let mut place = self.driver.lock().unwrap_or_else(PoisonError::into_inner);
-            if place.is_some() {
+            let mut driver = self.driver.lock().unwrap_or_else(PoisonError::into_inner);
+            if driver.is_some() {
                 let message = "the node has been started before; nothing was changed";
                 return Err(ArgumentError::new_err(message).into());
             }
-            *place = Some(Arc::new(Driver::start(settings)?));
+            *driver = Some(Arc::new(Driver::start(settings)?));
             Ok(())
         })
     }
@@ -239,7 +239,7 @@ impl ClusterDriver {
         ticket: Option<BorrowedBytesArgument<'_>>,
     ) -> CoreResult<()> {
         let admission = admission(authorities, allowed_keys, administrators)?;
-        let ticket = ticket.map(|given| AdmissionTicket::from_bytes(&given)).transpose()?;
+        let ticket = admission_ticket(ticket)?;
         Ok(self.call(py, |driver| driver.set_admission(admission, ticket))??)
     }
 

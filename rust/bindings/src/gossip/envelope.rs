@@ -95,11 +95,11 @@ impl GossipEnvelope {
     }
 
     fn __repr__(&self) -> String {
-        let (mark, size) = (self.0.header(), self.0.payload().len());
+        let (header, size) = (self.0.header(), self.0.payload().len());
         let sender = self.0.sender().to_string();
         format!(
             "GossipEnvelope(type={}, {size} bytes from {sender:?}, epoch={}, seq={})",
-            mark.kind, mark.epoch, mark.seq
+            header.kind, header.epoch, header.seq
         )
     }
 }

@@ -22,15 +22,12 @@ fn change<'py>(py: Python<'py>, change: &MemberChange) -> PyResult<Bound<'py, Py
     make(py, "Change", (id_text(py, node), text(before), text(after), incarnation))
 }
 
-pub(crate) fn events(
-    py: Python<'_>,
-    notices: impl IntoIterator<Item = DriverEvent>,
-) -> PyResult<Vec<Bound<'_, PyAny>>> {
-    notices.into_iter().map(|notice| event(py, notice)).collect()
+pub(crate) fn events(py: Python<'_>, queued: impl IntoIterator<Item = DriverEvent>) -> PyResult<Vec<Bound<'_, PyAny>>> {
+    queued.into_iter().map(|event| driver_event(py, event)).collect()
 }
 
-fn event(py: Python<'_>, notice: DriverEvent) -> PyResult<Bound<'_, PyAny>> {
-    match notice {
+fn driver_event(py: Python<'_>, event: DriverEvent) -> PyResult<Bound<'_, PyAny>> {
+    match event {
         DriverEvent::Engine(event) => engine_event(py, event),
         DriverEvent::BroadcastsLost(count) => make(py, "BroadcastsLost", (count,)),
         DriverEvent::Blocked(seconds) => make(py, "Blocked", (seconds,)),

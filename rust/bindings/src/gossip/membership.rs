@@ -128,8 +128,8 @@ impl MembershipTable {
         now: Option<NumberArgument>,
     ) -> PyResult<Vec<Bound<'py, PyString>>> {
         let (age, now) = (seconds(age)?, convert::now(py, now)?);
-        let gone = self.0.lock(py).expire(age, now);
-        Ok(gone.iter().map(|id| id_text(py, id)).collect())
+        let expired = self.0.lock(py).expire(age, now);
+        Ok(expired.iter().map(|id| id_text(py, id)).collect())
     }
 
     #[getter]

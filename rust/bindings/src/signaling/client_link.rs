@@ -68,7 +68,7 @@ impl ClientLink {
     fn __traverse__(&self, visit: PyVisit<'_>) -> Result<(), PyTraverseError> {
         visit.call(&self.send)?;
         visit.call(&self.pipe)?;
-        [&self.copies, &self.remote_clients, &self.proxies].into_iter().try_for_each(|of| visit.call(of))
+        [&self.copies, &self.remote_clients, &self.proxies].into_iter().try_for_each(|dict| visit.call(dict))
     }
 }
 

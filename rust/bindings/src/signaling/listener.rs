@@ -58,7 +58,7 @@ pub(crate) fn tell_all<'py>(
     droppable: bool,
     frame_after: Option<&Bound<'py, PyAny>>,
 ) -> PyResult<Vec<Bound<'py, Listener>>> {
-    let (mut frames, mut left) = (FrameCache::default(), Vec::new());
+    let (mut frames, mut slow_path) = (FrameCache::default(), Vec::new());
     for listener in listeners {
         if but.is_some_and(|but| but.is(&listener)) {
             continue;
@@ -68,7 +68,7 @@ pub(crate) fn tell_all<'py>(
         drop(known);
         let is_next = last + 1 == seq;
         let Some(sink) = sink.filter(|_| is_next || (last < seq && frame_after.is_some())) else {
-            left.push(listener);
+            slow_path.push(listener);
             continue;
         };
         let sink = FrameSink::of(&sink);
@@ -81,7 +81,7 @@ pub(crate) fn tell_all<'py>(
             listener.borrow_mut().last_seq = seq; // a dropped event leaves no gap, because the next one refers to the event before it
         }
     }
-    Ok(left)
+    Ok(slow_path)
 }
 
 // The selection of frames is not in palaver-signaling, because that took 8 % longer for a room of a thousand.

@@ -226,9 +226,9 @@ impl Outboxes {
         // The connection runs on this thread, and keeps `descriptor` open while `is_clear` is set.
         let mut writes: Vec<_> = taken
             .iter()
-            .map(|&(_, descriptor, ref what)| SocketWrite {
+            .map(|&(_, descriptor, ref data)| SocketWrite {
                 descriptor,
-                bytes: what.bytes(py, &self.joined),
+                bytes: data.bytes(py, &self.joined),
                 taken: None,
             })
             .collect();

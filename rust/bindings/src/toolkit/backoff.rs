@@ -5,7 +5,7 @@ use palaver_toolkit as toolkit;
 use palaver_toolkit::BackoffLimits;
 use pyo3::prelude::*;
 
-use crate::convert::{self, NumberArgument, count_or, hasher, random};
+use crate::convert::{self, NumberArgument, count_or, hasher, seed_or_random};
 use crate::error::CoreResult;
 use crate::integers;
 use crate::lock::GilAwareMutex;
@@ -31,7 +31,7 @@ impl GossipBackoff {
         #[pyo3(from_py_with = integers::maybe_seed)] seed: Option<u64>,
     ) -> CoreResult<Self> {
         let max_nodes = count_or(gossip::DEFAULT_MAX_MEMBERS, max_nodes, "nodes")?;
-        let seed = seed.map_or_else(|| random().map(u64::from_le_bytes), Ok)?;
+        let seed = seed_or_random(seed)?;
         let limits = BackoffLimits { rate: rate.0, burst, base: base.0, cap: cap.0, max_nodes };
         Ok(Self(GilAwareMutex::new(toolkit::GossipBackoff::new(limits, seed, hasher())?)))
     }

@@ -2,7 +2,7 @@
 
 use palaver_driver::DriverEvent;
 use palaver_gossip::engine::{Command, Engine, EngineConfig, Identity};
-use palaver_gossip::{AdmissionTicket, Error, NodeId, Priority, Status, Time};
+use palaver_gossip::{Error, NodeId, Priority, Status, Time};
 use palaver_toolkit::{self as toolkit, LocalMemberUpdate};
 use pyo3::prelude::*;
 use pyo3::types::{PyDict, PyString};
@@ -10,7 +10,7 @@ use pyo3::types::{PyDict, PyString};
 use crate::arguments::{BorrowedBytesArgument, BytesArgument, InstanceArgument, boolean, optional_boolean};
 use crate::convert::{self, DictItems, NumberArgument, StatusArgument, TextArgument, random, status_text, wall_clock};
 use crate::error::CoreResult;
-use crate::gossip::cluster_arguments::{Address, PublicKeys, addresses, admission, configure};
+use crate::gossip::cluster_arguments::{Address, PublicKeys, addresses, admission, admission_ticket, configure};
 use crate::gossip::cluster_driver::engine_counters;
 use crate::gossip::events;
 use crate::gossip::keys::KeyManager;
@@ -39,10 +39,10 @@ impl ProductionNode {
     ) -> CoreResult<R> {
         let (now, process) = (convert::now(py, now)?, std::process::id());
         let is_forked = self.local.lock(py).is_forked(process);
-        let drawn = is_forked.then(|| Ok::<_, PyErr>((random()?, random()?))).transpose()?;
+        let new_secrets = is_forked.then(|| Ok::<_, PyErr>((random()?, random()?))).transpose()?;
         Ok(py.detach(|| {
             let mut local = self.local.lock_detached();
-            if let Some((exchange, seed)) = drawn {
+            if let Some((exchange, seed)) = new_secrets {
                 local.restart_after_fork(process, exchange, u64::from_le_bytes(seed), now)?;
             }
             action(&mut local, now)
@@ -95,7 +95,7 @@ impl ProductionNode {
             Some(seed) => toolkit::ProductionNode::exchange_of(&id, seed, unix),
             None => random()?,
         };
-        let seed = seed.map_or_else(|| random().map(u64::from_le_bytes), Ok)?;
+        let seed = convert::seed_or_random(seed)?;
         let identity = Identity {
             keys,
             name: name.0.to_owned(),
@@ -104,7 +104,7 @@ impl ProductionNode {
             incarnation: 0,
             ceiling: None,
             exchange,
-            ticket: ticket.map(|given| AdmissionTicket::from_bytes(&given)).transpose()?,
+            ticket: admission_ticket(ticket)?,
         };
         let local = toolkit::ProductionNode::new(config, identity, seed, now, unix, std::process::id())?;
         Ok(Self { id, address: address.to_string(), local: GilAwareMutex::new(local) })

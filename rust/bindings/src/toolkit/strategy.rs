@@ -6,7 +6,7 @@ use pyo3::prelude::*;
 use pyo3::types::PyList;
 
 use crate::arguments::InstanceArgument;
-use crate::convert::{count, random, with_rule};
+use crate::convert::{count, seed_or_random, with_rule};
 use crate::error::CoreResult;
 use crate::gossip::metadata::NodeMetadata;
 use crate::integers;
@@ -23,8 +23,7 @@ impl FanoutStrategy {
     #[new]
     #[pyo3(signature = (*, seed = None))]
     fn new(#[pyo3(from_py_with = integers::maybe_seed)] seed: Option<u64>) -> PyResult<Self> {
-        let seed = seed.map_or_else(|| random().map(u64::from_le_bytes), Ok)?;
-        Ok(Self(GilAwareMutex::new(toolkit::FanoutStrategy::new(seed))))
+        Ok(Self(GilAwareMutex::new(toolkit::FanoutStrategy::new(seed_or_random(seed)?))))
     }
 
     #[pyo3(signature = (nodes, k, *, weights = None))]
@@ -57,8 +56,7 @@ impl GossipStrategy {
         #[pyo3(from_py_with = integers::maybe_seed)] seed: Option<u64>,
     ) -> PyResult<Self> {
         let place = place.map(|given| given.0.clone()).unwrap_or_default();
-        let seed = seed.map_or_else(|| random().map(u64::from_le_bytes), Ok)?;
-        Ok(Self(GilAwareMutex::new(toolkit::GossipStrategy::new(place, seed))))
+        Ok(Self(GilAwareMutex::new(toolkit::GossipStrategy::new(place, seed_or_random(seed)?))))
     }
 
     fn select_peer<'py>(
