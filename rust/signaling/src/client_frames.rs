@@ -124,7 +124,7 @@ mod tests {
     }
 
     #[test]
-    fn a_fragment_a_control_frame_and_the_other_type_need_a_closer_look() {
+    fn a_fragment_a_control_frame_and_the_other_type_need_the_slow_path() {
         for first in [0x01, 0x80, 0x82, 0x88, 0x89] {
             assert_eq!(ClientFrame::read(&frame(first, [0; 4], b"hello"), 1, 100), None, "{first:x}");
         }

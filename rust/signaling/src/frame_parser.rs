@@ -470,7 +470,7 @@ pub(crate) mod tests {
         }
 
         #[test]
-        fn the_short_way_takes_what_the_parser_finds(stream in anything()) {
+        fn the_fast_path_takes_what_the_parser_finds(stream in anything()) {
             if let Some((frame, taken)) = ClientFrame::read(&stream, BINARY, LIMITS.bytes) {
                 let mut into = vec![0; frame.size()];
                 frame.unmask(&mut into);
@@ -481,7 +481,7 @@ pub(crate) mod tests {
     }
 
     #[test]
-    fn messages_of_64_kib_do_not_go_the_short_way() {
+    fn messages_of_64_kib_do_not_take_the_fast_path() {
         assert!(ClientFrame::read(&frame(0x81, &[b'x'; 65_535]), TEXT, 100_000).is_some());
         assert_eq!(ClientFrame::read(&frame(0x81, &[b'x'; 65_536]), TEXT, 100_000), None);
     }

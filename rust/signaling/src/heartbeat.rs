@@ -100,7 +100,7 @@ mod tests {
     }
 
     #[test]
-    fn what_is_not_plain_needs_a_closer_look() {
+    fn what_is_not_plain_needs_the_slow_path() {
         let good = r#"{"jsonrpc":"2.0","id":7,"method":"heartbeat","params":{"t":5}}"#;
         assert_eq!(json(good).unwrap().id, Some(RequestId::Number(7)));
         for (before, after) in [

@@ -194,7 +194,7 @@ mod tests {
     }
 
     #[test]
-    fn a_relay_is_read_and_told() {
+    fn a_relay_is_read_and_forwarded() {
         let relay = json(OFFER, 100).unwrap();
         assert_eq!((relay.id, relay.to), (Some(RequestId::Number(7)), "b"));
         assert_eq!((relay.content.method, relay.content.generation), (RelayMethod::Offer, 3));
@@ -223,7 +223,7 @@ mod tests {
     }
 
     #[test]
-    fn a_relay_in_messagepack_is_read_and_told() {
+    fn a_relay_in_messagepack_is_read_and_forwarded() {
         let (transport, to, sdp) = (text("p"), text("b"), text("v=0\r\n"));
         let params = map(&[
             ("transport", &transport),
@@ -307,7 +307,7 @@ mod tests {
     }
 
     #[test]
-    fn what_is_not_plain_needs_a_closer_look() {
+    fn what_is_not_plain_needs_the_slow_path() {
         let changes = [
             (r#""id":7"#, r#""id":7.0"#),
             (r#""id":7"#, r#""id":-7"#),

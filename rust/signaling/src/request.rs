@@ -2,7 +2,7 @@
 
 use crate::plain::FastPathParser;
 
-const MAX_ID_DIGITS: u64 = i64::MAX as u64;
+const MAX_ID_NUMBER: u64 = i64::MAX as u64;
 const MAX_ID_CHARACTERS: usize = 64;
 
 /// Id of a request.
@@ -48,7 +48,7 @@ fn request_id<'a>(cursor: &mut impl FastPathParser<'a>) -> Option<RequestId<'a>>
         let (text, _) = cursor.string()?;
         return (text.len() <= MAX_ID_CHARACTERS).then_some(RequestId::Text(str::from_utf8(text).ok()?));
     }
-    Some(RequestId::Number(at_most(cursor, MAX_ID_DIGITS)?))
+    Some(RequestId::Number(at_most(cursor, MAX_ID_NUMBER)?))
 }
 
 pub(crate) fn at_most<'a>(cursor: &mut impl FastPathParser<'a>, limit: u64) -> Option<u64> {

@@ -160,7 +160,7 @@ mod tests {
 
     proptest! {
         #[test]
-        fn an_sdp_as_browsers_write_it_needs_no_closer_look(
+        fn an_sdp_as_browsers_write_it_takes_the_vectorized_check(
             lines in prop::collection::vec(r"[a-z]=[ !#-\[\]-~]{0,40}", 0..9),
             end in r"(\\r)?\\n",
         ) {
@@ -171,7 +171,7 @@ mod tests {
         }
 
         #[test]
-        fn what_is_found_at_once_is_what_a_closer_look_finds(
+        fn what_is_found_at_once_is_what_the_general_check_finds(
             text in r#"v=0(\\r)?\\n([a-b]=|(\\r)?\\n[a-b]=|\\r|\\n|[a-cnrA=ü"\\\t]){0,9}"}}"#,
         ) {
             if let Some(length) = common_json_prefix(text.as_bytes(), 60) {
