@@ -92,7 +92,7 @@ class AgentReport(Struct):
 
 def find_agent(room: Room, job: Job) -> Participant | None:
     """Return the participant that is a job's agent, connected or not, or None if the agent is not in the room."""
-    return room.participants.get(room.peer_of.get(job.id, ""))
+    return room.find_participant(job.id)
 
 
 def has_agent(room: Room, job: Job, now: float) -> bool:

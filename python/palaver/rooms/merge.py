@@ -110,7 +110,7 @@ class _RoomMerger(Struct, frozen=True):
     def restore_participant(self, record: ParticipantRecord) -> Participant | None:
         """Adopt a participant of the remote copy. Return None if the identity's local session takes precedence."""
         room = self.room
-        existing = room.participants.get(room.peer_of.get(record.identity, ""))
+        existing = room.find_participant(record.identity)
         if existing is None:
             return None if record.peer in room.departed.reasons else self._add_participant(record, record.role)
         if existing.identity in room.jobs and existing.session.sink is not None:
@@ -121,7 +121,7 @@ class _RoomMerger(Struct, frozen=True):
         if (local.state == "joined", local.connected_at) >= (remote.state == "joined", remote_connected_at):
             if existing.peer == record.peer:  # the client may repeat requests that the other side has handled
                 existing.reply_cache.merge(self.restorer.restore_participant(record).reply_cache)
-                self.room.mark_changed(existing.peer)
+                room.mark_changed(existing.peer)
             room.set_role(existing, role, by=EXTERNAL_ACTOR)
             return None
         if existing.peer != record.peer:
@@ -139,7 +139,7 @@ class _RoomMerger(Struct, frozen=True):
         participant.role = role
         room.cancel_timer("empty")
         room.add(participant)
-        if participant.session.suspended_shown:
+        if session.suspended_shown:
             room.announce_suspension(participant)
         self._await_client(participant, record.session, -1)
         return participant
@@ -205,14 +205,10 @@ class _RoomMerger(Struct, frozen=True):
         for consumer in record.consumers:
             owner = room.participants.get(consumer.of[0])
             source = None if owner is None else owner.producers.get(consumer.of[1])
-            if (
-                source is not None
-                and consumer.id not in participant.consumers
-                and source.is_visible_to(participant.identity)
-            ):
-                room.media.add_consumer(
-                    participant, Consumer(peer=participant.peer, source=source, **fields(consumer, "of"))
-                )
+            if source is None or consumer.id in participant.consumers or not source.is_visible_to(participant.identity):
+                continue
+            restored = Consumer(peer=participant.peer, source=source, **fields(consumer, "of"))
+            room.media.add_consumer(participant, restored)
 
     def merge_leases(self, remote: LeaseTable) -> None:
         """Merge the leases (named locks) of both copies. If the holders differ, the one with the higher fencing token wins.
@@ -294,13 +290,10 @@ def _sent_messages(room: Room) -> frozenset[str]:
 
     The log may have dropped messages that all participants have acknowledged.
     """
-    conversation = room.messages
-    messages = {message.id for message in (*conversation.retained.messages.values(), *conversation.logged())}
-    return frozenset(
-        messages.union(
-            *(participant.reply_cache.replies(SendMessageResult) for participant in room.participants.values())
-        )
-    )
+    ids = {message.id for message in (*room.messages.retained.messages.values(), *room.messages.logged())}
+    for participant in room.participants.values():
+        ids.update(participant.reply_cache.replies(SendMessageResult))
+    return frozenset(ids)
 
 
 def _is_same(producer: Producer, record: ProducerRecord) -> bool:

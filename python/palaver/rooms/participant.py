@@ -44,8 +44,7 @@ class EarlyCandidates:
         """Buffered candidates, oldest first. Read-only for other classes."""
         self._timers = timers
         self._timer: Timer | None = None
-        if self.batches:
-            self._schedule_expiry(self.batches[0][0] + EARLY_CANDIDATE_SECONDS)
+        self._schedule_expiry()
 
     def __bool__(self) -> bool:
         return bool(self.batches)
@@ -56,8 +55,7 @@ class EarlyCandidates:
         if buffered + max(1, len(candidates)) > MAX_EARLY_CANDIDATES:
             return False
         self.batches.append((now, generation, candidates, end))
-        if self._timer is None:
-            self._schedule_expiry(now + EARLY_CANDIDATE_SECONDS)
+        self._schedule_expiry()
         return True
 
     def take(self, generation: int) -> list[tuple[list[Candidate | str], bool]]:
@@ -71,14 +69,15 @@ class EarlyCandidates:
     def clear(self) -> None:
         self._set_batches([])
 
-    def _schedule_expiry(self, when: float) -> None:
-        self._timer = self._timers.call_at(when, partial(self._expire, when))
+    def _schedule_expiry(self) -> None:
+        if self.batches and self._timer is None:
+            when = self.batches[0][0] + EARLY_CANDIDATE_SECONDS
+            self._timer = self._timers.call_at(when, partial(self._expire, when))
 
     def _expire(self, now: float) -> None:
         self._timer = None
         self._set_batches([batch for batch in self.batches if batch[0] + EARLY_CANDIDATE_SECONDS > now])
-        if self.batches:
-            self._schedule_expiry(self.batches[0][0] + EARLY_CANDIDATE_SECONDS)
+        self._schedule_expiry()
 
     def _set_batches(self, batches: list[CandidateBatch]) -> None:
         self.batches = batches
@@ -307,6 +306,10 @@ class WebRtcTransport(Struct, eq=False):
     """Whether a producer or consumer has named this transport, which must then survive a rejected offer."""
     restarts: list[float] = []
     """Times of recent iceRestart calls, for the rate limit."""
+
+    @property
+    def next_generation(self) -> int:
+        return 1 if self.generation is None else self.generation + 1
 
     @property
     def has_no_offer(self) -> bool:
@@ -645,8 +648,7 @@ class Participant(Struct, eq=False):
 
     @property
     def info(self) -> PeerInfo:
-        suspended = self.session.suspended_shown
-        return PeerInfo(self.peer, self.identity, self.role, self.name, self.attributes, suspended)
+        return PeerInfo(self.peer, self.identity, self.role, self.name, self.attributes, self.session.suspended_shown)
 
     def can_drop(self, transport: WebRtcTransport) -> bool:
         """Return whether a transport may be closed to make room for a new one: unused, and failed or never negotiated."""

@@ -152,7 +152,7 @@ class PeerConnection(OfferAnswer):
 
     def take_early_candidates(self, sender: str) -> list[tuple[list[Candidate | str], bool]]:
         """Remove and return the sender's buffered candidates of the current generation."""
-        early = self.early_candidates.get(sender) if self.early_candidates else None
+        early = self.early_candidates.get(sender)
         return early.take(self.generation) if early is not None else []
 
     def mark_changed(self) -> None:
@@ -311,23 +311,24 @@ class PeerNegotiation:
     @contextmanager
     def muting(self, by: str) -> Iterator[None]:
         """Notify peer-to-peer partners of mutes that change inside the `with` block, except those that producer events report."""
-        connected = [participant for participant in self._room.participants.values() if participant.peer_connections]
-        before = [frozenset(self._room.mutes.muted_sources(participant.identity)) for participant in connected]
+        room = self._room
+        connected = [participant for participant in room.participants.values() if participant.peer_connections]
+        before = [frozenset(room.mutes.muted_sources(participant.identity)) for participant in connected]
         yield
-        for owner, former in zip(connected, before, strict=True):
-            now = frozenset(self._room.mutes.muted_sources(owner.identity))
-            if now == former:
+        for owner, old in zip(connected, before, strict=True):
+            new = frozenset(room.mutes.muted_sources(owner.identity))
+            if new == old:
                 continue
             self.apply_rights(owner)
             for peer in sorted({peer for key in owner.peer_connections for peer in key[1:]} - {owner.peer, by}):
-                silent = _UNANNOUNCED - self._announced(owner, self._room.participants[peer])
-                for kind, sources in (MediaMuted, now - former), (MediaUnmuted, former - now):
-                    if unannounced := sorted(sources & silent):
-                        self._room.notify(
-                            kind(owner.peer, [], self._room.dispatcher.visible_actor(by), unannounced), to=peer
-                        )
+                without_events = _UNANNOUNCED - self._announced(owner, room.participants[peer])
+                for kind, sources in (MediaMuted, new - old), (MediaUnmuted, old - new):
+                    if unannounced := sorted(sources & without_events):
+                        room.notify(kind(owner.peer, [], room.dispatcher.visible_actor(by), unannounced), to=peer)
 
     def _announced(self, owner: Participant, to: Participant) -> frozenset[Source]:
         """Return the track sources of `owner` for which the participant `to` receives producer events, and thereby mutes."""
-        announced = [producer for producer in owner.producers.values() if producer.is_visible_to(to.identity)]
-        return frozenset(producer.source for producer in announced if to.subscribe != "none")
+        if to.subscribe == "none":
+            return frozenset()
+        visible = (producer for producer in owner.producers.values() if producer.is_visible_to(to.identity))
+        return frozenset(producer.source for producer in visible)

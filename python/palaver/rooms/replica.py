@@ -444,9 +444,10 @@ class RoomRestorer:
         return participant
 
     def _restore_transport(self, record: TransportRecord) -> WebRtcTransport:
-        restarts, early = (self._shift_times(record.restarts), self._restore_candidates(record.early_candidates))
         return WebRtcTransport(
-            restarts=restarts, early_candidates=early, **fields(record, "restarts", "early_candidates")
+            restarts=self._shift_times(record.restarts),
+            early_candidates=self._restore_candidates(record.early_candidates),
+            **fields(record, "restarts", "early_candidates"),
         )
 
     def await_client(self, participant: Participant, record: SessionRecord) -> None:
@@ -467,11 +468,9 @@ class RoomRestorer:
         early = record.early_candidates
         connection.early_candidates = {sender: self._restore_candidates(early[sender]) for sender in early}
         connection.has_early = bool(connection.early_candidates)
-        connection.filtered, connection.reopening, connection.last_made = (
-            record.filtered,
-            record.reopening,
-            record.last_made,
-        )
+        connection.filtered = record.filtered
+        connection.reopening = record.reopening
+        connection.last_made = record.last_made
         connection.is_guarded |= connection.filtered is not None or connection.last_made is not None
 
     def _shift_times(self, times: list[float]) -> list[float]:

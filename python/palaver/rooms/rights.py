@@ -14,7 +14,7 @@ from msgspec.structs import replace
 
 from palaver.protocol.joins import JoinGrants
 from palaver.protocol.types import MAX_ATTRIBUTES, CallKind, Kind, Role, Source
-from palaver.protocol.webhooks import SOURCES as WORDS
+from palaver.protocol.webhooks import SOURCES as WEBHOOK_SOURCES
 from palaver.protocol.webhooks import EventName, TrackSource, WebhookMute
 from palaver.rooms.jobs import MAX_STATE
 
@@ -88,21 +88,21 @@ class ModeratorMutes(Struct):
         room_muted = defaultdict[frozenset[str], list[TrackSource]](list)
         muted, unmuted = defaultdict[str, set[Source]](set), defaultdict[str, set[Source]](set)
         for source in SOURCES:
-            former, now = before.for_all.get(source), self.for_all.get(source)
-            if former == now:
+            old, new = before.for_all.get(source), self.for_all.get(source)
+            if old == new:
                 continue
-            if now is None:
-                room_unmuted.append(WORDS[source])
-            elif former is None or not former < now:
-                room_muted[now].append(WORDS[source])
+            if new is None:
+                room_unmuted.append(WEBHOOK_SOURCES[source])
+            elif old is None or not old < new:
+                room_muted[new].append(WEBHOOK_SOURCES[source])
             else:  # more identities are exempt than before
-                for identity in now - former:
+                for identity in new - old:
                     unmuted[identity].add(source)
         if before.single != self.single:
             for identity in before.single.keys() | self.single.keys():
-                was, is_now = (mutes.single.get(identity, frozenset()) for mutes in (before, self))
-                muted[identity] |= is_now - was
-                unmuted[identity] |= was - is_now
+                old_sources, new_sources = (mutes.single.get(identity, frozenset()) for mutes in (before, self))
+                muted[identity] |= new_sources - old_sources
+                unmuted[identity] |= old_sources - new_sources
         if room_unmuted:
             yield "room_unmuted", WebhookMute(room_unmuted)
         for exempt, sources in room_muted.items():
@@ -127,7 +127,7 @@ def _group_by_sources(
         if sources:
             groups[tuple(source for source in SOURCES if source in sources)].append(identity)
     for source_set, identities in groups.items():
-        yield event, WebhookMute([WORDS[source] for source in source_set], sorted(identities))
+        yield event, WebhookMute([WEBHOOK_SOURCES[source] for source in source_set], sorted(identities))
 
 
 def sources_of(source: Source | None) -> tuple[Source, ...]:

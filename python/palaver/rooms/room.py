@@ -5,7 +5,7 @@ from __future__ import annotations
 from collections.abc import Callable, Iterator, Sequence
 from contextlib import contextmanager
 from itertools import pairwise
-from typing import TYPE_CHECKING, Final, Literal
+from typing import Final, Literal
 
 from msgspec import UNSET, Struct
 from msgspec.structs import replace
@@ -33,15 +33,12 @@ from palaver.rooms.observer import (
     UndeliveredEvents,
 )
 from palaver.rooms.participant import Participant, Producer, ReplyCache
-from palaver.rooms.peer_to_peer import PeerNegotiation
+from palaver.rooms.peer_to_peer import PeerConnection, PeerNegotiation
 from palaver.rooms.rights import Claims, Grants, ModeratorMutes, RoleDemotions
 from palaver.rooms.room_media import RoomMedia
 from palaver.rooms.session import RoomLog
 from palaver.rooms.speakers import SpeakerTracker
 from palaver.rooms.timers import RoomThrottle, Timer, TimerQueue
-
-if TYPE_CHECKING:
-    from palaver.rooms.peer_to_peer import PeerConnection
 
 
 class RecordingState:
@@ -397,6 +394,9 @@ class Room:
         self.undelivered_events = UndeliveredEvents(lambda: None if self.dirty_records is None else log.stir())
         self._observer = observer
 
+    def find_participant(self, identity: str) -> Participant | None:
+        return self.participants.get(self.peer_of.get(identity, ""))
+
     def cancel_timer(self, kind: RoomTimer) -> None:
         timer = self.timers.pop(kind, None)
         if timer is not None:
@@ -560,8 +560,8 @@ class Room:
         if before is None:
             return
         for event, mute in self.mutes.changes_since(before):
-            peer = self.peer_of.get(mute.identities[0], "") if len(mute.identities) == 1 else ""
-            self.observe(event, self.participants.get(peer), by=by, details=mute)
+            target = self.find_participant(mute.identities[0]) if len(mute.identities) == 1 else None
+            self.observe(event, target, by=by, details=mute)
 
     def set_role(self, participant: Participant, role: Role, by: str) -> bool:
         """Change a role, and close producers that the new role forbids. Return whether the role has changed."""
@@ -612,9 +612,8 @@ class Room:
         The token is at least the room's epoch plus the sequence number of its event log. This sum always increases, because a
         reopened room has a greater epoch, and a takeover leaves a gap in the sequence numbers.
         """
-        leases = self.leases
-        leases.last = max(leases.last, self.log.epoch + self.log.seq) + 1
-        return leases.last
+        self.leases.last = max(self.leases.last, self.log.epoch + self.log.seq) + 1
+        return self.leases.last
 
     def lease(self, name: str, peer: str, by: str | None = None) -> Lease:
         """Grant a free lease to a peer, with a new fencing token."""
@@ -655,8 +654,7 @@ class Room:
         self.mark_changed(participant.peer)
         self.bump_version(participant)
         if not participant.hidden:
-            lost = participant.session.suspended_shown
-            kind = events.PeerSuspended if lost else events.PeerResumed
+            kind = events.PeerSuspended if participant.session.suspended_shown else events.PeerResumed
             self.notify(kind(participant.peer), but=participant.peer)
 
     def _close_all_of(self, participant: Participant, reason: LeaveReason) -> None:

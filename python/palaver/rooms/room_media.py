@@ -71,16 +71,18 @@ class RoomMedia:
         If the message has come from a participant's data channel with the same label (`sender`), that participant is slowed down
         while others read too slowly.
         """
-        channels, to, without = self.data_channels(label), [], []
+        if self.commands is None:
+            return list(peers)
+        channels, to, without_channel = self.data_channels(label), [], []
         for peer in peers:
-            if self.commands is not None and peer in channels:
+            if peer in channels:
                 to.append(channels[peer])
             else:
-                without.append(peer)
-        if self.commands is not None and to:
+                without_channel.append(peer)
+        if to:
             source = None if sender is None else channels.get(sender)
             self.commands.send_data(self._room.id, to, label, data, is_text, source)
-        return without
+        return without_channel
 
     def send_lossy(self, entry: LogEntry, listeners: list[SignalingSession]) -> list[SignalingSession]:
         """Send a droppable message over data channels. Return the sessions without a channel, which need it by WebSocket."""
@@ -225,7 +227,7 @@ class RoomMedia:
         """Record that the publisher has replaced the track of a producer, and notify the room. The consumers remain."""
         self._room.mark_changed(producer.peer)
         producer.generation, producer.source = generation, source
-        if self._room.mutes.covers(self._room.participants[producer.peer].identity, source):
+        if self._room.mutes.covers(producer.identity, source):
             self.set_paused(producer, by="", moderator_bit=True)
         if label is not None:
             producer.label = label
@@ -262,10 +264,10 @@ class RoomMedia:
 
     def announce_wanted_layers(self, producer: Producer) -> None:
         """Notify the publisher if the set of simulcast layers with subscribers has changed."""
-        if producer in self.producers and (watched := producer.requested_layers()) != producer.announced_layers:
-            producer.announced_layers = watched
+        if producer in self.producers and (layers := producer.requested_layers()) != producer.announced_layers:
+            producer.announced_layers = layers
             self._room.mark_changed(producer.peer)
-            self._room.notify(events.ProducerWanted(producer.id, watched), to=producer.peer)
+            self._room.notify(events.ProducerWanted(producer.id, layers), to=producer.peer)
 
     def close_consumer(self, participant: Participant, consumer: Consumer) -> None:
         room, source = self._room, consumer.source

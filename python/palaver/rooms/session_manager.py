@@ -103,7 +103,7 @@ class SortedKeys(Generic[K]):
         return chain(islice(first, bisect_right(first, key), None), rest)
 
 
-def _plan_of(config: RoomConfig | None) -> RoomPreset | None:
+def _preset_of(config: RoomConfig | None) -> RoomPreset | None:
     if config is None:
         return None
     attributes = {LIVEKIT_METADATA: config.metadata} if config.metadata else {}
@@ -317,19 +317,18 @@ class SessionManager:
         self._check_not_draining(request.room)
         room = self.rooms.get(request.room)
         claims = request.claims
-        duplicate = room is not None and claims.identity in room.peer_of
-        if duplicate and request.on_duplicate == "reject":
-            raise ProtocolError("conflict", "this identity is already in the room", path="$.onDuplicate")
-        if duplicate:
+        if room is not None and claims.identity in room.peer_of:
+            if request.on_duplicate == "reject":
+                raise ProtocolError("conflict", "this identity is already in the room", path="$.onDuplicate")
             return  # replaces a participant, so no limit applies
         if room is None:
             self._check_room_limit()
-        max_peers = self.limits.room_participants
-        if room is not None and room.max_peers is not None:
-            max_peers = min(max_peers, room.max_peers)
-        is_full = room is not None and len(room.participants) - len(room.recorders) >= max_peers
-        if is_full and not claims.grants.recorder:
-            raise ProtocolError("room_full", f"the room holds at most {max_peers} participants")
+        elif not claims.grants.recorder:
+            max_peers = self.limits.room_participants
+            if room.max_peers is not None:
+                max_peers = min(max_peers, room.max_peers)
+            if len(room.participants) - len(room.recorders) >= max_peers:
+                raise ProtocolError("room_full", f"the room holds at most {max_peers} participants")
         if len(self.sessions) >= self.limits.sessions:
             raise ProtocolError("limit", f"this node holds at most {self.limits.sessions} sessions")
 
@@ -362,9 +361,9 @@ class SessionManager:
         """
         self.check_join(request)
         session, claims = request.session, request.claims
-        room = self.rooms.get(request.room) or self._open(request.room, request.call, _plan_of(claims.room_config))
-        if claims.identity in room.peer_of:
-            self.replace_session(room.participants[room.peer_of[claims.identity]])
+        room = self.rooms.get(request.room) or self._open(request.room, request.call, _preset_of(claims.room_config))
+        if (duplicate := room.find_participant(claims.identity)) is not None:
+            self.replace_session(duplicate)
         if not claims.job:  # an agent alone does not keep a room open that was opened in advance
             room.cancel_timer("empty")
         if claims.room_config is not None:
@@ -473,10 +472,8 @@ class SessionManager:
         session.cancel_timers()
         session.lost_at = lost_at
         session.mark_changed()
-        deadline, disconnected_at = (
-            lost_at + min(max_seconds, self.settings.grace_ms / 1000),
-            min(lost_at, self._clock()),
-        )
+        deadline = lost_at + min(max_seconds, self.settings.grace_ms / 1000)
+        disconnected_at = min(lost_at, self._clock())
         session.timers = [self.timers.call_at(deadline, partial(self.end, session, "timeout"))]
         room, participant = session.room, session.participant
         if room is not None and participant is not None:
@@ -543,7 +540,7 @@ class SessionManager:
         self._close_if_empty(room)
 
     def _dismiss_agent(self, room: Room, job: str, reason: str) -> None:
-        agent = room.participants.get(room.peer_of.get(job, ""))
+        agent = room.find_participant(job)
         if agent is not None:
             sink = agent.session.sink
             self._remove_participant(agent.session, "closed", None)
@@ -720,8 +717,8 @@ class SessionManager:
     def _session_of(self, room: str, identity: str) -> SignalingSession | None:
         """Return the session of an identity in a room, or None."""
         open_room = self.rooms.get(room)
-        peer = None if open_room is None else open_room.peer_of.get(identity)
-        return None if open_room is None or peer is None else open_room.participants[peer].session
+        participant = None if open_room is None else open_room.find_participant(identity)
+        return None if participant is None else participant.session
 
     def find_disconnected(self, id: str, identity: str, room: str) -> SignalingSession | None:
         """Return the session with this id if it belongs to the identity's participant in this room and has no socket."""
@@ -736,10 +733,9 @@ class SessionManager:
 
     def deliver_all(self) -> None:
         """Send the queued events of all rooms, in order."""
-        undelivered = self.undelivered
-        for room in undelivered:  # the list may grow during iteration
-            room.deliver()
-        undelivered.clear()
+        for dispatcher in self.undelivered:  # the list may grow during iteration
+            dispatcher.deliver()
+        self.undelivered.clear()
 
     def acknowledge(self, session: SignalingSession, seq: int) -> None:
         """Process a client's acknowledgment of all events up to `seq`, and drop events that all clients have acknowledged."""
