@@ -85,7 +85,7 @@ def _secret_key(key_id: str, text: str, min_bytes: int) -> VerificationKey:
     try:
         prepared = jwt.get_algorithm_by_name("HS256").prepare_key(secret)
     except jwt.InvalidKeyError as error:
-        raise SettingsError(f"auth.keys.{key_id}: this is no secret ({error})") from None
+        raise SettingsError(f"auth.keys.{key_id}: this cannot be used as a secret ({error})") from None
     return VerificationKey(secret, "HS256", prepared, others[0].encode() if others else None)
 
 
@@ -148,7 +148,7 @@ def _jwks_in(document: object) -> list[object]:
         if isinstance(keys := document.get("keys"), list):
             return keys
         if "jwks_uri" in document:
-            raise ValueError(f"{_NOT_A_KEY_SET}, but tells where it is: {str(document['jwks_uri'])[:200]!r}")
+            raise ValueError(f"{_NOT_A_KEY_SET}, but refers to one at {str(document['jwks_uri'])[:200]!r}")
     entries = document if isinstance(document, list) else [document]
     if entries and all(isinstance(jwk, dict) and "kty" in jwk for jwk in entries):
         return entries
@@ -160,26 +160,24 @@ def _published_key(fields: dict[str, Any]) -> VerificationKey:
     try:
         head = msgspec.convert(fields, Jwk)
     except msgspec.ValidationError as error:
-        raise ValueError(f"is no JSON Web Key: {error}") from None
+        raise ValueError(f"is not a JSON Web Key: {error}") from None
     if head.kty == "oct":
         raise ValueError("is a shared secret, which belongs in auth.keys and is not published")
     if head.d is not None:
-        raise ValueError(
-            "is a private key: publish the public one, of a new pair, for whoever has read this one can sign"
-        )
+        raise ValueError("is a private key, with which any reader can sign: publish only the public key of a new pair")
     if head.use != "sig" or "verify" not in head.key_ops:
         raise ValueError("is not for signatures (use, key_ops)")
     if head.kty not in _JWK_PARSERS:
-        raise ValueError(f"is of another kind (kty) than {', '.join(_JWK_PARSERS)}")
+        raise ValueError(f"has an unsupported key type (kty): use one of {', '.join(_JWK_PARSERS)}")
     try:
         public = _JWK_PARSERS[head.kty](fields)
     except (jwt.PyJWTError, ValueError, TypeError, KeyError):
-        problem = "has its certificate alone (x5c), and" if "x5c" in fields else "is damaged, or"
-        raise ValueError(f"{problem} lacks the numbers of the key itself (n and e, or x and y)") from None
+        problem = "has only a certificate (x5c), and" if "x5c" in fields else "is damaged, or"
+        raise ValueError(f"{problem} lacks the key parameters (n and e, or x and y)") from None
     check_kind(public)
     key = _with_algorithm(public)
     if head.alg and not key.signs_with(head.alg):
-        raise ValueError(f"is for {head.alg}, and keys of its kind are taken for {key.algorithm} only")
+        raise ValueError(f"is for {head.alg}, but keys of its type are only accepted for {key.algorithm}")
     return replace(key, is_named=bool(head.kid))
 
 

@@ -140,22 +140,25 @@ def test_a_published_key_verifies_with_its_own_algorithm_only() -> None:
         (jwk(ED, OKPAlgorithm, kid=""), "a key for EdDSA has no kid, and is not the only one"),
         (jwk(ED, OKPAlgorithm, use="enc"), "key 'k1' is not for signatures"),
         (jwk(ED, OKPAlgorithm, key_ops=["sign"]), "key 'k1' is not for signatures"),
-        (jwk(ED, OKPAlgorithm, alg="ES256"), "key 'k1' is for ES256, and keys of its kind are taken for EdDSA"),
-        (jwk(RSA, RSAAlgorithm, alg="PS256"), "key 'k1' is for PS256, and keys of its kind are taken for RS256"),
+        (jwk(ED, OKPAlgorithm, alg="ES256"), "key 'k1' is for ES256, but keys of its type are only accepted for EdDSA"),
+        (
+            jwk(RSA, RSAAlgorithm, alg="PS256"),
+            "key 'k1' is for PS256, but keys of its type are only accepted for RS256",
+        ),
         (jwk(RSA, RSAAlgorithm, alg="RS512"), "key 'k1' is for RS512"),
         (OKPAlgorithm.to_jwk(ED, as_dict=True), "key 1 is a private key"),
         (jwk(ec.generate_private_key(ec.SECP384R1()), ECAlgorithm), "key 'k1' must be on the curve P-256"),
         (jwk(rsa.generate_private_key(65537, 1024), RSAAlgorithm), "key 'k1' must be an RSA key of at least 2048 bits"),
         ({"kty": "oct", "kid": "k1", "k": "c2VjcmV0"}, "key 'k1' is a shared secret, which belongs in auth.keys"),
-        ({"kty": "RSA", "kid": "k1", "x5c": ["MII="]}, "key 'k1' has its certificate alone (x5c)"),
+        ({"kty": "RSA", "kid": "k1", "x5c": ["MII="]}, "key 'k1' has only a certificate (x5c)"),
         ({"kty": "OKP", "kid": "k1", "crv": "Ed25519", "x": "short"}, "key 'k1' is damaged"),
         ({"kty": "RSA", "kid": "k1", "n": "!", "e": "AQAB"}, "key 'k1' is damaged"),
         ({"kty": "EC", "kid": "k1"}, "key 'k1' is damaged"),
-        ({"kid": 7}, "key 7 is no JSON Web Key"),
-        ({}, "key 1 is of another kind (kty)"),
-        ("key", "key 1 is of another kind (kty)"),
-        (None, "key 1 is of another kind (kty)"),
-        ([{}], "key 1 is of another kind (kty)"),
+        ({"kid": 7}, "key 7 is not a JSON Web Key"),
+        ({}, "key 1 has an unsupported key type (kty)"),
+        ("key", "key 1 has an unsupported key type (kty)"),
+        (None, "key 1 has an unsupported key type (kty)"),
+        ([{}], "key 1 has an unsupported key type (kty)"),
     ],
 )
 def test_a_key_that_we_cannot_use_is_passed_over_and_told_why(key: Any, why: str) -> None:
@@ -198,7 +201,7 @@ def test_a_key_alone_is_as_good_as_its_set(form: bytes) -> None:
 @pytest.mark.parametrize(
     ("text", "way_out"),
     [
-        (b'{"issuer":"x","jwks_uri":"https://id.example/keys"}', "tells where it is: 'https://id.example/keys'"),
+        (b'{"issuer":"x","jwks_uri":"https://id.example/keys"}', "refers to one at 'https://id.example/keys'"),
         (b"-----BEGIN PUBLIC KEY-----\n", r"a PEM text belongs in auth\.keys"),
     ],
 )

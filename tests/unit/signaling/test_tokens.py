@@ -198,7 +198,7 @@ def test_weak_keys_are_refused_at_start() -> None:
 
 @pytest.mark.parametrize("text", ["ssh-rsa " + "A" * 40, '{"kty":"oct","k":"' + "A" * 43 + '"}'])
 def test_a_key_of_another_kind_is_no_secret(text: str) -> None:
-    with pytest.raises(SettingsError, match=r"auth\.keys\.k: this is no secret"):
+    with pytest.raises(SettingsError, match=r"auth\.keys\.k: this cannot be used as a secret"):
         load_keys(AuthSettings(keys={"k": text}))
 
 
