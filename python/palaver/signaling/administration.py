@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import re
 from collections.abc import Callable, Iterable, Iterator
+from dataclasses import dataclass
 from datetime import UTC, datetime
 from functools import partial
 from typing import TYPE_CHECKING, Final, Literal
@@ -73,9 +74,8 @@ NOT_BELOW: Final = "you can only remove participants with a lower role than your
 
 
 def participant_as_principal(participant: Participant) -> Principal:
-    rank = participant.rank
-    elsewhere = min(rank, _rank_by_token(participant))
-    return Principal(participant.identity, participant.peer, rank, participant.grants.room, elsewhere)
+    rank_elsewhere = min(participant.rank, _rank_by_token(participant))
+    return Principal(participant.identity, participant.peer, participant.rank, participant.grants.room, rank_elsewhere)
 
 
 def caller_as_moderator(message: Message) -> tuple[Room, Principal]:
@@ -177,8 +177,7 @@ class Administration:
         decision = replace(decision, made_at=self.wall(), grants=replace(decision.grants or JoinGrants(), **changes))
         session.decision, session.claims = decision, decision.claims
         room.set_grants(target, decision.claims.grants)
-        event = events.YouRole(target.role, target.effective_grants, OPERATOR.peer)
-        room.notify(event, to=target.peer)
+        room.notify(events.YouRole(target.role, target.effective_grants, OPERATOR.peer), to=target.peer)
 
     def send_message(
         self, room: Room, params: SendMessage, to: frozenset[str] | None, actor: Principal
@@ -358,10 +357,10 @@ class Administration:
 
     def revoke_invitation(self, room: str, id: str, actor: Principal) -> bool:
         """Revoke an invitation. Return False if it was already unusable. Raise what `Invitations.revoke` raises."""
-        ended = self.invitations.revoke(room, id, actor.rank)
-        if ended is not None:
-            self._observe_invitation("invitation_revoked", ended, actor)
-        return ended is not None
+        revoked = self.invitations.revoke(room, id, actor.rank)
+        if revoked is not None:
+            self._observe_invitation("invitation_revoked", revoked, actor)
+        return revoked is not None
 
     def close_room(self, room: Room, actor: Principal, reason: str = "") -> int:
         """Remove all participants and close the room. Return how many there were."""
@@ -384,8 +383,7 @@ class Administration:
         if room is None:
             self._sessions.observe(ObservedEvent(event, ruling.room, 0, by=by, details=details, is_independent=True))
         else:
-            target = room.participants.get(room.peer_of.get(ruling.identity, ""))
-            room.observe(event, target, by=by, details=details)
+            room.observe(event, room.find_participant(ruling.identity), by=by, details=details)
 
     def _observe_invitation(self, event: EventName, invitation: Invitation, actor: Principal, guest: str = "") -> None:
         details = WebhookInvitation(
@@ -458,27 +456,20 @@ def _excludes(ruling: BanRecord, room: Room, participant: Participant) -> bool:
     return ruling.bans_from(room.id) or (claims is not None and ruling.revokes(claims, room.id))
 
 
+@dataclass(eq=False, repr=False)
 class RecordingController:
     """Start and stop of server-side recordings, for moderators and the admin API."""
 
-    def __init__(
-        self,
-        administration: Administration,
-        settings: LiveSettings,
-        wall: Callable[[], float],
-        sessions: SessionManager,
-        unavailable_reason: Callable[[], str],
-    ) -> None:
-        """Create the controller. `unavailable_reason` returns why the node cannot record now, or an empty string."""
-        self._administration = administration
-        self._settings = settings
-        self._wall = wall
-        self._sessions = sessions
-        self._unavailable_reason = unavailable_reason
+    administration: Administration
+    settings: LiveSettings
+    wall: Callable[[], float]
+    sessions: SessionManager
+    unavailable_reason: Callable[[], str]
+    """Function that returns why the node cannot record now, or an empty string."""
 
     def start(self, room: Room) -> bool:
         """Start to record a room. Return False if it is recorded already. Raise ProtocolError conflict or unavailable."""
-        if not self._settings.recording.folder:
+        if not self.settings.recording.folder:
             raise ProtocolError(
                 "unavailable", "recording is disabled on this node: recording.folder is not set", retry="never"
             )
@@ -488,12 +479,12 @@ class RecordingController:
             )
         if room.recording.requested_id or room.recorders:
             return False
-        if why := self._unavailable_reason():
+        if why := self.unavailable_reason():
             raise ProtocolError("unavailable", f"the node cannot record right now: {why}", retry="never")
-        begins = datetime.fromtimestamp(self._wall(), UTC)
+        begins = datetime.fromtimestamp(self.wall(), UTC)
         name = re.sub(r"[^\w.@-]+", "_", room.id)[:60]
-        id = f"{begins:%Y-%m-%d-%H%M%S}-{name}-{self._sessions.new_id('')[-6:]}"
-        self._sessions.index.record(room, id)
+        id = f"{begins:%Y-%m-%d-%H%M%S}-{name}-{self.sessions.new_id('')[-6:]}"
+        self.sessions.index.record(room, id)
         return True
 
     def stop(self, room: Room, actor: Principal) -> bool:
@@ -501,7 +492,7 @@ class RecordingController:
         has_changed = bool(room.recording.requested_id or room.recorders)
         room.recording.request("")
         for peer in sorted(room.recorders):
-            self._administration.kick(room, KickUser(peer, reason="stopped"), actor)
+            self.administration.kick(room, KickUser(peer, reason="stopped"), actor)
         return has_changed
 
 
@@ -558,10 +549,8 @@ def mute_as(room: Room, actor: Principal, target: Literal["self"] | MuteTarget, 
                 else:
                     unmuted = paused = [producer for producer in scope.producers if pause(producer, self_bit=True)]
                 if new_mutes or unmuted:
-                    event = events.YouMuted(
-                        room.dispatcher.visible_actor(actor.peer), [producer.id for producer in unmuted]
-                    )
-                    room.notify(event, to=owner.peer)
+                    ids = [producer.id for producer in unmuted]
+                    room.notify(events.YouMuted(room.dispatcher.visible_actor(actor.peer), ids), to=owner.peer)
             affected += len(paused)
             _announce_mutes(room, actor, owner, paused, events.MediaMuted)
     return MuteResult(affected, 0)
@@ -583,9 +572,8 @@ def unmute_as(room: Room, actor: Principal, target: Literal["self"] | MuteTarget
             _announce_mutes(room, actor, owner, resumed, events.MediaUnmuted)
             self_paused = [producer.id for producer in scope.producers if producer.paused_by_self]
             if self_paused and not is_own:
-                room.notify(
-                    events.YouUnmuteRequested(room.dispatcher.visible_actor(actor.peer), self_paused), to=owner.peer
-                )
+                by = room.dispatcher.visible_actor(actor.peer)
+                room.notify(events.YouUnmuteRequested(by, self_paused), to=owner.peer)
                 requests_sent += 1
     return MuteResult(affected, requests_sent)
 
@@ -645,7 +633,7 @@ def _resolve_targets(
         _require_control(actor, owner.peer)
         return [_MuteScope(owner, _producers_of_source(owner, target.source), sources_of(target.source))]
     _require_control(actor, None)
-    peers = {*(target.all_except or ())}
+    peers = set(target.all_except or ())
     excepted = {participant.identity for participant in room.participants.values() if participant.peer in peers} | peers
     if actor.peer in room.participants:
         excepted.add(actor.identity)

@@ -371,8 +371,7 @@ class BanStore:
         if now < self._next_sweep and len(self._all) < limit:
             return
         self._next_sweep = now + SWEEP_SECONDS
-        if self._unwritten:
-            self._write_pending()
+        self._write_pending()
         expired = self._rulings_at(takewhile(lambda end: end[0] <= now, self._by_expiry))
         for ruling in expired:
             self._drop(ruling)

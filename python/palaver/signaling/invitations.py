@@ -142,9 +142,9 @@ class ReplicatedEntryStore:
         """
         self.catch_up()
         self.sweep()
-        most = self._settings.limits.prepared
-        if (kind, id) not in self._active and len(self._active) >= most:
-            raise ProtocolError("limit", f"this node stores at most {most} prepared rooms and invitations")
+        limit = self._settings.limits.prepared
+        if (kind, id) not in self._active and len(self._active) >= limit:
+            raise ProtocolError("limit", f"this node stores at most {limit} prepared rooms and invitations")
         return self._write_version(VersionedEntry(kind, id, 0, None if until is None else float(until), body=body))
 
     def drop(self, kind: str, id: str) -> None:
@@ -182,25 +182,25 @@ class ReplicatedEntryStore:
         # Entries of this node's workers must be read first, because they may be among those received.
         self.catch_up()
         now = self._wall()
-        news = self._apply(entry for entry in entries if entry.reach + KEEP_ENDED_SECONDS > now)
-        self._unwritten.update(entry.key for entry in news)
-        self._write()
+        applied = self._apply(entry for entry in entries if entry.reach + KEEP_ENDED_SECONDS > now)
+        self._unwritten.update(entry.key for entry in applied)
+        self._write_pending()
         self.sweep()
 
     def _apply(self, entries: Iterable[VersionedEntry]) -> list[VersionedEntry]:
         """Apply the entries that are newer than the known versions, notify subscribers, and return the applied entries."""
-        news = []
+        applied = []
         for entry in entries:
             known = self._entries.get(entry.key)
             if known is None or known.stamp < entry.stamp:
                 self._put(entry)
-                news.append(entry)
-        for entry in news:
+                applied.append(entry)
+        for entry in applied:
             for changed in self._watchers.get(entry.kind, ()):
                 changed(entry)
-        return news
+        return applied
 
-    def _write(self) -> None:
+    def _write_pending(self) -> None:
         if self._unwritten and self._store is not None:
             with suppress(OSError):  # `sweep` tries again
                 self._store.record([self._entries[key] for key in self._unwritten if key in self._entries])
@@ -246,21 +246,21 @@ class ReplicatedEntryStore:
 
         Run at most once per SWEEP_SECONDS, unless the excess has reached MAX_EXCESS_ENTRIES.
         """
-        now, most = self._wall(), self._settings.limits.prepared
+        now, limit = self._wall(), self._settings.limits.prepared
         self._expire(now)
-        excess = max(0, len(self._entries) - len(self._active) - most)
+        excess = max(0, len(self._entries) - len(self._active) - limit)
         if now < self._next_sweep and excess < MAX_EXCESS_ENTRIES:
             return
         self._next_sweep = now + SWEEP_SECONDS
-        self._write()
-        over = takewhile(lambda past: past[0] <= now, self._ended)
-        keys = dict.fromkeys(key for _, _, key in chain(over, islice(self._ended, excess)))
-        forgotten = [self._entries[key] for key in keys]
-        for entry in forgotten:
+        self._write_pending()
+        due = takewhile(lambda removal: removal[0] <= now, self._ended)
+        keys = dict.fromkeys(key for _, _, key in chain(due, islice(self._ended, excess)))
+        purged = [self._entries[key] for key in keys]
+        for entry in purged:
             self._remove(entry)
-        if forgotten and self._store is not None:
+        if purged and self._store is not None:
             with suppress(OSError):  # the entries are removed again after a restart
-                self._store.erase(forgotten)
+                self._store.erase(purged)
 
 
 def _removal_key(entry: VersionedEntry) -> tuple[float, int, Key]:
@@ -372,7 +372,7 @@ class Invitations:
         `entropy(n)` returns n random bytes.
         """
         self._register = register
-        self._guests_here = f".{_letters_of(node.encode(), NODE_LETTERS)}{GUESTS_SUFFIX}"
+        self._guests_suffix = f".{_letters_of(node.encode(), NODE_LETTERS)}{GUESTS_SUFFIX}"
         self._wall = wall
         self._entropy = entropy
 
@@ -395,7 +395,7 @@ class Invitations:
         if self.count(room) >= MAX_PER_ROOM:
             raise ProtocolError("limit", f"a room can have at most {MAX_PER_ROOM} invitations: revoke some first")
         now = self._wall()
-        code = id + self._random_letters(CODE_LETTERS - ID_LETTERS)
+        code = id + _to_letters(self._entropy(CODE_LETTERS - ID_LETTERS))
         record = InvitationRecord(room, code, by, now, request.role, request.uses, request.knock, request.name)
         until = None if request.ttl_s is None else now + request.ttl_s
         self._register.put(ENTRY_KIND, id, _encode(record), until)
@@ -454,14 +454,14 @@ class Invitations:
         match = _PASS.fullmatch(token)
         if match is None:
             return None
-        code, own = match.groups()
+        code, suffix = match.groups()
         invitation = self._find(code[:ID_LETTERS])
         if invitation is None or not hmac.compare_digest(invitation.record.code, code):
             raise ProtocolError(
                 "token_invalid",
                 "there is no such invitation: its code is incomplete, or the invitation expired long ago",
             )
-        if own is None:
+        if suffix is None:
             rule = (
                 "an invitation may have several guests: append ~ and 8 to 64 random letters, different for each guest, "
                 "to its code"
@@ -522,11 +522,12 @@ class Invitations:
             return False
         if (why := invitation.unavailable_reason(self._wall())) is not None:
             raise ProtocolError("invitation_over", _END_MESSAGES[why], why=why)
-        own = self._register.get(ENTRY_KIND, invitation.id + self._guests_here)
-        before = own.body.decode().split() if own is not None else []
+        entry_id = invitation.id + self._guests_suffix
+        entry = self._register.get(ENTRY_KIND, entry_id)
+        before = entry.body.decode().split() if entry is not None else []
         guests = " ".join([*before, guest][-MAX_USES:])
         until = None if invitation.until is None else invitation.until + REJOIN_SECONDS
-        self._register.put(ENTRY_KIND, invitation.id + self._guests_here, guests.encode(), until)
+        self._register.put(ENTRY_KIND, entry_id, guests.encode(), until)
         return True
 
     def _find(self, id: str) -> StoredInvitation | None:
@@ -570,14 +571,15 @@ class Invitations:
             pass
         return id
 
-    def _random_letters(self, count: int) -> str:
-        return "".join(ALPHABET[byte % 32] for byte in self._entropy(count))
 
-
-def _id_of(room: str, prefix: bytes) -> str:
-    return _letters_of(room.encode(), ROOM_LETTERS) + _letters_of(prefix, ID_LETTERS - ROOM_LETTERS)
+def _id_of(room: str, seed: bytes) -> str:
+    return _letters_of(room.encode(), ROOM_LETTERS) + _letters_of(seed, ID_LETTERS - ROOM_LETTERS)
 
 
 def _letters_of(text: bytes, count: int) -> str:
     """Return a hash of `text` as `count` characters from ALPHABET."""
-    return "".join(ALPHABET[byte % 32] for byte in blake2b(text, digest_size=count).digest())
+    return _to_letters(blake2b(text, digest_size=count).digest())
+
+
+def _to_letters(data: bytes) -> str:
+    return "".join(ALPHABET[byte % 32] for byte in data)

@@ -210,8 +210,7 @@ def declare_media(room: Room, participant: Participant, transport: str, media: M
     handle = room.media.handle(participant, transport)
     for producer in participant.producers.values():
         if producer.transport == transport:
-            name, is_voice = producer.media_id, producer.is_voice
-            media.produce(handle, name, producer.kind, producer.mid, producer.paused, is_voice)
+            media.produce(handle, producer.media_id, producer.kind, producer.mid, producer.paused, producer.is_voice)
     for consumer in participant.consumers.values():
         if consumer.transport == transport:
             source, group = consumer.source.media_id, consumer.source.sync_group
@@ -322,8 +321,8 @@ class ProducerManager:
             raise ProtocolError("invalid_params", "two producers have the same id", path="$.producers")
         role = self._sessions.role_at(request.room, request.claims)
         room = self._sessions.rooms.get(request.room)
-        peer = room.peer_of.get(request.claims.identity) if room is not None else None
-        own = room.participants[peer].producers if room is not None and peer is not None else {}
+        replaced = None if room is None else room.find_participant(request.claims.identity)
+        own = {} if replaced is None else replaced.producers
         for index, producer in enumerate(producers):
             with ProtocolError.prefix_path(f"producers[{index}]"):
                 check_source(request.claims.grants, role, producer.kind, producer.source)
@@ -361,8 +360,8 @@ class ProducerManager:
                 return own.first_result
             if room.media.producers.is_taken(owner.identity, params.id):
                 raise ProtocolError("conflict", "this id is already in use", path="$.id")
-        names = sum(len(published.allow or ()) for published in owner.producers.values())
-        self._check_limits(len(owner.producers) + 1, names + len(params.allow or ()))
+        allowed_identities = sum(len(published.allow or ()) for published in owner.producers.values())
+        self._check_limits(len(owner.producers) + 1, allowed_identities + len(params.allow or ()))
         self.transport(room, owner, params.transport).is_referenced = True
         producer = Producer(
             id=params.id or self._sessions.new_id("pr"),
@@ -384,8 +383,7 @@ class ProducerManager:
         media = self._streams.find_node(room, owner.session.sink)
         if media is not None:
             handle = room.media.handle(owner, producer.transport)
-            name, is_voice = producer.media_id, producer.is_voice
-            media.produce(handle, name, producer.kind, producer.mid, producer.paused, is_voice)
+            media.produce(handle, producer.media_id, producer.kind, producer.mid, producer.paused, producer.is_voice)
         producer.first_result = CreateProducerResult(
             producer.id, producer.paused, producer.encodings, self._client_limits()
         )
@@ -450,13 +448,13 @@ class MediaEventHandler:
     def transport_state(self, handle: TransportHandle, state: TransportState) -> None:
         """Update the state of a transport and notify its owner. Ignore media nodes that no longer serve the room."""
         room = self._sessions.rooms.get(handle.room)
-        if room is not None and room.media.media_node != handle.node:
+        if room is None or room.media.media_node != handle.node:
             return
-        participant = room.participants.get(handle.peer) if room is not None else None
+        participant = room.participants.get(handle.peer)
         transport = participant.transports.get(handle.transport) if participant is not None else None
         if state == "closed":
             state = "failed"  # Clients have no state "closed". After "failed", they create a new offer, too.
-        if room is None or transport is None or transport.state == state:
+        if transport is None or transport.state == state:
             return
         transport.state = state
         if state != "connected":
@@ -470,9 +468,9 @@ class MediaEventHandler:
     def speakers(self, room: str, peers: Sequence[str]) -> None:
         """Update the active speakers of a room and notify the participants."""
         open_room = self._sessions.rooms.get(room)
-        if open_room is not None and open_room.speakers.set_detected(
-            [peer for peer in peers if peer in open_room.participants]
-        ):
+        if open_room is None:
+            return
+        if open_room.speakers.set_detected([peer for peer in peers if peer in open_room.participants]):
             open_room.mark_changed("")
             open_room.announce_speakers()
             self._sessions.deliver_all()

@@ -157,7 +157,7 @@ class SignalingMessageHandler:
         Only a lossy `sendMessage` without an id is accepted, because data channels carry no replies. Anything else is
         ignored.
         """
-        caller = self._callers.get(cast("Connection", session.sink).id) if session.sink is not None else None
+        caller = self._caller_of(session)
         now, size = self._clock(), len(message)
         if caller is None or (size > LARGE_BYTES and not self._admission.admits_large(caller, size, now)):
             return
@@ -172,7 +172,7 @@ class SignalingMessageHandler:
 
         The rights and rate limits of `sendMessage` apply. There is no reply: a refused message is lost.
         """
-        caller = self._callers.get(cast("Connection", session.sink).id) if session.sink is not None else None
+        caller = self._caller_of(session)
         if caller is not None:
             # Encoded, so that the limits of all fields apply.
             raw = msgspec.json.encode(params)
@@ -198,6 +198,9 @@ class SignalingMessageHandler:
             self._sessions.suspend(session, lost_at, max_seconds)
         else:
             self._sessions.end(session, "left")
+
+    def _caller_of(self, session: SignalingSession) -> Caller | None:
+        return None if session.sink is None else self._callers.get(cast("Connection", session.sink).id)
 
     def _attach_to_moved_session(self, caller: Caller, last_seq: int) -> None:
         """Attach a connection to its session in a room that this node has taken over from another node.

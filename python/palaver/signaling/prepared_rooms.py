@@ -102,10 +102,8 @@ class PreparedRooms:
         update = UpdateRoom(request.attributes, request.max_peers, request.if_version)
         if prepared is None:
             room = self._administration.find_room(id)
-            if any(
-                value is not UNSET
-                for value in (request.lock, request.call, request.opens_at, request.ends_at, request.empty_s)
-            ):
+            prepared_only = request.lock, request.call, request.opens_at, request.ends_at, request.empty_s
+            if any(value is not UNSET for value in prepared_only):
                 raise ProtocolError("wrong_state", "this room is not prepared: use POST /v1/rooms to prepare it")
             return self._administration.update_room(room, update, OPERATOR)
         version = prepared.version if room is None else room.version
@@ -147,12 +145,11 @@ class PreparedRooms:
         check_attributes(plan.attributes)
         is_prepared = self.admit(id) is not None
         room = self._sessions.rooms.get(id)
-        is_new = room is None
         if room is None:
             room = self._sessions.open_room(id, self._streams.kind_of_call(plan.call), plan, wait_seconds)
-        if is_prepared or not is_new:
-            update = UpdateRoom({**plan.attributes}, plan.max_peers)
-            self._administration.update_room(room, update, OPERATOR)
+            if not is_prepared:
+                return room
+        self._administration.update_room(room, UpdateRoom({**plan.attributes}, plan.max_peers), OPERATOR)
         return room
 
     def _put(self, id: str, plan: RoomPreset) -> PreparedRoom:

@@ -11,6 +11,7 @@ from base64 import b64decode
 from collections import Counter, OrderedDict, deque
 from collections.abc import Callable, Iterator, Mapping
 from contextlib import suppress
+from dataclasses import dataclass
 from datetime import UTC, datetime
 from functools import lru_cache, partial
 from typing import Annotated, Any, Final, Literal, NamedTuple, TypeVar, get_args
@@ -141,10 +142,8 @@ def _secret_variants(secret: str) -> Iterator[tuple[bytes, str]]:
         yield (secret + line_end).encode(), "the secret plus a line break"
     alphabet = b"-_" if "-" in secret or "_" in secret else b"+/"
     with suppress(ValueError):
-        yield (
-            b64decode(secret + "=" * (-len(secret) % 4), alphabet),
-            (f"{_DECODED_SECRET} base64, instead of the secret itself"),
-        )
+        decoded = b64decode(secret + "=" * (-len(secret) % 4), alphabet)
+        yield decoded, f"{_DECODED_SECRET} base64, instead of the secret itself"
     with suppress(ValueError):
         yield bytes.fromhex(secret), f"{_DECODED_SECRET} hexadecimal, instead of the secret itself"
 
@@ -234,8 +233,8 @@ class BasePayload(Struct, kw_only=True):
 
     @property
     def audiences(self) -> list[str]:
-        accepted = _decode_optional(self.aud, _audiences) or []
-        return [accepted] if isinstance(accepted, str) else accepted
+        audiences = _decode_optional(self.aud, _audiences) or []
+        return [audiences] if isinstance(audiences, str) else audiences
 
 
 class Payload(BasePayload, kw_only=True):
@@ -530,9 +529,9 @@ class TokenVerifier:
         except (jwt.PyJWTError, msgspec.DecodeError, ValueError, RecursionError):
             why = explain_malformed_token(token.decode())
             raise ProtocolError("token_invalid", f"the token is not a JWT: {why}") from None
-        refused = [name for name in REFUSED_HEADERS if name in header]
-        if refused:
-            raise ProtocolError("token_invalid", f"the header of the token must not contain {refused[0]}")
+        for name in REFUSED_HEADERS:
+            if name in header:
+                raise ProtocolError("token_invalid", f"the header of the token must not contain {name}")
         kid, algorithm = header.get("kid") or None, header.get("alg")
         named = self._key_of(kid, issuer)
         if named is None:
@@ -679,6 +678,7 @@ RENEWAL_SECONDS: Final = 1.0
 """Minimum time between renewals of a token, in seconds."""
 
 
+@dataclass(eq=False, repr=False, kw_only=True)
 class TokenExpiry:
     """Token expiry for all sessions.
 
@@ -686,22 +686,12 @@ class TokenExpiry:
     `check_bans(claims, room)` raises ProtocolError if a participant may not stay.
     """
 
-    def __init__(
-        self,
-        *,
-        verifier: TokenVerifier,
-        sessions: SessionManager,
-        settings: LiveSettings,
-        clock: Callable[[], float],
-        wall: Callable[[], float],
-        check_bans: Callable[[Claims, str | None], None],
-    ) -> None:
-        self._verifier = verifier
-        self._sessions = sessions
-        self._settings = settings
-        self._clock = clock
-        self._wall = wall
-        self._check_bans = check_bans
+    verifier: TokenVerifier
+    sessions: SessionManager
+    settings: LiveSettings
+    clock: Callable[[], float]
+    wall: Callable[[], float]
+    check_bans: Callable[[Claims, str | None], None]
 
     def apply_claims(self, session: SignalingSession, claims: Claims) -> None:
         """Apply the claims of a new token to a session, keep the application's overrides, and schedule the renewal."""
@@ -712,7 +702,7 @@ class TokenExpiry:
         session.claims = claims
         if session.room is not None and session.participant is not None:
             session.room.set_grants(session.participant, claims.grants)
-        session.renews_at = self._clock() + max(RENEWAL_SECONDS, self._remaining_seconds(claims) / 2)
+        session.renews_at = self.clock() + max(RENEWAL_SECONDS, self._remaining_seconds(claims) / 2)
         self.schedule(session)
 
     def schedule(self, session: SignalingSession) -> None:
@@ -720,38 +710,37 @@ class TokenExpiry:
         if session.renews_at is None:
             self._schedule_expiry(session)
         else:
-            timer = self._sessions.timers.call_at(session.renews_at, partial(self._renew_or_end, session))
+            timer = self.sessions.timers.call_at(session.renews_at, partial(self._renew_or_end, session))
             session.set_token_timers([timer])
 
     def _schedule_expiry(self, session: SignalingSession) -> None:
         if session.claims is not None:
-            end = self._clock() + self._remaining_seconds(session.claims, self._settings.auth.leeway_seconds)
-            session.set_token_timers([self._sessions.timers.call_at(end, partial(self._expire, session))])
+            end = self.clock() + self._remaining_seconds(session.claims, self.settings.auth.leeway_seconds)
+            session.set_token_timers([self.sessions.timers.call_at(end, partial(self._expire, session))])
 
     def _remaining_seconds(self, claims: Claims, leeway: float = 0.0) -> float:
-        return max(0.0, claims.expires_at + leeway - self._wall())
+        return max(0.0, claims.expires_at + leeway - self.wall())
 
     def _renew_or_end(self, session: SignalingSession) -> None:
         """Send `youToken` with a renewed token (protocol § 4), or end the session after a ban or revocation."""
         claims, room, participant = session.token_claims, session.room, session.participant
         session.renews_at = None
-        if room is not None and participant is not None:
-            room.mark_changed(participant.peer)
+        session.mark_changed()
         self._schedule_expiry(session)
         if claims is None or room is None or participant is None:
             return
         try:
-            self._check_bans(claims, room.id)
+            self.check_bans(claims, room.id)
         except ProtocolError as error:
             code = CloseCode.BANNED if error.reason == "banned" else CloseCode.BAD_TOKEN
             sink = session.sink
-            self._sessions.end(session, "kicked")
+            self.sessions.end(session, "kicked")
             if sink is not None:
                 sink.close(code, str(error))
             return
-        renewed = self._verifier.reissue(claims) if self._verifier.can_renew(claims) else None
+        renewed = self.verifier.reissue(claims) if self.verifier.can_renew(claims) else None
         if renewed is not None:
-            claims = self._verifier.verify(renewed)
+            claims = self.verifier.verify(renewed)
             self.apply_claims(session, claims)
         room.notify(events.YouToken(int(claims.expires_at), renewed), to=participant.peer)
 

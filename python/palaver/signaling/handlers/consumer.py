@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 from collections.abc import Mapping
+from dataclasses import dataclass
 from functools import partial
 from typing import Any
 
@@ -19,7 +20,7 @@ from palaver.protocol.methods.consumer import (
     PreferredLayersResult,
 )
 from palaver.protocol.methods.producer import Changed
-from palaver.rooms.participant import Consumer, Participant
+from palaver.rooms.participant import MAX_LAYER, Consumer, Participant
 from palaver.rooms.room import Room
 from palaver.rooms.session_manager import SessionManager
 from palaver.settings import LiveSettings
@@ -28,18 +29,14 @@ from palaver.signaling.message import Message
 from palaver.signaling.router import HandlerMethod
 
 
+@dataclass(eq=False, repr=False)
 class ConsumerHandler:
-    def __init__(
-        self,
-        sessions: SessionManager,
-        streams: StreamRouter,
-        publishing: ProducerManager,
-        settings: LiveSettings,
-    ) -> None:
-        self._sessions = sessions
-        self._streams = streams
-        self._publishing = publishing
-        self._settings = settings
+    """Handler of the requests about consumers."""
+
+    sessions: SessionManager
+    streams: StreamRouter
+    publishing: ProducerManager
+    settings: LiveSettings
 
     @property
     def routes(self) -> Mapping[str, HandlerMethod]:
@@ -84,23 +81,23 @@ class ConsumerHandler:
             if first.producer != item.producer or first.first_result is None:
                 raise ProtocolError("conflict", "this id is already in use", path="$.id")
             return first.first_result
-        limit = self._settings.limits.consumers_per_peer
+        limit = self.settings.limits.consumers_per_peer
         if len(participant.consumers) >= limit:
             raise ProtocolError("limit", f"a participant can have at most {limit} consumers")
-        self._publishing.transport(room, participant, item.transport).is_referenced = True
+        self.publishing.transport(room, participant, item.transport).is_referenced = True
         consumer = Consumer(
-            id=item.id or self._sessions.new_id("c"),
+            id=item.id or self.sessions.new_id("c"),
             peer=participant.peer,
             transport=item.transport,
             source=producer,
             kind=producer.kind,
             paused=item.paused,
             priority=item.priority,
-            spatial=(item.layers or {}).get("spatial", 7),
+            spatial=(item.layers or {}).get("spatial", MAX_LAYER),
             temporal=(item.layers or {}).get("temporal", 7),
         )
         room.media.add_consumer(participant, consumer)
-        media = self._streams.find_node(room, participant.session.sink)
+        media = self.streams.find_node(room, participant.session.sink)
         if media is not None:
             handle = room.media.handle(participant, consumer.transport)
             consumer.mid = media.consume(
@@ -120,11 +117,10 @@ class ConsumerHandler:
     def close(self, message: Message, params: ByIds) -> Changed:
         room, participant = message.room_and_participant
         message.work = len(params.ids or ())
-        changed = False
-        for consumer in self._named_consumers(participant, params):
+        consumers = self._named_consumers(participant, params)
+        for consumer in consumers:
             room.media.close_consumer(participant, consumer)
-            changed = True
-        return Changed(changed)
+        return Changed(bool(consumers))
 
     def prefer(self, message: Message, params: PreferredLayers) -> PreferredLayersResult:
         """Set the preferred simulcast layers. Return the effective ones, limited to what the producer offers."""

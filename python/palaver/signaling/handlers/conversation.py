@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 from collections.abc import Callable, Mapping
+from dataclasses import dataclass
 
 from msgspec import UNSET
 
@@ -34,18 +35,14 @@ from palaver.signaling.message import Message, apply_idempotently
 from palaver.signaling.router import HandlerMethod
 
 
+@dataclass(eq=False, repr=False)
 class ConversationHandler:
-    def __init__(
-        self,
-        sessions: SessionManager,
-        administration: Administration,
-        wall: Callable[[], float],
-        settings: LiveSettings,
-    ) -> None:
-        self._sessions = sessions
-        self._administration = administration
-        self._wall = wall
-        self._settings = settings
+    """Handler of `sendMessage`, `updatePeer` and `updateRoom`."""
+
+    sessions: SessionManager
+    administration: Administration
+    wall: Callable[[], float]
+    settings: LiveSettings
 
     @property
     def routes(self) -> Mapping[str, HandlerMethod]:
@@ -58,12 +55,12 @@ class ConversationHandler:
             return cached
         check_retention(params, is_for_all=params.to is None)
         size = check_data(params.data, message.codec is MSGPACK)
-        to = None if params.to is None else _recipients(room, sender, params.to)
+        to = None if params.to is None else _recipients(room, params.to)
         message.work = len(room.participants if params.to == "moderators" else params.to or ())
         kind = events.LossyMessage if params.lossy else events.Message
-        id = params.id or self._sessions.new_id("m")
+        id = params.id or self.sessions.new_id("m")
         name = (sender.name or "") if params.keep else ""
-        event = kind(sender.peer, sender.identity, params.topic, params.data, id, int(self._wall() * 1000), name)
+        event = kind(sender.peer, sender.identity, params.topic, params.data, id, int(self.wall() * 1000), name)
         # A notification gets no reply, so a client never has to repeat it to get one.
         is_fire_and_forget = params.lossy and message.id is UNSET
         result = SendMessageResult(id, event.at)
@@ -71,7 +68,7 @@ class ConversationHandler:
             room.cache_reply(sender, result)
         room.messages.send(event, to)
         if params.keep:
-            room.messages.retain(event, self._sessions.limits)
+            room.messages.retain(event, self.sessions.limits)
         if not params.lossy:
             self._observe(room, sender, event, size, to)
         return result
@@ -79,7 +76,7 @@ class ConversationHandler:
     def _observe(
         self, room: Room, sender: Participant, event: events.Message, size: int, to: frozenset[str] | None
     ) -> None:
-        settings = self._settings.events
+        settings = self.settings.events
         if event.topic in settings.messages or "*" in settings.messages:
             data = event.data if size <= settings.message_bytes else None
             details = WebhookMessage(event.id, event.topic, data, size, sorted(to or ()))
@@ -93,18 +90,16 @@ class ConversationHandler:
         if target is not actor:
             require_moderator(actor.role)
         elif not may_update_itself(actor.grants, actor.role):
-            need = "canUpdateOwnMetadata"
-            raise ProtocolError(
-                "forbidden", "the token does not allow you to change your name or attributes", need=need
-            )
-        return self._administration.update_peer(room, target, params, participant_as_principal(actor))
+            rule = "the token does not allow you to change your name or attributes"
+            raise ProtocolError("forbidden", rule, need="canUpdateOwnMetadata")
+        return self.administration.update_peer(room, target, params, participant_as_principal(actor))
 
     def update_room(self, message: Message, params: UpdateRoom) -> VersionResult:
         room, actor = caller_as_moderator(message)
-        return apply_idempotently(message, params, lambda: self._administration.update_room(room, params, actor))
+        return apply_idempotently(message, params, lambda: self.administration.update_room(room, params, actor))
 
 
-def _recipients(room: Room, sender: Participant, to: list[str] | str) -> frozenset[str]:
+def _recipients(room: Room, to: list[str] | str) -> frozenset[str]:
     """Return the peer ids of a message's recipients. Raise ProtocolError not_found if none of them is in the room."""
     if isinstance(to, str):
         return frozenset(participant.peer for participant in room.participants.values() if participant.is_moderator)

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import logging
 from collections.abc import Callable, Mapping
+from dataclasses import dataclass
 from typing import Final
 
 from palaver.protocol import events
@@ -29,27 +30,18 @@ _CLOSE_CODES: Final = {
 }
 
 
+@dataclass(eq=False, repr=False, kw_only=True)
 class DiagnosticsHandler:
-    def __init__(
-        self,
-        *,
-        sessions: SessionManager,
-        streams: StreamRouter,
-        directory: RoomDirectory,
-        settings: LiveSettings,
-        node: str,
-        clock: Callable[[], float],
-        wall: Callable[[], float],
-        drain: Callable[[float], None],
-    ) -> None:
-        self._sessions = sessions
-        self._streams = streams
-        self._directory = directory
-        self._settings = settings
-        self._node = node
-        self._clock = clock
-        self._wall = wall
-        self._drain = drain
+    """Handler of `debugPing`, `traceEvent` and `chaosInject`."""
+
+    sessions: SessionManager
+    streams: StreamRouter
+    directory: RoomDirectory
+    settings: LiveSettings
+    node: str
+    clock: Callable[[], float]
+    wall: Callable[[], float]
+    drain: Callable[[float], None]
 
     @property
     def routes(self) -> Mapping[str, HandlerMethod]:
@@ -58,14 +50,14 @@ class DiagnosticsHandler:
     def ping(self, message: Message, params: DebugPing) -> DebugPingResult:
         """Return the node's load and the room's owner. With the grant `diag`, include the time spent at each node, in µs."""
         session, room = message.session, message.session.room
-        owner, epoch = (None, None) if room is None else (self._directory.owner(room.id)[0], room.log.epoch)
+        owner, epoch = (None, None) if room is None else (self.directory.owner(room.id)[0], room.log.epoch)
         path = []
         if session.claims is not None and session.claims.grants.diag:
-            path.append({"node": self._node, "micros": round((self._clock() - message.now) * 1e6)})
+            path.append({"node": self.node, "micros": round((self.clock() - message.now) * 1e6)})
             if params.target == "media" and room is not None:
-                path.append({"node": self._streams.choose_node(room.id).node, "micros": 0})
-        load = {"rooms": len(self._sessions.rooms), "sessions": len(self._sessions.sessions)}
-        return DebugPingResult(int(self._wall() * 1000), owner, epoch, load, path)
+                path.append({"node": self.streams.choose_node(room.id).node, "micros": 0})
+        load = {"rooms": len(self.sessions.rooms), "sessions": len(self.sessions.sessions)}
+        return DebugPingResult(int(self.wall() * 1000), owner, epoch, load, path)
 
     def trace(self, message: Message, params: TraceEvent) -> Empty:
         """Publish a trace event in the room or, with the grant `diag`, subscribe to such events."""
@@ -95,16 +87,16 @@ class DiagnosticsHandler:
     def inject(self, message: Message, params: ChaosInject) -> ChaosInjectResult:
         """Inject a fault for tests, if settings and token allow that. Faults are logged and end automatically."""
         room, participant = message.room_and_participant
-        if not self._settings.diagnostics.chaos:
+        if not self.settings.diagnostics.chaos:
             raise ProtocolError(
                 "forbidden", "fault injection is disabled on this node (diagnostics.chaos)", need="chaos"
             )
         require_grant(message.session.claims, "chaos")
-        faults = self._sessions.faults
+        faults = self.sessions.faults
         if len(faults.active) >= MAX_ACTIVE:
             raise ProtocolError("limit", f"at most {MAX_ACTIVE} faults can be active at once")
         fault = Fault(
-            id=self._sessions.new_id("f"),
+            id=self.sessions.new_id("f"),
             kind=params.fault,
             scope=params.scope,
             session=message.session.session_id,
@@ -119,15 +111,15 @@ class DiagnosticsHandler:
         )
         faults.inject(fault)
         self._apply_immediate_effects(fault, params.ttl_s, message)
-        return ChaosInjectResult(fault.id, int((self._wall() + params.ttl_s) * 1000))
+        return ChaosInjectResult(fault.id, int((self.wall() + params.ttl_s) * 1000))
 
     def _apply_immediate_effects(self, fault: Fault, ttl: float, message: Message) -> None:
         """Apply the immediate effects of a fault. The caller's own connection is closed after the reply."""
         code = _CLOSE_CODES.get(fault.kind)
-        message.work = len(self._sessions.sessions)
+        message.work = len(self.sessions.sessions)
         if fault.kind == "drain" and fault.scope == "node":
-            self._drain(ttl)
-        for session in self._sessions.get_active_sessions():
+            self.drain(ttl)
+        for session in self.sessions.get_active_sessions():
             if not fault.applies_to(session) or session.room is None or session.participant is None:
                 continue
             media = session.room.media

@@ -45,8 +45,7 @@ class ProducerHandler:
 
     def close(self, message: Message, params: CloseProducer) -> Changed:
         room, participant = message.room_and_participant
-        producer = room.media.find_moderated(participant, params.id)
-        if producer is None and self._was_closed(room, participant, params.id):
+        if room.media.find_moderated(participant, params.id) is None and self._was_closed(room, participant, params.id):
             return Changed(False)
         producer = self._find(room, participant, params.id)
         if producer.peer != participant.peer and not participant.is_moderator:
@@ -58,9 +57,9 @@ class ProducerHandler:
         """Replace the track of a producer. Its consumers stay."""
         room, participant = message.room_and_participant
         producer = self._find_own(room, participant, params.id)
-        if params.generation <= producer.generation:
-            if params.generation == producer.generation:
-                return Changed(False)
+        if params.generation == producer.generation:
+            return Changed(False)
+        if params.generation < producer.generation:
             raise ProtocolError("stale_generation", generation=producer.generation)
         source = params.source or producer.source
         if source != producer.source:
@@ -85,9 +84,7 @@ class ProducerHandler:
 
     def _was_closed(self, room: Room, participant: Participant, id: str) -> bool:
         """Return whether a producer that the caller may close was closed recently, so that a repeated request succeeds."""
-        if id in participant.closed_ids:
-            return True
-        return participant.is_moderator and id in room.media.producers.closed
+        return id in participant.closed_ids or (participant.is_moderator and id in room.media.producers.closed)
 
     def _find_own(self, room: Room, participant: Participant, id: str) -> Producer:
         producer = self._find(room, participant, id)
@@ -103,9 +100,8 @@ class ProducerHandler:
         if producer.peer == participant.peer:
             room.media.set_paused(producer, by=participant.peer, self_bit=paused)
         elif participant.is_moderator:
-            owner = room.participants[producer.peer].identity
             with room.muting(by=participant.peer):
-                (room.mutes.mute if paused else room.mutes.unmute)(owner, producer.source)
+                (room.mutes.mute if paused else room.mutes.unmute)(producer.identity, producer.source)
             room.media.set_paused(producer, by=participant.peer, moderator_bit=paused)
         else:
             raise ProtocolError("forbidden", "only its owner or a moderator can pause a producer", need="roomAdmin")

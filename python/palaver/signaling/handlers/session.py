@@ -4,6 +4,7 @@ from __future__ import annotations
 
 from collections import Counter
 from collections.abc import Callable, Coroutine, Mapping
+from dataclasses import dataclass, field
 from typing import Any, Final, Protocol
 
 from msgspec import Raw
@@ -80,46 +81,28 @@ class JoinAuthenticator(Protocol):
     invitations: Invitations
 
 
+@dataclass(eq=False, repr=False, kw_only=True)
 class SessionHandler:
-    def __init__(
-        self,
-        *,
-        sessions: SessionManager,
-        streams: StreamRouter,
-        publishing: ProducerManager,
-        negotiation: MediaNegotiator,
-        settings: LiveSettings,
-        wall: Callable[[], float],
-        auth: JoinAuthenticator,
-        rulings: BanStore,
-        charge: Callable[[str, int, float], None],
-        directory: RoomDirectory,
-        is_here: Callable[[str], bool],
-        join_policy: JoinPolicy | None,
-        node: str,
-        plan_of: Callable[[str], RoomPreset | None],
-    ) -> None:
-        """Create the handler of joins and leaves.
+    """Handler of joins, leaves, heartbeats and `roomInfo`."""
 
-        `charge(identity, bytes, now)` raises ProtocolError rate_limited if the identity has sent too much to others.
-        `plan_of(room)` raises ProtocolError room_not_open or room_over for a prepared room outside its opening hours.
-        """
-        self._sessions = sessions
-        self._streams = streams
-        self._publishing = publishing
-        self._negotiation = negotiation
-        self._settings = settings
-        self._wall = wall
-        self._auth = auth
-        self._rulings = rulings
-        self._charge = charge
-        self._directory = directory
-        self._is_here = is_here
-        self._join_policy = join_policy
-        self._node = node
-        self._plan_of = plan_of
-        self._joining: Counter[str] = Counter()
-        """Number of joins by identity that wait for a media node or an application."""
+    sessions: SessionManager
+    streams: StreamRouter
+    publishing: ProducerManager
+    negotiation: MediaNegotiator
+    settings: LiveSettings
+    wall: Callable[[], float]
+    auth: JoinAuthenticator
+    rulings: BanStore
+    charge: Callable[[str, int, float], None]
+    """Function (identity, bytes, now) that raises ProtocolError rate_limited if the identity has sent too much to others."""
+    directory: RoomDirectory
+    is_here: Callable[[str], bool]
+    join_policy: JoinPolicy | None
+    node: str
+    plan_of: Callable[[str], RoomPreset | None]
+    """Function that raises ProtocolError room_not_open or room_over for a prepared room outside its opening hours."""
+    _joining: Counter[str] = field(default_factory=Counter, init=False)
+    """Number of joins by identity that wait for a media node or an application."""
 
     @property
     def routes(self) -> Mapping[str, HandlerMethod]:
@@ -140,31 +123,28 @@ class SessionHandler:
         RoomOwnedByOtherNode for a room that another node owns.
         """
         session = message.session
-        claims = self._auth.claims_of(message, params.token)
+        claims = self.auth.claims_of(message, params.token)
         require_grant(claims, "roomJoin")
         if not claims.grants.admits(params.room):
             raise ProtocolError("forbidden", "the token is for another room", need="room")
-        if session.state != "joined" and not self._is_here(params.room):
+        if session.state != "joined" and not self.is_here(params.room):
             raise RoomOwnedByOtherNode(params.room)
-        open_room = self._sessions.rooms.get(params.room)
+        open_room = self.sessions.rooms.get(params.room)
         message.work = len(params.producers) + (0 if open_room is None else _snapshot_size(open_room))
         if session.state == "joined":
             if session.room_id != params.room:
                 raise ProtocolError("wrong_state", "leave your current room first")
-            self._auth.check_rulings(claims, params.room)
-            self._auth.assign_claims(message.caller, claims)
+            self.auth.check_rulings(claims, params.room)
+            self.auth.assign_claims(message.caller, claims)
             return self._join_result(message)
         if params.resume is not None:
-            if params.offer is not None or params.producers:
-                field = "offer" if params.offer is not None else "producers"
-                rule = "a resumed session keeps its media: send offers and create producers afterwards"
-                raise ProtocolError("invalid_params", rule, path=f"$.{field}")
-            self._auth.check_rulings(claims, params.room)
+            _refuse_media(params, "a resumed session keeps its media: send offers and create producers afterwards")
+            self.auth.check_rulings(claims, params.room)
             return self._resume(message, claims, params.room, params.resume)
-        earlier_session = self._sessions.find_disconnected(session.session_id, claims.identity, params.room)
+        earlier_session = self.sessions.find_disconnected(session.session_id, claims.identity, params.room)
         if earlier_session is not None and params.offer is None:
             # The join had succeeded, but its reply was lost with the room's previous owner.
-            self._auth.check_rulings(claims, params.room)
+            self.auth.check_rulings(claims, params.room)
             self._resume_session(
                 message, claims, params.room, Resume(earlier_session.ticket, earlier_session.joined_seq)
             )
@@ -173,25 +153,22 @@ class SessionHandler:
             return self._join_as_agent(message, params, claims)
         if open_room is not None and claims.identity in open_room.jobs:
             raise ProtocolError("conflict", "this identity belongs to an agent of the room", path="$.token")
-        may_set_name = may_update_itself(claims.grants, self._sessions.role_at(params.room, claims))
-        decision = (
-            None
-            if earlier_session is None or earlier_session.decision is None
-            else earlier_session.decision.with_token(claims)
-        )
+        may_set_name = may_update_itself(claims.grants, self.sessions.role_at(params.room, claims))
+        earlier_decision = None if earlier_session is None else earlier_session.decision
+        decision = None if earlier_decision is None else earlier_decision.with_token(claims)
         request = JoinRequest(
             session,
             claims if decision is None else decision.claims,
             params.room,
-            self._sessions.new_id("p"),
+            self.sessions.new_id("p"),
             (params.name or None) if may_set_name else None,
             params.attributes if may_set_name else None,
             params.subscribe,
             params.on_duplicate if earlier_session is None else "replace",
-            self._streams.kind_of_call(claims.call or params.call),
+            self.streams.kind_of_call(claims.call or params.call),
             decision,
         )
-        join_policy = self._join_policy
+        join_policy = self.join_policy
         is_preapproved = earlier_session is not None or (
             open_room is not None and open_room.recording.is_requested_recorder(claims)
         )
@@ -203,7 +180,7 @@ class SessionHandler:
         if session.is_joining or (has_to_wait and joining >= JOINS_IN_FLIGHT):
             raise ProtocolError("unavailable", "a join of this client is already in progress", after_ms=100)
         broadcast_bytes = message.size - len(params.token or "") + attributes_size(claims.attributes)
-        self._charge(claims.identity, broadcast_bytes, message.now)
+        self.charge(claims.identity, broadcast_bytes, message.now)
         if has_to_wait:
             session.is_joining = True
             self._joining[claims.identity] += 1
@@ -215,30 +192,27 @@ class SessionHandler:
 
         Raise ProtocolError with `not_found` if the job has ended, or `conflict` if another agent has the job.
         """
-        if params.offer is not None or params.producers:
-            field = "offer" if params.offer is not None else "producers"
-            rule = "an agent joins without media: send offers and create producers afterwards"
-            raise ProtocolError("invalid_params", rule, path=f"$.{field}")
-        room = self._sessions.rooms.get(params.room)
+        _refuse_media(params, "an agent joins without media: send offers and create producers afterwards")
+        room = self.sessions.rooms.get(params.room)
         job = None if room is None else room.jobs.get(claims.identity)
         if room is None or job is None:
             raise ProtocolError("not_found", "the job has ended")
         if claims.job < job.number or has_agent(room, job, message.now):
             raise ProtocolError("conflict", "another agent has the job")
-        self._auth.check_rulings(claims, room.id)
+        self.auth.check_rulings(claims, room.id)
         previous = find_agent(room, job)
         if previous is None:
             request = JoinRequest(
                 message.session,
                 claims,
                 room.id,
-                self._sessions.new_id("p"),
+                self.sessions.new_id("p"),
                 params.name or None,
                 params.attributes,
                 params.subscribe,
             )
             check_attributes(request.all_attributes)
-            self._sessions.check_join(request)
+            self.sessions.check_join(request)
             result = self._add_participant(message, request, params)
         else:
             room.clear_seat(previous)
@@ -257,12 +231,12 @@ class SessionHandler:
         Bans are checked again, because they may be newer than the token's verification. Unless `is_final`, the application may
         still change the grants, so producers are not checked yet.
         """
-        self._auth.check_rulings(request.claims, request.room)
+        self.auth.check_rulings(request.claims, request.room)
         check_attributes(request.all_attributes)
         if is_final:
-            self._publishing.check_all(request, params.producers, params.offer)
+            self.publishing.check_all(request, params.producers, params.offer)
         self._check_room_access(message, request)
-        self._sessions.check_join(request)
+        self.sessions.check_join(request)
 
     def _check_room_access(self, message: Message, request: JoinRequest) -> None:
         """Raise ProtocolError room_not_open, room_over, invitation_over or room_locked if the client may not enter.
@@ -270,17 +244,17 @@ class SessionHandler:
         Participants in the room pass. A lock admits moderators and the identities on its list; others may have to wait for
         approval, as some guests do in an open room. The lock of a prepared room applies before the room is open.
         """
-        room, claims = self._sessions.rooms.get(request.room), request.claims
+        room, claims = self.sessions.rooms.get(request.room), request.claims
         if room is not None and (claims.identity in room.peer_of or room.recording.is_requested_recorder(claims)):
             return
-        plan = self._plan_of(request.room)
-        has_to_knock = self._auth.invitations.check(claims)
+        plan = self.plan_of(request.room)
+        has_to_knock = self.auth.invitations.check(claims)
         room_or_plan = plan if room is None else room
         lock = None if room_or_plan is None else room_or_plan.lock
         if lock is not None:
             if claims.identity in lock.admit:
                 return
-            if is_moderator(self._sessions.role_at(request.room, claims)):
+            if is_moderator(self.sessions.role_at(request.room, claims)):
                 lock = None
         if lock is None and has_to_knock:
             lock = KNOCK_LOCK
@@ -296,7 +270,7 @@ class SessionHandler:
     def _authenticate_while_waiting(self, message: Message, claims: Claims) -> None:
         """Authenticate a client that waits for approval, so that its connection stays open."""
         if message.session.state == "new":
-            self._auth.assign_claims(message.caller, claims)
+            self.auth.assign_claims(message.caller, claims)
             message.caller.token = message.params.token
 
     def _add_participant(
@@ -307,16 +281,16 @@ class SessionHandler:
         `media` is the media node that answered the join's offer, if any.
         """
         decision = request.decision
-        self._auth.invitations.count_guest(request.claims)
-        self._auth.assign_claims(message.caller, request.claims if decision is None else decision.token, decision)
-        participant = self._sessions.create_or_join(request)
+        self.auth.invitations.count_guest(request.claims)
+        self.auth.assign_claims(message.caller, request.claims if decision is None else decision.token, decision)
+        participant = self.sessions.create_or_join(request)
         message.reply_precedes_events = True
         room = participant.session.room
         assert room is not None, "the session has just joined"
         if media is not None:
-            self._streams.assign(room, media)
+            self.streams.assign(room, media)
         for producer in params.producers:
-            self._publishing.create(room, participant, producer)
+            self.publishing.create(room, participant, producer)
         return self._join_result(message)
 
     async def _join_async(
@@ -327,12 +301,12 @@ class SessionHandler:
         try:
             if params.offer is not None:
                 with ProtocolError.prefix_path("offer"):
-                    self._negotiation.check(params.offer.sdp, for_peer=False)
+                    self.negotiation.check(params.offer.sdp, for_peer=False)
             if join_policy is not None:
                 self._authenticate_while_waiting(message, request.claims)
-                role = self._sessions.role_at(request.room, request.claims)
-                address, id = message.caller.connection.address, self._sessions.new_id("q")
-                request = await authorize_join(join_policy, request, role, address, self._node, id, self._wall())
+                role = self.sessions.role_at(request.room, request.claims)
+                address, id = message.caller.connection.address, self.sessions.new_id("q")
+                request = await authorize_join(join_policy, request, role, address, self.node, id, self.wall())
                 self._recheck_join(message, request, params)
             if params.offer is None:
                 return self._add_participant(message, request, params)
@@ -347,7 +321,7 @@ class SessionHandler:
         """Repeat the checks of a join after an `await`. Raise RoomOwnedByOtherNode if the room has moved, or ProtocolError."""
         if message.session.state not in ("new", "authed"):
             raise ProtocolError("wrong_state", "the session has been resumed or has ended in the meantime")
-        if not self._is_here(request.room):
+        if not self.is_here(request.room):
             raise RoomOwnedByOtherNode(request.room)
         self._check_join(message, request, params)
 
@@ -357,43 +331,43 @@ class SessionHandler:
         """Get the answer to the join's SDP offer, then join. Retry if the media node is lost or the room uses another one."""
         is_settled = False
         while not is_settled:
-            media = self._streams.choose_node(request.room, message.caller.connection)
+            media = self.streams.choose_node(request.room, message.caller.connection)
             handle = TransportHandle(media.node, request.room, request.peer, offer.transport)
             try:
                 with ProtocolError.prefix_path("offer"):
-                    answer = await self._negotiation.ask(media.accept_offer(handle, offer.direction, offer.sdp))
+                    answer = await self.negotiation.ask(media.accept_offer(handle, offer.direction, offer.sdp))
                 self._recheck_join(message, request, params)
-                is_settled = self._streams.may_serve(request.room, media)
+                is_settled = self.streams.may_serve(request.room, media)
                 if is_settled:
                     result = self._add_participant(message, request, params, media)
                 else:
                     media.close_transport(handle)
             except (ProtocolError, RoomOwnedByOtherNode) as error:
                 media.close_transport(handle)
-                if isinstance(error, RoomOwnedByOtherNode) or self._streams.is_connected(media):
+                if isinstance(error, RoomOwnedByOtherNode) or self.streams.is_connected(media):
                     raise
         room, participant = message.room_and_participant
-        transport = self._publishing.transport(room, participant, offer.transport)
+        transport = self.publishing.transport(room, participant, offer.transport)
         transport.direction, transport.generation = offer.direction, offer.generation
-        transport.answer = self._negotiation.result(answer, offer.generation, participant.identity)
+        transport.answer = self.negotiation.result(answer, offer.generation, participant.identity)
         result.answer = JoinAnswer(offer.transport, answer.sdp, offer.generation)
         return result
 
     def _resume_session(self, message: Message, claims: Claims, room: str, resume: Resume) -> list[bytes] | None:
         """Resume the session of a ticket. Return the encoded missed events, or None if the client needs a snapshot."""
         try:
-            session, missed = self._sessions.resume(
+            session, missed = self.sessions.resume(
                 message.session, claims.identity, room, resume.ticket, resume.last_seq, resume.epoch
             )
         except ProtocolError:
-            if self._directory.may_be_elsewhere():
+            if self.directory.may_be_elsewhere():
                 reason = "the session may exist on a node that is unreachable right now"
                 raise ProtocolError("unavailable", reason, after_ms=RETRY_ELSEWHERE_MS, retry="elsewhere") from None
             raise
         message.caller.session = session
         message.caller.connection.authenticated = True
         message.reply_precedes_events = True
-        self._auth.assign_claims(message.caller, claims)
+        self.auth.assign_claims(message.caller, claims)
         return missed
 
     def _resume(self, message: Message, claims: Claims, room: str, resume: Resume) -> JoinResult:
@@ -417,14 +391,14 @@ class SessionHandler:
         message.caller.nodes = NO_NODES  # a join result contains the full list
         return JoinResult(
             session=SessionInfo(
-                session.session_id, session.ticket, self._settings.gateway.ping_ms, self._settings.rooms.grace_ms
+                session.session_id, session.ticket, self.settings.gateway.ping_ms, self.settings.rooms.grace_ms
             ),
             you=You(
                 participant.peer,
                 participant.identity,
                 participant.role,
                 participant.effective_grants,
-                self._publishing.own_producers(participant),
+                self.publishing.own_producers(participant),
                 participant.name,
                 participant.attributes,
             ),
@@ -435,18 +409,18 @@ class SessionHandler:
                 if other is not participant
             ],
             producers=[producer.info for producer in room.media.producers_for(participant)],
-            ice_servers=self._streams.ice_servers(participant.identity),
+            ice_servers=self.streams.ice_servers(participant.identity),
             seq=session.last_seq,
             resumed=False,
             nodes=self._other_nodes(message),
             messages=[*room.messages.retained.messages.values()],
-            data_channels=self._streams.supports_data_channels(room),
+            data_channels=self.streams.supports_data_channels(room),
         )
 
     def _other_nodes(self, message: Message) -> list[str] | None:
         """Return the URLs of other nodes for the client's failover, or None if the client's list is still current."""
         caller = message.caller
-        nodes = self._directory.nodes(caller.connection.host)
+        nodes = self.directory.nodes(caller.connection.host)
         if not caller.has_outdated_nodes(nodes):
             return None
         caller.nodes = frozenset(nodes[:MAX_NODES])
@@ -455,82 +429,87 @@ class SessionHandler:
     # --- leave and heartbeat ---
 
     def leave(self, message: Message, params: Leave) -> Empty:
-        self._sessions.end(message.session, "left")
+        self.sessions.end(message.session, "left")
         message.close_after_reply = (CloseCode.NORMAL, "left")
         return Empty()
 
     def disconnect(self, message: Message, params: Disconnect) -> DisconnectResult | Empty:
         if not params.keep:
             return self.leave(message, Leave())
-        ends = self._sessions.suspend(message.session, message.now)
+        ends = self.sessions.suspend(message.session, message.now)
         message.close_after_reply = (CloseCode.NORMAL, "kept")
-        return DisconnectResult(int((self._wall() + ends - message.now) * 1000))
+        return DisconnectResult(int((self.wall() + ends - message.now) * 1000))
 
     def heartbeat(self, message: Message, params: Heartbeat) -> HeartbeatResult:
         session = message.session
         if params.seq_seen is not None:
-            self._sessions.acknowledge(session, params.seq_seen)
+            self.sessions.acknowledge(session, params.seq_seen)
         nodes = self._other_nodes(message)
-        return HeartbeatResult(params.t, int(self._wall() * 1000), session.last_seq, nodes)
+        return HeartbeatResult(params.t, int(self.wall() * 1000), session.last_seq, nodes)
 
     # --- room information ---
 
     def room_info(self, message: Message, params: RoomInfo) -> RoomInfoResult | Unchanged:
-        own = message.session.room
-        if own is not None and params.room in (None, own.id):
-            room = own
-        else:
-            if params.room is None:
-                raise ProtocolError("wrong_state", "join a room, or specify one")
-            claims = message.session.claims
-            require_grant(claims, "roomList")
-            if claims is not None:
-                self._rulings.check_token(claims, self._wall())
-            found = self._sessions.rooms.get(params.room)
-            if found is None:
-                if not self._is_here(params.room):
-                    raise RemoteRoomQuery(params.room)
-                raise ProtocolError("not_found", "there is no such room")
-            room = found
+        room, viewer = message.session.room, message.session.participant
+        if room is None or params.room not in (None, room.id):
+            room, viewer = self._find_other_room(message, params.room), None
         if params.if_version == room.version:
             return Unchanged(True)
         message.work = _snapshot_size(room)
         fields = params.fields or ["counts", "peers", "producers"]
         result = RoomInfoResult(room.head, room.version)
         present = room.dispatcher.visible_participants()
-        viewer = message.session.participant if room is own else None
-        start = self._page_start(params.cursor)
+        start = _page_start(params.cursor)
+        page = present[start : start + PAGE]
         if "counts" in fields:
-            producers = sum(self._may_list(viewer, producer) for producer in room.media.producers)
+            producers = sum(_may_list(viewer, producer) for producer in room.media.producers)
             result.counts = {"peers": len(present), "producers": producers}
         if "peers" in fields:
-            result.peers = [participant.info for participant in present[start : start + PAGE]]
+            result.peers = [participant.info for participant in page]
         if "producers" in fields:
-            page = present[start : start + PAGE]
             result.producers = [
                 producer.info
                 for participant in page
                 for producer in participant.producers.values()
-                if self._may_list(viewer, producer)
+                if _may_list(viewer, producer)
             ]
         if start + PAGE < len(present) and ("peers" in fields or "producers" in fields):
             result.cursor = str(start + PAGE)
         return result
 
-    def _may_list(self, viewer: Participant | None, producer: Producer) -> bool:
-        """Return whether roomInfo may list a producer for `viewer`. None stands for a caller outside the room."""
-        return producer.allow is None if viewer is None else producer.is_visible_to(viewer.identity)
+    def _find_other_room(self, message: Message, id: str | None) -> Room:
+        """Return a room that the caller is not in. Raise ProtocolError, or RemoteRoomQuery if another node owns the room."""
+        if id is None:
+            raise ProtocolError("wrong_state", "join a room, or specify one")
+        claims = message.session.claims
+        require_grant(claims, "roomList")
+        if claims is not None:
+            self.rulings.check_token(claims, self.wall())
+        if id in self.sessions.rooms:
+            return self.sessions.rooms[id]
+        if not self.is_here(id):
+            raise RemoteRoomQuery(id)
+        raise ProtocolError("not_found", "there is no such room")
 
-    def _page_start(self, cursor: str | None) -> int:
-        if cursor is None:
-            return 0
-        if not cursor.isascii() or not cursor.isdigit():
-            raise ProtocolError(
-                "invalid_params",
-                "the cursor is invalid: use the one from the previous reply of roomInfo",
-                path="$.cursor",
-            )
-        return int(cursor)
+
+def _refuse_media(params: Join, rule: str) -> None:
+    """Raise ProtocolError invalid_params with the message `rule` if a join contains an offer or producers."""
+    if params.offer is not None or params.producers:
+        raise ProtocolError("invalid_params", rule, path="$.producers" if params.offer is None else "$.offer")
+
+
+def _may_list(viewer: Participant | None, producer: Producer) -> bool:
+    """Return whether roomInfo may list a producer for `viewer`. None stands for a caller outside the room."""
+    return producer.allow is None if viewer is None else producer.is_visible_to(viewer.identity)
+
+
+def _page_start(cursor: str | None) -> int:
+    if cursor is None:
+        return 0
+    if not cursor.isascii() or not cursor.isdigit():
+        rule = "the cursor is invalid: use the one from the previous reply of roomInfo"
+        raise ProtocolError("invalid_params", rule, path="$.cursor")
+    return int(cursor)
 
 
 def _snapshot_size(room: Room) -> int:

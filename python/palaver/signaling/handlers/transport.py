@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 from collections.abc import Awaitable, Callable, Coroutine, Mapping
+from dataclasses import dataclass
 from typing import Any, Final
 
 from palaver.protocol.errors import ProtocolError, stale_generation
@@ -47,14 +48,14 @@ MediaRequest = Callable[[MediaNode, TransportHandle], Awaitable[MediaNodeSdp]]
 """Function that asks a media node for an SDP answer or offer on a transport."""
 
 
+@dataclass(eq=False, repr=False)
 class TransportHandler:
-    def __init__(
-        self, streams: StreamRouter, publishing: ProducerManager, negotiation: MediaNegotiator, settings: LiveSettings
-    ) -> None:
-        self._settings = settings
-        self._streams = streams
-        self._publishing = publishing
-        self._negotiation = negotiation
+    """Handler of the requests that negotiate transports and peer-to-peer connections."""
+
+    streams: StreamRouter
+    publishing: ProducerManager
+    negotiation: MediaNegotiator
+    settings: LiveSettings
 
     @property
     def routes(self) -> Mapping[str, HandlerMethod]:
@@ -73,11 +74,11 @@ class TransportHandler:
         self, message: Message, params: SdpOffer
     ) -> Delivered | SdpOfferResult | Coroutine[Any, Any, SdpOfferResult]:
         room, participant = message.room_and_participant
-        self._negotiation.check(params.sdp, for_peer=params.direction == "p2p")
+        self.negotiation.check(params.sdp, for_peer=params.direction == "p2p")
         if params.direction == "p2p":
             return self._offer_to_peer(room, participant, params)
-        media = self._streams.assign_node(room, message.caller.connection)
-        transport = self._publishing.transport(room, participant, params.transport)
+        media = self.streams.assign_node(room, message.caller.connection)
+        transport = self.publishing.transport(room, participant, params.transport)
         if transport.direction not in (None, params.direction):
             raise ProtocolError(
                 "conflict",
@@ -113,8 +114,8 @@ class TransportHandler:
 
     def request_offer(self, message: Message, params: RequestOffer) -> Coroutine[Any, Any, RequestOfferResult]:
         room, participant = message.room_and_participant
-        media = self._streams.assign_node(room, message.caller.connection)
-        transport = self._publishing.transport(room, participant, params.transport)
+        media = self.streams.assign_node(room, message.caller.connection)
+        transport = self.publishing.transport(room, participant, params.transport)
         if transport.direction == "send":
             raise ProtocolError("conflict", "the media node only offers what you receive", path="$.transport")
         if transport.offers_in_flight:
@@ -122,7 +123,7 @@ class TransportHandler:
         if params.restart is not None:
             self._limit_restarts(transport.restarts, message.now)
         message.work = len(participant.consumers)
-        generation = 1 if transport.generation is None else transport.generation + 1
+        generation = transport.next_generation
 
         def request(media: MediaNode, handle: TransportHandle) -> Awaitable[MediaNodeSdp]:
             return media.make_offer(handle, params.restart)
@@ -181,7 +182,7 @@ class TransportHandler:
         if participant.transports.get(transport.id) is not transport or participant.session.room is not room:
             media.close_transport(handle)
             raise ProtocolError("wrong_state", "the session has ended in the meantime")
-        result = self._negotiation.result(answer, generation, participant.identity)
+        result = self.negotiation.result(answer, generation, participant.identity)
         result.consumers = {}
         for consumer in participant.consumers.values():
             if consumer.media_id in answer.consumers:
@@ -205,22 +206,22 @@ class TransportHandler:
             handle = room.media.handle(participant, transport)
             declare_media(room, participant, transport, media)
             try:
-                return media, await self._negotiation.ask(request(media, handle))
+                return media, await self.negotiation.ask(request(media, handle))
             except ProtocolError:
-                if self._streams.is_connected(media):
+                if self.streams.is_connected(media):
                     raise
-                media = self._streams.assign_node(room, participant.session.sink)
+                media = self.streams.assign_node(room, participant.session.sink)
 
     def answer(self, message: Message, params: SdpAnswer) -> Empty | Coroutine[Any, Any, Empty]:
         room, participant = message.room_and_participant
-        self._negotiation.check(params.sdp, for_peer=params.to is not None)
+        self.negotiation.check(params.sdp, for_peer=params.to is not None)
         if params.to is None:
             transport = _existing_transport(participant, params.transport)
             if not transport.awaits_answer:
                 raise ProtocolError("wrong_state", "there is no open offer from the media node to answer")
             if params.generation != transport.generation:
                 raise stale_generation(transport.generation)
-            media = self._streams.assign_node(room, message.caller.connection)
+            media = self.streams.assign_node(room, message.caller.connection)
             return self._answer_media(media, room.media.handle(participant, transport.id), transport, params)
         other = self._target_peer(room, participant, params.to)
         connection = room.negotiation.connections.find(params.transport, participant.peer, other.peer)
@@ -236,7 +237,7 @@ class TransportHandler:
     async def _answer_media(
         self, media: MediaNode, handle: TransportHandle, transport: WebRtcTransport, params: SdpAnswer
     ) -> Empty:
-        await self._negotiation.ask(media.accept_answer(handle, params.sdp))
+        await self.negotiation.ask(media.accept_answer(handle, params.sdp))
         if transport.generation == params.generation:
             transport.awaits_answer = False
         return EMPTY
@@ -246,28 +247,21 @@ class TransportHandler:
     def candidates(self, message: Message, params: IceCandidate) -> Empty:
         room, participant = message.room_and_participant
         if params.to is not None:
-            return self._candidates_to_peer(message, room, participant, params)
-        transport = self._publishing.transport(room, participant, params.transport)
+            other = self._target_peer(room, participant, params.to)
+            connection = self._peer_connection(room, participant, other, params.transport)
+            sender, candidates = participant.peer, params.candidates
+            if connection.admit_candidates(sender, params.generation, candidates, params.end, message.now):
+                other.session.add_ice_candidate(sender, params.transport, connection.generation, candidates, params.end)
+            return EMPTY
+        transport = self.publishing.transport(room, participant, params.transport)
         if params.generation == transport.generation:
-            media = self._streams.assign_node(room, message.caller.connection)
-            media.add_candidates(
-                room.media.handle(participant, transport.id), _as_candidate_objects(params.candidates, params.end)
-            )
+            media = self.streams.assign_node(room, message.caller.connection)
+            handle = room.media.handle(participant, transport.id)
+            media.add_candidates(handle, _as_candidate_objects(params.candidates, params.end))
         elif transport.generation is not None and params.generation < transport.generation:
             raise stale_generation(transport.generation)
         elif not transport.early_candidates.add(params.generation, params.candidates, params.end, message.now):
             raise ProtocolError("limit", f"at most {MAX_EARLY_CANDIDATES} candidates can be sent before their offer")
-        return EMPTY
-
-    def _candidates_to_peer(
-        self, message: Message, room: Room, participant: Participant, params: IceCandidate
-    ) -> Empty:
-        other = self._target_peer(room, participant, params.to)
-        connection = self._peer_connection(room, participant, other, params.transport)
-        if connection.admit_candidates(participant.peer, params.generation, params.candidates, params.end, message.now):
-            other.session.add_ice_candidate(
-                participant.peer, params.transport, connection.generation, params.candidates, params.end
-            )
         return EMPTY
 
     def restart(self, message: Message, params: IceRestart) -> IceRestartResult:
@@ -285,8 +279,8 @@ class TransportHandler:
         else:
             transport = _existing_transport(participant, params.transport)
             self._limit_restarts(transport.restarts, message.now)
-            generation = 1 if transport.generation is None else transport.generation + 1
-        return IceRestartResult(generation, self._streams.ice_servers(participant.identity))
+            generation = transport.next_generation
+        return IceRestartResult(generation, self.streams.ice_servers(participant.identity))
 
     def _limit_restarts(self, restarts: list[float], now: float) -> None:
         """Raise ProtocolError rate_limited unless restarts are 5 s apart and at most 5 per minute (protocol § 5)."""
@@ -302,7 +296,7 @@ class TransportHandler:
 
     def connect(self, message: Message, params: ConnectTransport) -> ConnectTransportResult:
         room, participant = message.room_and_participant
-        transport = self._publishing.transport(room, participant, params.transport)
+        transport = self.publishing.transport(room, participant, params.transport)
         fingerprints = frozenset(
             f"{fingerprint.algorithm} {fingerprint.value}".upper()
             if isinstance(fingerprint, DtlsFingerprint)
@@ -320,7 +314,7 @@ class TransportHandler:
         """Return the peer-to-peer connection with another participant, creating it if needed. Raise ProtocolError limit."""
         connection = room.negotiation.connections.find(transport, participant.peer, other.peer)
         if connection is None:
-            limit = self._settings.limits.transports_per_peer
+            limit = self.settings.limits.transports_per_peer
             if participant.peer_connections_opened >= limit:
                 raise ProtocolError("limit", f"a participant can have at most {limit} peer-to-peer connections")
             connection = room.negotiation.connect(transport, participant, other)
