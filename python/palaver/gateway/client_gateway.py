@@ -185,7 +185,7 @@ class ClientGateway:
         self._receive = batch_receiver(self.table.handler)
         self._acceptor = Acceptor(self._accepted)
         self._address: tuple[str, int] | None = None
-        self._closed: asyncio.Event = asyncio.Event()
+        self._closed = asyncio.Event()
 
     @property
     def counters(self) -> GatewayCounters:

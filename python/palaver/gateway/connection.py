@@ -450,9 +450,9 @@ class WebSocketConnection(Outbox):
     def flush(self) -> None:
         while self.waiting_bytes and not self._is_transport_blocked:
             self.write(self.take_frames())
-        if not (self.is_open or self.waiting_bytes or self._is_transport_blocked) and self._transition(
-            ConnectionEvent.ALL_SENT
-        ):
+        if self.is_open or self.waiting_bytes or self._is_transport_blocked:
+            return
+        if self._transition(ConnectionEvent.ALL_SENT):
             self._close_our_half()
 
     def write(self, piece: bytes) -> None:

@@ -229,19 +229,15 @@ class ConnectionTable:
             return
         # One native call writes directly to all sockets. Writing through each transport would take 1 µs per socket.
         for socket, rest in self.outboxes.flush():
-            if rest:
-                self._write_isolated(socket, socket.write, rest)
-            else:
-                self._write_isolated(socket, socket.flush)
-
-    def _write_isolated(self, socket: Socket, work: Callable[..., None], *arguments: bytes) -> None:
-        """Write to one socket. If its transport raises, abort only this connection, so that the others still get their data."""
-        try:
-            work(*arguments)
-        except Exception:
-            if self._tracebacks.admit(self.clock()) == 0:
-                log.exception("writing failed; connection %d is torn down", socket.id)
-            socket.abort()
+            try:
+                if rest:
+                    socket.write(rest)
+                else:
+                    socket.flush()
+            except Exception:  # abort only this connection, so that the others still get their data
+                if self._tracebacks.admit(self.clock()) == 0:
+                    log.exception("writing failed; connection %d is torn down", socket.id)
+                socket.abort()
 
     def admit_half_open(self, entry: TimerEntry, address: str, is_proxy: bool) -> bool:
         """Register a socket before its handshake. Return False if there are too many. Proxies have no limit per address."""

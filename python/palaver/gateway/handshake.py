@@ -60,7 +60,6 @@ class UpgradeOptions(NamedTuple):
     key: str
     host: str
     query: str
-    origins: list[str]
     protocols: list[str]
     forwarded_for: list[str]
 
@@ -169,12 +168,8 @@ def answer_request(head: bytes, peer: str, policy: HandshakePolicy) -> Upgrade |
         if path == policy.path and name is not None and (origin is None or policy.origin_allowed([origin], [host])):
             if protocols == SUBPROTOCOL and forwarded_for is None and not policy.token_in_query:
                 return Upgrade(key, SUBPROTOCOL, None, peer, name)  # no other option needs a check
-            origins = [] if origin is None else [origin]
-            return _accept_upgrade(
-                UpgradeOptions(key, name, query, origins, _split_list(protocols), _split_list(forwarded_for)),
-                peer,
-                policy,
-            )
+            options = UpgradeOptions(key, name, query, _split_list(protocols), _split_list(forwarded_for))
+            return _accept_upgrade(options, peer, policy)
     return answer_request_slow_path(head, peer, policy)
 
 
@@ -226,7 +221,7 @@ def answer_request_slow_path(head: bytes, peer: str, policy: HandshakePolicy) ->
     host = _host_name(request.all("host")[0])
     assert host is not None, "parse_request has validated the Host header"
     offered, forwarded_for = request.tokens("sec-websocket-protocol"), request.tokens("x-forwarded-for")
-    return _accept_upgrade(UpgradeOptions(keys[0], host, query, origins, offered, forwarded_for), peer, policy)
+    return _accept_upgrade(UpgradeOptions(keys[0], host, query, offered, forwarded_for), peer, policy)
 
 
 def _accept_upgrade(options: UpgradeOptions, peer: str, policy: HandshakePolicy) -> Upgrade | Refusal:

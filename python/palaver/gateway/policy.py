@@ -50,7 +50,7 @@ class HandshakePolicy:
             try:
                 self._proxies.append(ip_network(proxy, strict=False))
             except ValueError:
-                raise SettingsError(f"gateway.trusted_proxies: {proxy!r} is no address or network") from None
+                raise SettingsError(f"gateway.trusted_proxies: {proxy!r} is not an address or network") from None
 
     def origin_allowed(self, origins: Sequence[str], hosts: Iterable[str] = ()) -> bool:
         """Return whether the Origin headers of a request are allowed.
@@ -93,9 +93,9 @@ class HandshakePolicy:
         client = peer
         hops = list(forwarded_for)
         while hops and self.is_proxy(client):
-            written = hops.pop()
-            as_in_url = _ADDRESS_WITH_PORT.fullmatch(written)
-            hop = normal_address(written if as_in_url is None else as_in_url[1] or as_in_url[2])
+            entry = hops.pop()
+            as_in_url = _ADDRESS_WITH_PORT.fullmatch(entry)
+            hop = normal_address(entry if as_in_url is None else as_in_url[1] or as_in_url[2])
             if hop is None:
                 break
             client = hop
