@@ -211,9 +211,8 @@ class Codec(ABC):
         message = mend_text(message, self._is_msgpack)
         may_be_deep = self._may_nest_deeper(message, MAX_NESTING)
         if not self._is_batch(message):
-            return [
-                self._envelope_within_depth(message, MAX_NESTING) if may_be_deep else self._envelope(message)
-            ], False
+            envelope = self._envelope_within_depth(message, MAX_NESTING) if may_be_deep else self._envelope(message)
+            return [envelope], False
         try:
             parts: list[Raw] = self._decode(message, list[Raw])
         except (msgspec.DecodeError, UnicodeDecodeError, RecursionError) as error:

@@ -116,5 +116,5 @@ def _fields_cell(struct: Any) -> str:
     info = inspect.type_info(struct)
     assert isinstance(info, inspect.StructType), "params, results and events are Structs"
     may_be_left_out = issubclass(struct, msgspec.Struct) and struct.__struct_config__.omit_defaults
-    words = [field.encode_name + ("" if field.required or not may_be_left_out else "?") for field in info.fields]
-    return f"`{{{', '.join(words)}}}`"
+    names = [field.encode_name + ("" if field.required or not may_be_left_out else "?") for field in info.fields]
+    return f"`{{{', '.join(names)}}}`"

@@ -12,11 +12,8 @@ from collections.abc import Callable, Iterator
 from functools import cache
 from operator import attrgetter
 from typing import Any, Final
-from unicodedata import normalize
 
-import msgspec
-import msgspec.inspect
-from msgspec import Struct, UnsetType
+from msgspec import Struct, UnsetType, inspect
 from msgspec.inspect import DictType, ListType, Metadata, StructType, Type, UnionType, type_info
 from msgspec.structs import force_setattr
 
@@ -27,7 +24,7 @@ Normalizer = Callable[[Any], Any]
 
 
 def in_nfc(text: str) -> str:
-    return normalize("NFC", text)
+    return unicodedata.normalize("NFC", text)
 
 
 def normalize_fields(params: Struct) -> None:
@@ -127,28 +124,28 @@ def is_clean(value: Any) -> bool:
 
 def _text_field_getter(kind: type[Struct]) -> Callable[[Struct], tuple[Any, ...]]:
     """Return a function that extracts from a Struct the values of the fields whose text must be validated."""
-    info = msgspec.inspect.type_info(kind)
-    assert isinstance(info, msgspec.inspect.StructType)
+    info = type_info(kind)
+    assert isinstance(info, StructType)
     names = [field.name for field in info.fields if field.name not in UNCHECKED_FIELDS and _may_be_text(field.type)]
     if len(names) < 2:  # attrgetter only returns a tuple for two or more names
         return lambda value: tuple(getattr(value, field) for field in names)
     return attrgetter(*names)
 
 
-def _may_be_text(kind: msgspec.inspect.Type) -> bool:
+def _may_be_text(kind: Type) -> bool:
     """Return whether a field of this type can contain arbitrary text."""
-    if isinstance(kind, msgspec.inspect.UnionType):
+    if isinstance(kind, UnionType):
         return any(map(_may_be_text, kind.types))
     return not isinstance(kind, _TYPES_WITHOUT_TEXT)
 
 
 _TYPES_WITHOUT_TEXT: Final = (
-    msgspec.inspect.IntType,
-    msgspec.inspect.FloatType,
-    msgspec.inspect.BoolType,
-    msgspec.inspect.NoneType,
-    msgspec.inspect.LiteralType,
-    msgspec.inspect.RawType,
+    inspect.IntType,
+    inspect.FloatType,
+    inspect.BoolType,
+    inspect.NoneType,
+    inspect.LiteralType,
+    inspect.RawType,
 )
 _TEXT_FIELD_GETTERS: Final[dict[type[Struct], Callable[[Struct], tuple[Any, ...]]]] = {}
 
