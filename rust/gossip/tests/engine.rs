@@ -78,3 +78,12 @@ fn authorities_decide_alone_and_there_is_one() {
     assert_eq!(of(Some(vec![key]), None, vec![key]), Err(Error::AuthoritiesAlone));
     assert_eq!(of(Some(vec![key]), Some([key]), vec![]), Err(Error::AuthoritiesAlone));
 }
+
+#[test]
+fn a_minimum_probe_timeout_above_the_maximum_is_rejected() {
+    let mut config = EngineConfig::new("c", Admission::open());
+    config.probe_timeout_min = config.probe_timeout_max;
+    assert!(config.check().is_ok());
+    config.probe_timeout_min *= 2.0;
+    assert!(config.check().unwrap_err().to_string().contains("probe_timeout_min"));
+}

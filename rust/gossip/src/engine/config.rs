@@ -178,6 +178,10 @@ impl EngineConfig {
                 return Err(Error::OutOfRange { what, least, most, got });
             }
         }
+        let (most, got) = (self.probe_timeout_max, self.probe_timeout_min);
+        if got > most {
+            return Err(Error::OutOfRange { what: "probe_timeout_min", least: MIN_SECONDS, most, got });
+        }
         let positive = [
             ("tombstone_age beyond twice record_age", self.tombstone_age - 2.0 * self.record_age),
             ("record_age beyond twice resign_interval", self.record_age - 2.0 * self.resign_interval),
