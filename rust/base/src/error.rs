@@ -73,7 +73,7 @@ impl fmt::Display for Error {
             Self::NodeIdLength(got) => write!(f, "a node id given as bytes has 16 of them, not {got}"),
             Self::Status => write!(f, "a status is one of alive, suspect, unreachable, dead, left, banned"),
             Self::OwnStatus => {
-                write!(f, "a node says of itself only that it is alive or has left; the rest is for others to say")
+                write!(f, "a node's own status must be alive or left; the rest is for others to say")
             }
             Self::Stopped => write!(f, "the node has left or is banned"),
             Self::NoAuthority => write!(f, "with no authority nobody could join"),

@@ -202,7 +202,7 @@ pub(crate) fn hasher() -> IdHashBuilder {
 pub(crate) fn random<const N: usize>() -> PyResult<[u8; N]> {
     let mut bytes = [0; N];
     getrandom::fill(&mut bytes)
-        .map_err(|error| PyOSError::new_err(format!("the system gives no random bytes: {error}")))?;
+        .map_err(|error| PyOSError::new_err(format!("cannot get random bytes from the system: {error}")))?;
     Ok(bytes)
 }
 

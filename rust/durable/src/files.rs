@@ -106,7 +106,7 @@ pub(crate) fn lock(path: &Path) -> Result<File, FileError> {
         Ok(()) => Ok(file),
         Err(errno @ Errno::WOULDBLOCK) => Err(FileError {
             errno: errno.raw_os_error(),
-            reason: "somebody else has it open".to_owned(),
+            reason: "the file is already open elsewhere".to_owned(),
             path: path.to_owned(),
         }),
         Err(errno) => with_path(path, Err(errno.into())),

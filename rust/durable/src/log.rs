@@ -242,15 +242,15 @@ impl Log {
     fn check(&self, file: &File) -> io::Result<()> {
         let now = file.metadata()?;
         if now.nlink() == 0 && matches!(self.path.try_exists(), Ok(false)) {
-            return Err(io::Error::other("somebody has removed it"));
+            return Err(io::Error::other("the file was removed"));
         }
         if now.len() < self.length {
-            return Err(io::Error::other("somebody has cut it off"));
+            return Err(io::Error::other("the file was truncated"));
         }
         let Some((at, written)) = self.latest else { return Ok(()) };
         let mut found = [0; FRAME_PREFIX];
         file.read_exact_at(&mut found, at)?;
-        if found == written { Ok(()) } else { Err(io::Error::other("somebody else has written to it")) }
+        if found == written { Ok(()) } else { Err(io::Error::other("another writer has changed the file")) }
     }
 
     /// Replace the log with an empty one, durably. Call this after saving a snapshot that includes all logged changes.

@@ -77,13 +77,13 @@ impl PacketHeader {
     /// Parse the header of a packet for `cluster`. The cheapest checks come first.
     pub(crate) fn read(head: &[u8; HEAD], algorithm: u8, cluster: ClusterTag) -> Result<(Self, NodeId), Error> {
         if head[..2] != MAGIC {
-            return Err(Error::Decode("an envelope begins with PV"));
+            return Err(Error::Decode("an envelope must begin with PV"));
         }
         if head[2] != VERSION {
             return Err(Error::Decode("the envelope is of another version"));
         }
         if head[5] != algorithm {
-            return Err(Error::Decode("the envelope is sealed by another algorithm"));
+            return Err(Error::Decode("the envelope uses an unknown algorithm"));
         }
         if head[8..16] != cluster.0 {
             return Err(Error::Decode("the envelope is for another cluster"));
@@ -123,7 +123,7 @@ impl GossipEnvelope {
     /// Parse a packet for `cluster`. The signature is not checked.
     pub fn decode(bytes: &[u8], cluster: ClusterTag) -> Result<Self, Error> {
         if !(Self::OVERHEAD..=Self::OVERHEAD + Self::MAX_PAYLOAD).contains(&bytes.len()) {
-            return Err(Error::Decode("an envelope has 144 bytes and a payload of at most 1 MiB"));
+            return Err(Error::Decode("an envelope must have 144 bytes and a payload of at most 1 MiB"));
         }
         let head = bytes.first_chunk().expect("longer than a head");
         let (header, sender) = PacketHeader::read(head, ED25519, cluster)?;

@@ -60,12 +60,13 @@ impl Hello {
 
     /// Parse a message for `cluster`. The signature is not checked.
     pub fn decode(bytes: &[u8], cluster: ClusterTag) -> Result<Self, Error> {
-        let bytes: [u8; Self::LENGTH] = bytes.try_into().map_err(|_| Error::Decode("a greeting has 152 bytes"))?;
+        let bytes: [u8; Self::LENGTH] =
+            bytes.try_into().map_err(|_| Error::Decode("a handshake message must have 152 bytes"))?;
         if bytes[..2] != MAGIC || bytes[2] != VERSION {
-            return Err(Error::Decode("a greeting begins with PH and version 1"));
+            return Err(Error::Decode("a handshake message must begin with PH and version 1"));
         }
         if bytes[8..16] != *cluster.as_bytes() {
-            return Err(Error::Decode("the greeting is for another cluster"));
+            return Err(Error::Decode("the handshake message is for another cluster"));
         }
         let node_id = NodeId::of_public_key(bytes[56..SIGNED].try_into().expect("32 bytes"));
         Ok(Self { bytes, node_id })

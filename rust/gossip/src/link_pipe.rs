@@ -240,12 +240,12 @@ impl LinkReader {
             let Some(packet) = rest.get_mut(..length) else { break };
             let stream = match links.open_in_place(packet)? {
                 Some((sender, payload)) if sender == self.from => payload,
-                _ => return Err(Error::Decode("a packet that was sent before, or by another node")),
+                _ => return Err(Error::Decode("the packet is a replay or comes from another node")),
             };
             let (number, stream) =
-                stream.split_first_chunk().ok_or(Error::Decode("a packet of a link has a number"))?;
+                stream.split_first_chunk().ok_or(Error::Decode("a link packet must have a sequence number"))?;
             if u64::from_le_bytes(*number) != self.number {
-                return Err(Error::Decode("a packet of another connection, or one is missing"));
+                return Err(Error::Decode("the packet belongs to another connection, or an earlier packet is missing"));
             }
             self.number = self.number.wrapping_add(1);
             self.split(stream, taken + DATA_OFFSET, &mut found)?;

@@ -260,7 +260,7 @@ fn parts(packet: &[u8]) -> Result<PacketParts<'_>, Error> {
         .split_first_chunk()
         .and_then(|(head, rest)| rest.split_last_chunk().map(|(sealed, tag)| (head, sealed, tag)))
         .filter(|(_, sealed, _)| sealed.len() <= GossipEnvelope::MAX_PAYLOAD)
-        .ok_or(Error::Decode("a pairwise packet has 64 bytes and a payload of at most 1 MiB"))
+        .ok_or(Error::Decode("a pairwise packet must have 64 bytes and a payload of at most 1 MiB"))
 }
 
 #[cfg(test)]

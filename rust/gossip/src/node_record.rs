@@ -162,12 +162,12 @@ impl NodeRecord {
     /// Parse the body of a record. The signature is not checked.
     pub fn decode(bytes: &[u8]) -> Result<Self, Error> {
         if !(FIXED + SIGNATURE..=Self::MAX_LENGTH).contains(&bytes.len()) {
-            return Err(Error::Decode("a node record has 113 to 1,024 bytes"));
+            return Err(Error::Decode("a node record must have 113 to 1,024 bytes"));
         }
         let status = match bytes[48] {
             0 => Status::Alive,
             4 => Status::Left,
-            _ => return Err(Error::Decode("a node says of itself only that it is alive or has left")),
+            _ => return Err(Error::Decode("a node's own status must be alive or left")),
         };
         let mut record = Self {
             body: SignedBody::unchecked(CONTEXT, bytes),
@@ -190,9 +190,9 @@ impl NodeRecord {
                 .split_at_checked(usize::from(*length))
                 .ok_or(Error::Decode("a node record ends within a field"))?;
             if *tag <= last {
-                return Err(Error::Decode("the field tags of a node record rise"));
+                return Err(Error::Decode("the field tags of a node record must be in ascending order"));
             }
-            let text = || str::from_utf8(value).map_err(|_| Error::Decode("a node record's text is UTF-8"));
+            let text = || str::from_utf8(value).map_err(|_| Error::Decode("text in a node record must be UTF-8"));
             match *tag {
                 TAG_NAME => text()?.clone_into(&mut self.name),
                 TAG_REGION => region = text()?,
@@ -200,7 +200,7 @@ impl NodeRecord {
                 TAG_ADDRESS => text()?.clone_into(&mut self.address),
                 TAG_HANDSHAKE => self.handshake_info = Some(parse_handshake_info(value)?),
                 TAG_ADMISSION => {
-                    let malformed = Error::Decode("the admission of a node record has 72 bytes");
+                    let malformed = Error::Decode("the admission ticket in a node record must have 72 bytes");
                     self.admission = Some(AdmissionTicket::from_bytes(value).or(Err(malformed))?);
                 }
                 TAG_LINKS => self.handshake_info.iter_mut().for_each(|info| info.takes_links = true),
@@ -212,7 +212,7 @@ impl NodeRecord {
             return Err(Error::Decode("a node record ends within a field"));
         }
         if self.name.chars().chain(self.address.chars()).any(char::is_control) {
-            return Err(Error::Decode("a node record's text has no control characters"));
+            return Err(Error::Decode("text in a node record must have no control characters"));
         }
         self.metadata = NodeMetadata::new(region, zone)?;
         Ok(())
@@ -313,10 +313,10 @@ impl RecordOrder {
 
 fn parse_handshake_info(value: &[u8]) -> Result<HandshakeInfo, Error> {
     let value: &[u8; HANDSHAKE_BYTES] =
-        value.try_into().map_err(|_| Error::Decode("the life of a node record has 42 bytes"))?;
+        value.try_into().map_err(|_| Error::Decode("the handshake field of a node record must have 42 bytes"))?;
     let (low, high) = (value[0], value[1]);
     if low > high {
-        return Err(Error::Decode("a node's lowest version is not above its highest"));
+        return Err(Error::Decode("a node's minimum version must not exceed its maximum"));
     }
     let exchange = *value.last_chunk().expect("42 is more than 32");
     Ok(HandshakeInfo { epoch: word(value, 2), exchange, versions: (low, high), takes_links: false })

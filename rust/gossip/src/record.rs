@@ -104,7 +104,8 @@ impl RawRecord<'_> {
 
     /// Return the member id and the encoded incarnation and status of a status record, without validating the latter.
     pub(crate) fn status_bits(&self) -> Result<(NodeId, u64), Error> {
-        let body: &[u8; STATUS] = self.body().try_into().map_err(|_| Error::Decode("a status record has 24 bytes"))?;
+        let body: &[u8; STATUS] =
+            self.body().try_into().map_err(|_| Error::Decode("a status record must have 24 bytes"))?;
         let (id, bits) = body.split_first_chunk().expect("24 is more than 16");
         Ok((NodeId::from_bytes(*id), u64::from_le_bytes(bits.try_into().expect("24 less 16 is 8"))))
     }
@@ -115,7 +116,7 @@ impl RawRecord<'_> {
             KIND_STATUS => self.status().map(|(id, precedence)| Record::Status(id, precedence)),
             KIND_NODE => Ok(Record::Node(Box::new(NodeRecord::decode(self.body())?))),
             KIND_VITALS => Ok(Record::SignedVitals(Box::new(SignedVitals::decode(self.body())?))),
-            unknown if unknown & CRITICAL != 0 => Err(Error::Decode("a critical record is of a kind unknown here")),
+            unknown if unknown & CRITICAL != 0 => Err(Error::Decode("a critical record has an unknown type")),
             _ => Ok(Record::Unknown),
         }
     }

@@ -55,7 +55,7 @@ impl SignedBody {
 
     /// Return the node id of the claimed signer of an encoded record, without verifying the signature.
     pub(crate) fn signer_of(body: &[u8]) -> Result<NodeId, Error> {
-        body.first_chunk().map(NodeId::of_public_key).ok_or(Error::Decode("a signed record begins with a key"))
+        body.first_chunk().map(NodeId::of_public_key).ok_or(Error::Decode("a signed record must begin with a key"))
     }
 
     /// Return whether all signatures are valid, verified in one batch.

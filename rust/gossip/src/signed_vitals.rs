@@ -52,7 +52,7 @@ impl SignedVitals {
     /// Parse the body of a record. The signature is not checked.
     pub fn decode(bytes: &[u8]) -> Result<Self, Error> {
         if bytes.len() != MIN_BYTES + CONTENT {
-            return Err(Error::Decode("a load report has 119 bytes"));
+            return Err(Error::Decode("a load report must have 119 bytes"));
         }
         let report = Self { body: SignedBody::unchecked(CONTEXT, bytes) };
         if report.incarnation() > MAX_INCARNATION {

@@ -81,7 +81,7 @@ pub fn encode_ceiling(ceiling: u64) -> [u8; 12] {
 /// Parse a file in the format of [`encode_ceiling`].
 pub fn decode_ceiling(file: &[u8]) -> Result<u64, Error> {
     const DAMAGED: Error =
-        Error::Decode("the file of the reserved incarnation is damaged; remove it to go by the clock");
+        Error::Decode("the incarnation file is damaged; remove it to derive the incarnation from the clock");
     let file: &[u8; 12] = file.try_into().map_err(|_| DAMAGED)?;
     let ceiling = word(file, 0);
     if encode_ceiling(ceiling) == *file && ceiling <= MAX_INCARNATION { Ok(ceiling) } else { Err(DAMAGED) }

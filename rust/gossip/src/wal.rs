@@ -104,10 +104,10 @@ impl LogWriter {
 /// Read a log. Fails if the header is invalid, because then nothing in the log can be trusted.
 pub fn replay(log: &[u8]) -> Result<LogContents<'_>, Error> {
     let head =
-        log.first_chunk::<LOG_HEAD>().ok_or(Error::Decode("a write-ahead log begins with a head of 28 bytes"))?;
+        log.first_chunk::<LOG_HEAD>().ok_or(Error::Decode("a write-ahead log must begin with a 28-byte header"))?;
     let salt = word(head, 8);
     if head[..8] != MAGIC || checksum(salt, [&head[..24]]).to_le_bytes() != head[24..] {
-        return Err(Error::Decode("the head of a write-ahead log is damaged or of another version"));
+        return Err(Error::Decode("the header of a write-ahead log is damaged or of another version"));
     }
     let mut writer = LogWriter::new(salt, word(head, 16));
     let (mut frames, mut valid_bytes) = (Vec::new(), LOG_HEAD);

@@ -43,8 +43,8 @@ impl Engine {
         }
         let sockets = sockets::open(&addresses, &advertised, port).map_err(with_errno)?;
         let port = sockets[0].advertised[0].port();
-        let sfu =
-            Sfu::new(sockets::candidates(&sockets)).ok_or_else(|| PyOSError::new_err("no certificate can be made"))?;
+        let sfu = Sfu::new(sockets::candidates(&sockets))
+            .ok_or_else(|| PyOSError::new_err("cannot generate a certificate"))?;
         let (poll, event_queue, counts) =
             (Poll::new()?, Arc::new(EventQueue::new()?), Arc::new(ReactorCounters::default()));
         let waker = Waker::new(poll.registry(), WAKER)?;

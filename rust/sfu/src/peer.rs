@@ -371,5 +371,5 @@ impl Peer {
 /// Run `work`, and turn a panic into an error.
 pub(crate) fn guarded<T>(work: impl FnOnce() -> Result<T, RtcError>) -> Result<T, RtcError> {
     catch_unwind(AssertUnwindSafe(work))
-        .unwrap_or_else(|_| Err(RtcError::Io(std::io::Error::other("a fault of the node"))))
+        .unwrap_or_else(|_| Err(RtcError::Io(std::io::Error::other("internal error of the node"))))
 }

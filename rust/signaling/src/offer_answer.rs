@@ -86,7 +86,7 @@ impl OfferAnswer {
     /// Parse an encoded state.
     pub fn from_bytes(bytes: &[u8]) -> Result<Self, Error> {
         let bytes: &[u8; Self::BYTES] =
-            bytes.try_into().map_err(|_| Error::Decode("an offer/answer exchange has 30 bytes"))?;
+            bytes.try_into().map_err(|_| Error::Decode("an offer/answer exchange must have 30 bytes"))?;
         let field = |at: usize| {
             let [is_there, a, b, c, d] = bytes.as_chunks::<FIELD>().0[at];
             (is_there != 0).then_some(u32::from_le_bytes([a, b, c, d]))

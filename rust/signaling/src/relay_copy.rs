@@ -53,7 +53,7 @@ impl<'a> ReplicatedRelay<'a> {
         if bytes.is_empty() {
             return Ok(None);
         }
-        Self::read_whole(bytes).map(Some).ok_or(Error::Decode("the copy of a relay has another form"))
+        Self::read_whole(bytes).map(Some).ok_or(Error::Decode("a replicated relay message has an unexpected format"))
     }
 
     fn read_whole(bytes: &mut &'a [u8]) -> Option<Self> {

@@ -96,7 +96,7 @@ def test_a_log_that_a_saved_state_contains_begins_anew(tmp_path: Path) -> None:
 
 def test_a_log_has_one_writer_and_is_nobody_elses_to_read(tmp_path: Path) -> None:
     with WriteAheadLog(tmp_path / "log"):
-        with pytest.raises(BlockingIOError, match="somebody else has it open"):
+        with pytest.raises(BlockingIOError, match="the file is already open elsewhere"):
             WriteAheadLog(tmp_path / "log")
         assert (tmp_path / "log").stat().st_mode & 0o777 == 0o600
     WriteAheadLog(tmp_path / "log").close()
@@ -173,7 +173,7 @@ except OSError as error:
 def test_of_two_processes_with_one_log_the_second_to_write_is_told(tmp_path: Path, policy: str) -> None:
     command = [sys.executable, "-c", FORKED, str(tmp_path / "log"), policy]
     said = subprocess.run(command, capture_output=True, text=True, check=True).stdout
-    assert "somebody else has written to it" in said
+    assert "another writer has changed the file" in said
     with WriteAheadLog(tmp_path / "log") as log:
         assert found(log) == [b"before", b"by the child"]
 
@@ -198,7 +198,7 @@ def test_a_log_that_somebody_removed_acknowledges_nothing(tmp_path: Path) -> Non
     log = WriteAheadLog(tmp_path / "log", policy="always")
     log.append(b"x")
     (tmp_path / "log").unlink()
-    with pytest.raises(OSError, match="somebody has removed it; nothing was acknowledged"):
+    with pytest.raises(OSError, match="the file was removed; nothing was acknowledged"):
         log.append(b"y")
 
 
@@ -208,7 +208,7 @@ def test_a_log_that_somebody_cut_off_acknowledges_nothing(tmp_path: Path, left: 
     log.append(b"x")
     size = (tmp_path / "log").stat().st_size
     os.truncate(tmp_path / "log", left % size)
-    with pytest.raises(OSError, match="somebody has cut it off; nothing was acknowledged"):
+    with pytest.raises(OSError, match="the file was truncated; nothing was acknowledged"):
         log.append(b"y")
 
 

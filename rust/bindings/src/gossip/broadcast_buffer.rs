@@ -98,6 +98,6 @@ impl BroadcastBuffer {
 
     fn __repr__(&self, py: Python<'_>) -> String {
         let buffer = self.0.lock(py);
-        format!("BroadcastBuffer({} changes, each told {} times)", buffer.len(), buffer.transmit_limit())
+        format!("BroadcastBuffer({} changes, each sent {} times)", buffer.len(), buffer.transmit_limit())
     }
 }

@@ -54,7 +54,7 @@ pub(crate) fn join<'py>(py: Python<'py>, parts: &[&[u8]]) -> PyResult<Bound<'py,
 /// Return the first `size` bytes of a buffer with a client's data.
 pub(crate) fn bytes_of(buffer: &PyBuffer<u8>, size: usize) -> PyResult<&[u8]> {
     if size > buffer.len_bytes() || !buffer.is_c_contiguous() {
-        return Err(PyValueError::new_err("size is at most that of the buffer, whose bytes lie side by side"));
+        return Err(PyValueError::new_err("the buffer must be contiguous and have at least `size` bytes"));
     }
     // SAFETY: the exporter keeps the memory while `buffer` lives, and it is contiguous with at least `size` bytes. Only the caller writes
     // to the buffer, and not before this call returns.

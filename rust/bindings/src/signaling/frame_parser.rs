@@ -55,7 +55,7 @@ impl FrameParser {
         max_fragments: u32,
     ) -> PyResult<ParseResult<'py>> {
         let bytes = bytes_of(&buffer, end)?;
-        let bytes = bytes.get(start..).ok_or_else(|| PyValueError::new_err("start is at most end"))?;
+        let bytes = bytes.get(start..).ok_or_else(|| PyValueError::new_err("start must not exceed end"))?;
         let limits = MessageLimits { bytes: max_bytes, fragments: max_fragments };
         let (mut messages, mut payload) = (Vec::new(), 0);
         let parsed = self.0.parse(bytes, limits, |message| {

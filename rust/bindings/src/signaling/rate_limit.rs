@@ -19,7 +19,7 @@ impl RateLimit {
     fn new(accounts: Vec<(f64, f64)>) -> CoreResult<Self> {
         let (most, got) = (signaling::RateLimit::MAX_ACCOUNTS, accounts.len());
         if !(1..=most).contains(&got) {
-            return Err(PyValueError::new_err(format!("there are 1 to {most} accounts, not {got}")).into());
+            return Err(PyValueError::new_err(format!("the number of accounts must be 1 to {most}, not {got}")).into());
         }
         Ok(Self(signaling::RateLimit::new(&accounts)?))
     }

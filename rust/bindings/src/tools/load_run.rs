@@ -51,7 +51,7 @@ impl LoadRun {
 
     fn finish<'py>(&self, py: Python<'py>) -> PyResult<Bound<'py, PyDict>> {
         let Some(done) = py.detach(|| self.0.lock_detached().finish()) else {
-            return Err(ArgumentError::new_err("the run has been finished before"));
+            return Err(ArgumentError::new_err("the load run has already finished"));
         };
         report(py, done.map_err(|error| PyOSError::new_err(error.to_string()))?)
     }

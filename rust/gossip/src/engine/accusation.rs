@@ -32,7 +32,7 @@ impl Accusation {
     /// Parse an encoded accusation without verifying the signature.
     pub fn decode(bytes: &[u8]) -> Result<Self, Error> {
         if bytes.len() != Self::LENGTH {
-            return Err(Error::Decode("an accusation has 120 bytes"));
+            return Err(Error::Decode("an accusation must have 120 bytes"));
         }
         Ok(Self { body: SignedBody::unchecked(CONTEXT, bytes) })
     }

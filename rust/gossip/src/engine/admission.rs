@@ -125,7 +125,7 @@ impl Ban {
     /// Parse an encoded ban and check that it is for `cluster`, without verifying the signature.
     pub fn decode(bytes: &[u8], cluster: ClusterTag) -> Result<Self, Error> {
         if bytes.len() != MIN_BYTES + BAN_CONTENT {
-            return Err(Error::Decode("a ban has 120 bytes"));
+            return Err(Error::Decode("a ban must have 120 bytes"));
         }
         let body = SignedBody::unchecked(BAN_CONTEXT, bytes);
         if body.content()[16..] != *cluster.as_bytes() {

@@ -68,7 +68,7 @@ impl Engine {
     pub(super) fn handle_broadcast(&mut self, part: &RawRecord<'_>) -> Result<(), Error> {
         let bytes = part.body();
         if !(MIN_BYTES + HEAD..=MIN_BYTES + HEAD + EngineConfig::MAX_BROADCAST).contains(&bytes.len()) {
-            return Err(Error::Decode("a broadcast has 121 to 971 bytes"));
+            return Err(Error::Decode("a broadcast must have 121 to 971 bytes"));
         }
         let body = SignedBody::unchecked(CONTEXT, bytes);
         let id = message_id(&body);

@@ -54,7 +54,7 @@ impl Engine {
     pub(super) fn handle_own_ban(&mut self, body: &[u8]) -> Result<(), Error> {
         let ban = Ban::decode(body, self.cluster)?;
         if ban.subject() != self.id {
-            return Err(Error::Decode("the ban is shown to somebody else"));
+            return Err(Error::Decode("the ban is for another node"));
         }
         self.handle_ban(ban)
     }

@@ -37,7 +37,7 @@ impl FailureCertificate {
 
     /// Parse an encoded certificate without verifying the signatures.
     pub fn decode(bytes: &[u8]) -> Result<Self, Error> {
-        const FORM: Error = Error::Decode("a certificate has 24 bytes and 96 for each of 1 to 8 accusers");
+        const FORM: Error = Error::Decode("a certificate must have 24 bytes and 96 for each of 1 to 8 accusers");
         let (head, parts) = bytes.split_at_checked(HEAD).ok_or(FORM)?;
         if parts.is_empty() || parts.len() % PART != 0 || parts.len() > PART * Self::MAX_ACCUSERS {
             return Err(FORM);

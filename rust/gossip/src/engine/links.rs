@@ -97,7 +97,7 @@ impl EngineLinks {
 
     /// Return the sender that an undecrypted packet claims.
     pub(super) fn claimed_sender(packet: &[u8], cluster: ClusterTag) -> Result<NodeId, Error> {
-        let head = packet.first_chunk::<HEAD>().ok_or(Error::Decode("a packet has a head of 48 bytes"))?;
+        let head = packet.first_chunk::<HEAD>().ok_or(Error::Decode("a packet must have a 48-byte header"))?;
         PacketHeader::read(head, PAIRWISE, cluster).map(|(_, sender)| sender)
     }
 }
@@ -160,7 +160,7 @@ impl SimulatedLinks {
 
     fn open(&mut self, packet: &[u8]) -> Result<Option<DecryptedPacket>, Error> {
         let Some(head) = packet.first_chunk::<HEAD>().filter(|_| packet.len() >= OVERHEAD) else {
-            return Err(Error::Decode("a packet has at least 64 bytes"));
+            return Err(Error::Decode("a packet must have at least 64 bytes"));
         };
         let (header, sender) = PacketHeader::read(head, PAIRWISE, self.cluster)?;
         let epochs = self.peers.get_mut(&sender).ok_or(Error::NoLink)?;

@@ -135,7 +135,7 @@ impl Engine {
     }
 
     fn parse_introduction<'a>(&self, bytes: &'a [u8]) -> Result<(u8, &'a [u8], &'a [u8]), Error> {
-        const FORM: Error = Error::Decode("a contact has a head of 14 bytes and the record it announces");
+        const FORM: Error = Error::Decode("a contact message must have a 14-byte header and a node record");
         let (head, rest) = bytes.split_first_chunk::<HEAD>().ok_or(FORM)?;
         if head[2] != VERSION || head[4..12] != *self.cluster.as_bytes() {
             return Err(Error::Decode("the contact is of another version or for another cluster"));

@@ -102,11 +102,11 @@ impl<'a> Message<'a> {
             17 => Self::Ack(Ping::decode(payload)?),
             18 => {
                 let (nonce, subject) =
-                    payload.split_first_chunk().ok_or(Error::Decode("a ping request has 20 bytes"))?;
+                    payload.split_first_chunk().ok_or(Error::Decode("a ping request must have 20 bytes"))?;
                 Self::PingRequest { nonce: u32::from_le_bytes(*nonce), subject: NodeId::try_from(subject)? }
             }
             19 => {
-                let nonce = payload.try_into().map_err(|_| Error::Decode("a nack has 4 bytes"))?;
+                let nonce = payload.try_into().map_err(|_| Error::Decode("a nack must have 4 bytes"))?;
                 Self::Nack { nonce: u32::from_le_bytes(nonce) }
             }
             20 => Self::Gossip { records: payload },
@@ -115,8 +115,9 @@ impl<'a> Message<'a> {
             23 => Self::LeaveAck,
             24 => Self::SyncRequest { sums: Box::new(read_buckets(payload)?) },
             25 => {
-                let (head, records) =
-                    payload.split_first_chunk::<33>().ok_or(Error::Decode("a sync reply has at least 33 bytes"))?;
+                let (head, records) = payload
+                    .split_first_chunk::<33>()
+                    .ok_or(Error::Decode("a sync reply must have at least 33 bytes"))?;
                 let buckets = *head.last_chunk().expect("33 is more than 32");
                 Self::SyncReply { more: head[0] & 1 != 0, buckets, records }
             }
@@ -129,7 +130,7 @@ impl<'a> Message<'a> {
 impl<'a> Ping<'a> {
     fn decode(payload: &'a [u8]) -> Result<Self, Error> {
         let (fixed, records) =
-            payload.split_first_chunk::<PING>().ok_or(Error::Decode("a ping has at least 27 bytes"))?;
+            payload.split_first_chunk::<PING>().ok_or(Error::Decode("a ping must have at least 27 bytes"))?;
         let (nonce, rest) = fixed.split_first_chunk().expect("27 is more than 4");
         let (root, rest) = rest.split_first_chunk().expect("23 is more than 16");
         let vitals = Vitals {

@@ -48,7 +48,7 @@ impl Callers {
         let certificate = from_feature_flags()
             .dtls_provider
             .generate_certificate()
-            .ok_or_else(|| io::Error::other("no certificate can be made"))?;
+            .ok_or_else(|| io::Error::other("cannot generate a certificate"))?;
         let (clock, totals) = (Clock(Instant::now()), Totals::default());
         Ok(Self { poll, commands, address, certificate, callers: HashMap::new(), rate: 0, clock, totals })
     }
