@@ -174,8 +174,7 @@ def env_doc() -> str:
     """Return the environment variables of all settings as a Markdown table."""
     out = ["| variable | setting | default | must be |", "|---|---|---|---|"]
     for setting in all_settings():
-        default = toml_value(setting.default)
-        out.append(f"| `{setting.env}` | `{setting.path}` | `{default}` | {setting.rule} |")
+        out.append(f"| `{setting.env}` | `{setting.path}` | `{toml_value(setting.default)}` | {setting.rule} |")
     return "\n".join(out) + "\n"
 
 

@@ -500,9 +500,9 @@ def receiver_names(urls: Iterable[str]) -> dict[str, str]:
     The full URL is not used, because it can contain secrets.
     """
     hosts = {url: _host(url) for url in urls}
-    alike = Counter(hosts.values())
+    host_counts = Counter(hosts.values())
     return {
-        url: host if host and alike[host] == 1 else f"{host} #{number}".lstrip()
+        url: host if host and host_counts[host] == 1 else f"{host} #{number}".lstrip()
         for number, (url, host) in enumerate(hosts.items(), 1)
     }
 

@@ -182,7 +182,7 @@ class _TomlKeyScanner:
         self._kind, self._text, self._line = next(self._tokens, ("end", "", self._line))
 
     def _expect(self, mark: str) -> None:
-        if self._kind != "mark" or self._text != mark:
+        if not self._at(mark):
             raise _ScanError
         self._next()
 
@@ -271,11 +271,11 @@ class _TomlKeyScanner:
             self._next()
         elif self._kind == "string":
             self._next()
-        else:  # a number, date or word; values such as 1.5 and 07:32:00 consist of several tokens
-            if self._kind != "bare":
-                raise _ScanError
+        elif self._kind == "bare":  # a number, date or word; values such as 1.5 and 07:32:00 consist of several tokens
             while self._kind == "bare" or self._at("."):
                 self._next()
+        else:
+            raise _ScanError
 
     def _comma(self, closing: str) -> None:
         self._skip_newlines()
@@ -362,16 +362,15 @@ def read(
     reader.environment(environ)
     for override in overrides:
         reader.override(override)
-    if not reader.problems:
-        settings = msgspec.convert(reader.values, Settings)
-        if not dev:
-            settings = _with_authority_admission(settings, state, environ)
-        for broken in broken_rules(settings, dev=dev, files=files):
-            instead = _other_sources_hint(broken.lacks, environ) if broken.lacks else ""
-            reader.report_violation(broken.paths, broken.message + instead)
-        if not reader.problems:
-            return settings, []
-    return None, reader.problems
+    if reader.problems:
+        return None, reader.problems
+    settings = msgspec.convert(reader.values, Settings)
+    if not dev:
+        settings = _with_authority_admission(settings, state, environ)
+    for broken in broken_rules(settings, dev=dev, files=files):
+        hint = _other_sources_hint(broken.lacks, environ) if broken.lacks else ""
+        reader.report_violation(broken.paths, broken.message + hint)
+    return None if reader.problems else settings, reader.problems
 
 
 def settings_of_node(report: Mapping[str, Mapping[str, Any]]) -> Settings:
@@ -424,10 +423,8 @@ class _SettingsReader:
             text, document = read_toml(path)
         except TextFileError as fault:
             self._problem(where, fault.line, str(fault))
-        else:
-            self._document(document, where, key_lines(text))
-
-    def _document(self, document: dict[str, Any], where: str, lines: Mapping[KeyPath, int]) -> None:
+            return
+        lines = key_lines(text)
         for group, table in document.items():
             if group not in self.values:
                 suggestion = _suggestion(group, [*self.values, *self._settings])
@@ -520,8 +517,7 @@ class _SettingsReader:
             return
         self._origins[setting.path] = (where, line)
         for key, _ in _parts(value):
-            place = (where, line_of(lines, (setting.group, setting.name, key)))
-            self._origins[f"{setting.path}.{key}"] = place
+            self._origins[f"{setting.path}.{key}"] = (where, line_of(lines, (setting.group, setting.name, key)))
 
     def report_violation(self, paths: tuple[str, ...], message: str) -> None:
         """Record an error at the file line, variable or flag that set the first of the settings in `paths`."""

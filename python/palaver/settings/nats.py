@@ -10,7 +10,7 @@ from urllib.parse import unquote, urlsplit
 
 from msgspec import Struct
 
-from palaver.settings.addresses import InvalidSetting
+from palaver.settings.addresses import InvalidSetting, url_host
 from palaver.settings.cluster_rules import ADMISSION_ADVICE
 from palaver.settings.groups import ClusterSettings, Settings
 from palaver.settings.tls import read_pem
@@ -71,7 +71,7 @@ def _server(text: str) -> NatsServer:
     has_more = url.path.strip("/") or url.query or url.fragment
     if url.scheme not in ("nats", "tls") or not host or has_more or any(character.isspace() for character in text):
         raise ValueError(URL_RULE)
-    plain = f"{url.scheme}://{f'[{host}]' if ':' in host else host}:{port}"
+    plain = f"{url.scheme}://{url_host(host)}:{port}"
     if url.password is not None:
         return NatsServer(plain, host, user=unquote(url.username or ""), password=unquote(url.password))
     return NatsServer(plain, host, token=unquote(url.username) if url.username else None)
@@ -86,7 +86,7 @@ def broken_nats_rules(settings: Settings, files: bool) -> Iterator[InvalidSettin
     """Yield the validation errors of the NATS settings. With `files`, also check the credentials and CA files."""
     cluster, events = settings.cluster, settings.events
     yield from _broken_access_rules("cluster", cluster, files)
-    yield from _cluster_over_nats(cluster, files)
+    yield from _broken_cluster_rules(cluster, files)
     yield from _broken_access_rules("events", events, files)
     if not _is_subject(events.nats_subject):
         message = (
@@ -101,9 +101,9 @@ def _is_subject(text: str) -> bool:
 
 
 def _broken_access_rules(group: str, access: NatsAccess, files: bool) -> Iterator[InvalidSetting]:
-    named = {"nats_credentials": access.nats_credentials, "nats_ca": access.nats_ca}
+    configured_files = {name: file for name in _FILES if (file := getattr(access, name))}
     if not access.nats:
-        for name in (name for name, file in named.items() if file):
+        for name in configured_files:
             message = f"{group}.{name} requires {group}.nats, the servers that the setting is for"
             yield InvalidSetting((f"{group}.{name}",), message, lacks=f"{group}.nats")
         return
@@ -113,7 +113,7 @@ def _broken_access_rules(group: str, access: NatsAccess, files: bool) -> Iterato
         yield InvalidSetting((f"{group}.nats",), f"{group}.nats must be {rule}")
         return
     if files:
-        for name, file in named.items():
+        for name, file in configured_files.items():
             yield from _broken_file_rule(f"{group}.{name}", file, *_FILES[name])
 
 
@@ -125,8 +125,6 @@ _FILES: Final[dict[str, tuple[Callable[[str], bool], str]]] = {
 
 
 def _broken_file_rule(path: str, file: str, is_valid: Callable[[str], bool], rule: str) -> Iterator[InvalidSetting]:
-    if not file:
-        return
     try:
         text = read_pem(file).decode(errors="replace")
     except (OSError, ValueError) as error:  # ValueError: a null character in the name
@@ -137,7 +135,7 @@ def _broken_file_rule(path: str, file: str, is_valid: Callable[[str], bool], rul
             yield InvalidSetting((path,), f"{path} ({file!r}) must be {rule}")
 
 
-def _cluster_over_nats(cluster: ClusterSettings, files: bool) -> Iterator[InvalidSetting]:
+def _broken_cluster_rules(cluster: ClusterSettings, files: bool) -> Iterator[InvalidSetting]:
     """Yield the validation errors of a cluster that uses cluster.nats in place of gossip."""
     if not cluster.nats:
         return

@@ -70,7 +70,7 @@ def _webhook_remarks(path: str, urls: Sequence[str]) -> Iterator[str]:
             url = urlsplit(text)
             url.port  # noqa: B018 - validates the port
         except ValueError:
-            yield (f"{path}: entry {number} is not a valid URL, so it receives nothing: check its host and port")
+            yield f"{path}: entry {number} is not a valid URL, so it receives nothing: check its host and port"
             continue
         if url.username is not None:
             yield (
@@ -98,4 +98,4 @@ def _all_secrets(settings: Settings) -> Iterator[tuple[str, str]]:
     for key_id, secret in settings.auth.keys.items():
         yield f"auth.keys.{key_id}", secret
     yield "http.admin_token", settings.http.admin_token
-    yield "media.turn_secret", settings.media.turn_secret
+    yield TURN_SECRET, settings.media.turn_secret

@@ -89,8 +89,9 @@ def broken_port_rules(settings: Settings) -> Iterator[InvalidSetting]:
 
 def _overlap(first: str, second: str) -> bool:
     """Return whether two hosts share at least one address."""
-    hosts, (every_ipv4, every) = {first.strip(), second.strip()}, ANY_ADDRESS
-    return len(hosts) == 1 or every in hosts or (every_ipv4 in hosts and not any(":" in host for host in hosts))
+    hosts = {first.strip(), second.strip()}
+    any_ipv4, any_address = ANY_ADDRESS
+    return len(hosts) == 1 or any_address in hosts or (any_ipv4 in hosts and not any(":" in host for host in hosts))
 
 
 MAX_ALTERNATIVES_BYTES = 110
@@ -101,6 +102,7 @@ def broken_rules(settings: Settings, *, dev: bool = False, files: bool = True) -
     """Yield all validation errors of the settings. `dev` allows weak secrets; `files=False` skips checks that read files."""
     yield from _broken_order_rules(settings)
     yield from _broken_text_rules(settings)
+    yield from _broken_ice_rules(settings.media)
     for group in ("gateway", "http"):
         yield from _broken_tls_rules(settings, group, files)
     yield from _broken_key_rules(settings.auth, dev)
@@ -131,7 +133,7 @@ _ORDERED_SETTINGS: tuple[tuple[str, str, str], ...] = (
 def _broken_order_rules(settings: Settings) -> Iterator[InvalidSetting]:
     for small, order, large in _ORDERED_SETTINGS:
         low, high = _value(settings, small), _value(settings, large)
-        if not (low < high or (order == "<=" and low == high)):
+        if low > high or (order == "<" and low == high):
             words = "must be below" if order == "<" else "must not exceed"
             yield InvalidSetting((small, large), f"{small} ({low}) {words} {large} ({high})")
 
@@ -144,8 +146,6 @@ def _value(settings: Settings, path: str) -> Any:
 _HOST = re.compile(r"[^\s/\[\]:]+|[^\s/\[\]:]*:[^\s/\[\]]*:[^\s/\[\]]*")
 """Host without a port. Names and IPv4 addresses contain no colon, IPv6 addresses at least two."""
 _WEBSOCKET_URL = re.compile(r"wss?://[^\s/?#]+[!-~]*")
-
-
 _HTTP_URL = re.compile(r"https?://[^/\s?#]+[^\s#]*")
 """Pattern of valid URLs in auth.ask, webhooks.urls and tracing.endpoint."""
 
@@ -208,11 +208,6 @@ def _broken_text_rules(settings: Settings) -> Iterator[InvalidSetting]:
         if len(url) > MAX_ALTERNATIVES_BYTES:
             message = f"gateway.alternatives must hold URLs of at most {MAX_ALTERNATIVES_BYTES} characters, not {url!r}"
             yield InvalidSetting((f"gateway.alternatives.{index}", "gateway.alternatives"), message)
-    yield from _broken_ice_rules(settings.media)
-    media = settings.media
-    if media.turn_servers and not media.turn_secret:
-        message = "media.turn_servers requires media.turn_secret, the secret shared with the TURN servers"
-        yield InvalidSetting(("media.turn_servers",), message, lacks="media.turn_secret")
 
 
 def _is_resolvable(host: str) -> bool:
@@ -244,6 +239,9 @@ def _broken_ice_rules(media: MediaSettings) -> Iterator[InvalidSetting]:
                 hint = f"; did you mean {nearest}?" if nearest else ""
                 message = f"media.{name} must be {ICE_URL_RULE}, not {url!r}{hint}"
                 yield InvalidSetting((f"media.{name}.{index}", f"media.{name}"), message)
+    if media.turn_servers and not media.turn_secret:
+        message = "media.turn_servers requires media.turn_secret, the secret shared with the TURN servers"
+        yield InvalidSetting(("media.turn_servers",), message, lacks="media.turn_secret")
 
 
 def _broken_tls_rules(settings: Settings, group: str, files: bool) -> Iterator[InvalidSetting]:
@@ -259,8 +257,7 @@ def _broken_tls_rules(settings: Settings, group: str, files: bool) -> Iterator[I
         return
     import ssl
 
-    unreadable = [*_unreadable(paths[0], certificate), *_unreadable(paths[1], key)]
-    if unreadable:
+    if unreadable := [*_unreadable(paths[0], certificate), *_unreadable(paths[1], key)]:
         yield from unreadable
         return
     try:
