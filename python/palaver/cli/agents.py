@@ -1,4 +1,4 @@
-"""The command `palaver agents`: a table of the jobs in all rooms of a cluster, and the load of their workers."""
+"""Command `palaver agents`: a table of the jobs in all rooms of a cluster, and the load of their workers."""
 
 from __future__ import annotations
 
@@ -9,8 +9,7 @@ from urllib.parse import quote
 from palaver.cli.columns import TableLayout
 from palaver.cli.local_node import AdminToken, LocalNode, Url, find_node
 from palaver.cli.options import Every, Json, StateDir, Verbose, Watch
-from palaver.cli.view import TableView, show
-from palaver.cli.view import watch as show_live
+from palaver.cli.view import TableView, show_or_watch
 
 REGISTRY: Final = "agents:"
 """Name prefix of the rooms in which agent workers wait for jobs. Copied from palaver.rooms.jobs, which is slow to import."""
@@ -41,10 +40,7 @@ def agents(
       palaver agents --watch
     """
     node = find_node(url, admin_token, state_dir)
-    if watch:
-        show_live(lambda: _fetch_view(node), every, json=json)
-    else:
-        show(_fetch_view(node), json=json)
+    show_or_watch(lambda: _fetch_view(node), live=watch, every=every, json=json)
 
 
 def _fetch_view(node: LocalNode) -> TableView:
@@ -75,13 +71,9 @@ def _format_row(job: Mapping[str, Any]) -> tuple[str, ...]:
 
 def _summarize(workers: list[dict[str, Any]]) -> str:
     """Return one line with the number of workers, running jobs and free job slots for each agent name."""
-    names = sorted({worker["agent"] for worker in workers})
-    return (
-        "; ".join(
-            f"{name}: {len(own)} workers with {sum(worker['jobs'] for worker in own)} jobs, "
-            f"{sum(worker['free'] for worker in own)} more possible"
-            for name in names
-            if (own := [worker for worker in workers if worker["agent"] == name])
-        )
-        or "no workers are connected"
-    )
+    parts = []
+    for name in sorted({worker["agent"] for worker in workers}):
+        group = [worker for worker in workers if worker["agent"] == name]
+        jobs, free = sum(worker["jobs"] for worker in group), sum(worker["free"] for worker in group)
+        parts.append(f"{name}: {len(group)} workers with {jobs} jobs, {free} more possible")
+    return "; ".join(parts) or "no workers are connected"

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import os
 import sys
+import time
 from pathlib import Path
 from typing import TYPE_CHECKING, Annotated, cast
 
@@ -99,6 +100,7 @@ def bench(
     """
     import secrets
 
+    import msgspec
     from rich.console import Console
 
     from palaver.bench.plan_builder import build_plan
@@ -106,6 +108,7 @@ def bench(
     from palaver.bench.results import results_of
     from palaver.bench.scenario import with_options
     from palaver.bench.server_process import ServerProcess, find_listener
+    from palaver.bench.table import show
     from palaver.bench.target import check_reachable, parse_target
     from palaver.cli.native_build import ensure_complete_core
 
@@ -139,12 +142,8 @@ def bench(
     measurement = _run_plan(test_scenario, plan, server, quiet=json)
     results = results_of(scenario, url, test_scenario, measurement, () if server is None else server.pids)
     if json:
-        import msgspec
-
         print_json(msgspec.to_builtins(results))
     else:
-        from palaver.bench.table import show
-
         show(results, Console())
     if plot is not None:
         plot.write_text(latency_plot(results), "utf-8")
@@ -161,12 +160,10 @@ def _find_scenario(name: str) -> Scenario:
         return load_scenario(Path(name))
     import difflib
 
-    suggestions = difflib.get_close_matches(name, PRESETS, n=1)
-    hint = (
-        f"; did you mean {suggestions[0]}?"
-        if suggestions
-        else f": one of {', '.join(PRESETS)}, or a file that ends in .toml"
-    )
+    if suggestions := difflib.get_close_matches(name, PRESETS, n=1):
+        hint = f"; did you mean {suggestions[0]}?"
+    else:
+        hint = f": one of {', '.join(PRESETS)}, or a file that ends in .toml"
     raise typer.BadParameter(f"there is no scenario {name!r}{hint}", param_hint="SCENARIO")
 
 
@@ -198,8 +195,6 @@ def _check_options(scenario: Scenario, config: Path | None, key: str | None, plo
 
 def token_maker(config: Path | None, key: str | None, state_dir: Path | None) -> TokenMaker:
     """Return a function that signs tokens with the same key as `palaver token`."""
-    import time
-
     from palaver.cli.token import signing_settings
     from palaver.signaling.tokens import mint
 
@@ -223,8 +218,6 @@ def token_maker(config: Path | None, key: str | None, state_dir: Path | None) ->
 
 def _run_plan(scenario: Scenario, plan: Plan, server: ServerProcess | None, *, quiet: bool) -> RunMeasurement:
     """Run the plan and return its results. Ctrl-C ends the run early, a second one immediately."""
-    import time
-
     from rich.console import Console
     from rich.progress import BarColumn, Progress, TextColumn, TimeElapsedColumn
 
@@ -249,12 +242,12 @@ def _run_plan(scenario: Scenario, plan: Plan, server: ServerProcess | None, *, q
         began = None
         while True:
             try:
-                for now in runner.watch():
-                    if began is None and now.phase in ("warming", "measuring"):
+                for progress in runner.watch():
+                    if began is None and progress.phase in ("warming", "measuring"):
                         began = time.monotonic()
                     done = 0.0 if began is None else time.monotonic() - began
-                    facts = f"{now.ready:,} joined, {now.messages:,} messages"
-                    bar.update(task, description=now.phase, completed=done, facts=facts)
+                    facts = f"{progress.ready:,} joined, {progress.messages:,} messages"
+                    bar.update(task, description=progress.phase, completed=done, facts=facts)
                 return runner.finish()
             except KeyboardInterrupt:
                 runner.stop()

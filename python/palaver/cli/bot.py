@@ -85,9 +85,8 @@ def bot(
     names = [identity] if count == 1 else [f"{identity}-{n}" for n in range(1, count + 1)]
     files = _recording_paths(record, count)
     try:
-        for path in files:
-            if path is not None:
-                check_path(path)
+        for path in filter(None, files):
+            check_path(path)
     except RecordingError as error:
         raise typer.BadParameter(str(error), param_hint="--record") from None
     tokens = [token] if token is not None else [development_token(room, name, state_dir) for name in names]

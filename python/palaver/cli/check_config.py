@@ -50,16 +50,16 @@ def check_config(
         errors = [*_invitation_errors(settings, state_dir, environ), *_key_set_errors(settings.auth, warnings)]
         problems = [Problem(str(file), None, message) for message in errors]
     if problems:
-        settings, warnings = None, []
+        warnings = []
     if json:
-        result = {"ok": settings is not None, "file": str(file), "problems": problems, "warnings": warnings}
+        result = {"ok": not problems, "file": str(file), "problems": problems, "warnings": warnings}
         print_json(msgspec.to_builtins(result))
     else:
         for text in (*map(str, problems), *(f"{file}: warning: {warning}" for warning in warnings)):
             print_error(text)
-        if settings is not None:
+        if not problems:
             print_text(f"{file}: ok")
-    if settings is None:
+    if problems:
         raise typer.Exit(EXIT_USAGE)
 
 

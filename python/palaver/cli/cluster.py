@@ -2,16 +2,18 @@
 
 from __future__ import annotations
 
+import base64
 import os
+import time
 from pathlib import Path
-from typing import TYPE_CHECKING, Annotated, Any
+from typing import TYPE_CHECKING, Annotated
 
 import typer
 
 from palaver.cli.duration import option_seconds
-from palaver.cli.local_node import AdminToken, NodeError, Url, find_node
+from palaver.cli.local_node import AdminToken, LocalNode, NodeError, Url, find_node
 from palaver.cli.options import Json, StateDir, Verbose
-from palaver.cli.output import print_error, print_json, print_result, print_text
+from palaver.cli.output import EXIT_FAILED, print_error, print_json, print_result, print_text
 
 if TYPE_CHECKING:
     from palaver.cluster import Authority
@@ -170,8 +172,6 @@ def list_keys(
 
     Example: palaver cluster keys list
     """
-    import time
-
     import msgspec
 
     ledger = _open_authority(authority, state_dir).ledger
@@ -233,8 +233,6 @@ def revoke(
       palaver cluster keys revoke 1f2e3d4c
       palaver cluster keys revoke 5a1b…32 hex digits
     """
-    import base64
-
     opened = _open_authority(authority, state_dir)
     # Checked first, because a ban has no effect unless the cluster gets it.
     node = find_node(url, admin_token, state_dir)
@@ -278,12 +276,10 @@ def _distribute(notices: list[bytes], url: str | None, token: str | None, state_
         return _send_notices(find_node(url, token, state_dir), notices)
     except NodeError as error:
         print_error(f"palaver: the cluster has not received the keys: {error}; repeat with `palaver cluster keys tell`")
-        raise typer.Exit(1) from None
+        raise typer.Exit(EXIT_FAILED) from None
 
 
-def _send_notices(node: Any, notices: list[bytes]) -> int:
-    import base64
-
+def _send_notices(node: LocalNode, notices: list[bytes]) -> int:
     encoded = [base64.b64encode(notice).decode() for notice in notices]
     accepted = 0
     for start in range(0, len(encoded), 100):
@@ -301,6 +297,4 @@ def _parse_key(text: str) -> bytes:
 
 
 def _format_date(seconds: int) -> str:
-    import time
-
     return time.strftime("%Y-%m-%d", time.gmtime(seconds))

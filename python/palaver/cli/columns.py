@@ -37,12 +37,8 @@ class TableLayout(NamedTuple):
             from rich.cells import cell_len as size  # some characters take two columns or none
 
         widths = [max(map(size, column)) for column in zip(*lines, strict=True)]
-        return "\n".join(
-            (" " * GAP)
-            .join(cell + " " * (width - size(cell)) for cell, width in zip(row, widths, strict=True))
-            .rstrip()
-            for row in lines
-        )
+        padded = ([cell + " " * (width - size(cell)) for cell, width in zip(row, widths, strict=True)] for row in lines)
+        return "\n".join((" " * GAP).join(row).rstrip() for row in padded)
 
     def table(self, rows: Sequence[Row], width: int, lines: int | None = None, title: str = "") -> Table:
         """Return the table for a terminal of this width. With `lines`, omit rows beyond this height and show their number."""

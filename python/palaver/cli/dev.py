@@ -9,8 +9,10 @@ import os
 import shlex
 import shutil
 import sys
+import time
 from pathlib import Path
 from typing import TYPE_CHECKING, Annotated, Any, Final
+from urllib.parse import quote, urlsplit
 
 import typer
 
@@ -164,9 +166,6 @@ def with_node_number(node: NodeSettings, node_directory: Path) -> NodeSettings:
 
 def node_information(settings: Settings, room: str, gateway: tuple[str, int], http: tuple[str, int]) -> dict[str, Any]:
     """Return the URLs, admin token and join links of a development node, in the format of --json."""
-    import time
-    from urllib.parse import quote
-
     from palaver.cli.node_process import gateway_url, local_address, side_port_url
     from palaver.http.pages import gateway_url_for
     from palaver.settings import DEV_KEY_ID
@@ -245,8 +244,6 @@ def add_short_links(info: dict[str, Any], links: ShortLinks) -> None:
 
 def information_text(info: dict[str, Any], command: str = "palaver") -> str:
     """Format the result of `node_information` for the terminal. `command` is how the user invokes palaver."""
-    from urllib.parse import urlsplit
-
     from palaver.settings.addresses import LOCAL_HOSTS
 
     lines = [

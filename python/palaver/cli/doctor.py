@@ -49,7 +49,7 @@ def doctor(
     # Suppresses log messages, because problems are printed anyway.
     logging.getLogger("palaver").addHandler(logging.NullHandler())
     title, target, findings = (
-        _running_node(state_dir, timeout) if not (config or assign) else _settings_to_check(config, state_dir, assign)
+        _settings_to_check(config, state_dir, assign) if config or assign else _running_node(state_dir, timeout)
     )
     checked = ["settings"]
     if target is not None:

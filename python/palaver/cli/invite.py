@@ -68,25 +68,17 @@ def invite(
         result = node.delete(f"{path}/{quote(revoke, safe='')}")
         if json:
             print_json(result)
+        elif result["changed"]:
+            print_error("the invitation is revoked")
         else:
-            print_error(
-                "the invitation is revoked"
-                if result["changed"]
-                else "the invitation had already expired or been revoked"
-            )
+            print_error("the invitation had already expired or been revoked")
         return
     page = page or find_meeting_page(node)
     if listing:
         invitations = [_with_link(invitation, page) for invitation in node.get(path)["invitations"]]
-        show(
-            TableView(
-                invitations,
-                INVITATION_COLUMNS,
-                [_row(invitation) for invitation in invitations],
-                remark="" if invitations else f"{room} has no invitation",
-            ),
-            json=json,
-        )
+        rows = [_row(invitation) for invitation in invitations]
+        remark = "" if invitations else f"{room} has no invitation"
+        show(TableView(invitations, INVITATION_COLUMNS, rows, remark=remark), json=json)
         return
     request = {"role": role, "ttlS": _parse_ttl(ttl), "uses": uses, "knock": knock, "name": name}
     created = _with_link(node.post(path, request), page)

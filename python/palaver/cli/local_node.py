@@ -79,8 +79,8 @@ def store_connection_info(
     path = Path(directory) / CONNECTION_FILE
 
     def write_info(certificate: str, token: str) -> None:
-        info = {"pid": os.getpid(), "http": http, "adminToken": token, "certificate": certificate}
-        write_private(path, json.dumps(info | {"gateway": gateway}).encode())
+        info = {"pid": os.getpid(), "http": http, "adminToken": token, "certificate": certificate, "gateway": gateway}
+        write_private(path, json.dumps(info).encode())
 
     def renew(certificate: str, token: str) -> None:
         try:
@@ -193,23 +193,20 @@ class LocalNode:
         while True:
             page = self.get(path, limit=1000, cursor=cursor, **query)
             yield page
-            if (cursor := page.get("cursor") or "") == "":
+            if not (cursor := page.get("cursor")):
                 return
 
     def members(self, with_rooms: bool = False) -> list[dict[str, Any]]:
         """Return all cluster members. `with_rooms` adds the number of rooms that each member owns (None without a response)."""
         members = [member for page in self.pages("/v1/cluster/members") for member in page["members"]]
-        if with_rooms:
-            rooms = {node["id"]: node["total"] for node in self._room_counts()}
-            return [{**member, "rooms": rooms.get(member["nodeId"])} for member in members]
-        return members
-
-    def _room_counts(self) -> list[dict[str, Any]]:
+        if not with_rooms:
+            return members
         try:
-            counts: list[dict[str, Any]] = self.get("/v1/rooms", cluster="true", limit=1).get("nodes", [])
-            return counts
+            nodes = self.get("/v1/rooms", cluster="true", limit=1).get("nodes", [])
         except NodeError:  # earlier releases only list their own rooms
-            return []
+            nodes = []
+        rooms = {node["id"]: node["total"] for node in nodes}
+        return [{**member, "rooms": rooms.get(member["nodeId"])} for member in members]
 
     def _call(self, method: str, path: str, body: Mapping[str, Any] | None = None) -> Any:
         if not self.url.startswith(("http://", "https://")):
@@ -295,5 +292,5 @@ def _is_running(pid: int) -> bool:
     except ProcessLookupError:
         return False
     except PermissionError:
-        return True
+        pass  # the process belongs to another user
     return True

@@ -24,7 +24,7 @@ def member_rows(members: Iterable[Mapping[str, Any]]) -> list[tuple[str, ...]]:
 
 def _row(member: Mapping[str, Any]) -> tuple[str, ...]:
     status = member["status"]
-    if member["status"] == "alive" and member["suspected"]:
+    if status == "alive" and member["suspected"]:
         status = "alive?"  # only the queried node misses answers of this member
     if member["draining"]:
         status += ", draining"

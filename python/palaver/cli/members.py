@@ -5,8 +5,7 @@ from __future__ import annotations
 from palaver.cli.local_node import AdminToken, LocalNode, Url, find_node
 from palaver.cli.member_table import MEMBER_COLUMNS, member_rows, sorted_by_name
 from palaver.cli.options import Every, Json, StateDir, Verbose, Watch
-from palaver.cli.view import TableView, show
-from palaver.cli.view import watch as show_live
+from palaver.cli.view import TableView, show_or_watch
 
 
 def members(
@@ -29,10 +28,7 @@ def members(
       palaver members --json --url http://127.0.0.1:7881
     """
     node = find_node(url, admin_token, state_dir)
-    if watch:
-        show_live(lambda: members_view(node), every, json=json)
-    else:
-        show(members_view(node), json=json)
+    show_or_watch(lambda: members_view(node), live=watch, every=every, json=json)
 
 
 def members_view(node: LocalNode) -> TableView:

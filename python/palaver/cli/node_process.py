@@ -155,8 +155,7 @@ def gossip_information(node: SignalingNode) -> dict[str, str]:
 
 def gateway_url(settings: Settings, address: tuple[str, int]) -> str:
     """Return the URL at which local clients reach a gateway that is bound to `address`."""
-    scheme = "wss" if settings.gateway.tls_certificate else "ws"
-    return f"{scheme}://{local_address(address)}{settings.gateway.path}"
+    return settings.gateway.url_at(local_address(address))
 
 
 def side_port_url(settings: Settings, address: tuple[str, int]) -> str:

@@ -2,6 +2,9 @@
 
 from __future__ import annotations
 
+import os
+import signal
+import time
 from collections.abc import Callable, Coroutine
 from ipaddress import ip_address
 from pathlib import Path
@@ -41,8 +44,6 @@ GatewayUrl = Annotated[
 
 def find_gateway(url: str | None, state_dir: Path | None) -> str:
     """Return the gateway URL: `url` if given, else that of the node running with the state directory, else the default."""
-    import os
-
     from palaver import settings
 
     if url is not None:
@@ -52,8 +53,6 @@ def find_gateway(url: str | None, state_dir: Path | None) -> str:
 
 def development_token(room: str, identity: str, state_dir: Path | None, **grants: bool) -> str:
     """Return a token signed with the development key, which a running `palaver dev` accepts."""
-    import time
-
     from palaver.cli.protocol_names import protocol_name
     from palaver.cli.token import signing_settings
     from palaver.signaling.tokens import mint
@@ -86,7 +85,6 @@ def run_participant(work: Coroutine[Any, Any, None], url: str, is_dev_token: boo
 def handle_signals(stop: Callable[[], object], terminate: Callable[[], object] | None = None) -> None:
     """Call `stop` on SIGINT, and `terminate` (default: `stop`) on SIGTERM, while the event loop runs."""
     import asyncio
-    import signal
 
     loop = asyncio.get_running_loop()
     loop.add_signal_handler(signal.SIGINT, stop)

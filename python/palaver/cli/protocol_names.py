@@ -2,6 +2,8 @@
 
 from __future__ import annotations
 
+from contextlib import suppress
+
 import msgspec
 import typer
 
@@ -11,11 +13,8 @@ from palaver.protocol.types import Name
 
 def protocol_name(option: str, text: str) -> str:
     """Return a room name or identity in Unicode NFC, as a terminal may send NFD. Raises BadParameter if it is invalid."""
-    message = "must be 1 to 128 characters, without control characters"
     text = in_nfc(text)
-    if broken_rule(text) is not None:
-        raise typer.BadParameter(message, param_hint=option)
-    try:
-        return msgspec.convert(text, Name)
-    except msgspec.ValidationError:
-        raise typer.BadParameter(message, param_hint=option) from None
+    if broken_rule(text) is None:
+        with suppress(msgspec.ValidationError):
+            return msgspec.convert(text, Name)
+    raise typer.BadParameter("must be 1 to 128 characters, without control characters", param_hint=option)

@@ -2,6 +2,9 @@
 
 from __future__ import annotations
 
+import os
+import signal
+import time
 from collections.abc import Mapping
 from functools import partial
 from pathlib import Path
@@ -77,10 +80,7 @@ def record(
       palaver record --room demo --to monday --seconds 600
     """
     import asyncio
-    import os
     import secrets
-    import signal
-    import time
 
     from palaver.cli.protocol_names import protocol_name
     from palaver.client import connect
@@ -117,40 +117,40 @@ class RecordingProgressPrinter:
         self._draws = is_drawable() and not json
         self._is_drawn = False
 
-    def report(self, what: str, facts: Mapping[str, Any]) -> None:
+    def report(self, event: str, details: Mapping[str, Any]) -> None:
         if self._json:
-            print_json({"event": what, **facts})
+            print_json({"event": event, **details})
             return
-        text = printable(_sentence(what, facts))
+        text = printable(_describe_event(event, details))
         before = "\r\x1b[K" if self._is_drawn else ""
-        self._is_drawn = self._draws and what == "progress"
+        self._is_drawn = self._draws and event == "progress"
         if self._is_drawn:
             print(before + text, end="", flush=True)
         else:
             print_text(before + text)
 
 
-def _sentence(what: str, facts: Mapping[str, Any]) -> str:
-    match what:
+def _describe_event(event: str, details: Mapping[str, Any]) -> str:
+    match event:
         case "recording":
-            return f"recording {facts['room']} to {facts['folder']}"
+            return f"recording {details['room']} to {details['folder']}"
         case "file":
-            return f"{facts['identity']}: {' and '.join(facts['sources'])} to {Path(facts['file']).name}"
+            return f"{details['identity']}: {' and '.join(details['sources'])} to {Path(details['file']).name}"
         case "reconnecting":
-            return f"connection lost ({facts['reason']}); attempt {facts['attempt']}"
+            return f"connection lost ({details['reason']}); attempt {details['attempt']}"
         case "resumed" | "rejoined":
             return "connected again"
         case "problem":
-            return f"problem: {facts['message']}"
+            return f"problem: {details['message']}"
         case "progress":
-            return _size(facts)
+            return _size(details)
         case "ended":
-            return f"ended ({facts['reason']}): {_size(facts)}"
+            return f"ended ({details['reason']}): {_size(details)}"
         case _:
-            return what
+            return event
 
 
-def _size(facts: Mapping[str, Any]) -> str:
-    minutes, seconds = divmod(int(facts["seconds"]), 60)
-    files = "1 file" if facts["files"] == 1 else f"{facts['files']} files"
-    return f"{minutes}:{seconds:02}, {files}, {facts['bytes'] / 1e6:.1f} MB"
+def _size(details: Mapping[str, Any]) -> str:
+    minutes, seconds = divmod(int(details["seconds"]), 60)
+    files = "1 file" if details["files"] == 1 else f"{details['files']} files"
+    return f"{minutes}:{seconds:02}, {files}, {details['bytes'] / 1e6:.1f} MB"

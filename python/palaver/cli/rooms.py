@@ -12,8 +12,7 @@ import typer
 from palaver.cli.columns import TableLayout
 from palaver.cli.local_node import AdminToken, LocalNode, Url, find_node
 from palaver.cli.options import Every, Json, StateDir, Verbose, Watch
-from palaver.cli.view import TableView, show
-from palaver.cli.view import watch as show_live
+from palaver.cli.view import TableView, show_or_watch
 
 
 def rooms(
@@ -46,10 +45,7 @@ def rooms(
     def query() -> TableView:
         return _all_rooms(node) if name is None else _one_room(node, name)
 
-    if watch:
-        show_live(query, every, json=json)
-    else:
-        show(query(), json=json)
+    show_or_watch(query, live=watch, every=every, json=json)
 
 
 def _all_rooms(node: LocalNode) -> TableView:
@@ -126,11 +122,8 @@ def participant_row(participant: Mapping[str, Any]) -> tuple[str, ...]:
 
 def headline(room: Mapping[str, Any]) -> str:
     """Return the summary line above a room's participants: occupancy, schedule, owner, successor and lock."""
-    parts = (
-        [f"{room['id']}: {_participant_count(room)} in it"]
-        if not _is_unopened(room)
-        else [f"{room['id']}: not opened yet"]
-    )
+    occupancy = "not opened yet" if _is_unopened(room) else f"{_participant_count(room)} in it"
+    parts = [f"{room['id']}: {occupancy}"]
     if "prepared" in room:
         parts.append(_schedule(room["prepared"]))
     if "node" in room:
@@ -148,13 +141,11 @@ def _is_unopened(room: Mapping[str, Any]) -> bool:
 
 def _schedule(prepared: Mapping[str, Any]) -> str:
     """Return the scheduled start and end of a room that an operator has configured in advance."""
-    times = ((what, prepared.get(f"{what}At")) for what in ("opens", "ends"))
-    return ", ".join(
-        [
-            "prepared",
-            *(f"{what} {time.strftime('%Y-%m-%d %H:%M', time.localtime(when))}" for what, when in times if when),
-        ]
-    )
+    parts = ["prepared"]
+    for verb in ("opens", "ends"):
+        if when := prepared.get(f"{verb}At"):
+            parts.append(f"{verb} {time.strftime('%Y-%m-%d %H:%M', time.localtime(when))}")
+    return ", ".join(parts)
 
 
 def _participant_count(room: Mapping[str, Any]) -> str:

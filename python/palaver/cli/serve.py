@@ -65,7 +65,6 @@ def serve(
     from palaver.cli.socket_activation import inherited_sockets, open_sockets, with_socket_address
     from palaver.cli.stop_signals import process_stop
     from palaver.cli.workers import end_with_supervisor, parse_worker, receive_invitation, supervise
-    from palaver.settings import worker_settings
 
     flags = overrides(
         assign,
@@ -93,7 +92,7 @@ def serve(
         name = settings.node.name or socket.gethostname()
         settings = replace(settings, node=replace(settings.node, name=name, state_dir=str(directory)))
         settings = with_socket_address(listeners, settings)
-        return settings if assigned is None else worker_settings(settings, assigned)
+        return settings if assigned is None else sources.worker_settings(settings, assigned)
 
     settings = source()
     if assigned is None and settings.gateway.workers > 1:

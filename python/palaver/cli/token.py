@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import os
+import time
 from collections.abc import Iterable
 from pathlib import Path
 from typing import TYPE_CHECKING, Annotated, Any, Final, Literal
@@ -49,8 +50,6 @@ def token(
       palaver token --room demo --identity bob --role observer --ttl 15m --json
       palaver token --room demo --identity cam --grant canPublishSources=camera,screen
     """
-    import time
-
     from palaver.cli.protocol_names import protocol_name
     from palaver.signaling.tokens import mint
 
@@ -93,8 +92,8 @@ def signing_settings(
     settings = sources.load(config, environ=os.environ, dev=config is None, files=False)
     auth = settings.auth
     if config is None:
-        own, secret = sources.dev_keys(sources.state_dir(state_dir, environ=os.environ, settings=settings))
-        auth, key = replace(auth, keys={**auth.keys, own: secret}), key or own
+        dev_key, secret = sources.dev_keys(sources.state_dir(state_dir, environ=os.environ, settings=settings))
+        auth, key = replace(auth, keys={**auth.keys, dev_key: secret}), key or dev_key
     return auth, *signing_key(auth, key, option)
 
 
@@ -144,10 +143,10 @@ def _parse_grants(texts: Iterable[str]) -> dict[str, Any]:
             raise typer.BadParameter(f"{text!r}: {hint} (names: {names})", param_hint="--grant")
         if name == "canPublishSources":
             grants[name] = [source.strip() for source in value.split(",")] if value else []
-            continue
-        if value not in GRANT_VALUES:
+        elif value in GRANT_VALUES:
+            grants[name] = GRANT_VALUES[value]
+        else:
             raise typer.BadParameter(f"{text!r}: must be true or false", param_hint="--grant")
-        grants[name] = GRANT_VALUES[value]
     return grants
 
 

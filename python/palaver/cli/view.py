@@ -59,6 +59,14 @@ def show(view: TableView, *, json: bool) -> None:
         print_error(f"palaver: {printable(view.remark)}")
 
 
+def show_or_watch(query: Callable[[], TableView], *, live: bool, every: float, json: bool) -> None:
+    """Print the result of `query` once or, with `live`, every `every` seconds."""
+    if live:
+        watch(query, every, json=json)
+    else:
+        show(query(), json=json)
+
+
 def watch(query: Callable[[], TableView], every: float, *, json: bool) -> None:
     """Call `query` and print the result every `every` seconds until Ctrl-C. On a terminal, the table is redrawn in place."""
     try:

@@ -81,9 +81,7 @@ def _workers(settings: Settings, listeners: Sequence[socket.socket], stack: Exit
     gateway, http, cluster = settings.gateway, settings.http, settings.cluster
     numbers = range(1, gateway.workers + 1)
     descriptors = tuple(listener.fileno() for listener in listeners)
-    shared = (
-        listeners[0].getsockname()[1] if descriptors else reserve_port(stack, "gateway", gateway.host, gateway.port)
-    )
+    shared = listeners[0].getsockname()[1] if listeners else reserve_port(stack, "gateway", gateway.host, gateway.port)
     own = tuple(reserve_port(stack, "gateway", gateway.host, worker_port(settings, number)) for number in numbers)
     side = tuple(reserve_port(stack, "http", http.host, side_port(settings, number)) for number in numbers)
     if cluster.enabled:
@@ -241,8 +239,8 @@ class _Supervisor:
             return 0
         finally:
             heartbeat_task.cancel()
-            for watch in self._watchdogs.values():
-                watch.close()
+            for watchdog in self._watchdogs.values():
+                watchdog.close()
             process_stop.set_listener(None)
             for process in self._processes.values():
                 if process.returncode is None:
@@ -295,16 +293,14 @@ class _Supervisor:
                 wait = min(MAX_RESTART_SECONDS, 2 * wait)
             began = loop.time()
             try:
-                addresses = await self._start(worker)
+                started = await self._start(worker)
             except WorkerFailed:
                 continue
             except OSError as error:  # no free process, or the program is missing during an upgrade
                 log.error("a worker cannot be started: %s", error, extra={"worker": worker.number})
                 continue
-            log.warning(
-                "a worker has been replaced and accepts clients",
-                extra={"worker": worker.number, "pid": addresses["pid"]},
-            )
+            fields = {"worker": worker.number, "pid": started["pid"]}
+            log.warning("a worker has been replaced and accepts clients", extra=fields)
 
     async def _wait_for_exit(self, worker: Worker) -> int:
         """Wait for the end of a worker and return its exit code. Kill the worker if its event loop hangs."""
