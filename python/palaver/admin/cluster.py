@@ -3,7 +3,6 @@
 from __future__ import annotations
 
 import base64
-import binascii
 from typing import Protocol
 
 from palaver.admin.cluster_schemas import (
@@ -83,8 +82,7 @@ class ClusterApi:
         return RttView(member.node_id, member.name, member.rtt_ms)
 
     def list_events(self, call: OperationCall) -> ClusterEventPage:
-        query: EventQuery = call.query
-        return self._cluster.events(query.after, query.limit)
+        return self._cluster.events(call.query.after, call.query.limit)
 
     async def leave(self, call: OperationCall) -> LeaveView:
         return await self._cluster.leave()
@@ -112,9 +110,8 @@ class ClusterApi:
     def _find_member(self, id_or_name: str) -> MemberView:
         """Return the member with this id or unique name. Raises ProtocolError not_found or invalid_params."""
         members = self._cluster.members()
-        matches = [member for member in members if member.node_id == id_or_name] or [
-            member for member in members if member.name == id_or_name
-        ]
+        by_id = [member for member in members if member.node_id == id_or_name]
+        matches = by_id or [member for member in members if member.name == id_or_name]
         if len(matches) > 1:
             raise ProtocolError("invalid_params", f"{len(matches)} members have this name: use an id", path="$.node")
         if not matches:
@@ -125,5 +122,5 @@ class ClusterApi:
 def _decode_base64(text: str, path: str) -> bytes:
     try:
         return base64.b64decode(text, validate=True)
-    except (binascii.Error, ValueError):
+    except ValueError:
         raise ProtocolError("invalid_params", "the value is not valid base64", path=path) from None

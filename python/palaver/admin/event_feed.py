@@ -50,9 +50,9 @@ class EventFeed:
         clock = asyncio.get_running_loop().time
         last_sent_at = -math.inf
         yield STREAM_START
-        readers = (
-            [self._read_own_events] if self._ask_others is None else [self._read_own_events, self._read_other_events]
-        )
+        readers = [self._read_own_events]
+        if self._ask_others is not None:
+            readers.append(self._read_other_events)
         pending_reads = {self._start_read(reader): reader for reader in readers}
         try:
             while True:

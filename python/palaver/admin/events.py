@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 from collections.abc import AsyncGenerator, Mapping
+from functools import partial
 from typing import Any, Final, TypeVar
 
 import msgspec
@@ -58,9 +59,7 @@ class EventsApi:
         return EventPage([msgspec.json.decode(body, type=WebhookEvent) for _, body in rows], after, oldest)
 
     def stream(self, call: OperationCall) -> AsyncGenerator[bytes, None]:
-        async def ask_others(query: StreamQuery) -> list[tuple[NodeRef, NewEvents | None]]:
-            return await self._ask_others(LIST_NEW_EVENTS, {}, query, NewEvents)
-
+        ask_others = partial(self._ask_others, LIST_NEW_EVENTS, {}, kind=NewEvents)
         wants_others = call.query.cluster and self._nodes is not None
         own = NodeRef(SINGLE_NODE, "") if self._nodes is None else self._nodes.this_node()
         return EventFeed(call.query, self._stored_events(), own, ask_others if wants_others else None).run()

@@ -102,7 +102,6 @@ def _lock_view(lock: RoomLock | None) -> LockView | None:
 
 
 def room_view(room: Room, nodes: ClusterNodes | None = None, prepared: PreparedRoom | None = None) -> RoomView:
-    location = None if nodes is None else nodes.location(room)
     view = RoomView(
         id=room.id,
         epoch=room.log.epoch,
@@ -122,8 +121,8 @@ def room_view(room: Room, nodes: ClusterNodes | None = None, prepared: PreparedR
         recording=room.recording.requested_id,
         agents=[job_view(room, job) for job in room.jobs.values()],
     )
-    if location is not None:
-        view.node, view.successor, view.term, view.since = astuple(location)
+    if nodes is not None:
+        view.node, view.successor, view.term, view.since = astuple(nodes.location(room))
     return view
 
 

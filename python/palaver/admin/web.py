@@ -23,10 +23,6 @@ MAX_BODY_BYTES: Final = 256 * 1024
 """Maximum size of a request body, in bytes, as for WebSocket messages. Fits a room lock that lists all admitted identities."""
 BODY_TIMEOUT_SECONDS: Final = 10.0
 PREFIX: Final = "/v1/"
-
-
-log = logging.getLogger(__name__)
-
 MAX_READERS: Final = 32
 """Maximum number of open event streams. Each stream queries the event journal whenever there are new events."""
 WRITE_TIMEOUT_SECONDS: Final = 10.0
@@ -55,10 +51,8 @@ class EventStreams:
                     await self._send(request, response, chunks)
                 finally:
                     self._timeouts.discard(timeout)
-        except TimeoutError:
-            pass  # the node stops
-        except ConnectionResetError:
-            pass  # the reader has disconnected
+        except (TimeoutError, ConnectionResetError):
+            pass  # `end` was called, or the reader has disconnected
         except ProtocolError as error:
             log.warning("a stream was closed: %s", error)
         except Exception:
@@ -140,7 +134,6 @@ class AdminWeb:
         return middleware
 
     def _http_handler(self, operation: Operation) -> Handler:
-
         async def serve(request: web.Request) -> web.StreamResponse:
             try:
                 self._authenticate(request)
