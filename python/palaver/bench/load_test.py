@@ -160,8 +160,8 @@ class LoadTestRun:
         while (progress := self._progress()).phase in ("connecting", "settling"):
             time.sleep(POLL_SECONDS)
         if progress.failed or self._run.is_finished():
-            reasons = msgspec.convert(self._native_report(), GeneratorReport).errors
-            raise OSError(f"{progress.failed} clients could not join: {reasons}")
+            self.stop()
+            raise OSError(f"{progress.failed} clients could not join: {self.finish().report.errors}")
         self._settled = self._sample(0)
 
     def run_round(self) -> RunMeasurement:
@@ -181,15 +181,14 @@ class LoadTestRun:
                 raise OSError("the run ended inside a round")
             time.sleep(ROUND_POLL_SECONDS)
         self._last = self._sample(self._progress().messages)
-        report = msgspec.convert(round_result, GeneratorReport)
-        return RunMeasurement(report, self._before, self._settled, self._first, self._last, self._peak)
+        return self._measurement(round_result)
 
     def _progress(self) -> RunProgress:
         return msgspec.convert(self._run.progress(), RunProgress)
 
-    def _native_report(self) -> dict[str, Any]:
-        self._run.stop()
-        return self._run.finish()
+    def _measurement(self, native_report: dict[str, Any]) -> RunMeasurement:
+        report = msgspec.convert(native_report, GeneratorReport)
+        return RunMeasurement(report, self._before, self._settled, self._first, self._last, self._peak)
 
     def stop(self) -> None:
         """End the run early and keep its results. A second call ends the run immediately."""
@@ -197,8 +196,7 @@ class LoadTestRun:
 
     def finish(self) -> RunMeasurement:
         """Return the result. Raises OSError if the system does not provide enough resources for the load."""
-        report = msgspec.convert(self._run.finish(), GeneratorReport)
-        return RunMeasurement(report, self._before, self._settled, self._first, self._last, self._peak)
+        return self._measurement(self._run.finish())
 
     def _sample_if_due(self, progress: RunProgress) -> None:
         """Sample the server: once when all clients are ready, every 0.1 s during the measurement, and once afterwards."""

@@ -138,9 +138,8 @@ class _PlanBuilder:
                     pair = self._add_room(2)
                     if load.messages:
                         flow = relay_flow(pair, load.bytes, replies=False)
-                        self._add_flow(
-                            replace(flow, limit=load.messages, epilogue=ACKNOWLEDGEMENT if load.seen else None)
-                        )
+                        epilogue = ACKNOWLEDGEMENT if load.seen else None
+                        self._add_flow(replace(flow, limit=load.messages, epilogue=epilogue))
             case FanoutStage():
                 make_flow = message_flow if load.verb == "sendMessage" else lock_flow
                 for _ in range(load.rooms):
@@ -177,15 +176,13 @@ class _PlanBuilder:
         for index in range(first, first + size):
             role = "moderator" if index == first and not same else "participant"
             words = tuple(self._token(name, room, role).encode() for name in self._identities(index, tokens))
-            source = self._source_address(index)
-            headers = "Sec-WebSocket-Protocol: palaver.v1\r\n"
             self.clients.append(
                 Client(
-                    self._target.path,
-                    headers,
-                    (join_step(room),),
-                    LEAVE_MESSAGE,
-                    source,
+                    target=self._target.path,
+                    headers="Sec-WebSocket-Protocol: palaver.v1\r\n",
+                    opening=(join_step(room),),
+                    goodbye=LEAVE_MESSAGE,
+                    source=self._source_address(index),
                     reads=reads,
                     words=words,
                     churns=churns,
@@ -213,14 +210,14 @@ class _PlanBuilder:
 
 def join_step(room: str) -> JoinStep:
     """Return the step that authenticates and joins in one message, and stores the peer id."""
-    request = _message_with_placeholders("join", {"room": room, "token": _TOKEN}, id=1)
+    request = _template("join", {"room": room, "token": _TOKEN}, id=1)
     return JoinStep(b'"result":{"session"', request, capture=b'"you":{"peer":"')
 
 
 def resume_step(room: str) -> JoinStep:
     """Return the step that resumes a session after the last received event."""
     resume = {"ticket": _TICKET, "lastSeq": _SEEN_NUMBER}
-    request = _message_with_placeholders("join", {"room": room, "token": _TOKEN, "resume": resume}, id=1)
+    request = _template("join", {"room": room, "token": _TOKEN, "resume": resume}, id=1)
     return replace(join_step(room), send=request)
 
 
@@ -228,11 +225,11 @@ def relay_flow(pair: Sequence[int], size: int, replies: bool) -> Flow:
     """Return a flow of offers, each with a new generation."""
     sender, receiver = pair
     params = {"transport": "t", "direction": "p2p", "to": _PEER, "sdp": offer(size), "generation": _NUMBER}
-    request = _message_with_placeholders("sdpOffer", params, receiver, id=_NUMBER)
+    request = _template("sdpOffer", params, receiver, id=_NUMBER)
     return Flow(
         sender=sender,
         receivers=(receiver,),
-        messages=(request if replies else _message_with_placeholders("sdpOffer", params, receiver),),
+        messages=(request if replies else _template("sdpOffer", params, receiver),),
         arrival=b'"method":"transportOffer"',
         reply=b'"result"' if replies else None,
         inquiry=LossProbe(FENCE_REQUEST, FENCE_REPLY, () if replies else (request,)),
@@ -248,19 +245,17 @@ def trickle_flow(pair: Sequence[int], size: int, burst: int) -> Flow:
     return Flow(
         sender=sender,
         receivers=(receiver,),
-        messages=(_message_with_placeholders("iceCandidate", params, receiver),),
+        messages=(_template("iceCandidate", params, receiver),),
         arrival=b'"method":"transportIce"',
-        prologue=_message_with_placeholders("sdpOffer", {**base, "direction": "p2p", "sdp": offer(2048)}, receiver),
+        prologue=_template("sdpOffer", {**base, "direction": "p2p", "sdp": offer(2048)}, receiver),
         burst=burst,
-        inquiry=LossProbe(
-            FENCE_REQUEST, FENCE_REPLY, (_message_with_placeholders("iceCandidate", params, receiver, id=_NUMBER),)
-        ),
+        inquiry=LossProbe(FENCE_REQUEST, FENCE_REPLY, (_template("iceCandidate", params, receiver, id=_NUMBER),)),
     )
 
 
 def heartbeat_flow(client: int) -> Flow:
     """Return a flow in which one client sends heartbeats. Each reply of the node counts as a delivered message."""
-    request = _message_with_placeholders("heartbeat", {"t": _NUMBER}, id=_NUMBER)
+    request = _template("heartbeat", {"t": _NUMBER}, id=_NUMBER)
     return Flow(sender=client, receivers=(client,), messages=(request,), arrival=b'"serverTime"')
 
 
@@ -282,9 +277,9 @@ def _broadcast_flow(room: Sequence[int], verb: str, params: dict[str, Any], arri
     return Flow(
         sender=sender,
         receivers=tuple(receivers),
-        messages=(_message_with_placeholders(verb, params),),
+        messages=(_template(verb, params),),
         arrival=arrival,
-        inquiry=LossProbe(FENCE_REQUEST, FENCE_REPLY, (_message_with_placeholders(verb, params, id=_NUMBER),)),
+        inquiry=LossProbe(FENCE_REQUEST, FENCE_REPLY, (_template(verb, params, id=_NUMBER),)),
     )
 
 
@@ -293,9 +288,7 @@ _TICKET, _SEEN_NUMBER = "\x00ticket", "\x00seen"
 """Markers for values that the load generator fills into a request. Each starts with NUL, which the JSON has nowhere else."""
 
 
-def _message_with_placeholders(
-    method: str, params: dict[str, Any], peer: int | None = None, id: int | str | None = None
-) -> Message:
+def _template(method: str, params: dict[str, Any], peer: int | None = None, id: int | str | None = None) -> Message:
     """Return a JSON-RPC message template, split at the placeholders. `peer` is the client whose peer id replaces _PEER."""
     head: dict[str, Any] = {"jsonrpc": "2.0"} if id is None else {"jsonrpc": "2.0", "id": id}
     message = {**head, "method": method, "params": params}

@@ -124,16 +124,16 @@ def _load_generator_warnings(scenario: Scenario, results: LoadTestResults) -> It
         )
     for stage, load in zip(results.stages, scenario.stage, strict=True):
         due = (load.rate or 0.0) * results.seconds * (load.burst if isinstance(load, TrickleStage) else 1)
-        late = stage.lateness is not None and stage.lateness.p99 >= LATE_MS
+        late_ms = stage.lateness.p99 if stage.lateness else 0
         if stage.overdue > due * UNSENT_SHARE:
             yield (
                 f"{stage.name}: the load generator did not keep up: it sent {stage.sent:,} of {due:,.0f} scheduled "
                 f"messages, {stage.sent / (results.seconds or 1):,.0f} per second, and 1 % of them at least "
-                f"{stage.lateness.p99 if stage.lateness else 0:,.0f} ms late"
+                f"{late_ms:,.0f} ms late"
             )
-        elif late and stage.lateness is not None:
+        elif late_ms >= LATE_MS:
             yield (
-                f"{stage.name}: the load generator sent 1 % of the messages at least {stage.lateness.p99:,.0f} ms "
+                f"{stage.name}: the load generator sent 1 % of the messages at least {late_ms:,.0f} ms "
                 "late, which is included in the latencies"
             )
 
@@ -156,7 +156,7 @@ def _rate_limit_warnings(scenario: Scenario, results: LoadTestResults) -> Iterat
         yield f"{stage.name}: the node's rate limits were hit: " + ", ".join(parts)
         settings += rate_limits_of(load)
     if closed := results.closes.get("4013"):
-        yield (f"the node closed {closed} connections with 4013, because they exceeded its limits of bytes or requests")
+        yield f"the node closed {closed} connections with 4013, because they exceeded its limits of bytes or requests"
         settings += [name for load in scenario.stage for name in rate_limits_of(load)]
         if any(getattr(load, "bytes", 0) >= LARGE_BYTES for load in scenario.stage):
             settings += INCOMING_LIMITS
@@ -172,9 +172,9 @@ def _join_warnings(scenario: Scenario, results: LoadTestResults) -> Iterator[str
     if reasons:
         yield "refused: " + ", ".join(map(_describe_rejection, reasons.values()))
     if "token_invalid" in reasons:
-        yield ("the node does not know the key of the tokens: select its settings with --config, or its --state-dir")
+        yield "the node does not know the key of the tokens: select its settings with --config, or its --state-dir"
     if "connection refused" in reasons:
-        yield ("no server listens there: start a node with `palaver dev` or `palaver serve`, or select one with --url")
+        yield "no server listens there: start a node with `palaver dev` or `palaver serve`, or select one with --url"
     limits = [name for refusal in reasons.values() for name in limits_behind(error_message(refusal.sample))]
     if ABRUPT_CLOSES & reasons.keys():
         yield (
@@ -209,7 +209,7 @@ def _stage_warnings(stage: StageResults, load: StageOptions, *, quiet: bool) -> 
     if stage.lost and stage.limited_after is None:
         yield f"{stage.name}: {stage.lost:,} deliveries or replies never arrived"
     if stage.cut:
-        yield (f"{stage.name}: {stage.cut:,} deliveries or replies were lost because the sender's connection ended")
+        yield f"{stage.name}: {stage.cut:,} deliveries or replies were lost because the sender's connection ended"
     if stage.undrained:
         why = "the rate exceeds the capacity of the node or of the load generator" if load.rate else "the node is slow"
         yield (
@@ -222,11 +222,9 @@ def _stage_warnings(stage: StageResults, load: StageOptions, *, quiet: bool) -> 
             "use more (--clients), unless the rate exceeds the capacity of the node"
         )
     elif stage.left_out:
-        limited = (
-            ""
-            if stage.limited_after is None
-            else " (or the load generator first had to find out which messages the node had dropped)"
-        )
+        limited = ""
+        if stage.limited_after is not None:
+            limited = " (or the load generator first had to find out which messages the node had dropped)"
         yield (
             f"{stage.name}: {stage.left_out:,} messages were skipped, because too many were in flight: the rate is too "
             f"high{limited}"

@@ -152,10 +152,12 @@ def results_of(
 
 
 def _stage_results(stage: StageReport, load: StageOptions, seconds: float) -> StageResults:
-    since = None if stage.limited is None else stage.limited[0] / 1e9
-    limited_rate = None
-    if stage.limited is not None and since is not None and seconds - since >= MIN_RATE_SECONDS:
-        limited_rate = stage.limited[1] / (seconds - since)
+    limited_after = limited_rate = None
+    if stage.limited is not None:
+        onset_ns, deliveries = stage.limited
+        limited_after = onset_ns / 1e9
+        if seconds - limited_after >= MIN_RATE_SECONDS:
+            limited_rate = deliveries / (seconds - limited_after)
     return StageResults(
         name=stage.name,
         sent=stage.sent,
@@ -171,7 +173,7 @@ def _stage_results(stage: StageReport, load: StageOptions, seconds: float) -> St
         latency=latency_of(stage.latency),
         reply_latency=latency_of(stage.reply_latency),
         lateness=latency_of(stage.lateness),
-        limited_after=since,
+        limited_after=limited_after,
         limited_per_second=limited_rate,
     )
 
@@ -223,12 +225,10 @@ def _memory_per_session(
 
     In a test of clients that never read their socket, return the growth up to the peak, per such client.
     """
-    kinds = [type(stage) for stage in scenario.stage]
-    if kinds == [SlowReaderStage]:
+    stages = scenario.stage
+    if len(stages) == 1 and isinstance(stages[0], SlowReaderStage):
         settled = measurement.settled or before
-        (load,) = scenario.stage
-        slow = load.slow if isinstance(load, SlowReaderStage) else 1
-        return (measurement.peak_memory - settled.memory) / slow
-    if JoinsStage in kinds or not measurement.report.ready:
+        return (measurement.peak_memory - settled.memory) / stages[0].slow
+    if any(isinstance(stage, JoinsStage) for stage in stages) or not measurement.report.ready:
         return None
     return (last.memory - before.memory) / measurement.report.ready

@@ -46,9 +46,8 @@ def _table(results: LoadTestResults, console: Console) -> Table:
         for heading in headings:
             table.add_column(heading, justify="right", no_wrap=True)
         for name, count, rate, latency in _rows(results):
-            cells = dict(
-                zip(HEADINGS, (f"{count:,}", _number(rate) if rate else "", *_latency_cells(latency)), strict=True)
-            )
+            texts = (f"{count:,}", _number(rate) if rate else "", *_latency_cells(latency))
+            cells = dict(zip(HEADINGS, texts, strict=True))
             table.add_row(name, *(cells[heading] for heading in headings))
         if console.measure(table, options=unlimited).minimum <= console.width:
             break
@@ -83,18 +82,15 @@ def _number(value: float) -> str:
 
 def _observations(results: LoadTestResults) -> Iterator[str]:
     if results.server is None:
-        yield (
-            "server: CPU and memory are unknown, because the process is on another machine or belongs to another user"
-        )
+        yield "server: CPU and memory are unknown, because the process is on another machine or belongs to another user"
     else:
         yield "server: " + "; ".join(_server_observations(results.server, results.stages))
     if results.redirects:
-        yield f"redirects (4001): {sum(results.redirects.values()):,}, of which " + ", ".join(
-            f"{count:,} to {url}" for url, count in results.redirects.items()
-        )
+        targets = ", ".join(f"{count:,} to {url}" for url, count in results.redirects.items())
+        yield f"redirects (4001): {sum(results.redirects.values()):,}, of which {targets}"
     if results.load_cpu_share is not None:
         waited = results.load_waited_share or 0.0
-        yield (f"load generator: {results.load_cpu_share:.0%} of a core, {waited:.0%} of the time waiting for one")
+        yield f"load generator: {results.load_cpu_share:.0%} of a core, {waited:.0%} of the time waiting for one"
 
 
 def _server_observations(server: ServerUsage, stages: list[StageResults]) -> Iterator[str]:

@@ -103,7 +103,7 @@ def _tls_settings(name: str, authorities: Path | None) -> Tls:
     if authorities is not None:
         try:
             context.load_verify_locations(authorities)
-        except (OSError, ssl.SSLError) as error:
+        except OSError as error:  # includes ssl.SSLError
             raise TargetError(f"{authorities}: cannot be used as certificates: {error.strerror or error}") from None
     roots = tuple(context.get_ca_certs(binary_form=True))
     if not roots:
