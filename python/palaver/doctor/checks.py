@@ -103,11 +103,7 @@ async def _run_check(name: str, check: Check, target: CheckTarget) -> list[Findi
         async with asyncio.timeout(seconds):
             return [*await check(target)]
     except TimeoutError:
-        return [
-            warning(
-                f"{name}: this check has no result, because there was no answer within {seconds:g} s; use --timeout to "
-                "wait longer"
-            )
-        ]
+        reason = f"there was no answer within {seconds:g} s"
+        return [warning(f"{name}: this check has no result, because {reason}; use --timeout to wait longer")]
     except Exception as error:  # the other checks must still run
         return [warning(f"{name}: the check failed ({type(error).__name__}: {error})")]

@@ -29,17 +29,11 @@ async def check(target: CheckTarget) -> list[Finding]:
     findings = await run_in_daemon_thread(lambda: list(_check_credentials(target)))
     credentials = await run_in_daemon_thread(_usable_credentials, target)
     if cluster.nats:
-        return [
-            *findings,
-            *await nats_cluster.check(
-                cluster, cluster.name if credentials is None else credentials.cluster, target.timeout
-            ),
-        ]
-    return [
-        *findings,
-        *check_announced_address(cluster, await run_in_daemon_thread(host_addresses)),
-        *await _check_seeds((*cluster.seeds, *(credentials.seeds if credentials is not None else ())), target.timeout),
-    ]
+        name = cluster.name if credentials is None else credentials.cluster
+        return findings + await nats_cluster.check(cluster, name, target.timeout)
+    findings += check_announced_address(cluster, await run_in_daemon_thread(host_addresses))
+    stored_seeds = () if credentials is None else credentials.seeds
+    return findings + await _check_seeds((*cluster.seeds, *stored_seeds), target.timeout)
 
 
 def _usable_credentials(target: CheckTarget) -> Credentials | None:
@@ -122,7 +116,7 @@ def check_own_key(listed: Sequence[str], own: str) -> Iterator[Finding]:
 
 def check_announced_address(cluster: ClusterSettings, own: tuple[str, ...]) -> Iterator[Finding]:
     """Warn if cluster.advertise is not among `own`, the addresses of this machine's network interfaces."""
-    advertised = parse_advertised(cluster.advertise) if cluster.advertise else None
+    advertised = parse_advertised(cluster.advertise)
     if advertised is not None and advertised[0] not in (*own, cluster.host) and not advertised[0].startswith("127."):
         yield warning(
             f"cluster.advertise is {cluster.advertise}, which is not an address of this machine "

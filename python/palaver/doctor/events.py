@@ -46,19 +46,11 @@ async def _check_stream(subject: str, seconds: float, client: Client, connection
     try:
         await client.jetstream(timeout=seconds).find_stream_name_by_subject(f"{subject}.room_started")
     except NotFoundError:
-        return [
-            Finding(
-                f"events.nats: no stream captures {subject}.>, so events are waiting; to create one: "
-                f"{stream_command(subject)}"
-            )
-        ]
+        command = stream_command(subject)
+        return [Finding(f"{SETTING}: no stream captures {subject}.>, so events are waiting; to create one: {command}")]
     except ServiceUnavailableError:
-        return [
-            Finding(
-                "events.nats: the server does not offer JetStream, so events are waiting: start the server with "
-                "--jetstream"
-            )
-        ]
+        problem = "the server does not offer JetStream, so events are waiting: start the server with --jetstream"
+        return [Finding(f"{SETTING}: {problem}")]
     except Error:
-        return []  # the account may lack permission to look; the node's log reports whether it can publish
+        pass  # the account may lack permission to look; the node's log reports whether it can publish
     return []

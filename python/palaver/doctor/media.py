@@ -37,12 +37,10 @@ async def check(target: CheckTarget) -> Iterable[Finding]:
     media = target.settings.media
     if not media.embedded:
         return []
-    findings: Iterable[Finding] = ()
-    if target.running is None and locker_of(target.state_dir / LOCK_FILE) is None:
-        findings = await _try_media_node(media)
-    if not findings and media.engine != "aiortc":
-        findings = await _check_addresses(target)
-    return findings
+    is_stopped = target.running is None and locker_of(target.state_dir / LOCK_FILE) is None
+    if is_stopped and (findings := await _try_media_node(media)):
+        return findings
+    return [] if media.engine == "aiortc" else await _check_addresses(target)
 
 
 async def _try_media_node(media: MediaSettings) -> list[Finding]:
@@ -85,4 +83,4 @@ def check_reachability(url: str, address: str, advertised: Sequence[str], media:
 
 def is_private(address: str) -> bool:
     parsed = ipaddress.ip_address(address)
-    return any(parsed in network for network in PRIVATE_NETWORKS if network.version == parsed.version)
+    return any(parsed in network for network in PRIVATE_NETWORKS)

@@ -59,9 +59,8 @@ async def check(target: CheckTarget) -> list[Finding]:
         )
     if not cluster.nats:
         findings += check_links(name for node, name in unlinked.items() if node not in reachability["unreachable"])
-    findings += check_versions(
-        nodes["about"], [node["name"] for node in nodes.get("silent", ()) if node["id"] not in unlinked]
-    )
+    older_nodes = [node["name"] for node in nodes.get("silent", ()) if node["id"] not in unlinked]
+    findings += check_versions(nodes["about"], older_nodes)
     findings += check_clocks(nodes["about"], view["nodeId"], target.settings.auth.leeway_seconds)
     return findings
 

@@ -36,9 +36,8 @@ def _check_ports(target: CheckTarget) -> list[Finding]:
             ]
         if holder and holder.name == "systemd" and address.group == "gateway":
             continue  # systemd listens on behalf of the node (deploy/systemd/palaver.socket)
-        findings.append(
-            Finding(explain_bind_error(address.group, address.host, address.port, error, str(holder or "")))
-        )
+        message = explain_bind_error(address.group, address.host, address.port, error, str(holder or ""))
+        findings.append(Finding(message))
     return findings
 
 

@@ -26,7 +26,7 @@ IDENTITY: Final = "palaver-doctor"
 
 
 _URL: Final = re.compile(
-    r"(?P<kind>stun|turn)(?P<tls>s?):(?:\[(?P<six>[^]]+)\]|(?P<name>[^:?]+))(?::(?P<port>[0-9]+))?(?:\?transport=(?P<way>\w+))?",
+    r"(?P<kind>stun|turn)(?P<tls>s?):(?:\[(?P<six>[^]]+)\]|(?P<name>[^:?]+))(?::(?P<port>[0-9]+))?(?:\?transport=(?P<transport>\w+))?",
     re.IGNORECASE,
 )
 
@@ -45,7 +45,7 @@ def parse_server(url: str) -> StunServer:
     match = _URL.fullmatch(url)
     assert match is not None, "palaver.settings.addresses is stricter"
     is_tls = bool(match["tls"])
-    is_tcp = is_tls or (match["way"] or "").lower() == "tcp"
+    is_tcp = is_tls or (match["transport"] or "").lower() == "tcp"
     port = int(match["port"] or (5349 if is_tls else 3478))
     return StunServer(url, match["kind"].lower() == "turn", is_tls, is_tcp, match["six"] or match["name"], port)
 
