@@ -67,18 +67,15 @@ class DiagnosticTool:
         if not heartbeats:
             return DiagnosticReport("heartbeats", False, ("nobody was heard",))
         min_silence = MIN_PROBE_ROUNDS * PROBE_SECONDS * len(heartbeats)
-        late = sorted(
-            (
-                (now - stats.last, node)
-                for node, stats in heartbeats.items()
-                if stats.interval and now - stats.last > max(LATE_INTERVALS * stats.interval, min_silence)
-            ),
-            reverse=True,
-        )
+        late = [
+            (now - stats.last, node)
+            for node, stats in heartbeats.items()
+            if stats.interval and now - stats.last > max(LATE_INTERVALS * stats.interval, min_silence)
+        ]
         findings = [f"{len(heartbeats) - len(late)} of {_members(len(heartbeats))} send heartbeats on time"]
         findings += [
             f"no heartbeat from {node} for {silence:.1f} s; the usual interval is {heartbeats[node].interval:.1f} s"
-            for silence, node in late
+            for silence, node in sorted(late, reverse=True)
         ]
         return DiagnosticReport("heartbeats", not late, tuple(findings))
 

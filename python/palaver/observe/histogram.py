@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+from itertools import accumulate
 from typing import Final
 
 from palaver import native
@@ -19,8 +20,5 @@ class Histogram(native.Histogram):
 
     def cumulative(self) -> list[tuple[str, float]]:
         """Return pairs of an upper limit and the number of values up to this limit, as required by Prometheus."""
-        total, pairs = 0, []
-        for bound, count in zip((*map(repr, self.bounds), "+Inf"), self.counts, strict=True):
-            total += count
-            pairs.append((bound, float(total)))
-        return pairs
+        bounds = (*map(repr, self.bounds), "+Inf")
+        return [(bound, float(total)) for bound, total in zip(bounds, accumulate(self.counts), strict=True)]

@@ -113,7 +113,6 @@ _MULTILINE_FIELDS: Final = ("exception", "stack")  # fields that can have severa
 def configure(settings: LogSettings, stream: TextIO | None = None) -> None:
     """Send all logs of the process to `stream`, by default stderr. Replaces the configuration of an earlier call."""
     out = stream or sys.stderr
-    console = settings.format == "console" or (settings.format == "auto" and out.isatty())
     shared: list[Processor] = [
         structlog.contextvars.merge_contextvars,
         structlog.stdlib.add_logger_name,
@@ -121,13 +120,13 @@ def configure(settings: LogSettings, stream: TextIO | None = None) -> None:
         structlog.processors.TimeStamper(fmt="iso", utc=True),
         structlog.processors.StackInfoRenderer(),
     ]
-    renderer: Processor = (
-        structlog.dev.ConsoleRenderer(
+    renderer: Processor
+    if settings.format == "console" or (settings.format == "auto" and out.isatty()):
+        renderer = structlog.dev.ConsoleRenderer(
             colors=out.isatty(), exception_formatter=structlog.dev.plain_traceback, pad_event_to=0
         )
-        if console
-        else structlog.processors.JSONRenderer(ensure_ascii=False)
-    )
+    else:
+        renderer = structlog.processors.JSONRenderer(ensure_ascii=False)
     handler = LogHandler(out)
     handler.setFormatter(
         structlog.stdlib.ProcessorFormatter(

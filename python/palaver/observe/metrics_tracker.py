@@ -83,11 +83,11 @@ class MetricsTracker:
             if self._has_room_for(self._heartbeats, node_id):
                 self._heartbeats[node_id] = HeartbeatStats(now)
             return
-        passed = now - stats.last
-        if passed <= 0:
+        elapsed = now - stats.last
+        if elapsed <= 0:
             return
-        stats.interval += (passed - stats.interval) * (SMOOTHING if stats.interval else 1)
-        stats.longest = max(stats.longest, passed)
+        stats.interval += (elapsed - stats.interval) * (SMOOTHING if stats.interval else 1)
+        stats.longest = max(stats.longest, elapsed)
         stats.last = now
         stats.count += 1
 

@@ -68,15 +68,16 @@ class SpanExport:
         from opentelemetry.sdk.resources import Resource
         from opentelemetry.sdk.trace import TracerProvider
         from opentelemetry.sdk.trace.export import BatchSpanProcessor
+        from opentelemetry.sdk.trace.sampling import ParentBased, TraceIdRatioBased
         from opentelemetry.trace.propagation.tracecontext import TraceContextTextMapPropagator
 
         self._exporter = _counting_exporter(exporter or _otlp_exporter(settings.endpoint))
         # The library logs every lost span and every failed export. The metrics and `_counting_exporter` summarize both.
         logging.getLogger("opentelemetry").setLevel(logging.CRITICAL)
         resource = {"service.name": "palaver", "service.version": VERSION, "service.instance.id": node}
-        self._provider = TracerProvider(
-            sampler=_sampler(settings.ratio), resource=Resource.create(resource), shutdown_on_exit=False
-        )
+        by_ratio = TraceIdRatioBased(settings.ratio)
+        sampler = ParentBased(root=by_ratio, remote_parent_sampled=by_ratio)  # respects a parent that is not sampled
+        self._provider = TracerProvider(sampler=sampler, resource=Resource.create(resource), shutdown_on_exit=False)
         self._provider.add_span_processor(
             BatchSpanProcessor(
                 self._exporter,
@@ -176,14 +177,6 @@ def _otlp_exporter(endpoint: str) -> SpanExporter:
     return OTLPSpanExporter(endpoint=endpoint, timeout=EXPORT_SECONDS)  # type: ignore[arg-type,unused-ignore] # int in older SDKs
 
 
-def _sampler(ratio: float) -> Any:
-    """Return a sampler that samples `ratio` of the traces, and none whose remote parent is marked as not sampled."""
-    from opentelemetry.sdk.trace.sampling import ParentBased, TraceIdRatioBased
-
-    share = TraceIdRatioBased(ratio)
-    return ParentBased(root=share, remote_parent_sampled=share)
-
-
 def _counting_exporter(target: SpanExporter) -> Any:
     """Return an exporter that counts the spans which `target` accepts, and logs when exports fail and recover.
 
@@ -197,16 +190,15 @@ def _counting_exporter(target: SpanExporter) -> Any:
 
         def export(self, spans: Sequence[ReadableSpan]) -> SpanExportResult:
             result = target.export(spans)
-            has_succeeded = result is SpanExportResult.SUCCESS
-            if has_succeeded:
+            if result is SpanExportResult.SUCCESS:
                 self.exported += len(spans)
+                if self.failing:
+                    self.failing = False
+                    log.info("the collector accepts spans again")
             else:
                 self.failed += len(spans)
-            if has_succeeded == self.failing:
-                self.failing = not has_succeeded
-                if has_succeeded:
-                    log.info("the collector accepts spans again")
-                else:
+                if not self.failing:
+                    self.failing = True
                     log.warning("spans cannot be exported: the collector does not accept them")
             return result
 
