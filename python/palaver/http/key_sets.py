@@ -139,10 +139,9 @@ class KeySets:
 
 
 def _describe_unusable(source: str, reasons: Sequence[str]) -> str:
-    explained = [
-        *reasons[:MAX_EXPLAINED_KEYS],
-        *([f"{len(reasons) - MAX_EXPLAINED_KEYS} more"] if len(reasons) > MAX_EXPLAINED_KEYS else []),
-    ]
+    explained = [*reasons[:MAX_EXPLAINED_KEYS]]
+    if len(reasons) > MAX_EXPLAINED_KEYS:
+        explained.append(f"{len(reasons) - MAX_EXPLAINED_KEYS} more")
     return f"a key set contains no usable key: {source} ({'; '.join(explained) or 'the set is empty'})"
 
 

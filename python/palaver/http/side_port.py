@@ -38,6 +38,7 @@ from palaver.http.pages import (
 )
 from palaver.listening import explain_bind_error
 from palaver.observe import Metric, MetricsExporter
+from palaver.settings.addresses import url_host
 from palaver.settings.groups import GatewaySettings, HttpSettings
 from palaver.settings.tls import read_certificate, server_tls
 
@@ -59,7 +60,7 @@ def websocket_upgrade(gateway: ClientGateway) -> Middleware:
 
 def _is_gateway_request(path: str, request: web.Request) -> bool:
     """Return whether a request for the gateway's `path` is a WebSocket upgrade, or a client's query why an upgrade failed."""
-    target, _, _ = request.raw_path.partition("?")
+    target = request.raw_path.partition("?")[0]
     return target == path and ("Upgrade" in request.headers or "origin" in request.query)
 
 
@@ -70,8 +71,6 @@ def _request_head(request: web.Request) -> bytes:
     fields = [name + b": " + value for name, value in request.raw_headers]
     return b"\r\n".join([line.encode("utf-8", "surrogateescape"), *fields])
 
-
-_log = logging.getLogger(__name__)
 
 CLOSE_SECONDS = 1.0
 """Time that pending requests may take when the port closes, in seconds. Normal responses take milliseconds."""
@@ -168,7 +167,7 @@ class SidePort:
         """URL of the server without a trailing slash."""
         host, port = self.address
         scheme = "http" if self._tls is None else "https"
-        return f"{scheme}://[{host}]:{port}" if ":" in host else f"{scheme}://{host}:{port}"
+        return f"{scheme}://{url_host(host)}:{port}"
 
     def prepare(self, settings: HttpSettings) -> Callable[[], None]:
         """Read a new certificate and admin token, and return a function that applies them and cannot fail.
@@ -321,7 +320,5 @@ def _is_server_error(record: logging.LogRecord) -> bool:
 
 async def _add_headers(request: web.Request, response: web.StreamResponse) -> None:
     for name, value in DEFAULT_HEADERS.items():
-        if name == "Server":
-            response.headers[name] = value  # aiohttp has already set its own name and version
-        else:
-            response.headers.setdefault(name, value)
+        response.headers.setdefault(name, value)
+    response.headers["Server"] = DEFAULT_HEADERS["Server"]  # aiohttp has already set its own name and version
