@@ -11,7 +11,6 @@ import random
 import ssl
 from collections.abc import AsyncIterator, Awaitable, Callable
 from contextlib import asynccontextmanager, suppress
-from functools import partial
 from importlib.util import find_spec
 from itertools import cycle
 from typing import TYPE_CHECKING, Final
@@ -115,12 +114,11 @@ async def _connect(
         if not isinstance(error, (OSError, errors.Error)):
             log.error("a message over NATS could not be handled", exc_info=error)
         refused = "the server refuses a subject: " if "permissions violation" in str(error) else ""
-        end(refused + (str(error) or type(error).__name__))
+        end_connection(connection_end, refused + (str(error) or type(error).__name__))
 
     async def on_closed() -> None:
-        end(CLOSED)
+        end_connection(connection_end, CLOSED)
 
-    end = partial(end_connection, connection_end)
     try:
         await client.connect(
             [server.url],

@@ -56,10 +56,9 @@ def read_private(path: Path, bound: int = MAX_BYTES) -> bytes | None:
     try:
         with path.open("rb") as file:
             mode = os.fstat(file.fileno()).st_mode
-            others = mode & 0o077
             if exposed := why_exposed(path, mode):
                 raise SettingsError(exposed)
-            if others:
+            if mode & 0o070:
                 _close_to_group(path, file.fileno(), mode & 0o700)
             data = file.read(bound + 1)
     except FileNotFoundError:
@@ -87,20 +86,19 @@ def lock_directory(directory: Path) -> Iterator[None]:
 
 def why_exposed(path: Path, mode: int) -> str:
     """Return an error message if users other than the owner and its group can access a secret, or an empty string."""
-    return (
-        f"{path}: the file contains a secret, but other users can read it; run chmod 600 {path}" if mode & 0o007 else ""
-    )
+    if mode & 0o007:
+        return f"{path}: the file contains a secret, but other users can read it; run chmod 600 {path}"
+    return ""
 
 
 def _close_to_group(path: Path, descriptor: int, mode: int) -> None:
     try:
         os.fchmod(descriptor, mode)
     except OSError as error:
-        reason = error.strerror or error
         _log.warning(
             "%s: the file contains a secret, but its group can read it, and the permissions cannot be changed: %s",
             path,
-            reason,
+            error.strerror or error,
         )
 
 

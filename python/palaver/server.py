@@ -84,10 +84,10 @@ def make_token(key_id: str, secret: str, identity: str, room: str = "", *, secon
     video |= {_GRANTS[name]: claims.pop(name) for name in [*claims] if name in _GRANTS}
     names = [*_GRANTS, *_CLAIMS]
     for name in claims | video:
-        if name not in names and (meant := get_close_matches(name, names, 1, 0.8)):
-            raise ValueError(f"there is no claim {name}; did you mean {meant[0]}?")
+        if name not in names and (suggestions := get_close_matches(name, names, 1, 0.8)):
+            raise ValueError(f"there is no claim {name}; did you mean {suggestions[0]}?")
     known = {"iss": key_id, "sub": identity, "iat": now, "exp": now + seconds, "video": video}
-    signed = ".".join(_encode(_json(each)) for each in ({"alg": "HS256", "typ": "JWT"}, known | claims))
+    signed = ".".join(_encode(_json(part)) for part in ({"alg": "HS256", "typ": "JWT"}, known | claims))
     return f"{signed}.{_signature(signed, secret_variants(secret)[0])}"
 
 
@@ -95,13 +95,13 @@ def read_token(token: str, keys: Mapping[str, str]) -> dict[str, Any]:
     """Verify a token and return its claims. `keys` maps key ids to secrets. Raise BadSignature if the token is invalid."""
     signed, _, signature = token.strip().removeprefix("Bearer ").rpartition(".")
     try:
-        header, claims = (json.loads(_decode(each)) for each in signed.split("."))
+        header, claims = (json.loads(_decode(part)) for part in signed.split("."))
         algorithm, secret = header["alg"], keys[claims["iss"]]
         # This addition raises TypeError for values that are not numbers.
         ends, begins = claims["exp"] + 0, (claims.get("nbf") or 0) + 0
     except (ValueError, KeyError, TypeError, RecursionError) as error:
         raise BadSignature("this is no token of a known key") from error
-    if algorithm != "HS256" or not any(_same(signature, _signature(signed, each)) for each in secret_variants(secret)):
+    if algorithm != "HS256" or not any(_same(signature, _signature(signed, key)) for key in secret_variants(secret)):
         raise BadSignature("the signature is another key's")
     if not begins - LEEWAY_SECONDS <= time.time() <= ends + LEEWAY_SECONDS:
         raise BadSignature("the token has expired, or does not hold yet: see that both clocks are right")
@@ -131,8 +131,8 @@ def _read_signed(body: bytes, authorization: str, keys: Mapping[str, str]) -> di
     digest = base64.b64encode(hashlib.sha256(body).digest()).decode()
     if not _same(str(claims.get("sha256")), digest):
         raise BadSignature("the body is not the one that was signed")
-    said: dict[str, Any] = json.loads(body)
-    return said
+    content: dict[str, Any] = json.loads(body)
+    return content
 
 
 class Admin:
@@ -234,11 +234,11 @@ class Admin:
         """Close a room and disconnect all participants."""
         return self.call("DELETE", _path(room))
 
-    def _all(self, path: str, what: str, **query: Any) -> list[dict[str, Any]]:
+    def _all(self, path: str, field: str, **query: Any) -> list[dict[str, Any]]:
         found: list[dict[str, Any]] = []
         while True:
             page = self.call("GET", path, **query)
-            found += page[what]
+            found += page[field]
             if not page.get("cursor"):
                 return found
             query["cursor"] = page["cursor"]

@@ -251,8 +251,8 @@ class Worker:
             self._has_news.clear()
             if client.state == "joined":
                 ended = [job for at, job in self._outcomes if time.monotonic() < at + OUTCOME_SECONDS]
-                unseen = [*ended, *(job for job in self._jobs.values() if not job._has_joined)]
-                newest = sorted(unseen, key=lambda job: job._number)[-MAX_REPORTED_OFFERS:]
+                unjoined = [*ended, *(job for job in self._jobs.values() if not job._has_joined)]
+                newest = sorted(unjoined, key=lambda job: job._number)[-MAX_REPORTED_OFFERS:]
                 offers = [{"job": job.id, "number": job._number, "state": job._progress} for job in newest]
                 jobs = len(self._jobs)
                 await _report(client, jobs=jobs, free=max(0, self._max_jobs - jobs), offers=offers)
