@@ -64,6 +64,7 @@ class SimulatedMediaNode:
         self.producers: dict[str, tuple[TransportHandle, bool]] = {}
         """Transport and paused state by producer."""
         self.consumers: dict[str, tuple[TransportHandle, str, bool]] = {}
+        self.sync_groups: dict[str, str] = {}
         self.layers: dict[str, tuple[int, int, int]] = {}
         """Preferred layers by consumer: spatial, temporal and priority."""
         self.offered: set[TransportHandle] = set()
@@ -114,6 +115,7 @@ class SimulatedMediaNode:
         self, handle: TransportHandle, consumer: str, producer: str, kind: str, paused: bool, sync_group: str = ""
     ) -> None:
         self.consumers.setdefault(consumer, (handle, producer, paused))
+        self.sync_groups.setdefault(consumer, sync_group)
 
     def pause_producer(self, room: str, producer: str, paused: bool) -> None:
         if producer in self.producers:

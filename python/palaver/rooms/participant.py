@@ -268,6 +268,12 @@ class Consumer(Struct, eq=False):
     temporal: int = 7
     first_result: CreateConsumerResult | None = None
     """Cached reply to createConsumer, returned again if the client repeats the request."""
+    is_synced: bool = True
+    """Whether the subscriber plays the track in sync with the other tracks of the producer's `sync_group`."""
+
+    @property
+    def sync_group(self) -> str:
+        return self.source.sync_group if self.is_synced else ""
 
     @property
     def producer(self) -> str:

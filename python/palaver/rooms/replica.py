@@ -119,6 +119,7 @@ class ConsumerRecord(Record, frozen=True):
     first_result: CreateConsumerResult | None
     of: tuple[str, str]
     """Consumed producer: the peer id of its publisher, and its producer id."""
+    is_synced: bool = True
 
 
 class SessionRecord(Record, frozen=True):

@@ -213,7 +213,7 @@ def declare_media(room: Room, participant: Participant, transport: str, media: M
             media.produce(handle, producer.media_id, producer.kind, producer.mid, producer.paused, producer.is_voice)
     for consumer in participant.consumers.values():
         if consumer.transport == transport:
-            source, group = consumer.source.media_id, consumer.source.sync_group
+            source, group = consumer.source.media_id, consumer.sync_group
             media.consume(handle, consumer.media_id, source, consumer.kind, consumer.paused, group)
             room.media.apply_layers(consumer)
 

@@ -122,6 +122,21 @@ def test_the_next_media_node_knows_how_large_a_picture_is_to_be(call: Call) -> N
     assert call.cluster.nodes[carrier].engine.layers[consumer.media_id][:2] == (0, 1)
 
 
+@pytest.mark.parametrize("sync", [True, False])
+def test_the_next_media_node_knows_whether_a_consumer_is_played_in_sync(call: Call, sync: bool) -> None:
+    call.begin()
+    room = call.cluster.nodes[call.owner].plane.sessions.rooms["room"]
+    consumers = room.participants[call.bob.peer].consumers
+    (first,) = consumers.values()
+    call.bob.client.call("closeConsumer", id=first.id)
+    call.bob.client.call("createConsumer", producer=first.producer, transport=first.transport, sync=sync)
+    (consumer,) = consumers.values()
+    call.cluster.kill(call.home)
+    call.run(0.3)
+    (carrier,) = call.media_nodes
+    assert bool(call.cluster.nodes[carrier].engine.sync_groups[consumer.media_id]) == sync
+
+
 def test_a_media_node_that_falls_silent_is_replaced_within_two_seconds(call: Call) -> None:
     call.begin()
     call.bob.client.take()

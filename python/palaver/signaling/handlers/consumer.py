@@ -95,18 +95,14 @@ class ConsumerHandler:
             priority=item.priority,
             spatial=(item.layers or {}).get("spatial", MAX_LAYER),
             temporal=(item.layers or {}).get("temporal", 7),
+            is_synced=item.sync,
         )
         room.media.add_consumer(participant, consumer)
         media = self.streams.find_node(room, participant.session.sink)
         if media is not None:
             handle = room.media.handle(participant, consumer.transport)
             consumer.mid = media.consume(
-                handle,
-                consumer.media_id,
-                producer.media_id,
-                consumer.kind,
-                consumer.paused,
-                producer.sync_group if item.sync else "",
+                handle, consumer.media_id, producer.media_id, consumer.kind, consumer.paused, consumer.sync_group
             )
             room.media.apply_layers(consumer)
         consumer.first_result = CreateConsumerResult(
