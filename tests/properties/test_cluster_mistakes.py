@@ -101,7 +101,7 @@ def a_node_stands_still() -> None:
 MISTAKES: dict[str, tuple[Patches, Callable[[], None]]] = {
     "a new node decides rooms before it knows the others": ({(Roster, "__init__"): settled_at_once}, histories),
     "a seat that another has changed is not copied": (
-        {(Room, "mark_changed"): lambda room, peer: None if room.changes is None else room.log.stir()},
+        {(Room, "mark_changed"): lambda room, peer: None if room.dirty_records is None else room.log.stir()},
         histories,
     ),
     "clients are shown what the successor has not": (
