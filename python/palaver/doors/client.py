@@ -7,8 +7,10 @@ import logging
 from typing import Any, Final, Protocol, Self, TypeVar
 
 import msgspec
+from aiohttp import web
 from msgspec import Raw, Struct
 
+from palaver.doors.requests import address_of, host_of
 from palaver.errors import PalaverError
 from palaver.gateway import ClientGateway
 from palaver.native import Outbox
@@ -63,7 +65,7 @@ class _EventSequence(Struct):
 
 
 _decode: Final = msgspec.msgpack.Decoder(_ReplyOrEvent).decode
-_position: Final = msgspec.msgpack.Decoder(_EventSequence).decode
+_decode_sequence: Final = msgspec.msgpack.Decoder(_EventSequence).decode
 _encode: Final = msgspec.msgpack.Encoder().encode
 
 EVENTS: Final[dict[str, type[events.Event]]] = {}
@@ -94,13 +96,12 @@ class InProcessClient(Outbox):
     __slots__ = (
         "_can_resume",
         "_closing",
+        "_deferred",
         "_gateway",
-        "_held",
+        "_last_id",
         "_listener",
         "_pending",
         "_ping_seconds",
-        "_requests",
-        "_resume",
         "address",
         "authenticated",
         "bearer",
@@ -108,6 +109,7 @@ class InProcessClient(Outbox):
         "host",
         "id",
         "is_open",
+        "resume_point",
         "seen",
         "wheel_slot",
     )
@@ -116,22 +118,16 @@ class InProcessClient(Outbox):
         return super().__new__(cls, gateway.table.outboxes)
 
     def __init__(
-        self,
-        gateway: ClientGateway,
-        listener: ClientListener,
-        *,
-        address: str,
-        host: str,
-        can_resume: bool = True,
+        self, gateway: ClientGateway, listener: ClientListener, request: web.Request, *, can_resume: bool = True
     ) -> None:
-        """Connect to the node. `address` is the external client's IP address, and `host` the host name in its request.
+        """Connect to the node with the IP address and the host name of the external client's `request`.
 
         `can_resume` is whether the external client's protocol can resume a session on another connection.
         """
         table = gateway.table
         self.id = table.next_id()
-        self.address = address
-        self.host = host
+        self.address = address_of(gateway, request)
+        self.host = host_of(request)
         self.binary = True
         self.bearer: str | None = None
         self.authenticated = False
@@ -144,32 +140,38 @@ class InProcessClient(Outbox):
         self._can_resume = can_resume
         self._gateway = gateway
         self._listener = listener
-        self._requests = 0
+        self._last_id = 0
         self._pending: dict[int, asyncio.Future[Raw]] = {}
-        self._held: list[bytes] = []
+        self._deferred: list[bytes] = []
         """Encoded requests that are deferred until the node has caught up after a stall of its process."""
         self._closing: tuple[int, str] | None = None
         self._ping_seconds = 0.0
-        self._resume: Resume | None = None
+        self.resume_point: Resume | None = None
+        """Ticket and last sequence number with which a later join can resume the session. None before the first join."""
         table.add(self, table.clock() + table.settings.handshake_seconds)
         table.handler.connected(self)
 
     # --- for the door ---
 
-    @property
-    def resume_point(self) -> Resume | None:
-        """Ticket and last sequence number with which a later join can resume the session. None before the first join."""
-        return self._resume
-
     async def call(self, method: str, params: Params, result: type[R]) -> R:
         """Send a request and return its result. Raise RequestRefused, also if the connection ends before the reply."""
-        reply = await self._request(method, params)
-        return msgspec.msgpack.decode(reply, type=result)
+        if not self.is_open:
+            raise RequestRefused("the connection is closed", "unavailable")
+        id = self._last_id + 1
+        reply = self._pending[id] = asyncio.get_running_loop().create_future()
+        try:
+            self._send(method, params)
+            async with asyncio.timeout(REPLY_SECONDS):
+                return msgspec.msgpack.decode(await reply, type=result)
+        except TimeoutError:
+            raise RequestRefused(f"no reply to {method} within {REPLY_SECONDS:g} s", "timeout") from None
+        finally:
+            del self._pending[id]
 
     async def join(self, params: Join) -> JoinResult:
         """Join a room, and start the heartbeats that keep the session alive."""
         joined = await self.call("join", params, JoinResult)
-        self._resume = Resume(joined.session.ticket, joined.seq, joined.room.epoch)
+        self.resume_point = Resume(joined.session.ticket, joined.seq, joined.room.epoch)
         self._ping_seconds = joined.session.ping_ms / 1000
         table = self._gateway.table
         if self.is_open:
@@ -227,42 +229,27 @@ class InProcessClient(Outbox):
 
     def handle_deadline(self, now: float) -> float | None:
         """Send a heartbeat and return the next deadline, or close the connection if it has not joined a room in time."""
-        if self._resume is None:
+        if self.resume_point is None:
             self.close(CloseCode.BAD_TOKEN, "no join in time")
             return None
-        seen = self._resume.last_seq if self.seen is None else self.seen
+        seen = self.resume_point.last_seq if self.seen is None else self.seen
         self._send("heartbeat", Heartbeat(t=now, seq_seen=seen))
         return now + self._ping_seconds
 
     def feed_deferred(self, data: bytes) -> None:
         """Submit the requests that were deferred while the node caught up after a stall. `data` is unused."""
-        held, self._held = self._held, []
+        requests, self._deferred = self._deferred, []
         if self.is_open:
-            self._gateway.handle_messages(self, held)
+            self._gateway.handle_messages(self, requests)
 
     # --- details ---
 
-    async def _request(self, method: str, params: Params) -> Raw:
-        if not self.is_open:
-            raise RequestRefused("the connection is closed", "unavailable")
-        reply: asyncio.Future[Raw] = asyncio.get_running_loop().create_future()
-        number = self._requests + 1
-        self._pending[number] = reply
-        try:
-            self._send(method, params)
-            async with asyncio.timeout(REPLY_SECONDS):
-                return await reply
-        except TimeoutError:
-            raise RequestRefused(f"no reply to {method} within {REPLY_SECONDS:g} s", "timeout") from None
-        finally:
-            self._pending.pop(number, None)
-
     def _send(self, method: str, params: Params) -> None:
-        self._requests += 1
-        request = {"jsonrpc": "2.0", "id": self._requests, "method": method, "params": params}
+        self._last_id += 1
+        request = {"jsonrpc": "2.0", "id": self._last_id, "method": method, "params": params}
         table = self._gateway.table
         if table.may_read is not None and not table.may_read():
-            self._held.append(_encode(request))
+            self._deferred.append(_encode(request))
             table.deferred_data[self] = b""
         else:
             self._gateway.handle_messages(self, [_encode(request)])
@@ -270,8 +257,8 @@ class InProcessClient(Outbox):
     def _receive(self, message: bytes) -> None:
         incoming = _decode(message)
         if incoming.method:
-            if self._resume is not None:
-                self._resume.last_seq = _position(incoming.params).seq or self._resume.last_seq
+            if self.resume_point is not None:
+                self.resume_point.last_seq = _decode_sequence(incoming.params).seq or self.resume_point.last_seq
             event = EVENTS.get(incoming.method)
             if event is not None:
                 self._listener.on_event(MSGPACK.decode_event(event, bytes(incoming.params)))
@@ -279,10 +266,9 @@ class InProcessClient(Outbox):
         reply = self._pending.get(incoming.id or 0)
         if reply is None or reply.done():
             return
-        if incoming.error is None:
+        if (error := incoming.error) is None:
             reply.set_result(incoming.result)
         else:
-            error = incoming.error
             reply.set_exception(RequestRefused(error.message, str(error.data.get("reason", ""))))
 
     def _end(self, code: int, reason: str) -> None:

@@ -45,17 +45,18 @@ class Doors:
             from palaver.doors.livekit.agent_dispatch import AgentDispatchService
             from palaver.doors.livekit.agent_worker import AgentWorkerDoor
             from palaver.doors.livekit.door import LiveKitDoor
-            from palaver.doors.livekit.room_service import AdminTokens, RoomService
+            from palaver.doors.livekit.room_service import AdminClient, AdminTokens, RoomService
             from palaver.doors.livekit.twirp import TwirpServer
 
+            admin = AdminClient(administer)
             livekit = LiveKitDoor(gateway, plane)
             services = {
-                "RoomService": RoomService(administer).methods,
-                "AgentDispatchService": AgentDispatchService(administer).methods,
+                "RoomService": RoomService(admin).methods,
+                "AgentDispatchService": AgentDispatchService(admin).methods,
             }
-            tokens = AdminTokens(plane, administer)
+            tokens = AdminTokens(plane, admin)
             twirp = TwirpServer(tokens.verify, services)
-            workers = AgentWorkerDoor(gateway, plane, administer, create_agent_token)
+            workers = AgentWorkerDoor(gateway, plane, admin, create_agent_token)
             paths += [*livekit.PATHS, *twirp.PATHS, *workers.PATHS]
             routes += [*livekit.routes(), *twirp.routes(), *workers.routes()]
             self.operations += (*tokens.operations, *workers.operations)

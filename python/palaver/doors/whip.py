@@ -23,7 +23,7 @@ from palaver.admin import AdminResponse
 from palaver.admin.operation import Operation, OperationCall
 from palaver.admin.requests import AdminRequest, encode_result, error_response
 from palaver.doors.client import InProcessClient, RequestRefused
-from palaver.doors.requests import HTTP_STATUS, address_of, bearer_of, host_of
+from palaver.doors.requests import HTTP_STATUS, address_of, bearer_of
 from palaver.gateway import ClientGateway
 from palaver.protocol import events
 from palaver.protocol.errors import ProtocolError
@@ -83,12 +83,12 @@ class PatchResult(Result):
 class MediaSession:
     """Session of one encoder or player in a room. Ends with a DELETE request, or when the media connection fails."""
 
-    def __init__(self, gateway: ClientGateway, address: str, host: str, ended: Callable[[], None]) -> None:
-        self.client = InProcessClient(gateway, self, address=address, host=host, can_resume=False)
+    def __init__(self, gateway: ClientGateway, request: web.Request, on_end: Callable[[], object]) -> None:
+        self.client = InProcessClient(gateway, self, request, can_resume=False)
         self.room = ""
         self.generation = 1
         """Counter of ICE sessions, which increases with each ICE restart. Sent to the client as the ETag."""
-        self._ended = ended
+        self._on_end = on_end
         self._token = ""
         self._name: str | None = None
         """Display name for a guest whose invitation has none."""
@@ -163,13 +163,10 @@ class MediaSession:
         self._offered, self.generation = offered, offer.generation
         return PatchResult(_fragment(answer.sdp), self.generation)
 
-    async def end(self) -> None:
-        await self.client.leave()
-
     def on_event(self, event: events.Event) -> None:
         match event:
             case events.TransportState(state="failed"):  # encoders and players often end without a DELETE
-                self._start(self.end())
+                self._start(self.client.leave())
             case events.ProducerAdded() if self._sections:
                 self._available[event.id] = event
                 self._start(self._select())
@@ -181,7 +178,7 @@ class MediaSession:
     def on_close(self, code: int, reason: str) -> None:
         for task in self._tasks:
             task.cancel()
-        self._ended()
+        self._on_end()
 
     def _start(self, work: Coroutine[Any, Any, None]) -> None:
         async def run() -> None:
@@ -194,16 +191,16 @@ class MediaSession:
         self._tasks.add(task)
         task.add_done_callback(self._tasks.discard)
 
-    async def _authorize(self, room: str, token: str, kind: str) -> dict[str, Any]:
-        """Authenticate and return the grants. `kind` is the display name for a guest without a name. Raise RequestRefused."""
-        known = await self.client.call("auth", Auth(token), AuthResult)
-        self.room = room or known.grants["room"]
+    async def _authorize(self, room: str, token: str, guest_name: str) -> dict[str, Any]:
+        """Authenticate and return the grants. `guest_name` is used for a guest without a name. Raise RequestRefused."""
+        auth = await self.client.call("auth", Auth(token), AuthResult)
+        self.room = room or auth.grants["room"]
         if not self.room:
-            rule = "neither the URL nor the token names a room: add one to the URL, as in /whip/studio"
-            raise RequestRefused(rule, "invalid_params")
+            message = "neither the URL nor the token names a room: add one to the URL, as in /whip/studio"
+            raise RequestRefused(message, "invalid_params")
         is_guest = _INVITATION.fullmatch(token.partition("~")[0]) is not None
-        self._token, self._name = token, kind if is_guest and not known.name else None
-        return known.grants
+        self._token, self._name = token, guest_name if is_guest and not auth.name else None
+        return auth.grants
 
     async def _join(
         self, offer: str, direction: Literal["send", "recv"], producers: list[CreateProducer]
@@ -322,17 +319,16 @@ class WhipDoor:
             offer = await _body(request, SDP)
         except ProtocolError as error:
             return _refusal(_BODY_STATUS[error.reason], str(error))
-        address = address_of(self._gateway, request)
-        if (full := self._gateway.capacity_refusal(address)) is not None:
+        if (full := self._gateway.capacity_refusal(address_of(self._gateway, request))) is not None:
             return _refusal(full.status, full.reason)
         path = request.path.split("/")[1]
         id = f"{self._node()}-{secrets.token_urlsafe(12)}"
-        session = MediaSession(self._gateway, address, host_of(request), lambda: self._forget(id))
+        session = MediaSession(self._gateway, request, lambda: self._sessions.pop(id, None))
         self._sessions[id] = session
         try:
             joined = await (session.publish if path == "whip" else session.watch)(room, token, offer)
         except (RequestRefused, SdpError) as error:
-            await session.end()
+            await session.client.leave()
             reason = error.reason if isinstance(error, RequestRefused) else "bad_sdp"
             return _refusal(STATUS.get(reason, 400), str(error))
         headers = CORS | {
@@ -359,7 +355,7 @@ class WhipDoor:
             return _refusal(400, "the fragment needs a=ice-ufrag and a=ice-pwd")
         version = request.headers.get("If-Match", "*").removeprefix("W/").strip('"')
         body = PatchBody(credentials["ice-ufrag"], credentials["ice-pwd"], version)
-        answer = await self._do(self.operations[0], request, body)
+        answer = await self._execute(self.operations[0], request, body)
         if answer.status != HTTPStatus.OK:
             return _refusal_of(answer)
         result = msgspec.json.decode(answer.body, type=PatchResult)
@@ -369,19 +365,19 @@ class WhipDoor:
         return web.Response(body=result.fragment.encode(), content_type=FRAGMENT, headers=headers)
 
     async def _answer_delete(self, request: web.Request) -> web.Response:
-        answer = await self._do(self.operations[1], request, None)
+        answer = await self._execute(self.operations[1], request, None)
         # Some clients close the media connection first, which ends the session, too.
         if answer.status not in (HTTPStatus.OK, HTTPStatus.NOT_FOUND):
             return _refusal_of(answer)
         return web.Response(headers=CORS)
 
-    async def _do(self, operation: Operation, request: web.Request, body: PatchBody | None) -> AdminResponse:
+    async def _execute(self, operation: Operation, request: web.Request, body: PatchBody | None) -> AdminResponse:
         """Execute an operation at the node that has the session."""
         path = dict(request.match_info)
         node = path["session"].partition("-")[0]
         if node != self._node():
-            asked = AdminRequest(operation.id, path, {}, b"" if body is None else msgspec.json.encode(body))
-            answer = await self._ask_node(node, msgspec.msgpack.encode(asked))
+            forwarded = AdminRequest(operation.id, path, {}, b"" if body is None else msgspec.json.encode(body))
+            answer = await self._ask_node(node, msgspec.msgpack.encode(forwarded))
             return answer or error_response(ProtocolError("not_found", "the node that had this session is gone"))
         try:
             return encode_result(operation, await operation.execute(OperationCall(path, None, body)))
@@ -397,7 +393,7 @@ class WhipDoor:
             raise ProtocolError(error.reason, str(error)) from None
 
     async def _end(self, call: OperationCall) -> Empty:
-        await self._session(call).end()
+        await self._session(call).client.leave()
         return EMPTY
 
     def _session(self, call: OperationCall) -> MediaSession:
@@ -405,9 +401,6 @@ class WhipDoor:
         if session is None:
             raise ProtocolError("not_found", "there is no such session; it may have ended")
         return session
-
-    def _forget(self, id: str) -> None:
-        self._sessions.pop(id, None)
 
 
 _BODY_STATUS: Final = {"invalid_request": 415, "too_large": 413, "bad_sdp": 400}

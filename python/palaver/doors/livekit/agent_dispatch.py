@@ -5,27 +5,22 @@ A LiveKit dispatch corresponds to one job of a room. Each method calls the admin
 
 from __future__ import annotations
 
-from collections.abc import Mapping
-
 from livekit.protocol import agent_dispatch as api
 from livekit.protocol.agent import JS_PENDING, JS_RUNNING, JT_ROOM, Job, JobState
 from livekit.protocol.models import Room
 
 from palaver.admin.agents import JobList
 from palaver.admin.schemas import JobView
-from palaver.doors.livekit.room_service import AdminApi, Administer, require_admin
+from palaver.doors.livekit.room_service import AdminClient, require_admin
 from palaver.doors.livekit.twirp import Method, TwirpError
 from palaver.rooms.jobs import ROOM_AGENT
 from palaver.rooms.rights import Claims
 
 
 class AgentDispatchService:
-    def __init__(self, administer: Administer) -> None:
-        self._call = AdminApi(administer)
-
-    @property
-    def methods(self) -> Mapping[str, Method]:
-        return {
+    def __init__(self, admin: AdminClient) -> None:
+        self._call = admin
+        self.methods = {
             "CreateDispatch": Method(api.CreateAgentDispatchRequest, self.create_dispatch),
             "ListDispatch": Method(api.ListAgentDispatchRequest, self.list_dispatch),
             "DeleteDispatch": Method(api.DeleteAgentDispatchRequest, self.delete_dispatch),
@@ -49,8 +44,8 @@ class AgentDispatchService:
             if error.code != "not_found":
                 raise
             jobs = []
-        found = [_dispatch(request.room, job) for job in jobs if request.dispatch_id in ("", job.id)]
-        return api.ListAgentDispatchResponse(agent_dispatches=found)
+        dispatches = [_dispatch(request.room, job) for job in jobs if request.dispatch_id in ("", job.id)]
+        return api.ListAgentDispatchResponse(agent_dispatches=dispatches)
 
     async def delete_dispatch(self, request: api.DeleteAgentDispatchRequest, claims: Claims) -> api.AgentDispatch:
         """End a job and disconnect its agent."""

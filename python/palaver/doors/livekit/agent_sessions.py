@@ -53,8 +53,8 @@ class AgentSessions:
             case "stream_chunk":
                 chunk = packet.stream_chunk
                 data = self._streams.get((sender.peer, chunk.stream_id))
-                is_report = sender.identity in room.jobs
-                if data is not None and is_report and len(data) + len(chunk.content) <= MAX_STREAM_BYTES:
+                is_agent = sender.identity in room.jobs
+                if data is not None and is_agent and len(data) + len(chunk.content) <= MAX_STREAM_BYTES:
                     data += chunk.content
                 return data is not None
             case "stream_trailer":
@@ -90,6 +90,6 @@ def _store(job: Job, report: bytes) -> bool:
     if not text or message.role not in ROLES:
         return False
     job.chat.append(ChatMessage(ROLES[message.role], text[-MAX_CHAT:]))
-    while sum(len(known.content) for known in job.chat) > MAX_CHAT:
+    while sum(len(stored.content) for stored in job.chat) > MAX_CHAT:
         del job.chat[0]
     return True

@@ -24,7 +24,8 @@ import math
 import re
 import secrets
 import time
-from collections.abc import Awaitable, Callable, Coroutine
+from collections.abc import Callable, Coroutine
+from functools import partial
 from http import HTTPStatus
 from typing import Any, Final, cast
 
@@ -37,9 +38,9 @@ from livekit.protocol.models import ParticipantInfo, Room
 from palaver.admin.operation import Operation, OperationCall
 from palaver.doors.client import ClientListener, InProcessClient, RequestRefused
 from palaver.doors.livekit.participant import AGENT_STORE, SERVER_INFO
-from palaver.doors.livekit.room_service import AdminApi, Administer
+from palaver.doors.livekit.room_service import AdminClient
 from palaver.doors.livekit.twirp import TwirpError
-from palaver.doors.requests import address_of, bearer_of, claims_of, host_of
+from palaver.doors.requests import address_of, bearer_of, claims_of
 from palaver.doors.server import DoorConnection
 from palaver.gateway import ClientGateway
 from palaver.protocol import events
@@ -100,16 +101,12 @@ class AgentWorkerDoor:
     PATHS: Final = ("/agent",)
 
     def __init__(
-        self,
-        gateway: ClientGateway,
-        plane: SignalingPlane,
-        administer: Administer,
-        create_token: CreateToken,
+        self, gateway: ClientGateway, plane: SignalingPlane, admin: AdminClient, create_token: CreateToken
     ) -> None:
         self._gateway = gateway
         self._verify = plane.auth.verify_server
         self._rooms = plane.sessions.rooms
-        self._call = AdminApi(administer)
+        self._admin = admin
         self._create_token = create_token
         self.operations = (
             Operation("GET", "/v1/rooms/{room}/agents/{job}/chat", "getAgentChat",
@@ -132,21 +129,6 @@ class AgentWorkerDoor:
         seat = None if room is None else room.participants.get(room.peer_of.get(call.path["job"], ""))
         return AcceptedOffer(0 if seat is None or seat.session.claims is None else seat.session.claims.job)
 
-    async def _find_holder(self, room: str, job: str) -> int:
-        """Return the number of the job offer that the job's current agent accepted, or 0 if unknown."""
-        try:
-            return (await self._call("getAgentSeat", AcceptedOffer, room=room, job=job)).number
-        except TwirpError:
-            return 0
-
-    async def _find_chat(self, room: str, job: str) -> list[ChatMessage]:
-        """Fetch the conversation of a job's previous agents from the node that owns the room. Return [] on failure."""
-        try:
-            return (await self._call("getAgentChat", Conversation, room=room, job=job)).messages
-        except TwirpError as error:
-            log.warning("an agent starts without the conversation so far: %s", error, extra={"job": job})
-            return []
-
     async def _serve(self, request: web.Request) -> web.StreamResponse:
         refusal = self._gateway.capacity_refusal(address_of(self._gateway, request))
         if refusal is not None:
@@ -158,8 +140,8 @@ class AgentWorkerDoor:
         if not claims.grants.agent:
             return web.Response(status=HTTPStatus.UNAUTHORIZED, text="the token lacks the grant agent")
         if claims.grants.room:  # offers contain tokens for other rooms
-            rule = "the token is for one room only: workers need a token without a room"
-            return web.Response(status=HTTPStatus.UNAUTHORIZED, text=rule)
+            message = "the token is for one room only: workers need a token without a room"
+            return web.Response(status=HTTPStatus.UNAUTHORIZED, text=message)
         websocket = web.WebSocketResponse(
             autoping=False,
             compress=False,
@@ -167,12 +149,8 @@ class AgentWorkerDoor:
             max_msg_size=self._gateway.settings.max_message_bytes,
         )
         await websocket.prepare(request)
-
-        def connect(listener: ClientListener) -> InProcessClient:
-            address = address_of(self._gateway, request)
-            return InProcessClient(self._gateway, listener, address=address, host=host_of(request))
-
-        worker = AgentWorker(websocket, connect, self._create_token, self._find_chat, self._find_holder)
+        connect = partial(InProcessClient, self._gateway, request=request)
+        worker = AgentWorker(websocket, connect, self._admin, self._create_token)
         try:
             if await worker.register():
                 cast(DoorConnection, request.protocol).release()
@@ -191,23 +169,16 @@ class AgentWorker:
         self,
         websocket: web.WebSocketResponse,
         connect: Callable[[ClientListener], InProcessClient],
+        admin: AdminClient,
         create_token: CreateToken,
-        find_chat: Callable[[str, str], Awaitable[list[ChatMessage]]],
-        find_holder: Callable[[str, str], Awaitable[int]],
     ) -> None:
-        """Connect an in-process client for the worker.
-
-        `find_chat` and `find_holder` take a room and a job id. `find_chat` returns the job's conversation so far, and
-        `find_holder` the number of the job offer with which the current agent joined.
-        """
         self.id = f"AW_{secrets.token_hex(6)}"
         self.name = ""
         self._type = agent.JT_ROOM
         self._websocket = websocket
         self._connect = connect
         self._create_token = create_token
-        self._find_chat = find_chat
-        self._find_holder = find_holder
+        self._admin = admin
         self._running: dict[str, tuple[str, str, int]] = {}
         """Room, job id and offer number of the assigned jobs, by LiveKit's job id."""
         self._is_checking = False
@@ -305,7 +276,7 @@ class AgentWorker:
     async def _terminate(self, job: str) -> None:
         await self._send(termination=agent.JobTermination(job_id=job))
 
-    def _start(self, work: Coroutine[Any, Any, None]) -> asyncio.Task[None]:
+    def _start(self, work: Coroutine[Any, Any, object]) -> asyncio.Task[None]:
         async def run() -> None:
             try:
                 await work
@@ -326,10 +297,7 @@ class AgentWorker:
 
     def on_close(self, code: int, reason: str) -> None:
         """Close the worker's WebSocket after its session for job offers has ended, so that the worker registers again."""
-        self._start(self._end())
-
-    async def _end(self) -> None:
-        await self._websocket.close(code=CloseCode.SHUTDOWN)
+        self._start(self._websocket.close(code=CloseCode.SHUTDOWN))
 
     async def _report(self) -> None:
         """Ping the worker in a loop. After each pong, report its load for job scheduling, and keep its accepted jobs alive."""
@@ -377,8 +345,7 @@ class AgentWorker:
             self._answers.pop(id, None)
         if not response.available:
             return
-        accepted = AcceptedJob(self._connect, lambda: self._release(id))
-        self._accepted[id] = accepted
+        accepted = self._accepted[id] = AcceptedJob(self._connect, lambda: self._release(id))
         try:
             ticket = await accepted.join(offer, response)
         except RequestRefused as error:
@@ -396,9 +363,9 @@ class AgentWorker:
         self._remember(job)
 
     def _remember(self, job: agent.Job) -> None:
-        number = re.fullmatch(r"AJ_\w{12}_([0-9]{1,19})", job.id)
-        if number is not None and len(self._running) < MAX_RUNNING:
-            self._running[job.id] = job.room.name[:128], job.dispatch_id[:128], int(number[1])
+        match = re.fullmatch(r"AJ_\w{12}_([0-9]{1,19})", job.id)
+        if match is not None and len(self._running) < MAX_RUNNING:
+            self._running[job.id] = job.room.name[:128], job.dispatch_id[:128], int(match[1])
 
     async def _terminate_replaced(self) -> None:
         """Tell the worker to terminate each job that a newer agent has taken over.
@@ -412,6 +379,21 @@ class AgentWorker:
                     await self._terminate(id)
         finally:
             self._is_checking = False
+
+    async def _find_holder(self, room: str, job: str) -> int:
+        """Return the number of the job offer that the job's current agent accepted, or 0 if unknown."""
+        try:
+            return (await self._admin("getAgentSeat", AcceptedOffer, room=room, job=job)).number
+        except TwirpError:
+            return 0
+
+    async def _find_chat(self, room: str, job: str) -> list[ChatMessage]:
+        """Fetch the conversation of a job's previous agents from the node that owns the room. Return [] on failure."""
+        try:
+            return (await self._admin("getAgentChat", Conversation, room=room, job=job)).messages
+        except TwirpError as error:
+            log.warning("an agent starts without the conversation so far: %s", error, extra={"job": job})
+            return []
 
     def _release(self, id: str) -> None:
         """Remove an accepted job whose placeholder client has closed. Terminate the job unless its process has joined."""

@@ -16,7 +16,7 @@ from palaver.doors.livekit.join_request import BadJoinRequest, read_join_request
 from palaver.doors.livekit.participant import LiveKitParticipant
 from palaver.doors.livekit.seat import split_seat
 from palaver.doors.livekit.signal_socket import SignalSocket
-from palaver.doors.requests import HTTP_STATUS, address_of, bearer_of, claims_of, host_of
+from palaver.doors.requests import HTTP_STATUS, address_of, bearer_of, claims_of
 from palaver.doors.server import DoorConnection
 from palaver.gateway import ClientGateway
 from palaver.protocol import events
@@ -51,29 +51,26 @@ class LiveKitDoor:
     async def _join(self, request: web.Request) -> web.StreamResponse:
         """Serve a client's WebSocket. Browsers hide why an upgrade failed, so SDKs get the reason from /rtc/validate."""
         token, seat = split_seat(_token_of(request))
-        room = claims_of(token).video.room
-        if (refusal := self._refusal_of(request, room)) is not None:
+        claims = claims_of(token)
+        if (refusal := self._refusal_of(request, claims.video.room)) is not None:
             return refusal
         try:
             join_request = read_join_request(request.query)
         except BadJoinRequest as error:
             return _refusal(HTTPStatus.BAD_REQUEST, str(error))
-        address = address_of(self._gateway, request)
-        is_agent = bool(claims_of(token).job_offer)
+        is_agent = bool(claims.job_offer)
         socket = SignalSocket(self._gateway.settings, AGENT_HEARTBEAT_SECONDS if is_agent else None)
-        participant = LiveKitParticipant(
-            self._gateway, socket, address=address, host=host_of(request), has_two_connections=request.path == "/rtc"
-        )
+        participant = LiveKitParticipant(self._gateway, socket, request)
         reports: asyncio.Task[None] | None = None
         try:
-            may_stay = await participant.enter(room, token, seat, join_request)
+            may_stay = await participant.enter(claims.video.room, token, seat, join_request)
             await socket.open(request)
             if may_stay:
                 cast(DoorConnection, request.protocol).release()
                 if is_agent:
                     reports = asyncio.create_task(report_agent(participant.client), name="reports of an agent")
                 await participant.serve(join_request)
-            return socket.response
+            return socket.websocket
         except RequestRefused as error:
             return _refusal(HTTP_STATUS.get(error.reason, HTTPStatus.BAD_REQUEST), str(error))
         finally:
@@ -87,10 +84,7 @@ class LiveKitDoor:
         token, _ = split_seat(_token_of(request))
         if (refusal := self._refusal_of(request, claims_of(token).video.room)) is not None:
             return refusal
-        address = address_of(self._gateway, request)
-        client = InProcessClient(
-            self._gateway, _NullListener(), address=address, host=host_of(request), can_resume=False
-        )
+        client = InProcessClient(self._gateway, _NullListener(), request, can_resume=False)
         try:
             await client.call("auth", Auth(token), AuthResult)
         except RequestRefused as error:
@@ -121,5 +115,5 @@ def _token_of(request: web.Request) -> str:
     return request.query.get("access_token") or bearer_of(request) or "none"
 
 
-def _refusal(status: int, why: str) -> web.Response:
-    return web.Response(status=status, text=why, headers=CORS)
+def _refusal(status: int, message: str) -> web.Response:
+    return web.Response(status=status, text=message, headers=CORS)

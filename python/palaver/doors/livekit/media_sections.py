@@ -8,7 +8,7 @@ from __future__ import annotations
 
 import re
 from collections import Counter
-from collections.abc import Callable, Mapping
+from collections.abc import Callable, Iterator, Mapping
 from typing import Final, NamedTuple
 
 from palaver.doors.livekit.ids import participant_sid, producer_of, track_sid
@@ -74,24 +74,26 @@ def sort_layers(offer: str) -> str:
     return _SIMULCAST.sub(sort, offer)
 
 
+def _sections_with_mid(sdp: str) -> Iterator[tuple[str, str, re.Match[str] | None]]:
+    """Yield the mid, the text and the `a=msid` match (stream id, track id) of each media section that has a mid."""
+    for section in _SECTIONS.split(sdp)[1:]:
+        if mid := _MID.search(section):
+            yield mid[1], section, _MSID.search(section)
+
+
 def sent_tracks(offer: str) -> dict[str, PublishedTrack]:
     """Return the tracks that the client sends, by mid."""
-    tracks = {}
-    for section in _SECTIONS.split(offer)[1:]:
-        mid, stream = _MID.search(section), _MSID.search(section)
-        if mid is not None and _SENDS.search(section):
-            tracks[mid[1]] = PublishedTrack(section[2:7], "" if stream is None else stream[2])
-    return tracks
+    return {
+        mid: PublishedTrack(section[2:7], msid[2] if msid else "")
+        for mid, section, msid in _sections_with_mid(offer)
+        if _SENDS.search(section)
+    }
 
 
 def shown_tracks(sdp: str) -> dict[str, str]:
     """Return the producer id of each sending media section in an SDP from the node, by mid."""
-    tracks = {}
-    for section in _SECTIONS.split(sdp)[1:]:
-        mid, stream = _MID.search(section), _MSID.search(section)
-        if mid is not None and stream is not None and _SENDS.search(section):
-            tracks[mid[1]] = producer_of(stream[2])
-    return tracks
+    sections = _sections_with_mid(sdp)
+    return {mid: producer_of(msid[2]) for mid, section, msid in sections if msid and _SENDS.search(section)}
 
 
 def first_tracks(sdp: str) -> dict[str, str]:
@@ -100,13 +102,10 @@ def first_tracks(sdp: str) -> dict[str, str]:
     The value is empty for a section without a track, and for a reused section, whose stream id ends with the track's sid (see
     `SubscribedTrack.stream`).
     """
-    tracks = {}
-    for section in _SECTIONS.split(sdp)[1:]:
-        mid, stream = _MID.search(section), _MSID.search(section)
-        if mid is not None:
-            is_first = stream is not None and not stream[1].endswith(stream[2])
-            tracks[mid[1]] = producer_of(stream[2]) if stream is not None and is_first else ""
-    return tracks
+    return {
+        mid: producer_of(msid[2]) if msid and not msid[1].endswith(msid[2]) else ""
+        for mid, _, msid in _sections_with_mid(sdp)
+    }
 
 
 def name_tracks(sdp: str, tracks: Mapping[str, SubscribedTrack]) -> str:

@@ -11,6 +11,7 @@ from collections.abc import Awaitable, Callable, Mapping
 from http import HTTPStatus
 from typing import Any, Final, NamedTuple
 
+from aiohttp import web
 from google.protobuf.message import DecodeError
 from livekit.protocol import rtc
 from livekit.protocol.models import Codec, DisconnectReason, ParticipantInfo, ServerInfo, VideoLayer
@@ -75,12 +76,12 @@ DROPPABLE: Final = (events.ActiveSpeakers, events.PeerQuality)
 IGNORED: Final = frozenset({"trickle", "update_layers"})
 """Request types that need no action. Trickled candidates are unused: the node learns the client's address from ICE checks."""
 
-_DISCONNECT, _RESUME = LeaveRequest.DISCONNECT, LeaveRequest.RESUME
 LEAVE_REASONS: Final[Mapping[int, DisconnectReason]] = {
     CloseCode.KICKED: DisconnectReason.PARTICIPANT_REMOVED,
     CloseCode.BANNED: DisconnectReason.PARTICIPANT_REMOVED,
     CloseCode.REPLACED: DisconnectReason.DUPLICATE_IDENTITY,
     CloseCode.ROOM_CLOSED: DisconnectReason.ROOM_DELETED,
+    CloseCode.BAD_TOKEN: DisconnectReason.JOIN_FAILURE,
 }
 """LiveKit's disconnect reason for each close code after which a client must not reconnect."""
 REFUSALS: Final = {
@@ -111,25 +112,14 @@ class LiveKitParticipant:
     the room, from the client's `sync_state`, or from the `ResumeState` in the client's token.
     """
 
-    def __init__(
-        self,
-        gateway: ClientGateway,
-        socket: SignalSocket,
-        *,
-        address: str,
-        host: str,
-        has_two_connections: bool,
-    ) -> None:
-        """Connect to the node. With `has_two_connections`, the client receives media on a second peer connection."""
-        self.client = InProcessClient(gateway, self, address=address, host=host)
+    def __init__(self, gateway: ClientGateway, socket: SignalSocket, request: web.Request) -> None:
+        self.client = InProcessClient(gateway, self, request)
         self._socket = socket
         self._sections = ReceivingSections()
-        self._second = (
-            SubscriberConnection(self.client, self._sections, self._tracks_of, socket.send)
-            if has_two_connections
-            else None
-        )
+        self._subscriber: SubscriberConnection | None = None
         """Subscriber peer connection, or None if the client publishes and receives on one peer connection."""
+        if request.path == "/rtc":  # clients of /rtc/v1 use one peer connection
+            self._subscriber = SubscriberConnection(self.client, self._sections, self._tracks_of, socket.send)
         self._view: RoomView | None = None
         self._early_events: list[events.Event] = []
         """Events that arrived before the result of the join was processed."""
@@ -198,7 +188,7 @@ class LiveKitParticipant:
             if not request.reconnect:
                 is_banned = error.reason == "banned"
                 reason = DisconnectReason.PARTICIPANT_REMOVED if is_banned else DisconnectReason.JOIN_FAILURE
-                self._leave(reason, _DISCONNECT)
+                self._leave(reason, LeaveRequest.DISCONNECT)
             elif error.reason == "unavailable":
                 raise
             else:
@@ -220,7 +210,8 @@ class LiveKitParticipant:
                 joined = await self.client.join(Join(room, token=self._token, resume=Resume(ticket, 0)))
         if joined is None:
             joined = await self.client.join(Join(room, token=self._token, attributes=attributes or None))
-        view = self._open_view(RoomView(joined))
+        view = RoomView(joined)
+        self._open_view(view)
         response = rtc.JoinResponse(
             room=view.room,
             participant=view.participant(view.me, ParticipantInfo.JOINED),
@@ -244,8 +235,8 @@ class LiveKitParticipant:
         if any(_is_failure(event) for event in self._early_events):
             return False
         self._generation = seat.generation + GENERATION_STEP
-        if self._second is not None:
-            self._second.restart = "ice"
+        if self._subscriber is not None:
+            self._subscriber.restart = "ice"
         self._open_view(RoomView(joined, first_version=seat.version + VERSION_STEP, joined_at=seat.joined_at))
         self._restore_publishing(seat)
         response = rtc.ReconnectResponse(ice_servers=_ice_servers(joined), server_info=SERVER_INFO)
@@ -254,17 +245,16 @@ class LiveKitParticipant:
             self._socket.send(message)
         return True
 
-    def _open_view(self, view: RoomView) -> RoomView:
+    def _open_view(self, view: RoomView) -> None:
         self._view = view
         self._subscriptions = Subscriptions(
             self.client,
             view,
             self._sections,
-            transport=TRANSPORT if self._second is None else SUBSCRIBER,
+            transport=TRANSPORT if self._subscriber is None else SUBSCRIBER,
             auto_subscribe=self._auto_subscribe,
             on_updated=self._request_offer,
         )
-        return view
 
     def _restore_publishing(self, seat: ResumeState) -> None:
         """Restore the subscription permission and the announced but unpublished tracks of a resuming client."""
@@ -357,18 +347,16 @@ class LiveKitParticipant:
     def on_close(self, code: int, reason: str) -> None:
         if self._subscriptions is not None:
             self._subscriptions.close()
-        if self._second is not None:
-            self._second.close()
+        if self._subscriber is not None:
+            self._subscriber.close()
         if code in LEAVE_REASONS:
-            self._leave(LEAVE_REASONS[code], _DISCONNECT)
-        elif code == CloseCode.BAD_TOKEN:
-            self._leave(DisconnectReason.JOIN_FAILURE, _DISCONNECT)
+            self._leave(LEAVE_REASONS[code], LeaveRequest.DISCONNECT)
         elif code != CloseCode.NORMAL:
-            self._leave(DisconnectReason.SERVER_SHUTDOWN, _RESUME)
+            self._leave(DisconnectReason.SERVER_SHUTDOWN, LeaveRequest.RESUME)
         self._socket.finish()
 
     def _leave(self, reason: DisconnectReason, action: LeaveRequest.Action) -> None:
-        can_reconnect = action != _DISCONNECT
+        can_reconnect = action != LeaveRequest.DISCONNECT
         self._socket.send(SignalResponse(leave=LeaveRequest(reason=reason, action=action, can_reconnect=can_reconnect)))
 
     # --- requests of the client ---
@@ -385,12 +373,11 @@ class LiveKitParticipant:
         except RequestRefused as error:
             log.debug("a request %s of a LiveKit client was refused: %s", kind, error)
             if request_id := getattr(request, "request_id", 0):
-                self._respond(request_id, REFUSALS.get(error.reason, RequestResponse.UNCLASSIFIED_ERROR), error)
+                reason = REFUSALS.get(error.reason, RequestResponse.UNCLASSIFIED_ERROR)
+                self._respond(request_id, reason, str(error))
 
-    def _respond(
-        self, request_id: int, reason: RequestResponse.Reason = RequestResponse.OK, error: object = ""
-    ) -> None:
-        response = RequestResponse(request_id=request_id, reason=reason, message=str(error))
+    def _respond(self, request_id: int, reason: RequestResponse.Reason, message: str = "") -> None:
+        response = RequestResponse(request_id=request_id, reason=reason, message=message)
         self._socket.send(SignalResponse(request_response=response))
 
     async def _answer_ping(self, ping: rtc.Ping) -> None:
@@ -413,7 +400,7 @@ class LiveKitParticipant:
         me = self.view.participants[self.view.me]
         me.name, me.attributes = current.name, current.attributes
         self._socket.send(self.view.update([self.view.me]))
-        self._respond(request.request_id)
+        self._respond(request.request_id, RequestResponse.OK)
 
     # --- publishing ---
 
@@ -443,7 +430,7 @@ class LiveKitParticipant:
 
     async def _accept_offer(self, offer: rtc.SessionDescription) -> None:
         """Answer an offer, and publish and unpublish tracks according to its sections."""
-        if self._second is None:
+        if self._subscriber is None:
             await self.subscriptions.wait()
         self._generation += 1
         answer = await self.client.call(
@@ -451,9 +438,8 @@ class LiveKitParticipant:
         )
         await self._publish(sent_tracks(offer.sdp))
         description = rtc.SessionDescription(type="answer", sdp=answer.sdp, id=offer.id)
-        if self._second is None:
-            shown = self._sections.answer(answer.consumers, receiving_sections(offer.sdp))
-            tracks = self._tracks_of(shown)
+        if self._subscriber is None:
+            tracks = self._tracks_of(self._sections.answer(answer.consumers, receiving_sections(offer.sdp)))
             description.sdp = name_tracks(answer.sdp, tracks)
             description.mid_to_track_id.update({mid: track.sid for mid, track in tracks.items()})
         self._socket.send(SignalResponse(answer=description))
@@ -464,7 +450,7 @@ class LiveKitParticipant:
     async def _publish(self, sent: Mapping[str, PublishedTrack]) -> None:
         """Publish the announced tracks in an SDP offer, and close producers whose section was reused or has stopped sending."""
         view = self.view
-        own = {track.mid: track for track in view.tracks.values() if track.peer == view.me}
+        own = {track.mid: track for track in view.tracks_of(view.me)}
         announced = {mid: self._announcement_of(track, mid in own) for mid, track in sent.items()}
         for mid, track in own.items():
             if mid is not None and (mid not in sent or announced[mid] is not None):
@@ -481,11 +467,8 @@ class LiveKitParticipant:
                 view.tracks[track.id] = track
             except RequestRefused as error:
                 log.debug("a LiveKit client may not publish: %s", error)
-                refusal = rtc.TrackUnpublishedResponse(track_sid=track_sid(track.id))
-                self._socket.send(SignalResponse(track_unpublished=refusal))
-        if {track.mid for track in view.tracks.values() if track.peer == view.me} != own.keys() or any(
-            announced.values()
-        ):
+                self._socket.send(_unpublished(track))
+        if any(announced.values()) or {track.mid for track in view.tracks_of(view.me)} != own.keys():
             self._socket.send(view.update([view.me]))
 
     async def _create_producer(self, track: Track) -> None:
@@ -506,7 +489,7 @@ class LiveKitParticipant:
         """Change who may receive the client's tracks. The allow-list of a producer is fixed, so producers are replaced."""
         self._permission = permission
         self._refresh_token()
-        for track in [track for track in self.view.tracks.values() if track.peer == self.view.me]:
+        for track in self.view.tracks_of(self.view.me):
             allow = self._allowed_for(track.id)
             if allow != track.allow:
                 track.allow = allow
@@ -515,8 +498,7 @@ class LiveKitParticipant:
                     await self._create_producer(track)
                 except RequestRefused:
                     del self.view.tracks[track.id]
-                    ended = rtc.TrackUnpublishedResponse(track_sid=track_sid(track.id))
-                    self._socket.send(SignalResponse(track_unpublished=ended))
+                    self._socket.send(_unpublished(track))
                     raise
 
     def _allowed_for(self, producer: str | None) -> frozenset[str] | None:
@@ -526,8 +508,8 @@ class LiveKitParticipant:
         """
         if self._permission is None or self._permission.all_participants:
             return None
-        sid, participants = producer and track_sid(producer), self.view.participants
-        identities = {participant_sid(peer): known.identity for peer, known in participants.items()}
+        sid = producer and track_sid(producer)
+        identities = {participant_sid(peer): info.identity for peer, info in self.view.participants.items()}
         return frozenset(
             allowed.participant_identity or identities.get(allowed.participant_sid, "")
             for allowed in self._permission.track_permissions
@@ -554,28 +536,27 @@ class LiveKitParticipant:
         Browsers read the track id of a media section only once. When a section is used again, the stream id therefore contains
         the id of the new track instead of a sync group, and SDKs read the id from there.
         """
-        shown = {}
+        tracks = {}
         for mid, id in producers.items():
             if track := self.view.tracks.get(id):
                 is_first = self._first_producers.setdefault(mid, id) == id
-                shown[mid] = SubscribedTrack(
-                    track.peer, id, track.sync_group if is_first and self._syncs_tracks else ""
-                )
-        return shown
+                sync_group = track.sync_group if is_first and self._syncs_tracks else ""
+                tracks[mid] = SubscribedTrack(track.peer, id, sync_group)
+        return tracks
 
     async def _accept_answer(self, answer: rtc.SessionDescription) -> None:
-        if self._second is not None:
-            await self._second.accept(answer)
+        if self._subscriber is not None:
+            await self._subscriber.accept(answer)
             self._request_offer()
 
     def _request_offer(self) -> None:
         """Start a negotiation if the received tracks have changed, or if the client needs more media sections."""
-        if self._second is not None and self._second.is_busy:
+        if self._subscriber is not None and self._subscriber.is_busy:
             return
         needed = self._sections.needed(self._kind_of)
-        if self._second is not None:
-            if needed is not None or self._second.is_new:
-                self._second.offer()
+        if self._subscriber is not None:
+            if needed is not None or self._subscriber.is_new:
+                self._subscriber.offer()
         elif needed is not None:
             requirement = rtc.MediaSectionsRequirement(num_audios=needed.audio, num_videos=needed.video)
             self._socket.send(SignalResponse(media_sections_requirement=requirement))
@@ -592,7 +573,7 @@ class LiveKitParticipant:
 
     async def _restore_subscriptions(self, state: rtc.SyncState) -> None:
         """Restore the media sections and subscriptions of a resuming client."""
-        last = state.answer if self._second is None else state.offer
+        last = state.answer if self._subscriber is None else state.offer
         received = shown_tracks(last.sdp)
         self._sections.restore(received)
         self._first_producers = first_tracks(last.sdp)
@@ -602,6 +583,10 @@ class LiveKitParticipant:
 def _is_failure(event: events.Event) -> bool:
     """Return whether an event reports a failed transport, which an ICE restart cannot repair."""
     return isinstance(event, events.TransportState) and event.state == "failed"
+
+
+def _unpublished(track: Track) -> SignalResponse:
+    return SignalResponse(track_unpublished=rtc.TrackUnpublishedResponse(track_sid=track_sid(track.id)))
 
 
 def _ice_servers(joined: JoinResult) -> list[rtc.ICEServer]:

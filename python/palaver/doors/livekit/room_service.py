@@ -47,9 +47,6 @@ CODES: Final = {
 WAIT_SECONDS: Final = 300
 """Time that a new room waits for its first participant by default, in seconds, as at LiveKit's server."""
 
-Administer = Callable[[AdminRequest], Awaitable[AdminResponse]]
-"""Function that executes an admin operation at the node that owns the room."""
-
 
 class _ErrorData(msgspec.Struct):
     reason: str
@@ -64,10 +61,11 @@ class _ErrorBody(msgspec.Struct):
     error: _Error
 
 
-class AdminApi:
+class AdminClient:
     """Client of the admin API for LiveKit's services. Converts error responses to TwirpError."""
 
-    def __init__(self, administer: Administer) -> None:
+    def __init__(self, administer: Callable[[AdminRequest], Awaitable[AdminResponse]]) -> None:
+        """Create the client. `administer` executes an admin operation at the node that owns the room."""
         self._administer = administer
 
     async def __call__(
@@ -91,10 +89,10 @@ class AdminApi:
 class AdminTokens:
     """Verifier of tokens for LiveKit's server APIs. The token of a demoted moderator loses the grant `roomAdmin`."""
 
-    def __init__(self, plane: SignalingPlane, administer: Administer) -> None:
+    def __init__(self, plane: SignalingPlane, admin: AdminClient) -> None:
         self._verify = plane.auth.verify_server
         self._rooms = plane.sessions.rooms
-        self._call = AdminApi(administer)
+        self._call = admin
         self.operations = (
             Operation("GET", "/v1/rooms/{room}/demotions/{identity}", "getDemotion",
                       "Get the role that a participant was demoted to.", self._show_demotion, RoleDemotions),
@@ -120,12 +118,9 @@ class AdminTokens:
 
 
 class RoomService:
-    def __init__(self, administer: Administer) -> None:
-        self._call = AdminApi(administer)
-
-    @property
-    def methods(self) -> Mapping[str, Method]:
-        return {
+    def __init__(self, admin: AdminClient) -> None:
+        self._call = admin
+        self.methods = {
             "CreateRoom": Method(api.CreateRoomRequest, self.create_room),
             "ListRooms": Method(api.ListRoomsRequest, self.list_rooms),
             "DeleteRoom": Method(api.DeleteRoomRequest, self.delete_room),
@@ -183,17 +178,18 @@ class RoomService:
     ) -> api.ListParticipantsResponse:
         """Return all participants, or an empty list if the room is not open, as LiveKit's server does."""
         require_admin(claims, request.room)
-        found: list[ParticipantView] = []
+        participants: list[ParticipantView] = []
         cursor: str | None = ""
         try:
             while cursor is not None:
                 query = {"limit": str(MAX_PAGE), "cursor": cursor}
                 page = await self._call("listParticipants", ParticipantPage, room=request.room, query=query)
-                found, cursor = found + page.participants, page.cursor
+                participants += page.participants
+                cursor = page.cursor
         except TwirpError as error:
             if error.code != "not_found":
                 raise
-        return api.ListParticipantsResponse(participants=map(_participant, found))
+        return api.ListParticipantsResponse(participants=map(_participant, participants))
 
     async def get_participant(self, request: api.RoomParticipantIdentity, claims: Claims) -> ParticipantInfo:
         require_admin(claims, request.room)
@@ -240,8 +236,7 @@ class RoomService:
     ) -> api.MuteRoomTrackResponse:
         """Mute or unmute a track.
 
-        The participant can undo the mute. Unmuting a microphone or camera only sends the participant a request to
-        unmute.
+        The participant can undo the mute. Unmuting a microphone or camera only sends the participant a request to unmute.
         """
         require_admin(claims, request.room)
         producer = producer_of(request.track_sid)

@@ -4,7 +4,6 @@ from __future__ import annotations
 
 import time
 from collections.abc import Iterable, Iterator, Mapping
-from itertools import count
 from typing import Any, Final
 
 import msgspec
@@ -152,27 +151,29 @@ class RoomView:
             active_recording=joined.room.recorded is True,
         )
         self.joined_at = joined_at or int(time.time())
-        self._versions = count(first_version)
-        self.last_version = first_version
+        self.last_version = first_version - 1
         self._speakers: list[str] = []
+
+    def tracks_of(self, peer: str) -> list[Track]:
+        return [track for track in self.tracks.values() if track.peer == peer]
 
     # --- messages about participants ---
 
     def participant(self, peer: str, state: ParticipantInfo.State = ParticipantInfo.ACTIVE) -> ParticipantInfo:
-        known = self.participants[peer]
-        tracks = [track.info for track in self.tracks.values() if track.peer == peer]
-        self.last_version = next(self._versions)
+        participant = self.participants[peer]
+        tracks = [track.info for track in self.tracks_of(peer)]
+        self.last_version += 1
         return ParticipantInfo(
             sid=participant_sid(peer),
-            identity=known.identity,
-            name=known.name,
+            identity=participant.identity,
+            name=participant.name,
             state=state,
             tracks=tracks,
             is_publisher=bool(tracks),
             version=self.last_version,
             joined_at=self.joined_at,
             permission=permission_of(self.grants if peer == self.me else {}),
-            **profile_of(known.attributes),
+            **profile_of(participant.attributes),
         )
 
     def others(self) -> list[ParticipantInfo]:
@@ -189,17 +190,11 @@ class RoomView:
         """
         self.participants.pop(peer, None)
         self.tracks = {id: track for id, track in self.tracks.items() if track.peer != peer}
-        self.last_version = next(self._versions)
-        return _update(
-            [
-                ParticipantInfo(
-                    sid=participant_sid(peer),
-                    identity=identity,
-                    state=ParticipantInfo.DISCONNECTED,
-                    version=self.last_version,
-                )
-            ]
+        self.last_version += 1
+        info = ParticipantInfo(
+            sid=participant_sid(peer), identity=identity, state=ParticipantInfo.DISCONNECTED, version=self.last_version
         )
+        return _update([info])
 
     # --- events ---
 
@@ -243,8 +238,8 @@ class RoomView:
                     event.peer, event.identity, event.role, event.name, event.attributes
                 )
                 yield self.update([event.peer])
-            case events.PeerUpdated() if known := self.participants.get(event.peer):
-                known.name, known.attributes = event.name, event.attributes
+            case events.PeerUpdated() if participant := self.participants.get(event.peer):
+                participant.name, participant.attributes = event.name, event.attributes
                 yield self.update([event.peer])
             case events.PeerLeft():
                 yield self.departure(event.peer, event.identity)

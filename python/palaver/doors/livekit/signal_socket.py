@@ -35,7 +35,7 @@ class SignalSocket:
     def __init__(self, settings: GatewaySettings, heartbeat_seconds: float | None = None) -> None:
         """Create the socket. With `heartbeat_seconds`, send pings at that interval, and close if a pong takes half as long."""
         self._settings = settings
-        self._websocket = web.WebSocketResponse(
+        self.websocket = web.WebSocketResponse(
             receive_timeout=SILENT_SECONDS,
             compress=False,
             max_msg_size=settings.max_message_bytes,
@@ -52,13 +52,9 @@ class SignalSocket:
 
     async def open(self, request: web.Request) -> None:
         """Answer the upgrade request, and send the messages queued so far."""
-        await self._websocket.prepare(request)
+        await self.websocket.prepare(request)
         self._transport = request.transport
         self._writer = asyncio.get_running_loop().create_task(self._write(), name="LiveKit messages")
-
-    @property
-    def response(self) -> web.WebSocketResponse:
-        return self._websocket
 
     def send(self, message: SignalResponse, *, droppable: bool = False) -> None:
         if self._is_closing or (droppable and self._queued_bytes > self._settings.outbox_shed_bytes):
@@ -73,7 +69,7 @@ class SignalSocket:
     async def receive(self) -> SignalRequest | None:
         """Return the next request, or None if the client has disconnected, is silent, or sends invalid or too many messages."""
         try:
-            message = await self._websocket.receive()
+            message = await self.websocket.receive()
             if message.type != WSMsgType.BINARY or not self._admits_request(time.monotonic()):
                 return None
             return SignalRequest.FromString(message.data)
@@ -109,12 +105,12 @@ class SignalSocket:
             while True:
                 while self._queue:
                     data = self._queue.popleft()
-                    await self._websocket.send_bytes(data)
+                    await self.websocket.send_bytes(data)
                     self._queued_bytes -= len(data)
                 if self._is_closing:
                     break
                 self._has_work.clear()
                 await self._has_work.wait()
-            await self._websocket.close()
+            await self.websocket.close()
         except (ConnectionError, RuntimeError):
             self._is_closing = True
