@@ -7,7 +7,7 @@ from abc import ABC, abstractmethod
 from collections.abc import Callable, Mapping, Sequence
 from typing import Any, Final, NamedTuple, Protocol
 
-from palaver.sdp import Description, EngineSection, NegotiatedSections, Offer, SdpError, Section
+from palaver.sdp import Description, NegotiatedSections, Offer, SdpError, Section
 from palaver.signaling.ports import BadSdp, Candidate, Direction, TransportState
 
 CONNECT_SECONDS: Final = 30.0
@@ -78,7 +78,7 @@ class MediaConnection(ABC):
     def can_answer(self, offer: Offer) -> bool:
         """Return whether this peer connection can apply an offer, or whether the offer needs a new peer connection (False).
 
-        Raises BadSdp and MediaUnavailable.
+        Raise BadSdp and MediaUnavailable.
         """
         if self._awaits_answer():
             raise BadSdp("the client has not yet answered the node's offer on this transport")
@@ -94,27 +94,26 @@ class MediaConnection(ABC):
     async def answer(self, offer: Offer, direction: Direction) -> str:
         """Apply an offer for which `can_answer` is true, and return the answer.
 
-        After a failure, the connection is unchanged. Raises BadSdp and MediaUnavailable.
+        After a failure, the connection is unchanged. Raise BadSdp and MediaUnavailable.
         """
 
     async def offer(self, kinds: Sequence[str], *, restarts_ice: bool = False) -> str:
         """Return an offer of the node with one more outgoing section for each of `kinds`.
 
-        An offer that the client has not answered yet is returned again instead. Raises MediaUnavailable.
+        An offer that the client has not answered yet is returned again instead. Raise MediaUnavailable.
         """
         if not self._awaits_answer():
             self._last_offer = await self._make_offer(kinds, restarts_ice)
         return self._last_offer
 
     async def accept(self, answer: Description) -> None:
-        """Apply the answer to the last offer. Raises BadSdp and MediaUnavailable."""
+        """Apply the answer to the last offer. Raise BadSdp and MediaUnavailable."""
         if not self._awaits_answer():
             raise BadSdp("this transport has no offer to answer")
         if [(s.mid, s.kind) for s in answer.sections] != [(s.mid, s.kind) for s in self._negotiated.engine]:
             raise BadSdp("the media sections of the answer do not match those of the offer")
         await self._apply_answer(answer)
-        sections = (EngineSection(s.mid, s.kind, not s.is_stopped) for s in answer.sections)
-        self._store_negotiation(NegotiatedSections.of(sections), answer)
+        self._store_negotiation(NegotiatedSections.from_description(answer), answer)
 
     @abstractmethod
     async def trickle(self, candidates: Sequence[Candidate]) -> None: ...
@@ -161,7 +160,7 @@ class MediaConnection(ABC):
 
     @abstractmethod
     async def _apply_answer(self, answer: Description) -> None:
-        """Apply an answer that has the same sections as the offer. Raises BadSdp and MediaUnavailable."""
+        """Apply an answer that has the same sections as the offer. Raise BadSdp and MediaUnavailable."""
 
     @abstractmethod
     def _release_section(self, mid: str) -> None:

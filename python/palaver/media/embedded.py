@@ -99,7 +99,7 @@ class EmbeddedMediaNode(ABC):
         async with transport.lock:
             self._check_open(transport)
             if offer.is_stopped and transport.was_answered:
-                self._close_connection(transport)
+                self._close_connection(transport, "new")
                 return MediaNodeSdp(sdp=reject_all(offer), consumers={})
             with _convert_sdp_errors():
                 offer.require(self.codecs)
@@ -261,12 +261,12 @@ class EmbeddedMediaNode(ABC):
         return self.limitations
 
     def stats(self) -> dict[str, int]:
+        connections = [t.connection for t in self._transports.values() if t.connection is not None]
         return {
-            "transports": sum(transport.connection is not None for transport in self._transports.values()),
+            "transports": len(connections),
             "producers": len(self._producers),
             "consumers": len(self._consumers),
-            "framesForwarded": self._forwarded
-            + sum(t.connection.forwarded for t in self._transports.values() if t.connection is not None),
+            "framesForwarded": self._forwarded + sum(connection.forwarded for connection in connections),
         }
 
     async def close(self) -> None:
@@ -296,10 +296,9 @@ class EmbeddedMediaNode(ABC):
             if transport.connection is not connection:
                 return
             if state == "closed":  # the client has closed the connection
-                transport.connection = None
-                self._close_later(connection)
-                self._reassign_sections(transport)
-            self._report(transport.handle, state)
+                self._close_connection(transport, state)
+            else:
+                self._report(transport.handle, state)
 
         def on_layers(connection: MediaConnection, mid: str, spatial: int, temporal: int, reason: LayerReason) -> None:
             for consumer in transport.consumers.values() if transport.connection is connection else ():
@@ -329,13 +328,13 @@ class EmbeddedMediaNode(ABC):
                 self._report(transport.handle, connection.state)
         self._reassign_sections(transport)
 
-    def _close_connection(self, transport: Transport) -> None:
-        """Close the connection after the client has stopped all sections. The transport can be used again."""
+    def _close_connection(self, transport: Transport, state: TransportState) -> None:
+        """Close a transport's connection, if any, and report `state`. The transport can be used again."""
         if transport.connection is not None:
             self._close_later(transport.connection)
             transport.connection = None
             self._reassign_sections(transport)
-            self._report(transport.handle, "new")
+            self._report(transport.handle, state)
 
     def _close_later(self, connection: MediaConnection) -> None:
         self._forwarded += connection.forwarded

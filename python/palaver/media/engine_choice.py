@@ -36,7 +36,7 @@ def with_free_port(settings: Settings) -> MediaSettings:
 
 
 def media_node(settings: MediaSettings, node: str, events: MediaEvents) -> EmbeddedMediaNode:
-    """Return the media node for these settings. Raises StartError if it cannot run."""
+    """Return the media node for these settings. Raise StartError if it cannot run."""
     if settings.engine == "aiortc":
         return _aiortc_node(settings, node, events)
     try:
@@ -57,7 +57,7 @@ def _aiortc_node(settings: MediaSettings, node: str, events: MediaEvents) -> Emb
 
 
 def _native_node(settings: MediaSettings, node: str, events: MediaEvents) -> EmbeddedMediaNode:
-    """Create a native media node, on a free port if another node uses the default port. Raises StartError."""
+    """Create a native media node, on a free port if another node uses the default port. Raise StartError."""
     try:
         from palaver.media.native import NativeMediaNode
     except ImportError as error:

@@ -18,7 +18,7 @@ from palaver.media.addresses import media_addresses
 from palaver.media.connection import LayerLimits, MediaConnection, is_incoming
 from palaver.media.embedded import EmbeddedMediaNode, MediaIssue, OnLayersChanged, OnState
 from palaver.media.transport import Producer
-from palaver.sdp import Codec, Description, EngineSection, NegotiatedSections, Offer, complete_answer
+from palaver.sdp import Codec, Description, NegotiatedSections, Offer, complete_answer
 from palaver.signaling.ports import BadSdp, Candidate, Direction, MediaEvents, MediaUnavailable, TransportHandle
 
 log = logging.getLogger(__name__)
@@ -109,7 +109,8 @@ class NativeMediaNode(EmbeddedMediaNode):
                 "video freezes"
             )
             issues.append(MediaIssue(what, cure))
-        if self._engine.failed is not None and time.monotonic() - self._engine.failed < FAILURE_REPORT_SECONDS:
+        crashed_at = self._engine.crashed_at
+        if crashed_at is not None and time.monotonic() - crashed_at < FAILURE_REPORT_SECONDS:
             what = "the media engine has crashed within the last hour, and all calls had to reconnect"
             issues.append(MediaIssue(what, 'report the error from the log, or set media.engine = "aiortc" for now'))
         return issues
@@ -137,7 +138,7 @@ class EngineClient:
         self._peers: dict[int, NativeConnection] = {}
         self._loop: asyncio.AbstractEventLoop | None = None
         self._closed = False
-        self.failed: float | None = None
+        self.crashed_at: float | None = None
         """Time at which the engine was last restarted after a crash, in monotonic seconds. None if it never crashed."""
 
     def new_peer(self, connection: NativeConnection) -> int:
@@ -149,7 +150,7 @@ class EngineClient:
         return number
 
     async def request(self, method: Callable[..., None], *arguments: Any) -> str:
-        """Send a request to the engine and return its reply. Raises BadSdp or MediaUnavailable."""
+        """Send a request to the engine and return its reply. Raise BadSdp or MediaUnavailable."""
         number = next(self._numbers)
         reply: asyncio.Future[str] = asyncio.get_running_loop().create_future()
         self._requests[number] = reply
@@ -177,23 +178,23 @@ class EngineClient:
                     self._peers[peer].report_state(state)
                 case "share", peer, layers if peer in self._peers:
                     self._peers[peer].on_layers(self._peers[peer], *layers)
-                case "broken", peer, why if peer in self._peers:
+                case "broken", peer, reason if peer in self._peers:
                     log.info(
                         "closed a media connection because of invalid data from its client: %s",
-                        why,
+                        reason,
                         extra=_log_fields(self._peers[peer].handle),
                     )
-                case "fault", why:
-                    self._fail_all(why)
+                case "fault", reason:
+                    self._fail_all(reason)
                 case "speakers", room, speakers:
                     self._events.speakers(room, speakers)
                 case "channel", peer, label, is_open if peer in self._peers:
                     self._peers[peer].report_data_channel(label, is_open)
                     self._events.data_channel(self._peers[peer].handle, label, is_open)
-                case "channel_broken", peer, label, why if peer in self._peers:
+                case "channel_broken", peer, label, reason if peer in self._peers:
                     log.info(
                         "closed a reliable data channel, because it cannot deliver all messages: %s",
-                        why,
+                        reason,
                         extra=_log_fields(self._peers[peer].handle) | {"label": label},
                     )
                 case "data", peer, label, data, is_text if peer in self._peers:
@@ -202,13 +203,13 @@ class EngineClient:
                     self._reply(request, text)
                 case "refused", request, "":
                     self._reply(request, MediaUnavailable("this transport has nothing to offer"))
-                case "refused", request, why:
-                    self._reply(request, BadSdp(f"the description cannot be applied: {why}"))
+                case "refused", request, reason:
+                    self._reply(request, BadSdp(f"the description cannot be applied: {reason}"))
 
-    def _fail_all(self, why: str) -> None:
+    def _fail_all(self, reason: str) -> None:
         """Fail all pending requests after the engine has crashed and restarted without its peers. Clients will connect again."""
-        self.failed = time.monotonic()
-        log.error("the media engine has crashed and was restarted; all calls reconnect: %s", why)
+        self.crashed_at = time.monotonic()
+        log.error("the media engine has crashed and was restarted; all calls reconnect: %s", reason)
         for request in self._requests:
             self._reply(request, MediaUnavailable("the media engine was restarted: send a new offer"))
 
@@ -298,13 +299,13 @@ class NativeConnection(MediaConnection):
             raise MediaUnavailable("this transport has media sections that only its client can offer")
         offer = await self._engine.request(self._engine.engine.offer, self.peer, kinds, restarts_ice)
         self._check_open()
-        sections = Description.parse(offer).sections
-        for section in sections:
+        description = Description.parse(offer)
+        for section in description.sections:
             if section.kind != "application" and section.mid not in self.downtracks and section.mid not in self.sources:
                 self.downtracks[section.mid] = OutgoingSection(section.kind, self.peer, section.mid)
                 self._receiving.add(section.mid)  # assumed until the answer arrives
         self._before_offer = self._negotiated
-        self._negotiated = NegotiatedSections.of(EngineSection(s.mid, s.kind, not s.is_stopped) for s in sections)
+        self._negotiated = NegotiatedSections.from_description(description)
         self._has_open_offer = True
         return offer
 

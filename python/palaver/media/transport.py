@@ -110,8 +110,8 @@ class Transport:
             if producer.mid is None:
                 wanted = producer.wanted_mid
                 choice = [wanted] if wanted is not None else [mid for mid in sources if mid not in requested]
-                matching = [m for m in choice if m in sources and m not in taken and sources[m].kind == producer.kind]
-                producer.mid = matching[0] if matching else None
+                free = (mid for mid in choice if mid in sources and mid not in taken)
+                producer.mid = next((mid for mid in free if sources[mid].kind == producer.kind), None)
                 taken.add(producer.mid)
             producer.source = None if producer.mid is None else sources[producer.mid]
         for mid in sources.keys() - taken:
@@ -123,13 +123,10 @@ class Transport:
 
     def sections(self) -> dict[str, Kind]:
         """Return the kinds of all outgoing sections that the client can receive on, by mid."""
-        connection = self.connection
-        downtracks = {} if connection is None else connection.downtracks
-        return {
-            mid: cast("Kind", section.kind)
-            for mid, section in downtracks.items()
-            if connection and connection.can_receive(mid)
-        }
+        if self.connection is None:
+            return {}
+        downtracks = self.connection.downtracks
+        return {mid: cast("Kind", downtracks[mid].kind) for mid in downtracks if self.connection.can_receive(mid)}
 
     def describe(self, sdp: str) -> MediaNodeSdp:
         """Return the node's SDP with MediaStream ids inserted, together with the mid of each consumer."""

@@ -22,7 +22,7 @@ PATCHED_FUNCTION = "get_host_addresses"
 
 
 def original_function(module: Any) -> Callable[[bool, bool], list[str]]:
-    """Return aioice's unpatched `get_host_addresses`. Raises StartError if the installed version has changed it."""
+    """Return aioice's unpatched `get_host_addresses`. Raise StartError if the installed version has changed it."""
     function = getattr(module, PATCHED_FUNCTION, None)
     gather = inspect.unwrap(getattr(getattr(module, "Connection", None), "gather_candidates", lambda: None))
     if (

@@ -241,7 +241,7 @@ async def add_candidates(
 async def close_connection(pc: RTCPeerConnection) -> None:
     """Close a peer connection within CLOSE_SECONDS.
 
-    Never raises. The operation continues if the caller is cancelled, because a partly closed connection cannot be
+    Never raise. The operation continues if the caller is cancelled, because a partly closed connection cannot be
     closed again.
     """
     closing = asyncio.create_task(pc.close(), name="closing a peer connection")
@@ -264,18 +264,18 @@ async def _add_candidate(pc: RTCPeerConnection, text: str) -> bool:
 async def reaches_peer(pc: RTCPeerConnection, seconds: float) -> bool:
     """Return whether the peer answers a STUN connectivity check within `seconds`, or ICE is still connecting.
 
-    This detects a change of the network, for which ICE itself needs half a minute (RFC 7675 § 5.1). Returns False if the local
+    This detects a change of the network, for which ICE itself needs half a minute (RFC 7675 § 5.1). Return False if the local
     address of the connection no longer exists.
     """
     if pc.connectionState in ("failed", "closed"):
         return False
     ice = _ice_connection(pc)
-    hosts = (
-        {candidate.host for candidate in ice.local_candidates if candidate.type == "host"} if ice is not None else set()
-    )
+    if ice is None:
+        return True
+    hosts = {candidate.host for candidate in ice.local_candidates if candidate.type == "host"}
     if hosts and not any(map(can_bind, hosts)):
         return False
-    pair = ice._nominated.get(1) if ice is not None else None
+    pair = ice._nominated.get(1)
     if pc.connectionState != "connected" or pair is None:
         return True
     if pair.local_candidate.type == "host" and not can_bind(pair.local_candidate.host):

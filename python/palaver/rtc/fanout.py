@@ -37,11 +37,11 @@ class FrameCopier:
         """
         if not isinstance(media, VideoFrame):
             return [media] * count
-        form = media.width, media.height, media.format.name
-        if min(form[:2]) < 2:
+        input_format = media.width, media.height, media.format.name
+        if min(input_format[:2]) < 2:
             return []
-        if form != self._input_format:
-            self._graph, self._input_format = _crop_graph(*form), form
+        if input_format != self._input_format:
+            self._graph, self._input_format = _crop_graph(*input_format), input_format
         copies: list[Media] = []
         for _ in range(count):
             self._graph.push(media)

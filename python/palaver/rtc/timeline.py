@@ -108,12 +108,12 @@ class TimelineConverter:
         frame.pts = self._last = max(round(self._timeline.now() * self._rate), self._last + 1)
 
     def _to_opus_format(self, frame: AudioFrame) -> list[AudioFrame]:
-        if frame.format.name == "s16" and frame.layout.name == "stereo" and frame.sample_rate == AUDIO_RATE:
+        input_format = frame.format.name, frame.layout.name, frame.sample_rate
+        if input_format == ("s16", "stereo", AUDIO_RATE):
             return [_trimmed(frame)]
-        form = frame.format.name, frame.layout.name, frame.sample_rate
-        if self._resampler is None or form != self._resampler_input:  # a telephone may change its codec at any time
+        if self._resampler is None or input_format != self._resampler_input:  # a telephone may change its codec
             self._resampler = AudioResampler(format="s16", layout="stereo", rate=AUDIO_RATE)
-            self._resampler_input = form
+            self._resampler_input = input_format
         return list(self._resampler.resample(frame))
 
 

@@ -118,9 +118,8 @@ def _read_ice_url(uri: str) -> dict[str, Any]:
 
 def require_release(installed: str) -> None:
     """Raise StartError if the installed version of aiortc is too old."""
-    if [int(number) for number in re.findall(r"\d+", installed)] < [
-        int(number) for number in MIN_AIORTC_VERSION.split(".")
-    ]:
+    release = [int(number) for number in re.findall(r"\d+", installed)]
+    if release < [int(number) for number in MIN_AIORTC_VERSION.split(".")]:
         raise StartError(
             f"aiortc {installed} is installed, with which no media arrive: pip install 'aiortc>={MIN_AIORTC_VERSION}'"
         )

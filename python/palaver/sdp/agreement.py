@@ -58,24 +58,29 @@ class NegotiatedSections(Struct, frozen=True):
         tag = next((section.mid for section in engine if section.is_live), "")
         return NegotiatedSections(tuple((s.mid, s.kind, s.is_live) for s in engine), engine, tag)
 
+    @staticmethod
+    def from_description(description: Description) -> NegotiatedSections:
+        """Return the state in which client and engine both have exactly the sections of a description."""
+        return NegotiatedSections.of(EngineSection(s.mid, s.kind, not s.is_stopped) for s in description.sections)
+
     def extend(self, offer: Offer) -> NegotiatedSections | None:
         """Return the sections after this offer, or None if the engine cannot apply the offer and needs a new connection.
 
-        Raises SdpError if a section was removed or changed without having been rejected.
+        Raise SdpError if a section was removed or changed without having been rejected.
         """
         self._check(offer)
         live = {section.mid: section.text.kind for section in offer.accepted}
-        lines = tuple((s.mid, s.text.kind, s.mid in live) for s in offer.sections)
+        offered = tuple((s.mid, s.text.kind, s.mid in live) for s in offer.sections)
         known = {section.mid: section for section in self.engine}
         if any(known[mid] != EngineSection(mid, kind) for mid, kind in live.items() if mid in known):
             return None
         if self.engine and self.tag not in live:  # browsers then connect again with the same credentials
             return None
         engine = [replace(section, is_live=section.is_live and section.mid in live) for section in self.engine]
-        engine += [EngineSection(mid, kind) for mid, kind, _ in lines if mid in live and mid not in known]
+        engine += [EngineSection(mid, kind) for mid, kind, _ in offered if mid in live and mid not in known]
         if len(engine) > MAX_ENGINE_SECTIONS or any(s.kind == "application" and not s.is_live for s in engine):
             return None  # aiortc supports one data section and cannot stop it
-        return NegotiatedSections(lines, tuple(engine), self.tag or offer.accepted[0].mid)
+        return NegotiatedSections(offered, tuple(engine), self.tag or offer.accepted[0].mid)
 
     def _check(self, offer: Offer) -> None:
         for index, (mid, kind, is_used) in enumerate(self.client_sections):

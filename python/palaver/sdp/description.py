@@ -42,7 +42,7 @@ class Description(Struct, frozen=True):
     def parse(sdp: str, offered: Sequence[str] = ()) -> Description:
         """Parse and validate an SDP.
 
-        Raises SdpError. `offered` contains the mids of the offer if this is an answer. An answer may omit the mids and
+        Raise SdpError. `offered` contains the mids of the offer if this is an answer. An answer may omit the mids and
         the DTLS role, which is then "passive" (RFC 4145 § 4.1).
         """
         text = ParsedSdp.parse(sdp)
@@ -90,7 +90,7 @@ def _section(text: ParsedSdp, media: ParsedMediaSection, mid: str | None) -> Sec
 
 
 def _bundled(text: ParsedSdp, sections: list[Section]) -> list[ParsedMediaSection]:
-    """Return all active sections. Raises SdpError if they do not share one transport."""
+    """Return all active sections. Raise SdpError if they do not share one transport."""
     live = {s.mid: m for s, m in zip(sections, text.media, strict=True) if not m.is_stopped}
     transports = groups(text.attributes, live)
     if len(transports) > 1:

@@ -69,7 +69,7 @@ class Offer(Struct, frozen=True):
 
     @staticmethod
     def parse(sdp: str, codecs: Sequence[Codec], *, data: bool = False) -> Offer:
-        """Parse an offer, and accept or reject each media section. `data` enables data channels. Raises SdpError."""
+        """Parse an offer, and accept or reject each media section. `data` enables data channels. Raise SdpError."""
         text = ParsedSdp.parse(sdp)
         sections = {
             mid: _section(mid, media, codecs, data) for mid, media in zip(_mids(text.media), text.media, strict=True)
@@ -82,12 +82,9 @@ class Offer(Struct, frozen=True):
                 continue
             texts = [section.text for section in (usable[0], *members)]
             shared = transport(text.attributes, texts, setup=_SETUP)
-            if shared.missing_attribute is not None:
+            if (missing := shared.missing_attribute) is not None:
                 for section in usable:
-                    refusal = f"no a={shared.missing_attribute}"
-                    sections[section.mid] = replace(
-                        section, refusal=refusal, missing_attribute=shared.missing_attribute
-                    )
+                    sections[section.mid] = replace(section, refusal=f"no a={missing}", missing_attribute=missing)
             elif len(usable) > len(offer.accepted):
                 offer = replace(
                     offer, accepted=tuple(usable), group=group.mids if group.is_bundle else (), transport=shared
@@ -113,7 +110,7 @@ class Offer(Struct, frozen=True):
 
 
 def _mids(media: Sequence[ParsedMediaSection]) -> Iterator[str]:
-    """Yield the mid of each section, or a generated id if there is none. Raises SdpError for duplicates."""
+    """Yield the mid of each section, or a generated id if there is none. Raise SdpError for duplicates."""
     named: dict[str, int] = {}
     for section in media:
         mid = section.mid
@@ -127,8 +124,8 @@ def _mids(media: Sequence[ParsedMediaSection]) -> Iterator[str]:
 
 
 def _section(mid: str, media: ParsedMediaSection, codecs: Sequence[Codec], data: bool) -> OfferedSection:
-    def refused(why: str, lacks: str | None = None) -> OfferedSection:
-        return OfferedSection(media, mid, refusal=why, missing_attribute=lacks)
+    def refused(reason: str, missing_attribute: str | None = None) -> OfferedSection:
+        return OfferedSection(media, mid, refusal=reason, missing_attribute=missing_attribute)
 
     if media.is_stopped:
         return refused("stopped (port 0)")

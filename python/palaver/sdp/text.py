@@ -69,7 +69,7 @@ class ParsedSdp(Struct, frozen=True):
 
     @staticmethod
     def parse(sdp: str, max_sections: int = MAX_SECTIONS) -> ParsedSdp:
-        """Parse an SDP with at most `max_sections` media sections. Raises SdpError."""
+        """Parse an SDP with at most `max_sections` media sections. Raise SdpError."""
         lines = [line.rstrip() for line in sdp.translate(_NO_LINE_END).rstrip().split("\n")]
         if not lines[0].startswith("v=0"):
             raise SdpError("an SDP starts with v=0", 1)
