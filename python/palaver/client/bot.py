@@ -22,7 +22,7 @@ from palaver.client.events import Event
 from palaver.client.media import DEFAULT_SOURCES
 from palaver.client.peer_call import PeerCall
 from palaver.client.peer_calls import TRANSPORT
-from palaver.client.recording import Recorder
+from palaver.client.recording import Kind, Recorder
 from palaver.errors import PalaverError
 from palaver.rtc.patterns import TestPicture, TestTone
 
@@ -113,7 +113,7 @@ class Bot:
 
     def _track_ended(self) -> None:
         if all(track.readyState == "ended" for track in self._tracks):
-            self._stopped.set()
+            self.stop()
 
     # --- through the media node ---
 
@@ -165,7 +165,7 @@ class Bot:
 
     def _receive_call(self, call: PeerCall) -> None:
         def receive_track(track: MediaStreamTrack) -> None:
-            self._spawn(self._read_track(track, call.peer, DEFAULT_SOURCES[track.kind]), f"bot: hearing {call.peer}")
+            self._spawn(self._read_track(track, call.peer, DEFAULT_SOURCES[track.kind]), f"bot: watching {call.peer}")
 
         for track in call.tracks:
             receive_track(track)
@@ -192,7 +192,7 @@ class Bot:
         track_name = f"{self._identity_of(peer)}/{source}"
         frames = 0
         recording = None
-        kind: Literal["audio", "video"] = "audio" if track.kind == "audio" else "video"
+        kind: Kind = "audio" if track.kind == "audio" else "video"
         try:
             while True:
                 frame = await track.recv()
@@ -241,7 +241,7 @@ class Bot:
             self._report_event("problem", message=str(error))
         elif error is not None:
             self._failure = error
-            self._stopped.set()
+            self.stop()
 
     async def _shut_down(self, event_task: asyncio.Task[None] | None) -> None:
         counts = self._frame_counts()

@@ -69,5 +69,5 @@ class Credentials:
 
 
 def _expiry_of(server: Mapping[str, Any]) -> float:
-    ending = _EXPIRY.match(server.get("username") or "")
-    return int(ending[1]) if ending is not None else math.inf
+    match = _EXPIRY.match(server.get("username") or "")
+    return int(match[1]) if match is not None else math.inf

@@ -1,6 +1,7 @@
 """Exceptions of the client.
 
-palaver.errors.PalaverError └── ClientError
+palaver.errors.PalaverError
+└── ClientError
     ├── ConnectionLost     the socket is closed; has code, reason and whether to reconnect
     ├── RequestRefused     the node answered with an error; has code, reason and data
     ├── RequestTimeout     the node did not answer in time; whether it has executed the request is unknown

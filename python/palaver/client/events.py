@@ -41,8 +41,8 @@ class Event(Struct, frozen=True):
 
 LOCAL = {
     "reconnecting": "the socket was lost; {attempt, waitSeconds, reason, url}",
-    "resumed": "the session goes on; what was missed came before this; {}",
-    "rejoined": "the session was lost and the room joined afresh: your producers and consumers are gone; {}",
+    "resumed": "the session continues; the missed events came before this one; {}",
+    "rejoined": "the session was lost with its producers and consumers, and the client has joined again; {}",
     "eventsDropped": "the reader was too slow; {count}",
 }
 """Events that the client generates itself, with descriptions."""

@@ -15,6 +15,7 @@ import shutil
 import sys
 from asyncio.subprocess import DEVNULL
 from collections.abc import Iterator, Sequence
+from contextlib import suppress
 from pathlib import Path
 from typing import Any, Final
 
@@ -83,21 +84,19 @@ def _is_complete(path: Path) -> bool:
 
 def _copy_packets(path: Path, copy: Path) -> None:
     container = {".webm": "webm", ".mkv": "matroska"}[path.suffix]
-    with av.open(str(path)) as torn, av.open(str(copy), "w", format=container, options=OPTIONS) as whole:
-        streams = {stream.index: whole.add_stream_from_template(stream) for stream in torn.streams}
-        for packet in _readable_packets(torn):
+    with av.open(str(path)) as source, av.open(str(copy), "w", format=container, options=OPTIONS) as target:
+        streams = {stream.index: target.add_stream_from_template(stream) for stream in source.streams}
+        for packet in _readable_packets(source):
             packet.stream = streams[packet.stream.index]
-            whole.mux_one(packet)
+            target.mux_one(packet)
 
 
-def _readable_packets(torn: Any) -> Iterator[Any]:
+def _readable_packets(source: Any) -> Iterator[Any]:
     """Yield the packets up to the point where the file breaks off."""
-    try:
-        for packet in torn.demux():
+    with suppress(FFmpegError):
+        for packet in source.demux():
             if packet.dts is not None:  # the last packet of each stream is empty
                 yield packet
-    except FFmpegError:
-        return
 
 
 def main(folders: Sequence[str]) -> None:

@@ -51,10 +51,10 @@ class LocalTracks:
     @property
     def frames(self) -> dict[str, int]:
         """Total number of frames read from all local tracks, by kind (audio, video)."""
-        now = dict(self._frames_of_stopped)
+        totals = dict(self._frames_of_stopped)
         for fanout, _ in self._fanouts.values():
-            now[fanout.kind] += fanout.frames
-        return now
+            totals[fanout.kind] += fanout.frames
+        return totals
 
     def plug(self, track: MediaStreamTrack, outlet: SenderTrack) -> FanOut:
         """Forward a track's frames to `outlet`, the track of an RTP sender. The first outlet starts the reading."""
@@ -115,7 +115,9 @@ class Media:
         self._tasks: set[asyncio.Task[None]] = set()
         self._remove_listeners = [
             client.on("rejoined", lambda event: self._restart(fresh=True)),
-            client.on("resumed", self._on_resumed),
+            client.on(
+                "resumed", lambda event: self.spawn(self._restart_unreachable(), "check of media after a resume")
+            ),
             client.on("transportState", self._on_transport_failure),
             client.on("producerClosed", self._on_producer_closed),
             client.on("consumerClosed", self._on_consumer_closed),
@@ -220,8 +222,7 @@ class Media:
         try:
             await self._consume(subscription)
         except BaseException:
-            self.subscriptions.pop(subscription.id, None)
-            subscription.end()
+            self._end_subscription(subscription)
             self._undo_creation("closeConsumer", subscription)
             raise
         return subscription
@@ -275,10 +276,10 @@ class Media:
         for subscription in list(self.subscriptions.values()):
             if subscription.producer.id == event["id"]:
                 self._end_subscription(subscription)
-        own = self.publications.pop(event["id"], None)
-        if own is not None and not own.closed:  # closed by a moderator
-            self._release_outlet(own)
-            own.drop()
+        publication = self.publications.pop(event["id"], None)
+        if publication is not None and not publication.closed:  # closed by a moderator
+            self._release_outlet(publication)
+            publication.drop()
 
     def _on_consumer_closed(self, event: Event) -> None:
         subscription = self.subscriptions.get(event["id"])
@@ -294,9 +295,6 @@ class Media:
             self._failures = 0
         if state in ("failed", "closed"):  # "closed" by the other side
             self._restart_soon()
-
-    def _on_resumed(self, event: Event) -> None:
-        self.spawn(self._restart_unreachable(), "check of media after a resume")
 
     async def _restart_unreachable(self) -> None:
         """Replace all connections if one fails its connectivity check after a resume, as after a change of networks."""
@@ -339,12 +337,12 @@ class Media:
             publication.is_at_node &= not fresh
         if send is not None:
             self._replace_send_transport(send, outlets)
-        received = list(self.subscriptions.values())
-        self.spawn(self._restore(old, received, fresh), "media made anew")
+        subscriptions = list(self.subscriptions.values())
+        self.spawn(self._restore(old, subscriptions, fresh), "restoration of media")
 
-    async def _restore(self, old: list[NodeTransport], received: list[Subscription], fresh: bool) -> None:
+    async def _restore(self, old: list[NodeTransport], subscriptions: list[Subscription], fresh: bool) -> None:
         try:
-            await asyncio.gather(self._republish(), self._resubscribe(received, fresh))
+            await asyncio.gather(self._republish(), self._resubscribe(subscriptions, fresh))
         finally:
             # Close the old connections last: the node would report their end under names that the new ones share.
             await asyncio.gather(*(transport.close() for transport in old))
@@ -364,12 +362,12 @@ class Media:
         for publication in list(self.publications.values()):
             await self._restore_one(partial(self._produce, publication), publication.id)
 
-    async def _resubscribe(self, received: list[Subscription], fresh: bool) -> None:
+    async def _resubscribe(self, subscriptions: list[Subscription], fresh: bool) -> None:
         restarts = self._restart_count
         if not fresh:
-            for subscription in received:
+            for subscription in subscriptions:
                 await self._close_at_node("closeConsumer", subscription.id)
-        for subscription in received:
+        for subscription in subscriptions:
             if restarts != self._restart_count:
                 return
             await self._restore_one(partial(self._consume, subscription), subscription.id)
@@ -383,7 +381,7 @@ class Media:
         except ClientError as error:
             _log.info("%s could not be resumed: %s", id, error)
             if error.retry != "never":
-                self.spawn(self._retry_later(self._restart_count, restore, id, tries), f"{id} once more")
+                self.spawn(self._retry_later(self._restart_count, restore, id, tries), f"retry of {id}")
 
     async def _retry_later(
         self, restarts: int, restore: Callable[[], Coroutine[Any, Any, None]], id: str, tries: int

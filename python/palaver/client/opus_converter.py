@@ -41,8 +41,8 @@ class OpusConverter:
         converted: list[Packet[Any]] = []
         while (frame := self._fifo.read(FRAME_SAMPLES)) is not None:
             for encoded in self._encoder.encode(frame):
-                made: Any = Packet(bytes(encoded))
-                made.pts = made.dts = round(start * RATE) + len(converted) * FRAME_SAMPLES
-                made.time_base, made.opaque, made.is_keyframe = Fraction(1, RATE), "opus", True
-                converted.append(made)
+                opus: Any = Packet(bytes(encoded))
+                opus.pts = opus.dts = round(start * RATE) + len(converted) * FRAME_SAMPLES
+                opus.time_base, opus.opaque, opus.is_keyframe = Fraction(1, RATE), "opus", True
+                converted.append(opus)
         return converted

@@ -14,7 +14,7 @@ from palaver.client.subscription import BACKLOG
 from palaver.client.transport import is_alive, new_connection
 from palaver.rtc import CODECS, FanOut, SenderTrack, add_candidates, apply_description, close_connection
 from palaver.rtc.timeline import Media as Frames
-from palaver.sdp import Description, EngineSection, NegotiatedSections, Offer, complete_answer, reject_all
+from palaver.sdp import Description, NegotiatedSections, Offer, complete_answer, reject_all
 
 if TYPE_CHECKING:
     from palaver.client.media import Media
@@ -146,12 +146,12 @@ class PeerCall:
         is_new_connection = self._identity not in ((), offer.transport.identity)
         if is_new_connection or self._pc.signalingState != "stable" or self._pc.connectionState in ("failed", "closed"):
             await self._restart_connection()
-        agreed = self._agreed.extend(offer)
-        if agreed is None:
+        negotiated = self._negotiated.extend(offer)
+        if negotiated is None:
             await self._restart_connection()
-            agreed = self._agreed.extend(offer)
-            assert agreed is not None, "a new connection accepts any offer"
-        description = agreed.description(offer)
+            negotiated = self._negotiated.extend(offer)
+            assert negotiated is not None, "a new connection accepts any offer"
+        description = negotiated.description(offer)
         await apply_description(self._pc, description, "offer")
         for transceiver in self._active_transceivers():
             if not isinstance(transceiver.sender.track, SenderTrack):
@@ -160,31 +160,31 @@ class PeerCall:
         self._attach_tracks()
         await self._pc.setLocalDescription(await self._pc.createAnswer())
         self._on_transport = offer.on_transport
-        await self._apply_agreement(agreed, description)
+        await self._store_negotiation(negotiated, description)
         return {"sdp": complete_answer(offer, self._pc.localDescription.sdp), "generation": generation}
 
     async def accept(self, sdp: str, generation: int) -> None:
         """Apply the answer to the last local offer. Ignore answers to older ones."""
-        if generation == self.generation and self._pc.signalingState == "have-local-offer":
+        if generation == self.generation and self.offering:
             offered = [transceiver.mid or "" for transceiver in self._pc.getTransceivers()]
             description = Description.parse(sdp, offered)
             await apply_description(self._pc, description, "answer")
-            sections = (EngineSection(s.mid, s.kind, not s.is_stopped) for s in description.sections)
-            await self._apply_agreement(NegotiatedSections.of(sections), description)
+            await self._store_negotiation(NegotiatedSections.from_description(description), description)
 
     async def trickle(self, candidates: Sequence[Mapping[str, Any] | str | None]) -> None:
         """Add remote ICE candidates. Up to 64 are buffered until the remote description is set."""
         self._early_candidates += map(_Candidate.from_wire, candidates)
         if self._identity and not self.ended.is_set():
             early, self._early_candidates = self._early_candidates, []
-            mids = [mid for mid, _, _ in self._agreed.client_sections]
+            mids = [mid for mid, _, _ in self._negotiated.client_sections]
             await add_candidates(self._pc, early, mids, self._on_transport)
         del self._early_candidates[:-64]
 
     async def end(self) -> None:
         if not self.ended.is_set():
             self.ended.set()
-            await self._stop_tracks()
+            self._stop_tracks()
+            await close_connection(self._pc)
             self._changed.set()
             self.on_state("closed")
 
@@ -193,7 +193,7 @@ class PeerCall:
     def _open_connection(self) -> None:
         self._pc = pc = new_connection(self._media.client)
         self._identity: tuple[str, ...] = ()
-        self._agreed = NegotiatedSections()
+        self._negotiated = NegotiatedSections()
         self._incoming: dict[MediaStreamTrack, FanOut] = {}
 
         def on_state() -> None:
@@ -231,11 +231,11 @@ class PeerCall:
 
     async def _restart_connection(self) -> None:
         old = self._pc
-        await self._stop_tracks(close=False)
+        self._stop_tracks()
         self._open_connection()
         await close_connection(old)
 
-    async def _stop_tracks(self, *, close: bool = True) -> None:
+    def _stop_tracks(self) -> None:
         for track, outlet in self._sent:
             if outlet is not None:
                 self._media.local_tracks.forget(track, outlet)
@@ -245,11 +245,9 @@ class PeerCall:
         for track in self.tracks:
             track.stop()
         self.tracks = []
-        if close:
-            await close_connection(self._pc)
 
-    async def _apply_agreement(self, agreed: NegotiatedSections, remote: Description) -> None:
-        self._agreed, self._identity = agreed, remote.identity
+    async def _store_negotiation(self, negotiated: NegotiatedSections, remote: Description) -> None:
+        self._negotiated, self._identity = negotiated, remote.identity
         await self.trickle([])
 
     def _active_transceivers(self) -> list[RTCRtpTransceiver]:

@@ -44,8 +44,7 @@ class PendingRequests:
         self._last_id += 1
         present_params = {key: value for key, value in params.items() if value is not None}
         # A heartbeat does not belong to the trace in which its task was started.
-        get_traceparent = None if method == "heartbeat" else self._traceparent
-        traceparent = None if get_traceparent is None else get_traceparent()
+        traceparent = None if method == "heartbeat" or self._traceparent is None else self._traceparent()
         message = self._codec.request(self._last_id, method, present_params, traceparent)
         call = PendingRequest(self._last_id, method, present_params, message)
         self._pending[call.id] = call
@@ -65,17 +64,9 @@ class PendingRequests:
         call = self._pending.pop(message.id, None) if isinstance(message.id, int) else None
         if call is None or call.reply.done():
             return
-        if message.error is not None:
-            error = message.error
-            data = error.get("data")
-            call.reply.set_exception(
-                RequestRefused(
-                    call.method,
-                    int(error.get("code", -32603)),
-                    str(error.get("message", "")),
-                    data if isinstance(data, dict) else {},
-                )
-            )
+        if (refusal := message.error) is not None:
+            code, text, data = int(refusal.get("code", -32603)), str(refusal.get("message", "")), refusal.get("data")
+            call.reply.set_exception(RequestRefused(call.method, code, text, data if isinstance(data, dict) else {}))
             return
         result = message.result if isinstance(message.result, dict) else {}
         try:

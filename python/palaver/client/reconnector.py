@@ -89,17 +89,15 @@ async def first_success(attempts: Iterator[Coroutine[Any, Any, T]], discard: Cal
     """
     running: set[asyncio.Task[T]] = set()
     failure: Exception | None = None
-    has_more = True
     try:
         while True:
-            attempt = next(attempts, None) if has_more else None
-            has_more = attempt is not None
+            attempt = next(attempts, None)
             if attempt is not None:
                 running.add(asyncio.create_task(attempt))
             elif not running:
                 assert failure is not None, "at least one attempt has run"
                 raise failure
-            for task in await _wait_for_first(running, STAGGER_SECONDS if has_more else None):
+            for task in await _wait_for_first(running, None if attempt is None else STAGGER_SECONDS):
                 running.remove(task)
                 error = task.exception()
                 if error is None:

@@ -109,7 +109,8 @@ class Recording:
 
     def _encode(self, frame: Media) -> None:
         seconds = float((frame.pts or 0) * (frame.time_base or 0))
-        self._start = seconds if self._start is None else self._start
+        if self._start is None:
+            self._start = seconds
         if isinstance(frame, VideoFrame) and self._video is not None:
             self._write_video(frame, seconds - self._start)
         elif isinstance(frame, AudioFrame) and self._audio is not None:
@@ -119,10 +120,10 @@ class Recording:
         stream = self._video
         if not stream.width:
             self._begin_video(frame.width & ~1, frame.height & ~1)  # encoders for 4:2:0 require even sizes
-        picture = frame.reformat(width=stream.width, height=stream.height, format="yuv420p")
+        scaled = frame.reformat(width=stream.width, height=stream.height, format="yuv420p")
         self._last_ms = max(round(seconds * 1000), self._last_ms + 1)
-        picture.pts, picture.time_base = self._last_ms, MILLISECONDS
-        self._container.mux(stream.encode(picture))
+        scaled.pts, scaled.time_base = self._last_ms, MILLISECONDS
+        self._container.mux(stream.encode(scaled))
 
     def _begin_video(self, width: int, height: int) -> None:
         """Set the video size, and write the audio that was buffered while the size was unknown."""
@@ -140,13 +141,13 @@ class Recording:
             self._begin_video(*DEFAULT_SIZE)
 
     def _write_audio(self, frame: AudioFrame, seconds: float) -> None:
-        hole = round(seconds * AUDIO_RATE) - self._samples
-        if hole > GAP_SAMPLES:
-            while hole > 0:
-                silence = AudioFrame("s16", "stereo", min(hole, AUDIO_RATE))
+        gap = round(seconds * AUDIO_RATE) - self._samples
+        if gap > GAP_SAMPLES:
+            while gap > 0:
+                silence = AudioFrame("s16", "stereo", min(gap, AUDIO_RATE))
                 silence.sample_rate = AUDIO_RATE
                 silence.planes[0].update(bytes(silence.planes[0].buffer_size))
-                hole -= silence.samples
+                gap -= silence.samples
                 self._encode_audio(silence)
         self._encode_audio(frame)
 

@@ -149,11 +149,11 @@ class RecordingFolder:
         for entry, file in self._open:
             entry.seconds = file.length_ms / 1000
         self.index.seconds = round(now - self._start, 3)
-        written = self.path / f".{INDEX}"
+        temporary = self.path / f".{INDEX}"
         with _lock(self.path):
             self._merge_stored_index()
-            written.write_bytes(msgspec.json.format(msgspec.json.encode(self.index), indent=2) + b"\n")
-            written.replace(self.path / INDEX)
+            temporary.write_bytes(msgspec.json.format(msgspec.json.encode(self.index), indent=2) + b"\n")
+            temporary.replace(self.path / INDEX)
         if free < RESERVED_BYTES and not self.index.ended:
             raise RecordingError(f"the disk is full: {free // 1_000_000} MB free")
         return self.size

@@ -256,22 +256,24 @@ class Room:
         if "iceServers" in result:
             self.ice_servers = list(result["iceServers"])
 
-    def _apply_mute(self, target: Mapping[str, Any], what: str) -> None:
+    def _apply_mute(self, target: Mapping[str, Any], event_name: str) -> None:
         """Apply the result of this client's mute or unmute of others. Paused producers stay paused until their owners resume."""
-        target_producer = self.producers.get(target.get("producer") or "")
-        if target.get("producer") and target_producer is None:
-            return
-        to, only = target.get("peer"), target.get("source")
-        if target_producer is not None:
-            to, only = target_producer.peer, target_producer.source
+        target_peer, target_source, target_producer = target.get("peer"), target.get("source"), None
+        if target.get("producer"):
+            target_producer = self.producers.get(target["producer"])
+            if target_producer is None:
+                return
+            target_peer, target_source = target_producer.peer, target_producer.source
         exempt = target.get("allExcept") or ()
         for peer in self.peers.values():
-            if peer.id != to if to else peer.id in exempt or peer.identity in exempt:
+            is_exempt = peer.id != target_peer if target_peer else (peer.id in exempt or peer.identity in exempt)
+            if is_exempt:
                 continue
-            sources = [source for source in UNANNOUNCED_SOURCES if only in (None, source)]
-            self.apply(Event(what, {"peer": peer.id, "sources": sources}))
-            for producer in self.producers.values() if what == "mediaMuted" else ():
-                if producer.peer == peer.id and only in (None, producer.source) and target_producer in (None, producer):
+            sources = [source for source in UNANNOUNCED_SOURCES if target_source in (None, source)]
+            self.apply(Event(event_name, {"peer": peer.id, "sources": sources}))
+            for producer in self.producers.values() if event_name == "mediaMuted" else ():
+                is_target = target_source in (None, producer.source) and target_producer in (None, producer)
+                if producer.peer == peer.id and is_target:
                     producer.paused = True
 
     def takes_message(self, to: Sequence[str] | None) -> bool:

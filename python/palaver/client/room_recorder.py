@@ -11,7 +11,6 @@ import contextlib
 from collections.abc import Callable, Coroutine, Mapping
 from concurrent.futures import ThreadPoolExecutor
 from functools import partial
-from itertools import count
 from pathlib import Path
 from typing import Any, Final, cast
 
@@ -109,16 +108,16 @@ class RoomRecorder:
 
         Give up after MAX_REPLACEMENT_SECONDS. Only recorders that a node has started can be replaced.
         """
-        give_way = partial(self.stop, goes_on_elsewhere=True)
+        hand_over = partial(self.stop, goes_on_elsewhere=True)
         if not self._tasks:  # nothing is being recorded
-            give_way()
+            hand_over()
             return
 
         async def ask() -> None:
             with contextlib.suppress(ClientError):
                 await self.client.call("updatePeer", attributes={WANTS_REPLACEMENT: "true"})
             await asyncio.sleep(MAX_REPLACEMENT_SECONDS)
-            give_way()
+            hand_over()
 
         self._spawn(ask(), "recorder: replacement")
 
@@ -141,7 +140,7 @@ class RoomRecorder:
                 with contextlib.suppress(OSError):  # The files are playable without the repair.
                     self._repair = await start_repair([self._path])
             self._spawn(self._handle_events(), "recorder: events")
-            self._spawn(self._flush_streams(), "recorder: release")
+            self._spawn(self._flush_streams(), "recorder: flush")
             self._spawn(self._save_index(), "recorder: progress")
             for producer in list(joined.producers):
                 self._start_recording(producer)
@@ -182,25 +181,22 @@ class RoomRecorder:
         Create a stream recorder if none is free.
         """
         sources = SOURCES_IN_FILE[producer.source]
-        for number in count():
-            key = peer.identity, sources[0], number
-            producers = self._recorded.setdefault(key, {})
-            if producers.get(producer.source, producer.id) in self.client.room.producers.keys() - {producer.id}:
-                continue
-            producers[producer.source] = producer.id
-            if key not in self._streams:
-                self._streams[key] = StreamRecorder(partial(self._open_file, peer.identity, peer.name, sources))
-            return self._streams[key]
-        raise AssertionError("there is always a free number")
+        others = self.client.room.producers.keys() - {producer.id}
+        index = 0
+        while self._recorded.get((peer.identity, sources[0], index), {}).get(producer.source) in others:
+            index += 1
+        key = peer.identity, sources[0], index
+        self._recorded.setdefault(key, {})[producer.source] = producer.id
+        if key not in self._streams:
+            self._streams[key] = StreamRecorder(partial(self._open_file, peer.identity, peer.name, sources))
+        return self._streams[key]
 
-    def _open_file(self, identity: str, name: str, sources: list[str], *form: Any) -> MediaFile:
+    def _open_file(
+        self, identity: str, name: str, sources: list[str], start: float, codec: str, size: tuple[int, int]
+    ) -> MediaFile:
         """Open a media file. Runs in the thread that does all file access."""
-        file = self._folder.open_file(identity, name, sources, *form)
-        facts = {
-            "file": str(file.path),
-            "identity": identity,
-            "sources": sources if file.codec else sources[1:],
-        }
+        file = self._folder.open_file(identity, name, sources, start, codec, size)
+        facts = {"file": str(file.path), "identity": identity, "sources": sources if codec else sources[1:]}
         self._loop.call_soon_threadsafe(self._report, "file", facts)
         return file
 
@@ -238,8 +234,7 @@ class RoomRecorder:
         subscription = self.client.media.subscriptions.get(consumer)
         peer = subscription and self.client.room.peers.get(subscription.producer.peer)
         if subscription and peer:
-            what = f"{peer.identity}'s {subscription.producer.source}"
-            message = f"the codec of {what} cannot be recorded"
+            message = f"the codec of {peer.identity}'s {subscription.producer.source} cannot be recorded"
             self._report("problem", {"message": message})
             self._submit(partial(self._folder.note_missing, message))
 
@@ -254,8 +249,8 @@ class RoomRecorder:
             self._empty_timer = self._loop.call_later(EMPTY_ROOM_SECONDS, self.stop, "everybody has left")
 
     def _close_absent(self) -> None:
-        here = {peer.identity for peer in self.client.room.peers.values()}
-        for key in [key for key in self._streams if key[0] not in here]:
+        present = {peer.identity for peer in self.client.room.peers.values()}
+        for key in [key for key in self._streams if key[0] not in present]:
             self._submit(self._streams.pop(key).close)
             del self._recorded[key]
 
@@ -327,11 +322,10 @@ class RoomRecorder:
         self._thread.shutdown(wait=False)
         if self._repair is not None:
             await self._repair.wait()
-        keeps_seat = self._continues_elsewhere
-        if self.client.state == "joined" and not keeps_seat:
+        if self.client.state == "joined" and not self._continues_elsewhere:
             with contextlib.suppress(ClientError):  # nodes of earlier releases do not know this method
                 await self.client.call("stopRecording", reason=self._error_message or None)
-        await self.client.leave(keeps_seat=keeps_seat)
+        await self.client.leave(keeps_seat=self._continues_elsewhere)
         self._report("ended", {"reason": reason, **self._folder.size})
 
     def _finish_files(self, reason: str, now: float) -> None:

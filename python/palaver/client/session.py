@@ -83,9 +83,9 @@ class Session:
         self.unreliable_channel = UnreliableChannel(self._emit)
         self._ticket: str | None = None
         self._ticket_url = self.url
-        self._seq = 0
+        self.last_seq = 0
+        """Sequence number of the last event that the client has received."""
         self._last_message_at = 0.0
-        self._ended = False
         self._end_error: ClientError | None = None
         self._tasks: dict[str, asyncio.Task[None]] = {}
 
@@ -94,16 +94,11 @@ class Session:
         """URL of the node that has the session, or of the next attempt."""
         return self._nodes.current
 
-    @property
-    def last_seq(self) -> int:
-        """Number of the last event that the client has received."""
-        return self._seq
-
     # --- interface for Client ---
 
     async def open(self) -> None:
         """Open a socket if there is none. Raise ConnectionLost."""
-        if self._ended:
+        if self.state == "closed":
             raise ClientError("this client is closed; create a new one")
         if self._socket is None:
             self._use_socket(await self._connect(self.url))
@@ -115,7 +110,7 @@ class Session:
         return connection
 
     def _use_socket(self, connection: SessionSocket) -> None:
-        if self._ended:
+        if self.state == "closed":
             connection.socket.close()
             raise ClientError("the client was closed in the meantime")
         if connection.close_error is not None:
@@ -149,7 +144,7 @@ class Session:
         if self.room is not None:  # A room that has to be created again keeps its kind of call.
             params["call"] = self.room.call
         if self._ticket is not None and self.room is not None:
-            resume = {"ticket": self._ticket, "lastSeq": self._seq, "epoch": self.room.epoch}
+            resume = {"ticket": self._ticket, "lastSeq": self.last_seq, "epoch": self.room.epoch}
             try:
                 await self.call_now("join", params | {"resume": resume}, self._on_joined)
                 return
@@ -169,7 +164,8 @@ class Session:
         If the node asks for a repetition (`retry: "same"` with `afterMs`), repeat the request after that delay, within
         its timeout.
         """
-        deadline = asyncio.get_running_loop().time() + (seconds or self._timeout)
+        now = asyncio.get_running_loop().time
+        deadline = now() + (seconds or self._timeout)
         while True:
             if self.state in ("new", "closed"):
                 code, cause = int(CloseCode.NORMAL), "the client is not connected"
@@ -180,11 +176,10 @@ class Session:
             call.on_result = partial(self._apply_result, call)
             if self.state != "reconnecting":
                 self._send(call)
-            remaining = deadline - asyncio.get_running_loop().time()
             try:
-                return await self._requests.wait(call, remaining)
+                return await self._requests.wait(call, deadline - now())
             except RequestRefused as error:
-                if error.wait is None or error.wait > deadline - asyncio.get_running_loop().time():
+                if error.wait is None or error.wait > deadline - now():
                     raise
                 await asyncio.sleep(error.wait)
 
@@ -216,15 +211,15 @@ class Session:
         """End the session permanently."""
         if self.state == "closed":
             return
-        self.state, self._ended, self._end_error = "closed", True, error
+        self.state, self._end_error = "closed", error
         for task in self._tasks.values():
             if task is not asyncio.current_task():
                 task.cancel()
         if self._socket is not None:
             self._socket.socket.close()
-        why = error or ConnectionLost(CloseCode.NORMAL, "you left")
-        self._requests.fail(why)
-        self.peer_requests.close(why)
+        cause = error or ConnectionLost(CloseCode.NORMAL, "you left")
+        self._requests.fail(cause)
+        self.peer_requests.close(cause)
         self.events.end(error)
 
     async def closed(self) -> None:
@@ -243,22 +238,19 @@ class Session:
         missed = reply.get("missed")
         resumed = self.room is not None and bool(reply.get("resumed"))
         is_rejoin = self.room is not None
-        changes: list[Event] = []
         waiting = list(self._requests)
         if self.room is None:
             self.room = Room(reply)
             changes = [*self.room.news(reply)]
         elif resumed and isinstance(missed, list):
             self.room.resumed(reply)
-            changes = [
-                Event.from_wire(notification["method"], notification.get("params", {})) for notification in missed
-            ]
+            changes = [Event.from_wire(wire["method"], wire.get("params", {})) for wire in missed]
         else:
             if not resumed:
                 self._requests.fail(SessionLost("the session was lost, and the client joined the room again"))
             changes = self.room.replace(reply)
         self.state = "joined"
-        self._seq = reply["seq"]
+        self.last_seq = reply["seq"]
         for event in changes:
             self._emit(event, applied=not isinstance(missed, list))
         if is_rejoin:
@@ -304,7 +296,7 @@ class Session:
     async def _heartbeat(self, seconds: float) -> None:
         """Send a heartbeat. Raise RequestTimeout if no answer arrives within `seconds`."""
         rtt = None if self.rtt_seconds is None else round(self.rtt_seconds * 1000, 3)
-        params = {"t": time.time() * 1000, "rttMs": rtt, "seqSeen": self._seq}
+        params = {"t": time.time() * 1000, "rttMs": rtt, "seqSeen": self.last_seq}
         sent = time.monotonic()
         reply = await self.call_now("heartbeat", params, seconds=seconds)
         self.rtt_seconds = time.monotonic() - sent
@@ -341,10 +333,10 @@ class Session:
         params = message.params or {}
         event = Event.from_wire(message.method, params)
         if event.seq is not None:
-            if params.get("prev") != self._seq or self.room is None or event.epoch != self.room.epoch:
+            if params.get("prev") != self.last_seq or self.room is None or event.epoch != self.room.epoch:
                 self._abandon_socket(CloseCode.STATE_GAP, "an event is missing")
                 return
-            self._seq = event.seq
+            self.last_seq = event.seq
         self._emit(event)
 
     def _emit(self, event: Event, *, applied: bool = False) -> None:
@@ -352,9 +344,9 @@ class Session:
             self._renew_credentials()
         if self.room is not None and not applied:
             if event.name == "peerLeft":
-                why = {"peer": event["peer"], "reason": event.get("reason", "")}
+                params = {"peer": event["peer"], "reason": event.get("reason", "")}
                 for id in self.room.sent_by(event["peer"]):
-                    self._emit(Event("producerClosed", {"id": id, **why}))
+                    self._emit(Event("producerClosed", {"id": id, **params}))
             if not self.room.apply(event):
                 return
         if self.room is not None and self.peer_requests.handle_event(self.room, event):
@@ -414,7 +406,7 @@ class Session:
                 cause, final = error, False
             except Exception as error:  # The caller's token function may raise anything.
                 cause, final = ClientError(f"no attempt to reconnect: {error!r}"), False
-            if self._ended:
+            if self.state == "closed":
                 return
             if final:
                 self.end(cause)
