@@ -6,7 +6,7 @@ The authority has its own directory. Whoever can read it can admit members, so k
 from __future__ import annotations
 
 import time
-from collections.abc import Callable, Iterator, Sequence
+from collections.abc import Callable, Sequence
 from contextlib import suppress
 from functools import wraps
 from pathlib import Path
@@ -182,15 +182,13 @@ class Authority:
             nodes.append(admitted)
             renewals.append(TicketRenewal(public_key, ticket))
         self._save(replace(self.ledger, nodes=tuple(nodes)))
-        return list(self._notices(renewals))
+        return self._notices(renewals)
 
     @_changes_ledger
     def revoke_key(self, key_id: str) -> list[bytes]:
         """Revoke a former signing key and return the messages to broadcast. Raises SettingsError for an unknown or active key."""
-        for key in self.ledger.keys:
-            if key.id == key_id:
-                break
-        else:
+        key = next((key for key in self.ledger.keys if key.id == key_id), None)
+        if key is None:
             raise SettingsError(
                 f"there is no key {key_id!r} here: `palaver cluster keys list` names keys and nodes by their ids"
             )
@@ -199,7 +197,7 @@ class Authority:
         keys = tuple(replace(other, state="revoked") if other.id == key_id else other for other in self.ledger.keys)
         self._save(replace(self.ledger, serial=self.ledger.serial + 1, keys=keys))
         (self.directory / f"{key_id}.key").unlink(missing_ok=True)
-        return list(self._notices(()))
+        return self._notices(())
 
     @_changes_ledger
     def ban(self, node_id: str) -> bytes:
@@ -223,25 +221,22 @@ class Authority:
             for node in self.ledger.nodes
             if not node.banned and node.not_after >= time.time()
         ]
-        return list(self._notices(renewals))
+        return self._notices(renewals)
 
-    def _notices(self, renewals: Sequence[TicketRenewal]) -> Iterator[bytes]:
-        """Yield signed notices of the current key set and of renewed tickets.
+    def _notices(self, renewals: Sequence[TicketRenewal]) -> list[bytes]:
+        """Return signed notices of the current key set and of renewed tickets.
 
         The key set is signed with each valid key, oldest first, for nodes that do not know the newer keys.
         """
         cluster = self.ledger.cluster
         keys = AuthoritySet(self.ledger.serial, self.trusted)
-        for key in reversed(self.ledger.keys):
-            if key.state != "revoked":
-                yield sign_notice(keys, self._load_key(key), cluster)
+        valid_keys = [key for key in reversed(self.ledger.keys) if key.state != "revoked"]
+        key_sets = [sign_notice(keys, self._load_key(key), cluster) for key in valid_keys]
         signer = self._signing_keys()
-        for renewal in renewals:
-            yield sign_notice(renewal, signer, cluster)
+        return key_sets + [sign_notice(renewal, signer, cluster) for renewal in renewals]
 
     def _admit(self, node_id: str, public_key: bytes, name: str, not_after: int) -> tuple[AdmittedNode, bytes]:
-        signer = self._active_key()
-        admitted = AdmittedNode(node_id, public_key.hex(), name, int(time.time()), not_after, signer.id)
+        admitted = AdmittedNode(node_id, public_key.hex(), name, int(time.time()), not_after, self._active_key().id)
         return admitted, self._ticket(public_key, not_after)
 
     def _ticket(self, public_key: bytes, not_after: int) -> bytes:

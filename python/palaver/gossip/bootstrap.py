@@ -75,8 +75,7 @@ class BootstrapConfig:
         addresses: dict[Address, None] = {}
         for entry in self._expand_files(problems):
             try:
-                host, port = parse_seed(entry)
-                addresses |= dict.fromkeys(self._addresses(host, port))
+                addresses |= dict.fromkeys(self._addresses(*parse_seed(entry)))
             except (ValueError, OSError) as error:
                 reason = getattr(error, "strerror", None) or error
                 problems.append(f"seed {entry}: {reason}")

@@ -77,14 +77,8 @@ def log_entries(event: events.Event) -> Iterator[LogEntry]:
             message = "an authority has banned this node: it needs a new key to be a member"
             yield logging.ERROR, "stopped", message, {"acknowledged": 0, "why": "banned"}
         case events.Stopped(acknowledged=acknowledged, why=why):
-            yield (
-                logging.INFO,
-                "stopped",
-                "this node is no longer a member of the cluster",
-                {"acknowledged": acknowledged, "why": why},
-            )
-        case events.BroadcastReceived() | events.LinkOffered():
-            return
+            message = "this node is no longer a member of the cluster"
+            yield logging.INFO, "stopped", message, {"acknowledged": acknowledged, "why": why}
 
 
 def _change_entries(change: events.MemberChange) -> Iterator[LogEntry]:
@@ -287,7 +281,7 @@ class ClusterMember:
     def _query_driver(self, query: Callable[[], T], default: T) -> T:
         """Return the result of a call to the native driver, or `default` if this node is not a member."""
         if self.is_member:
-            # The driver has stopped itself, and its event has not been processed yet.
+            # StoppedError: the driver has stopped itself, and its event has not been processed yet.
             with suppress(StoppedError):
                 return query()
         return default
@@ -412,19 +406,20 @@ class ClusterMember:
     def _apply_notice(self, payload: bytes) -> None:
         before = set(self.keeper.authorities)
         first = self.keeper.take(payload)
-        changes = [first, *self.keeper.retry()] if first else []
-        if changes:
-            admission = self.keeper.admission()
-            admission.pop("ticket", None)
-            self.driver.set_admission(**admission)
-            # Even a revocation must not shorten the delay: members that lack the new key would drop the packets with the
-            # notices about that key, and the cluster would split for good.
-            loop = asyncio.get_running_loop()
-            if not before.issuperset(self.keeper.authorities):
-                self._ticket_due = loop.time() + TICKET_DELAY_SECONDS
-            if self._ticket_timer is not None:
-                self._ticket_timer.cancel()
-            self._ticket_timer = loop.call_at(self._ticket_due, self._announce_ticket)
+        if not first:
+            return
+        changes = [first, *self.keeper.retry()]
+        admission = self.keeper.admission()
+        admission.pop("ticket", None)
+        self.driver.set_admission(**admission)
+        # Even a revocation must not shorten the delay: members that lack the new key would drop the packets with the
+        # notices about that key, and the cluster would split for good.
+        loop = asyncio.get_running_loop()
+        if not before.issuperset(self.keeper.authorities):
+            self._ticket_due = loop.time() + TICKET_DELAY_SECONDS
+        if self._ticket_timer is not None:
+            self._ticket_timer.cancel()
+        self._ticket_timer = loop.call_at(self._ticket_due, self._announce_ticket)
         for change in changes:
             self.journal.add(time.time(), "credentials", {"what": change})
             log.info("credentials changed", extra={"what": change})
