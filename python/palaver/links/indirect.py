@@ -18,7 +18,7 @@ from operator import itemgetter
 from typing import Final, Literal
 
 import msgspec
-from msgspec import Struct
+from msgspec import Struct, field
 from msgspec.structs import replace
 
 from palaver.links.port import MAX_MESSAGE_BYTES, CallLater, LinkListener, Links, NodeIncarnation, check_size
@@ -58,28 +58,25 @@ _encode = msgspec.msgpack.Encoder().encode
 _decode = msgspec.msgpack.Decoder(RelayedMessage).decode
 
 
-class _Route:
+class _Route(Struct):
     """Open indirect link to a member."""
 
-    def __init__(self, relay: NodeIncarnation, number: int) -> None:
-        self.relay = relay
-        self.number = number
-        self.pieces = bytearray()
-        self.sends_directly = False
-        """Whether this side already sends over the restored direct link."""
-        self.receives_directly = False
-        """Whether the other side has finished sending on the indirect link. Until then, its direct messages wait in
-        `buffered`."""
-        self.buffered: list[bytes] = []
+    relay: NodeIncarnation
+    number: int
+    pieces: bytearray = field(default_factory=bytearray)
+    sends_directly: bool = False
+    """Whether this side already sends over the restored direct link."""
+    receives_directly: bool = False
+    """Whether the other side has finished sending on the indirect link. Until then, its direct messages wait in `buffered`."""
+    buffered: list[bytes] = field(default_factory=list)
 
 
-class _RouteSearch:
+class _RouteSearch(Struct):
     """Pending search for a member that can relay messages to a node."""
 
-    def __init__(self, number: int, candidates: set[NodeIncarnation]) -> None:
-        self.number = number
-        self.candidates = candidates
-        """Members that have been asked to relay and have not refused."""
+    number: int
+    candidates: set[NodeIncarnation]
+    """Members that have been asked to relay and have not refused."""
 
 
 class IndirectLinks:
@@ -222,7 +219,7 @@ class IndirectLinks:
         lost_route = self._routes.pop(node, None)
         pending_route = self._pending_routes.pop(member, None)
         if pending_route is not None:
-            self._open_route(member, pending_route, "welcome")
+            self._accept_route(member, pending_route)
         elif self._linked.get(node) == member:
             self._handle_loss(node, is_complete and lost_route is None)
 
@@ -273,7 +270,7 @@ class IndirectLinks:
             self._links.close(self._direct[remote.node], "the other node receives nothing over the direct link")
         elif is_opener:
             self._searches.pop(remote.node, None)
-            self._open_route(remote, _Route(relay, number), "welcome")
+            self._accept_route(remote, _Route(relay, number))
         elif route is not None:
             self._lose_route(remote.node, route)
         elif remote.node not in self._searches:
@@ -290,9 +287,11 @@ class IndirectLinks:
                 self._direct[remote.node], "the direct link was opened at the same time as an indirect one"
             )
 
-    def _open_route(self, remote: NodeIncarnation, route: _Route, first_message: MessageKind | None = None) -> None:
-        if first_message is not None:
-            self._send_relayed(route, remote.node, first_message)
+    def _accept_route(self, remote: NodeIncarnation, route: _Route) -> None:
+        self._send_relayed(route, remote.node, "welcome")
+        self._open_route(remote, route)
+
+    def _open_route(self, remote: NodeIncarnation, route: _Route) -> None:
         log.info("opened an indirect link to a member", extra={"member": remote.node, "by": route.relay.node})
         self._report_unlinked(remote.node, False)
         self._routes[remote.node] = route

@@ -41,10 +41,9 @@ class OpenLinks(Generic[L]):
 
     def totals(self) -> dict[str, int]:
         """Return the bytes and messages sent and received over all links since the start, including closed links."""
-        traffic = self.figures()
+        links = self.figures()
         return {
-            name: self._closed_totals[name] + sum(getattr(traffic, name) for traffic in traffic)
-            for name in TOTALED_COUNTERS
+            name: self._closed_totals[name] + sum(getattr(link, name) for link in links) for name in TOTALED_COUNTERS
         }
 
     def _link(self, to: NodeIncarnation) -> L | None:

@@ -170,17 +170,17 @@ class NatsMember:
         changed = self._notices.apply(payload)
         assert self._links is not None, "links exist only after `start`"
         self._links.send_notice(payload)
-        self._log_change(changed)
+        self._announce_change(changed)
 
     def _handle_notice(self, notice: bytes) -> None:
         try:
-            self._log_change(self._notices.apply(notice))
+            self._announce_change(self._notices.apply(notice))
         except NoticeError as error:  # several authorities sign the same notice, and some may be unknown here
             log.debug("ignored an invalid notice of an authority: %s", error)
         except SettingsError as error:
             log.error("a notice of an authority cannot be stored: %s", error)
 
-    def _log_change(self, changed: str) -> None:
+    def _announce_change(self, changed: str) -> None:
         if changed and self._links is not None:
             log.info("credentials changed", extra={"what": changed})
             self._links.send_renewed_ticket()

@@ -13,7 +13,7 @@ from typing import Final
 
 from msgspec import Struct
 
-from palaver.core import Status, events
+from palaver.core import events
 from palaver.links.port import HEARTBEAT_SECONDS, NodeIncarnation
 from palaver.observe import member_names
 
@@ -42,11 +42,11 @@ class NatsRoster:
 
     @property
     def has_missing_members(self) -> bool:
-        return any(not member.is_linked for member in self._known.values())
+        return any(not known.is_linked for known in self._known.values())
 
     def members(self) -> list[events.Member]:
         """Return all members except this node."""
-        return [as_gossip_member(member.member, member.name, member.is_linked) for member in self._known.values()]
+        return [as_gossip_member(known.member, known.name, known.is_linked) for known in self._known.values()]
 
     def connected(self) -> None:
         if self._heartbeats_left is None:
@@ -72,10 +72,10 @@ class NatsRoster:
             self._heartbeats_left -= 1
             if not self._heartbeats_left:
                 self._changed(events.Joined() if self._known else events.Alone())
-        present = 1 + sum(member.is_linked for member in self._known.values())
-        for node, member in list(self._known.items()):
-            member.missing_heartbeats = 0 if member.is_linked else member.missing_heartbeats + 1
-            if member.missing_heartbeats > FORGET_HEARTBEATS and 2 * present > 1 + len(self._known):
+        present = 1 + sum(known.is_linked for known in self._known.values())
+        for node, known in list(self._known.items()):
+            known.missing_heartbeats = 0 if known.is_linked else known.missing_heartbeats + 1
+            if known.missing_heartbeats > FORGET_HEARTBEATS and 2 * present > 1 + len(self._known):
                 del self._known[node]
                 self._report()
 
@@ -86,10 +86,9 @@ class NatsRoster:
 
 def as_gossip_member(member: NodeIncarnation, name: str, is_linked: bool) -> events.Member:
     """Convert a member of a NATS cluster to the gossip driver's `events.Member`, with default values for unknown fields."""
-    status: Status = "alive" if is_linked else "unreachable"
     return events.Member(
         node_id=member.node,
-        status=status,
+        status="alive" if is_linked else "unreachable",
         suspected=False,
         incarnation=member.life,
         name=name,
