@@ -65,21 +65,17 @@ def create_admin(
     nodes = AdminNodes(rooms, cluster, sessions) if rooms and cluster else None
     events = EventsApi(sessions.rooms, webhooks, nodes)
     refusals = RefusalsApi(plane.refused_joins.recent, nodes)
-    invitations = InvitationsApi(administration)
-    recordings = RecordingsApi(administration, plane.recordings)
     agents = AgentsApi(administration, sessions)
+    feature_operations = (
+        *InvitationsApi(administration).operations,
+        *RecordingsApi(administration, plane.recordings).operations,
+        *agents.operations,
+    )
     answer: RequestHandler = lambda request, reply: reply(503, b"")  # noqa: E731 — a node without a cluster gets no such requests
     room_api = RoomsApi(sessions, administration, nodes)
     if nodes is not None:
-        shared = (about.list_operation, refusals.list_operation, *events.internal_operations)
-        operations = (
-            *room_api.operations,
-            *invitations.operations,
-            *recordings.operations,
-            *agents.operations,
-            *shared,
-            *others,
-        )
+        node_queries = (about.list_operation, refusals.list_operation, *events.internal_operations)
+        operations = (*room_api.operations, *feature_operations, *node_queries, *others)
         answer = RequestExecutor(operations, room_api.notify_participants, nodes.confirm).execute
     door_api = AdminApi((*room_api.operations, *agents.operations, *others), room_api.notify_participants, nodes)
     if webhooks is None:
@@ -90,9 +86,7 @@ def create_admin(
         *DrainApi(drain, lambda: len(sessions.sessions)).operations,
         *events.operations,
         refusals.list_operation,
-        *invitations.operations,
-        *recordings.operations,
-        *agents.operations,
+        *feature_operations,
         *about.operations,
     ]
     if isinstance(cluster, ClusterMember):

@@ -5,12 +5,11 @@ from __future__ import annotations
 import asyncio
 import time
 from collections.abc import Callable
-from typing import TypeVar
 
 from palaver.admin import AdminResponse, NodeRef, RoomLocation
 from palaver.links.port import NO_OWNER, NodeIncarnation
 from palaver.links.tcp import LINKABLE_STATUSES
-from palaver.node.cluster_rooms import ClusterRooms
+from palaver.node.cluster_rooms import ClusterRooms, resolve_future
 from palaver.node.membership import Membership
 from palaver.protocol.errors import ProtocolError
 from palaver.rooms.room import Room
@@ -18,8 +17,6 @@ from palaver.rooms.session import SignalingSession
 from palaver.rooms.session_manager import SessionManager
 from palaver.sharing import wire
 from palaver.sharing.clients.remote_clients import RemoteClient
-
-T = TypeVar("T")
 
 
 class AdminNodes:
@@ -63,7 +60,7 @@ class AdminNodes:
             return None
         future: asyncio.Future[tuple[NodeIncarnation | None, wire.RoomReply | None]] = asyncio.Future()
         self._rooms.router.owner_requests.send_to_owner(
-            room, request, lambda owner, reply: _set_result(future, (owner, reply)), is_wanted=is_wanted
+            room, request, lambda owner, reply: resolve_future(future, (owner, reply)), is_wanted=is_wanted
         )
         owner, reply = await future
         if owner is None:
@@ -98,15 +95,10 @@ class AdminNodes:
         if member is None:  # unreachable, or a release without links
             return None
         future: asyncio.Future[wire.RoomReply | None] = asyncio.Future()
-        self._rooms.router.owner_requests.send(member, request, lambda reply: _set_result(future, reply))
+        self._rooms.router.owner_requests.send(member, request, lambda reply: resolve_future(future, reply))
         reply = await future
         return None if reply is None else AdminResponse(reply.status, reply.body)
 
     def _ref(self, node: str) -> NodeRef:
         member = self._member.member(node)
         return NodeRef(node, "" if member is None else member.name)
-
-
-def _set_result(future: asyncio.Future[T], result: T) -> None:
-    if not future.done():  # the caller may have been cancelled
-        future.set_result(result)

@@ -161,17 +161,15 @@ class AgentDispatcher:
             sessions.publish_listeners.append(partial(self._note_arrival, PUBLISHER_AGENT))
 
     def tick(self) -> None:
-        now, current = self._clock(), {}
+        now, dispatches = self._clock(), {}
         if self._arrivals and now >= self._next_count_at:
             self._next_count_at = now + RETRY_SECONDS
             self._dispatch_arrivals()
         for room in [*self._sessions.index.staffed.values()]:
             for job in [*room.jobs.values()]:
-                dispatch = current[job.id] = self._dispatches.get(job.id) or JobDispatchState(
-                    now, void_number=job.number
-                )
-                self._update(room, job, dispatch, now)
-        self._dispatches = current
+                dispatches[job.id] = self._dispatches.get(job.id) or JobDispatchState(now, void_number=job.number)
+                self._update(room, job, dispatches[job.id], now)
+        self._dispatches = dispatches
         self._next_searches = {agent: at for agent, at in self._next_searches.items() if now < at + MAX_DELAY_SECONDS}
 
     @property
@@ -269,8 +267,8 @@ class AgentDispatcher:
                     dispatch.accepted_at = now
             dispatch.status = result.status
 
-        asked = AdminRequest("offerJob", {"room": registry}, {}, msgspec.json.encode(request))
-        self._ask_registry(asked, OfferResult, lambda: self.offer(registry, request), record)
+        admin_request = AdminRequest("offerJob", {"room": registry}, {}, msgspec.json.encode(request))
+        self._ask_registry(admin_request, OfferResult, lambda: self.offer(registry, request), record)
 
     def _ask_registry(
         self, request: AdminRequest, kind: type[R], answer: Callable[[], R], on_result: Callable[[R | None], None]

@@ -6,7 +6,8 @@ import asyncio
 import ipaddress
 import time
 from collections.abc import Callable
-from typing import Final
+from functools import partial
+from typing import Final, TypeVar
 
 from palaver.core import events
 from palaver.gateway import ClientGateway
@@ -21,6 +22,8 @@ from palaver.sharing.owner_requests import RequestHandler
 from palaver.sharing.router import ClusterForwarding, RoomRouter
 from palaver.signaling.plane import SignalingPlane
 from palaver.signaling.ports import MediaNode
+
+T = TypeVar("T")
 
 RETRY_SECONDS: Final = 1.0
 """Delay before a failed search for a room's owner is repeated, in seconds."""
@@ -109,15 +112,6 @@ class ClusterRooms:
         return moved > 0
 
     @property
-    def _linkable_statuses(self) -> tuple[str, ...]:
-        """Gossip statuses of the members that this node waits for before it owns rooms.
-
-        A node that has just started also waits for "unreachable" members, because they may have returned.
-        """
-        statuses = ("alive", "suspect")
-        return statuses if self.router.roster.is_settled else (*statuses, "unreachable")
-
-    @property
     def replicated(self) -> frozenset[str]:
         """Rooms with a replica on another node, which continues them when this node stops."""
         if not self.has_started:
@@ -128,12 +122,7 @@ class ClusterRooms:
         """Return whether another node owns the room. Waits until the owner is known."""
         while True:
             found: asyncio.Future[NodeIncarnation | None] = asyncio.Future()
-
-            def on_owner(owner: NodeIncarnation | None, found: asyncio.Future[NodeIncarnation | None] = found) -> None:
-                if not found.done():  # the node may have been stopped
-                    found.set_result(owner)
-
-            self.router.ownership.find(room, on_owner, is_wanted=False)
+            self.router.ownership.find(room, partial(resolve_future, found), is_wanted=False)
             if (owner := await found) is not None:
                 return owner not in (NO_OWNER, self.router.links.me)
             await asyncio.sleep(RETRY_SECONDS)
@@ -161,13 +150,19 @@ class ClusterRooms:
         members = self._cluster.members()
         machines = {member.node_id: _host(member.address) for member in members if member.address}
         self.router.set_machines(machines, _host(self._cluster.advertised))
-        others = [member for member in members if member.node_id != self._cluster.node_id]
-        linkable = [member for member in others if _may_link(member)]
-        expected = {member.node_id for member in linkable if member.status in self._linkable_statuses}
-        if self._knows_all_members:
-            self.router.roster.expect(
-                expected, sum(member.status == "unreachable" for member in linkable if member.node_id not in expected)
-            )
+        if not self._knows_all_members:
+            return
+        others = [member for member in members if member.node_id != self._cluster.node_id and _may_link(member)]
+        # A node that has just started also waits for "unreachable" members before it owns rooms: they may have returned.
+        awaited = ("alive", "suspect") if self.router.roster.is_settled else ("alive", "suspect", "unreachable")
+        expected = {member.node_id for member in others if member.status in awaited}
+        unreachable = sum(member.status == "unreachable" for member in others if member.node_id not in expected)
+        self.router.roster.expect(expected, unreachable)
+
+
+def resolve_future(future: asyncio.Future[T], result: T) -> None:
+    if not future.done():  # the waiting task may have been cancelled
+        future.set_result(result)
 
 
 def _call_later(seconds: float, call: Callable[[], None]) -> None:

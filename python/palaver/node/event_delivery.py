@@ -22,7 +22,7 @@ def create_webhooks(live: LiveSettings, name: str, worker: Worker | None) -> Web
     settings = live.tree
     if not (settings.webhooks.urls or settings.events.nats or settings.http.admin_token):
         return None
-    initial_secret, abandoned = settings.auth.keys.get(settings.webhooks.key, ""), abandoned_journals(settings, worker)
+    initial_secret = settings.auth.keys.get(settings.webhooks.key, "")
 
     def secret() -> str:
         """Return the current signing key. If a reload has removed it, return the one from the start."""
@@ -34,7 +34,7 @@ def create_webhooks(live: LiveSettings, name: str, worker: Worker | None) -> Web
         node=name,
         secret=secret,
         events=settings.events,
-        left=abandoned,
+        left=abandoned_journals(settings, worker),
         convert=livekit_event if settings.webhooks.format == "livekit" else None,
     )
 

@@ -66,7 +66,7 @@ class GossipClusterAdmin:
 
     def view(self) -> ClusterView:
         member, keeper = self._member, self._member.keeper
-        reachability = self._member.reachability()
+        reachability = self.reachability()
         return ClusterView(
             node_id=member.node_id,
             name=member.name,
@@ -75,11 +75,11 @@ class GossipClusterAdmin:
             public_key=keeper.keys.public_key.hex(),
             state=self._state(),
             incarnation=member.driver.incarnation if member.is_member else 0,
-            members=reachability.members if reachability else 0,
-            suspected=list(reachability.suspected) if reachability else [],
-            unreachable=list(reachability.unreachable) if reachability else [],
-            dead=list(reachability.dead) if reachability else [],
-            partition_suspected=reachability.partition_suspected if reachability else False,
+            members=reachability.members,
+            suspected=reachability.suspected,
+            unreachable=reachability.unreachable,
+            dead=reachability.dead,
+            partition_suspected=reachability.partition_suspected,
             admission=keeper.kind,
             ticket_ends=None if keeper.credentials is None else keeper.credentials.not_after,
             seeds=list(member.bootstrap.entries),
@@ -171,10 +171,9 @@ def _findings(reachability: cluster_events.Reachability) -> Iterable[str]:
         if reachability.seeds in ("asking", "silent"):
             yield "no seed has answered; the node keeps trying"
         return
-    failed = [("out of reach", reachability.unreachable), ("dead", reachability.dead)]
-    if not any(ids for _, ids in failed) and not reachability.suspected:
+    if not (reachability.unreachable or reachability.dead or reachability.suspected):
         yield f"all {reachability.members} members can be reached"
-    for status, ids in failed:
+    for status, ids in (("out of reach", reachability.unreachable), ("dead", reachability.dead)):
         if ids:
             yield f"{len(ids)} {'member is' if len(ids) == 1 else 'members are'} {status}"
     if reachability.suspected:

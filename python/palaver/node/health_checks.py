@@ -63,10 +63,10 @@ def check_settings(reload_problem: str, key_sets: KeySets, why_tokens_refused: s
         yield HealthIssue(
             "keys", summary, f"have the issuer publish another key, or correct auth.jwks ({subject})", subject
         )
-    if why := why_tokens_refused:
+    if why_tokens_refused:
         advice = (
             "check that auth.keys and auth.jwks contain the keys that sign the tokens, and that all clocks are right "
-            f"({why})"
+            f"({why_tokens_refused})"
         )
         yield HealthIssue("tokens", "more tokens are refused than accepted", advice)
 

@@ -28,7 +28,7 @@ class NatsClusterAdmin:
 
     def view(self) -> ClusterView:
         member, keeper = self._member, self._member.keeper
-        own = next((known for known in member.members() if known.node_id == member.node_id), None)
+        own = member.member(member.node_id)
         return ClusterView(
             node_id=member.node_id,
             name=member.name,

@@ -29,12 +29,12 @@ from typing import IO, Final
 
 from palaver.gateway import ClientGateway
 from palaver.node.drain import NodeDrain
+from palaver.node.page_config import gateway_url
 from palaver.protocol.methods.recording import WANTS_REPLACEMENT
 from palaver.rooms.participant import Participant
 from palaver.rooms.room import Room
 from palaver.rooms.session_manager import SessionManager
 from palaver.settings import LiveSettings
-from palaver.settings.addresses import ANY_ADDRESS, LOOPBACK, url_host
 from palaver.signaling.tokens import mint_for_room
 
 log = logging.getLogger(__name__)
@@ -93,11 +93,11 @@ class RecorderManager:
         """Check the folder repeatedly, in a thread, because a network disk can block for a long time."""
         while True:
             folder = self._settings.recording.folder
-            looking = asyncio.create_task(asyncio.to_thread(_folder_problem, folder), name="look at a folder")
-            done, _ = await asyncio.wait({looking}, timeout=FOLDER_TIMEOUT_SECONDS)
+            check = asyncio.create_task(asyncio.to_thread(_folder_problem, folder), name="folder check")
+            done, _ = await asyncio.wait({check}, timeout=FOLDER_TIMEOUT_SECONDS)
             if not done:
                 self.storage_problem = "recording.folder does not answer"
-            self.storage_problem = await looking
+            self.storage_problem = await check
             await asyncio.sleep(FOLDER_SECONDS)
 
     async def _finish_interrupted(self) -> None:
@@ -107,7 +107,7 @@ class RecorderManager:
         if interrupted:
             from palaver.client.file_repair import start_repair
 
-            names = [each.name for each in interrupted]
+            names = [recording.name for recording in interrupted]
             log.info("finishing interrupted recordings", extra={"recordings": names})
             # Without a new process, the files remain incomplete but playable.
             with contextlib.suppress(OSError):
@@ -178,8 +178,8 @@ class RecorderManager:
                 self._failures.pop(id, None)
                 return
             log.warning("a recorder has ended unexpectedly", extra={"recording": id, "why": why})
-            is_first = time.monotonic() - began > STABLE_SECONDS
-            self._failures[id] = 1 if is_first else self._failures.get(id, 0) + 1
+            was_stable = time.monotonic() - began > STABLE_SECONDS
+            self._failures[id] = 1 if was_stable else self._failures.get(id, 0) + 1
             await asyncio.sleep(RESTART_DELAY_SECONDS)
         finally:
             del self._tasks[id], self._rooms[id]
@@ -188,43 +188,39 @@ class RecorderManager:
         """Run a recorder process until it exits. Return the last line of its stderr, its exit code, or why it did not start."""
         try:
             # Not a pipe, because the recorder can outlive this process, and then nobody would read it.
-            with tempfile.TemporaryFile(dir=self._settings.recording.folder) as said:
-                process = self._processes[id] = await self._start(room, id, said)
+            with tempfile.TemporaryFile(dir=self._settings.recording.folder) as stderr:
+                process = self._processes[id] = await self._start(room, id, stderr)
                 log.info("recording", extra={"room": room, "recording": id, "pid": process.pid})
                 try:
                     code = await process.wait()
                 finally:
                     del self._processes[id]
-                said.seek(0)
-                words = said.read().decode(errors="replace").split("\n")
+                stderr.seek(0)
+                lines = stderr.read().decode(errors="replace").split("\n")
         except OSError as error:
             return error.strerror or str(error)
-        return next((line for line in reversed(words) if line.strip()), f"exit code {code}")
+        return next((line for line in reversed(lines) if line.strip()), f"exit code {code}")
 
     def _is_wanted(self, room: str, id: str) -> bool:
         found = self._sessions.rooms.get(room)
         return found is not None and found.recording.requested_id == id
 
-    async def _start(self, room: str, id: str, said: IO[bytes]) -> Process:
+    async def _start(self, room: str, id: str, stderr: IO[bytes]) -> Process:
         settings = self._settings
-        bound, port = self._gateway.address
-        host = LOOPBACK if bound in ANY_ADDRESS else url_host(bound)
+        token = mint_for_room(settings.auth, id, room, time.time(), hidden=True, recorder=True)
         certificate = settings.gateway.tls_certificate
         trust = ("--certificate", certificate) if certificate else ()
         return await asyncio.create_subprocess_exec(
             *(sys.executable, "-m", "palaver", "record", "--for-node"),
             *("--room", room, "--to", str(Path(settings.recording.folder) / id)),
-            *("--url", settings.gateway.url_at(f"{host}:{port}"), *trust),
-            env=os.environ | {"PALAVER_TOKEN": self._token(room, id)},
+            *("--url", gateway_url(settings.gateway, self._gateway.address), *trust),
+            env=os.environ | {"PALAVER_TOKEN": token},
             stdin=DEVNULL,
             stdout=DEVNULL,
-            stderr=said,
+            stderr=stderr,
             # Ctrl-C in a terminal must only reach the node, which stops its recorders itself.
             start_new_session=True,
         )
-
-    def _token(self, room: str, id: str) -> str:
-        return mint_for_room(self._settings.auth, id, room, time.time(), hidden=True, recorder=True)
 
     def request_replacements(self) -> None:
         """Make the recorders ask for replacements, because this node is about to stop."""
@@ -248,9 +244,9 @@ class RecorderManager:
         for process in processes:
             _send_signal(process, signal.SIGUSR1)
         if processes:
-            ends = asyncio.gather(*(each.wait() for each in processes))
+            exits = asyncio.gather(*(process.wait() for process in processes))
             with contextlib.suppress(TimeoutError):
-                await asyncio.wait_for(ends, CLOSE_SECONDS)
+                await asyncio.wait_for(exits, CLOSE_SECONDS)
 
 
 def _find_interrupted(folder: Path) -> list[Path]:

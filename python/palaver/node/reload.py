@@ -97,7 +97,7 @@ class SettingsReloader:
 
         A new certificate without its new key, or the reverse, is not loaded until both match.
         """
-        assert self._source is not None, "else there is nothing to read"
+        assert self._source is not None, "only a node with a source of settings checks for changes"
         try:
             files, contents = await asyncio.to_thread(self._read_files)
             # Reading the settings blocks the event loop for some milliseconds.
