@@ -91,12 +91,10 @@ class OwnerRequests:
     # --- messages from members ---
 
     def handle_request(self, member: NodeIncarnation, message: wire.RoomRequest) -> None:
-        is_ours = not message.room or self._ownership.owns(message.room)
-
         def reply(status: int, body: bytes) -> None:
             self._links.send(member, wire.encode(wire.RoomReply(message.number, status, body)))
 
-        if not is_ours:
+        if message.room and not self._ownership.owns(message.room):
             reply(MISDIRECTED, b"")
         elif message.by_client:
             reply(200, self._answer_client(message.body))

@@ -12,6 +12,8 @@ from __future__ import annotations
 from collections.abc import Callable, Collection, Iterable, Mapping
 from typing import Final, Protocol
 
+from msgspec import Struct
+
 from palaver.core import rendezvous
 from palaver.links.port import NO_OWNER, CallLater, Links, NodeIncarnation
 from palaver.sharing import wire
@@ -60,18 +62,16 @@ OwnerCallback = Callable[[NodeIncarnation | None], None]
 """Callback for the result of `Ownership.find`: the owner, None after a timeout, or NO_OWNER if the room does not exist."""
 
 
-class _Claim:
+class _Claim(Struct):
     """State of this node's attempt to become the owner of a room, while it waits for the other members' answers."""
 
-    def __init__(self, members: Iterable[NodeIncarnation]) -> None:
-        self.unanswered = set(members)
-        self.newest_version = (0, 0)
-        """Term and sequence number of the newest replica that a member has reported."""
-        self.holder: NodeIncarnation | None = None
-        """Member that has reported the newest replica; None once the replica has been requested."""
-        self.has_unreachable_owner = False
-        """Whether a member has reported an owner that this node cannot reach. The room may exist there, so the claim must
-        fail."""
+    unanswered: set[NodeIncarnation]
+    newest_version: tuple[int, int] = (0, 0)
+    """Term and sequence number of the newest replica that a member has reported."""
+    holder: NodeIncarnation | None = None
+    """Member that has reported the newest replica; None once the replica has been requested."""
+    has_unreachable_owner: bool = False
+    """Whether a member has reported an owner that this node cannot reach. The room may exist there, so the claim must fail."""
 
 
 class Ownership:
@@ -139,10 +139,10 @@ class Ownership:
         is_newly_wanted = is_wanted and room not in self._wanted
         if is_wanted:
             self._wanted.add(room)
-        if len(waiting) > 1 and is_newly_wanted and room not in self._claims:
-            self._search_owner(room)
-        if len(waiting) == 1:
+        is_new_search = len(waiting) == 1
+        if is_new_search:
             self._later(FIND_TIMEOUT_SECONDS, lambda: self._end_search(room, waiting))
+        if is_new_search or is_newly_wanted:
             self._search_owner(room)
 
     def opened(self, room: str) -> None:
@@ -372,7 +372,7 @@ class Ownership:
         if first != self._me:
             self._links.send(first, wire.encode(wire.OwnerQuery(room, room in self._wanted)))
             return
-        self._claims[room] = _Claim(self._members)
+        self._claims[room] = _Claim(set(self._members))
         message = wire.encode(wire.OwnershipClaim([room]))
         for member in self._members:
             self._links.send(member, message)

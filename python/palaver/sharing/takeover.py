@@ -62,14 +62,10 @@ class OrphanedReplicas:
     ) -> None:
         if self._searches.get(room) is replica:
             del self._searches[room]
+        if owner is None or owner in (NO_OWNER, replica.owner) or self._replicas.get(room) is not replica:
+            return
         # Only the owner's own answer counts, because other members may have outdated information.
-        is_confirmed = owner == self._me or reply is not None
-        if (
-            owner is None
-            or owner in (NO_OWNER, replica.owner)
-            or not is_confirmed
-            or self._replicas.get(room) is not replica
-        ):
+        if owner != self._me and reply is None:
             return
         if replica.owner == self._me:
             self._return_suspended(room, owner)
@@ -86,7 +82,9 @@ class OrphanedReplicas:
             self._later(REREPLICATION_SECONDS, partial(self._drop_old, member, replicas))
 
     def _drop_old(self, member: NodeIncarnation, replicas: list[tuple[str, Replica]]) -> None:
-        for room, replica in replicas if member in self._members else ():
+        if member not in self._members:
+            return
+        for room, replica in replicas:
             if self._replicas.get(room) is replica:
                 del self._replicas[room]
 

@@ -248,11 +248,9 @@ class ClientProxies:
     def _find_new_owner(self, proxy: _ProxiedClient) -> None:
         """Find the current owner of a client's room, and repeat unanswered requests there."""
         self._close_fast_path(proxy)
-        proxy.owner, proxy.buffered, proxy.token = (
-            None,
-            BufferedMessages(proxy.resume_point.take_unanswered()),
-            proxy.last_token,
-        )
+        proxy.owner = None
+        proxy.buffered = BufferedMessages(proxy.resume_point.take_unanswered())
+        proxy.token = proxy.last_token
         proxy.heartbeats = HeartbeatCache(self._caches, proxy.resume_point, proxy.connection.binary)
         proxy.room = proxy.resume_point.room or proxy.room  # the client may have asked for another room first
         self._ownership.find(proxy.room, partial(self._owner_found, proxy))

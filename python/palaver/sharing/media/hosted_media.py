@@ -7,7 +7,7 @@ from collections.abc import Callable, Iterable
 from functools import partial
 from typing import Any, Final, cast
 
-from msgspec import Struct
+from msgspec import Struct, field
 from msgspec.structs import astuple
 
 from palaver.links.port import CallLater, CallSoon, Links, NodeIncarnation
@@ -32,24 +32,22 @@ EngineFactory = Callable[[MediaEvents], MediaNode | None]
 """Function that creates this node's media engine, or returns None if there is none. The engine reports to the MediaEvents."""
 
 
-class _HostedRoom:
+class _HostedRoom(Struct):
     """Media of one room that another node owns."""
 
-    def __init__(self) -> None:
-        self.owner: NodeIncarnation | None = None
-        """Node that owns the room and controls its media; None until the next owner takes over."""
-        self.term = 0
-        self.transports: set[TransportHandle] = set()
-        self.timer_generation = 0
-        """Generation counter of the timer that closes unused media. A timer of an earlier generation does nothing."""
+    owner: NodeIncarnation | None = None
+    """Node that owns the room and controls its media; None until the next owner takes over."""
+    term: int = 0
+    transports: set[TransportHandle] = field(default_factory=set)
+    timer_generation: int = 0
+    """Generation counter of the timer that closes unused media. A timer of an earlier generation does nothing."""
 
 
-class _BufferedData:
+class _BufferedData(Struct):
     """Data channel messages that arrived while a room had no owner."""
 
-    def __init__(self) -> None:
-        self.calls: list[Struct] = []
-        self.size = 0
+    calls: list[Struct] = field(default_factory=list)
+    size: int = 0
 
 
 class HostedMedia:
@@ -83,12 +81,8 @@ class HostedMedia:
         hosted = None if call is None else self._room_for(member, message)
         if call is None or hosted is None:
             if message.number:
-                error_message = (
-                    "the media node does not know this command" if call is None else "another node owns the room"
-                )
-                wire.send(
-                    self._links, member, wire.MediaResult(message.number, b"", MediaUnavailable.__name__, error_message)
-                )
+                reason = "the media node does not know this command" if call is None else "another node owns the room"
+                wire.send(self._links, member, _error_result(message, MediaUnavailable(reason)))
             return
         self._track_transports(message.room, hosted, message.method, call)
         if message.number:
@@ -133,17 +127,17 @@ class HostedMedia:
             log.info("the media node did not carry out a command: %s", error, extra={"verb": method})
 
     async def _call_and_reply(self, member: NodeIncarnation, message: wire.MediaCall, call: Struct) -> None:
-        error_class, error_message, line, result = "", "", None, b""
         try:
-            result = wire.encode(await self._plane.within(getattr(self.engine, message.method)(*astuple(call))))
+            value = await self._plane.within(getattr(self.engine, message.method)(*astuple(call)))
+            result = wire.MediaResult(message.number, wire.encode(value))
         except (BadSdp, MediaUnavailable) as error:
-            error_class, error_message, line = type(error).__name__, str(error), getattr(error, "line", None)
+            result = _error_result(message, error)
         except TimeoutError:
-            error_class, error_message = MediaUnavailable.__name__, "the media node does not answer"
+            result = _error_result(message, MediaUnavailable("the media node does not answer"))
         except Exception:
             log.exception("the media node failed", extra={"verb": message.method, "room": message.room})
-            error_class, error_message = MediaUnavailable.__name__, "the media node failed"
-        wire.send(self._links, member, wire.MediaResult(message.number, result, error_class, error_message, line))
+            result = _error_result(message, MediaUnavailable("the media node failed"))
+        wire.send(self._links, member, result)
 
     # --- change of owner ---
 
@@ -176,8 +170,7 @@ class HostedMedia:
         """Keep the media of a room that this node has given up, for the next owner."""
         if self.engine is None:
             return
-        hosted = self._rooms[room] = _HostedRoom()
-        hosted.transports.update(transports)
+        hosted = self._rooms[room] = _HostedRoom(transports=set(transports))
         self._start_timeout(room, hosted)
 
     def _start_timeout(self, room: str, hosted: _HostedRoom) -> None:
@@ -236,3 +229,7 @@ class HostedMedia:
                 self._deliver("data", room, call)
 
         self._soon(partial(self._soon, deliver))
+
+
+def _error_result(call: wire.MediaCall, error: Exception) -> wire.MediaResult:
+    return wire.MediaResult(call.number, b"", type(error).__name__, str(error), getattr(error, "line", None))

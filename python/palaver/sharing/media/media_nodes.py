@@ -117,9 +117,8 @@ class MediaNodes:
             self._remove(member)
         elif member in self._remote_nodes:
             self._unreachable.add(member)
-            self._later(
-                REMOVAL_DELAY_AFTER_STALL_SECONDS if has_stalled else 0.0, lambda: self._remove_unreachable(member)
-            )
+            delay = REMOVAL_DELAY_AFTER_STALL_SECONDS if has_stalled else 0.0
+            self._later(delay, lambda: self._remove_unreachable(member))
 
     def _remove_unreachable(self, member: NodeIncarnation) -> None:
         if member in self._unreachable:
@@ -128,17 +127,18 @@ class MediaNodes:
     def _remove(self, member: NodeIncarnation) -> None:
         self._unreachable.discard(member)
         remote_node = self._remote_nodes.pop(member, None)
-        if remote_node is not None:
-            del self.by_node[member.node]
-            for room in self._plane.sessions.rooms.values():
-                if room.media.media_at == member.node:
-                    remote_node.release_room(room.id)
-            remote_node.fail_pending()
-            self._unreported_losses.add(member.node)
-            if self.by_node:
-                self._report_loss(member.node)
-            else:
-                self._later(RESTART_GRACE_SECONDS, lambda: self._report_loss(member.node))
+        if remote_node is None:
+            return
+        del self.by_node[member.node]
+        for room in self._plane.sessions.rooms.values():
+            if room.media.media_at == member.node:
+                remote_node.release_room(room.id)
+        remote_node.fail_pending()
+        self._unreported_losses.add(member.node)
+        if self.by_node:
+            self._report_loss(member.node)
+        else:
+            self._later(RESTART_GRACE_SECONDS, lambda: self._report_loss(member.node))
 
     def _report_loss(self, node: str) -> None:
         if node in self._unreported_losses:
@@ -152,15 +152,12 @@ class MediaNodes:
         if isinstance(media_node, RemoteMediaNode):
             media_node.release_room(id)
         elif media_node is not None:
-            participants = room.participants.values()
-            self._hosted_media.keep_room(
-                id,
-                [
-                    room.media.handle(participant, transport)
-                    for participant in participants
-                    for transport in participant.transports
-                ],
-            )
+            handles = [
+                room.media.handle(participant, transport)
+                for participant in room.participants.values()
+                for transport in participant.transports
+            ]
+            self._hosted_media.keep_room(id, handles)
         room.media.commands = None
 
     # --- messages from media nodes ---
@@ -172,6 +169,8 @@ class MediaNodes:
     def handle_event(self, member: NodeIncarnation, message: wire.MediaEvent) -> None:
         event = EVENTS.get(message.event)
         call = None if event is None else event.decode(message.arguments)
-        room = None if call is None else self._plane.sessions.rooms.get(room_of(call))
-        if call is not None and room is not None and room.media.media_at == member.node:
+        if call is None:
+            return
+        room = self._plane.sessions.rooms.get(room_of(call))
+        if room is not None and room.media.media_at == member.node:
             getattr(self._plane.media_reports, message.event)(*astuple(call))

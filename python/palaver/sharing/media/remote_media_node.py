@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+from collections import defaultdict
 from collections.abc import Callable, Generator
 from functools import partial
 from itertools import count
@@ -62,7 +63,7 @@ class RemoteMediaNode:
         self._numbers = count(1)
         self._pending: dict[int, tuple[FutureLike, str, Struct]] = {}
         """Commands without an answer so far, by number."""
-        self._sections: dict[str, RoomSections] = {}
+        self._sections: defaultdict[str, RoomSections] = defaultdict(RoomSections)
         """Predicted assignment of consumers to SDP media sections, by room."""
 
     def __getattr__(self, method: str) -> Callable[..., Any]:
@@ -83,11 +84,11 @@ class RemoteMediaNode:
 
     async def make_offer(self, handle: TransportHandle, restart: Restart | None = None) -> MediaNodeSdp:
         offer = await self._negotiate("make_offer", handle, restart)
-        self._sections_of(handle.room).transport(handle).expect_changes()  # the client may reject sections
+        self._sections[handle.room].transport(handle).expect_changes()  # the client may reject sections
         return offer
 
     async def _negotiate(self, command: str, handle: TransportHandle, *arguments: Any) -> MediaNodeSdp:
-        transport = self._sections_of(handle.room).transport(handle)
+        transport = self._sections[handle.room].transport(handle)
         transport.offers += 1
         try:
             answer: MediaNodeSdp = await self._call_and_wait(command, handle, *arguments)
@@ -100,19 +101,19 @@ class RemoteMediaNode:
         self, handle: TransportHandle, consumer: str, producer: str, kind: Kind, paused: bool, sync_group: str = ""
     ) -> str | None:
         self._call("consume", handle, consumer, producer, kind, paused, sync_group)
-        return self._sections_of(handle.room).consume(handle, consumer, producer, kind, sync_group)
+        return self._sections[handle.room].consume(handle, consumer, producer, kind, sync_group)
 
     def close_consumer(self, room: str, consumer: str) -> None:
         self._call("close_consumer", room, consumer)
-        self._sections_of(room).close_consumer(consumer)
+        self._sections[room].close_consumer(consumer)
 
     def close_producer(self, room: str, producer: str) -> None:
         self._call("close_producer", room, producer)
-        self._sections_of(room).close_producer(producer)
+        self._sections[room].close_producer(producer)
 
     def close_transport(self, handle: TransportHandle) -> None:
         self._call("close_transport", handle)
-        sections = self._sections_of(handle.room)
+        sections = self._sections[handle.room]
         sections.close_transport(handle)
         if not sections.transports:
             del self._sections[handle.room]
@@ -121,11 +122,6 @@ class RemoteMediaNode:
         """Stop controlling the room's media, because another owner or media node takes over."""
         self._sections.pop(room, None)
         wire.send(self._links, self.member, wire.MediaReleased(room))
-
-    def _sections_of(self, room: str) -> RoomSections:
-        if room not in self._sections:
-            self._sections[room] = RoomSections()
-        return self._sections[room]
 
     # --- sending ---
 

@@ -25,10 +25,9 @@ class MethodSignature(Struct, frozen=True):
     def decode(self, arguments: bytes) -> Struct | None:
         """Decode the arguments of a call. Return None if a newer release has encoded them differently."""
         try:
-            call: Struct = msgspec.msgpack.decode(arguments, type=self.arguments)
+            return msgspec.msgpack.decode(arguments, type=self.arguments)
         except msgspec.ValidationError:
             return None
-        return call
 
 
 def method_signatures(interface: type) -> dict[str, MethodSignature]:
@@ -39,14 +38,10 @@ def method_signatures(interface: type) -> dict[str, MethodSignature]:
         if name.startswith("_") or not parameters:
             continue
         hints = get_type_hints(function)
-        fields: list[Any] = [
-            (
-                parameter.name,
-                hints[parameter.name],
-                *(() if parameter.default is parameter.empty else (parameter.default,)),
-            )
-            for parameter in parameters
-        ]
+        fields: list[Any] = []
+        for parameter in parameters:
+            default = msgspec.NODEFAULT if parameter.default is parameter.empty else parameter.default
+            fields.append((parameter.name, hints[parameter.name], default))
         arguments = msgspec.defstruct(name, fields, frozen=True, array_like=True)
         methods[name] = MethodSignature(arguments, hints["return"], inspect.iscoroutinefunction(function))
     return methods

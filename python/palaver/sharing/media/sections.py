@@ -80,8 +80,7 @@ class RoomSections:
     def close_consumer(self, consumer: str) -> None:
         producer = self._producers.pop(consumer, None)
         if producer is not None:
-            self._consumers[producer][consumer].close_consumer(consumer)
-            del self._consumers[producer][consumer]
+            self._consumers[producer].pop(consumer).close_consumer(consumer)
             if not self._consumers[producer]:
                 del self._consumers[producer]
 
@@ -91,5 +90,6 @@ class RoomSections:
 
     def close_transport(self, handle: TransportHandle) -> None:
         sections = self.transports.pop(handle, None)
-        for consumer in [*(() if sections is None else sections.consumers)]:
-            self.close_consumer(consumer)
+        if sections is not None:
+            for consumer in [*sections.consumers]:
+                self.close_consumer(consumer)

@@ -12,6 +12,7 @@ from collections.abc import Callable, Iterable, Iterator
 from functools import partial
 from typing import Final
 
+from msgspec import Struct
 from msgspec.structs import replace
 
 from palaver.core import rendezvous
@@ -80,15 +81,14 @@ class PendingConfirmations:
                 self.waiting += callbacks
 
 
-class _ReplicationState:
-    def __init__(self, successor: NodeIncarnation, former_successors: frozenset[NodeIncarnation]) -> None:
-        self.successor = successor
-        self.former_successors = former_successors
-        """Previous successors, which keep their replicas until the new one is complete."""
-        self.room = b""
-        """Encoded RoomRecord that was sent last, for detecting changes."""
-        self.is_accepted = True
-        """Whether the successor accepts the replica. After a partition, the successor may prefer another owner's replica."""
+class _ReplicationState(Struct):
+    successor: NodeIncarnation
+    former_successors: frozenset[NodeIncarnation]
+    """Previous successors, which keep their replicas until the new one is complete."""
+    room: bytes = b""
+    """Encoded RoomRecord that was sent last, for detecting changes."""
+    is_accepted: bool = True
+    """Whether the successor accepts the replica. After a partition, the successor may prefer another owner's replica."""
 
     @property
     def holders(self) -> frozenset[NodeIncarnation]:
@@ -277,11 +277,9 @@ class ReplicaSender:
         retained = room.messages.retained.messages
         is_new = log.copied is None
         if is_new:
-            peers, connections, message_numbers = (
-                list(room.participants),
-                list(room.negotiation.connections.values()),
-                list(retained),
-            )
+            peers = list(room.participants)
+            connections = list(room.negotiation.connections.values())
+            message_numbers = list(retained)
         messages: list[wire.Message] = []
         if peers or is_new:
             record = wire.encode(replica.room_record(room))

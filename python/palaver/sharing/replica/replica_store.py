@@ -137,10 +137,9 @@ class Replica:
 
     def _participant(self, peer: str) -> ParticipantRecord:
         participant = msgspec.msgpack.decode(self.participants[peer], type=ParticipantRecord)
-        answers = self.answers.get(peer)
-        return (
-            participant if answers is None else replace(participant, sent_messages=participant.sent_messages | answers)
-        )
+        if peer not in self.answers:
+            return participant
+        return replace(participant, sent_messages=participant.sent_messages | self.answers[peer])
 
     def _peer_connections(self) -> Iterator[PeerConnectionRecord]:
         for key, record in self.peer_connections.items():
@@ -150,7 +149,7 @@ class Replica:
 
     def _events(self) -> Iterator[EventRecord]:
         for entry in self.log.newest(len(self.log)):
-            yield (relayed_event(*entry) if type(entry) is tuple else msgspec.msgpack.decode(entry, type=EventRecord))
+            yield relayed_event(*entry) if type(entry) is tuple else msgspec.msgpack.decode(entry, type=EventRecord)
 
 
 class ReplicaStore(dict[str, Replica]):
@@ -176,10 +175,8 @@ class ReplicaStore(dict[str, Replica]):
         replica.participants = {participant.peer: wire.encode(participant) for participant in snapshot.participants}
         replica.messages = {number: wire.encode(message) for number, message in snapshot.messages.items()}
         replica.peer_connections = {connection.key: wire.encode(connection) for connection in snapshot.connections}
-        events = wire.ReplicatedEvents(
-            snapshot.room.id, snapshot.seq, snapshot.old, [wire.encode(event) for event in snapshot.events]
-        )
-        replica.add_events(events)
+        events = [wire.encode(event) for event in snapshot.events]
+        replica.add_events(wire.ReplicatedEvents(snapshot.room.id, snapshot.seq, snapshot.old, events))
 
     def rooms_of(self, owner: NodeIncarnation) -> list[str]:
         """Return the names of the rooms whose replicas come from the given owner."""
