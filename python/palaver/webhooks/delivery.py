@@ -8,6 +8,7 @@ import random
 import time
 from abc import ABC, abstractmethod
 from collections.abc import Awaitable, Callable
+from contextlib import suppress
 from typing import ClassVar, Final
 
 from palaver.errors import PalaverError
@@ -108,11 +109,9 @@ class Delivery(ABC):
     async def _wait_until_due(self, now: float) -> None:
         due = self._paused_until if now < self._paused_until else self.schedule.next_due()
         seconds = None if due is None or len(self._tasks) >= MAX_CONCURRENT_REQUESTS else max(0.0, due - now)
-        try:
+        with suppress(TimeoutError):
             async with asyncio.timeout(seconds):
                 await self._wake.wait()
-        except TimeoutError:
-            pass
 
     def _done(self, task: asyncio.Task[None]) -> None:
         self._tasks.discard(task)

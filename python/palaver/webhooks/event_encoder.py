@@ -69,17 +69,12 @@ class EventEncoder:
 
     def encode(self, observed: ObservedEvent) -> JournalRecord:
         incarnation = self._no_room if observed.is_independent else self._incarnations.get(observed.room)
-        if (
-            incarnation is not None
-            and observed.incarnation is not None
-            and observed.incarnation.sid not in ("", incarnation.sid)
-        ):
+        if incarnation is None:
+            incarnation = observed.incarnation or RoomIncarnation("", observed.room, observed.epoch)
+            self._incarnations[observed.room] = incarnation
+        elif observed.incarnation is not None and observed.incarnation.sid not in ("", incarnation.sid):
             # A partition has created two incarnations of the room, and the other one ends.
             return self.end([observed.incarnation], observed.reason)[0]
-        if incarnation is None:
-            incarnation = self._incarnations[observed.room] = observed.incarnation or RoomIncarnation(
-                "", observed.room, observed.epoch
-            )
         incarnation.sid = incarnation.sid or self._new_id("RM")
         ends = observed.event in ("room_finished", "moved_away")
         if ends:
@@ -127,9 +122,8 @@ class EventEncoder:
         """Return the last records of all open rooms: "room_finished", or a move for rooms that another node continues."""
         incarnations, self._incarnations = self._incarnations.values(), {}
         moves = [self.record_move(incarnation) for incarnation in incarnations if is_continued(incarnation.room)]
-        return moves + self.end(
-            [incarnation for incarnation in incarnations if not is_continued(incarnation.room)], reason
-        )
+        ending = [incarnation for incarnation in incarnations if not is_continued(incarnation.room)]
+        return moves + self.end(ending, reason)
 
     def _record(
         self, incarnation: RoomIncarnation, observed: ObservedEvent, event: EventName, ends: bool

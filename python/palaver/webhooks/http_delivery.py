@@ -90,9 +90,8 @@ class HttpDelivery(Delivery):
         headers = {"Authorization": signature, "Content-Type": CONTENT_TYPE}
         try:
             async with self._session.post(self.url, data=body, headers=headers, allow_redirects=False) as response:
-                if response.status in BUSY and (
-                    delay := parse_retry_after(response.headers.get("Retry-After", ""), time.time())
-                ):
+                retry_after = response.headers.get("Retry-After", "")
+                if response.status in BUSY and (delay := parse_retry_after(retry_after, time.time())):
                     self._pause_until(max(self._paused_until, time.monotonic() + delay))
                 return response.status, "" if 200 <= response.status < 300 else f"status {response.status}"
         except TimeoutError:

@@ -69,8 +69,8 @@ class Journal:
         try:
             self._database = open_database(path, one_thread=False)
             self._database.executescript(SCHEMA)
-            known = [url for (url,) in self._database.execute("SELECT DISTINCT url FROM pending").fetchall()]
-            for url in set(known) - set(self._urls):
+            stored_urls = {url for (url,) in self._database.execute("SELECT DISTINCT url FROM pending")}
+            for url in stored_urls - set(self._urls):
                 self._database.execute("DELETE FROM pending WHERE url = ?", (url,))
         except (OSError, sqlite3.Error) as error:
             if isinstance(error, sqlite3.DatabaseError) and not isinstance(error, sqlite3.OperationalError):
@@ -142,10 +142,9 @@ class Journal:
 
     def write(self, records: Sequence[JournalRecord], delivered: Sequence[DeliveredEvent]) -> None:
         """Store events and update the queues in one transaction. Can be repeated safely. Raises OSError on failure."""
-        database = self._database
         try:
-            with database:  # commits or rolls back
-                database.execute("BEGIN IMMEDIATE")
+            with self._database:  # commits or rolls back
+                self._database.execute("BEGIN IMMEDIATE")
                 self._write(records, delivered)
         except sqlite3.Error as error:
             raise OSError(errno.EIO, str(error)) from error

@@ -7,6 +7,7 @@ import logging
 from collections import deque
 from collections.abc import Callable
 from concurrent.futures import ThreadPoolExecutor
+from itertools import islice
 from typing import Final, TypeVar
 
 from palaver.webhooks.event_encoder import JournalRecord
@@ -64,7 +65,7 @@ class JournalWriter:
                     await asyncio.sleep(RETRY_SECONDS)
 
     async def _write(self) -> bool:
-        batch = [self._buffer[index] for index in range(min(MAX_BATCH, len(self._buffer)))]
+        batch = list(islice(self._buffer, MAX_BATCH))
         delivered = list(self._delivered)
         try:
             await self.read(lambda journal: journal.write(batch, delivered))

@@ -196,10 +196,9 @@ class Webhooks:
             for url, name in receiver_names(settings.urls).items()
         ]
         self._nats_delivery = NatsDelivery(events, node, settings, self._body, self._mark_done) if events.nats else None
-        self._deliveries: list[Delivery] = [
-            *self._http_deliveries,
-            *([self._nats_delivery] if self._nats_delivery else []),
-        ]
+        self._deliveries: list[Delivery] = [*self._http_deliveries]
+        if self._nats_delivery is not None:
+            self._deliveries.append(self._nats_delivery)
         self._interrupted = {incarnation.room: incarnation for incarnation in journal.unfinished()}
         """Room incarnations that were open when the node crashed, by room. Kept until it is known whether another node
         continues them."""
@@ -220,10 +219,8 @@ class Webhooks:
     def observe(self, observed: ObservedEvent) -> None:
         """Queue a room event for the journal and the receivers, without blocking."""
         if (interrupted := self._interrupted.get(observed.room)) is not None and not observed.is_independent:
-            self._resolve_interrupted(
-                interrupted,
-                is_continued=observed.incarnation is not None and observed.incarnation.sid == interrupted.sid,
-            )
+            is_continued = observed.incarnation is not None and observed.incarnation.sid == interrupted.sid
+            self._resolve_interrupted(interrupted, is_continued)
         room = observed.undelivered_events
         if observed.event == "moved_here" and observed.incarnation is not None and room is not None:
             for seq, event in sorted(room.events.items()):
