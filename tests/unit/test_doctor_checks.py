@@ -10,6 +10,7 @@ import pytest
 
 from harness.settings import node_settings
 from palaver.doctor import CHECKS, CheckTarget, Finding, checks, run_checks
+from palaver.doctor.certificate_trust import explain_error
 from palaver.doctor.finding import warning
 
 
@@ -54,3 +55,10 @@ async def test_nothing_is_said_of_waiting_where_all_answer_soon(tmp_path: Path) 
     waited: list[Sequence[str]] = []
     assert await run_checks(CheckTarget(node_settings(), tmp_path), waited.append) == []
     assert waited == []
+
+
+@pytest.mark.parametrize("code", [2, 62, 999])
+def test_braces_in_a_certificate_path_stay_text(code: int) -> None:
+    path = "/etc/{site}/cert.pem"
+    explanation = explain_error(code, "bad {0}", what=f"the certificate {path}", file=path, host="example.org")
+    assert explanation.startswith(f"the certificate {path}: ")

@@ -35,8 +35,8 @@ _EXPLANATIONS: Final[dict[int, tuple[str, str]]] = {
 
 def explain_error(code: int, description: str, *, what: str, file: str, host: str) -> str:
     """Return cause and advice for an OpenSSL verification error. Unknown codes use OpenSSL's own `description`."""
-    cause, advice = _EXPLANATIONS.get(code, (f"clients refuse it: {description}", "get another one"))
-    return f"{what}: {cause}; {advice}".format(file=file, host=host)
+    cause, advice = _EXPLANATIONS.get(code, ("clients refuse it: {description}", "get another one"))
+    return f"{what}: " + f"{cause}; {advice}".format(file=file, host=host, description=description)
 
 
 def verification_error(certificate: str, key: str, host: str) -> ssl.SSLCertVerificationError | None:
