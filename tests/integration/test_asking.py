@@ -72,7 +72,10 @@ async def test_each_asks_the_other_once_although_a_node_is_killed(tmp_path: Path
 
             number = (await ada.call("claim", name="wheel"))["number"]
             assert await ada.ask(peer, "step", {"number": number, "step": -1}, seconds=PATIENCE) == 1
-            assert await refused(ada, peer, "dance") == ("method_not_found", "dance: nobody answers that here")
+            assert await refused(ada, peer, "dance") == (
+                "method_not_found",
+                "dance: the peer has no handler for this method",
+            )
             assert await refused(ada, peer, "secret") == ("internal", "secret: the answer failed")
             assert await refused(ada, peer, "large") == ("too_large", "large: the answer is too large")
             assert (await refused(ada, "p_nobody", "step"))[0] == "gone"
@@ -94,7 +97,11 @@ async def test_each_asks_the_other_once_although_a_node_is_killed(tmp_path: Path
             at = cluster.alive[0].running
             async with connect(at.url, at.token("ben")) as ben:
                 await ben.join("hall")
-                assert await robot.says() == ["refused", "method_not_found", "greet: nobody answers that here"]
+                assert await robot.says() == [
+                    "refused",
+                    "method_not_found",
+                    "greet: the peer has no handler for this method",
+                ]
                 await ben.call("claim", name="wheel")
                 late = {"number": number, "step": 99}
                 assert await refused(ada, peer, "step", late) == ("stale", "step: ada does not drive any more")

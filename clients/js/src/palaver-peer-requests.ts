@@ -82,8 +82,8 @@ export class PeerRequests {
     this.#running++;
     try {
       const handler = this.methods.get(method);
-      if (!handler) throw new PeerRefused("method_not_found", "nobody answers that here");
-      if (this.#running > MAX_RUNNING) throw new PeerRefused("limit", "too many questions at once");
+      if (!handler) throw new PeerRefused("method_not_found", "the peer has no handler for this method");
+      if (this.#running > MAX_RUNNING) throw new PeerRefused("limit", "too many concurrent requests");
       await reply({ result: (await handler(params, from)) ?? null });
     } catch (error) {
       await reply({ error: errorReply(method, error) }).catch(() => {}); // the caller has left

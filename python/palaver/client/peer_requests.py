@@ -136,9 +136,9 @@ class PeerRequests:
         method = request.get("method")
         handler = self.handlers.get(method) if isinstance(method, str) else None
         if handler is None:
-            return _error("method_not_found", "nobody answers that here")
+            return _error("method_not_found", "the peer has no handler for this method")
         if is_busy:
-            return _error("limit", "too many questions at once")
+            return _error("limit", "too many concurrent requests")
         try:
             answer = handler(request.get("params"), peer)
             return {"result": await answer if inspect.isawaitable(answer) else answer}
