@@ -38,7 +38,7 @@ from palaver.media import engine_choice
 from palaver.node import SignalingNode
 from palaver.node.expiry import WARNING_SECONDS
 from palaver.node.health import ISSUE_RULES
-from palaver.settings import ClusterSettings, SettingsSource, load
+from palaver.settings import ClusterSettings, Source, load
 from palaver.sharing import records
 from palaver.signaling.tokens import mint
 
@@ -165,7 +165,7 @@ async def settings(directory: Path) -> AsyncIterator[RunningNode]:
         f"[auth.keys]\n{KEY_ID} = '{SECRET}'\n[gateway]\nport = 0\n[http]\nport = 0\nadmin_token = '{ADMIN_TOKEN}'\n"
     )
     file.write_text(sound + "[media]\nembedded = false\n")
-    async with running_node(load(file), SettingsSource(lambda: load(file), (file,))) as node:
+    async with running_node(load(file), Source(lambda: load(file), (file,))) as node:
         file.write_text(sound + "[media]\nembeded = false\n")
         await node.node.reloader.needs_reload()
         yield node

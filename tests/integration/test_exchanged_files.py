@@ -15,7 +15,7 @@ from harness.node import RunningNode, running_node
 from harness.tls import trusting
 from palaver.client import connect
 from palaver.node import reload as node_reload
-from palaver.settings import SettingsSource, load
+from palaver.settings import Source, load
 from palaver.signaling.tokens import mint
 
 pytestmark = pytest.mark.uvloop
@@ -74,7 +74,7 @@ def secrets(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> Mounted:
 
 def serving(secrets: Mounted) -> AbstractAsyncContextManager[RunningNode]:
     file = secrets.directory.parent / "palaver.toml"
-    source = SettingsSource(lambda: load(file, environ={"CREDENTIALS_DIRECTORY": str(secrets.directory)}), (file,))
+    source = Source(lambda: load(file, environ={"CREDENTIALS_DIRECTORY": str(secrets.directory)}), (file,))
     return running_node(source(), source)
 
 

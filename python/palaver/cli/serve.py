@@ -115,7 +115,7 @@ def serve(
             others = "".join(f", {key} {value}" for key, value in gossip_information(node).items() if key != "nodeId")
             print_error(f"palaver: clients {gateway}, side port {http}{others}")
 
-    reload_source = sources.SettingsSource(source, () if config is None else (config,))
+    reload_source = sources.Source(source, () if config is None else (config,))
     run_node(settings, announce, reload_source, assigned, listeners)
 
 

@@ -20,7 +20,7 @@ from palaver.http import KeySets
 from palaver.node.health import HealthReport
 from palaver.node.membership import Membership
 from palaver.observe.logs import configure as configure_logs
-from palaver.settings import LiveSettings, Settings, SettingsSource, reloaded, remarks
+from palaver.settings import LiveSettings, Settings, Source, reloaded, remarks
 from palaver.settings.load import CREDENTIALS_VARIABLE, credentials
 from palaver.signaling.plane import SignalingPlane
 
@@ -54,7 +54,7 @@ class SettingsReloader:
     ) -> None:
         """Create the reloader.
 
-        `source` loads settings in a thread or raises SettingsError. The files of a SettingsSource are watched.
+        `source` loads settings in a thread or raises SettingsError. The files of a Source are watched.
         """
         self.problem = ""
         """Reason why the stored settings are unusable for a reload or the next start. Empty if they are valid."""
@@ -117,7 +117,7 @@ class SettingsReloader:
     def _read_files(self) -> tuple[object, object]:
         """Return two snapshots that reveal changes: the secret and certificate files, and these plus the settings files."""
         files = (*_credentials(), *_certificates(self._live.tree))
-        config_files = self._source.files if isinstance(self._source, SettingsSource) else ()
+        config_files = self._source.files if isinstance(self._source, Source) else ()
         return files, (files, [_content(file) for file in config_files])
 
     async def reload(self) -> bool:

@@ -25,7 +25,7 @@ from palaver.settings.live import Reload as Reload
 from palaver.settings.live import reloaded as reloaded
 from palaver.settings.load import Override as Override
 from palaver.settings.load import Problem as Problem
-from palaver.settings.load import SettingsSource as SettingsSource
+from palaver.settings.load import Source as Source
 from palaver.settings.load import load as load
 from palaver.settings.load import read as read
 from palaver.settings.remarks import remarks as remarks

@@ -24,7 +24,7 @@ from palaver.settings.remarks import TURN_SECRET
 from palaver.settings.rules import broken_rules
 
 
-class SettingsSource(Struct, frozen=True):
+class Source(Struct, frozen=True):
     """Loader of a node's settings, which the node calls again for each reload."""
 
     read: Callable[[], Settings]
