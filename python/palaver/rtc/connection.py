@@ -241,7 +241,7 @@ async def add_candidates(
 async def close_connection(pc: RTCPeerConnection) -> None:
     """Close a peer connection within CLOSE_SECONDS.
 
-    Never raise. The operation continues if the caller is cancelled, because a partly closed connection cannot be
+    This function never raises. The operation continues if the caller is cancelled, because a partly closed connection cannot be
     closed again.
     """
     closing = asyncio.create_task(pc.close(), name="closing a peer connection")
