@@ -69,16 +69,16 @@ impl Error {
 impl fmt::Display for Error {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {
-            Self::NodeId => write!(f, "a node id is a text of 1 to 128 characters, none of them a control character"),
-            Self::NodeIdLength(got) => write!(f, "a node id given as bytes has 16 of them, not {got}"),
+            Self::NodeId => write!(f, "a node id must be a text of 1 to 128 characters without control characters"),
+            Self::NodeIdLength(got) => write!(f, "a binary node id must have 16 bytes, not {got}"),
             Self::Status => write!(f, "a status is one of alive, suspect, unreachable, dead, left, banned"),
             Self::OwnStatus => {
-                write!(f, "a node's own status must be alive or left; the rest is for others to say")
+                write!(f, "a node's own status must be alive or left")
             }
             Self::Stopped => write!(f, "the node has left or is banned"),
-            Self::NoAuthority => write!(f, "with no authority nobody could join"),
+            Self::NoAuthority => write!(f, "at least one authority is required"),
             Self::AuthoritiesAlone => {
-                write!(f, "authorities decide alone: give neither allowed keys nor administrators with them")
+                write!(f, "authorities cannot be combined with allowed keys or administrators")
             }
             Self::Priority => write!(f, "a priority is one of refutation, gone, suspect, alive, application"),
             Self::Incarnation => write!(
@@ -102,21 +102,21 @@ impl fmt::Display for Error {
             Self::Pairs { what, expected, got } => {
                 write!(f, "there is one {what} for each node: {expected}, not {got}")
             }
-            Self::Version => write!(f, "it speaks no version of the protocol that is spoken here"),
+            Self::Version => write!(f, "the peer supports none of this node's protocol versions"),
             Self::Decode(rule) => write!(f, "malformed bytes: {rule}"),
-            Self::NoLink => write!(f, "no link with this node has been established: greet first"),
-            Self::StaleHello => write!(f, "the greeting is one's own, or not later than the one held"),
-            Self::Signature => write!(f, "a signature is not that of its signer"),
+            Self::NoLink => write!(f, "no link with this node has been established: exchange handshake messages first"),
+            Self::StaleHello => write!(f, "the handshake message is this node's own, or not newer than the stored one"),
+            Self::Signature => write!(f, "a signature is invalid"),
             Self::Length { what, expected, got } => write!(f, "a {what} has {expected} bytes, not {got}"),
             Self::Count { what } => write!(f, "the number of {what} is a whole number from 0 on"),
-            Self::Path => write!(f, "a path ends in the name of what it leads to"),
+            Self::Path => write!(f, "a path must end in a file or directory name"),
             Self::PublicKey => write!(
                 f,
                 "these 32 bytes are not an Ed25519 public key: no point of the curve, not in canonical form, or of small order"
             ),
             Self::TooLong { what, max, got } => write!(f, "a {what} has at most {max} bytes, not {got}"),
             Self::Batch { max } => write!(f, "the changes of one append have at most {max} bytes together"),
-            Self::Surrogate => write!(f, "a text has no lone surrogates: UTF-8 has no form for them"),
+            Self::Surrogate => write!(f, "a text must have no lone surrogates, which UTF-8 cannot encode"),
             Self::Text { what, max } => write!(f, "a {what} is at most {max} bytes of text without control characters"),
         }?;
         f.write_str("; nothing was changed")

@@ -96,8 +96,7 @@ impl Reactor {
             self.shared.events.push(DriverEvent::LogFailed(error.to_string()));
         }
         let _ = self.join(seeds); // Join cannot fail
-        let (acknowledged, why) =
-            self.run_until_ended().unwrap_or_else(|error| (0, format!("the system refuses: {error}")));
+        let (acknowledged, why) = self.run_until_ended().unwrap_or_else(|error| (0, format!("system error: {error}")));
         if let Some(disk) = self.disk.take() {
             disk.save(self.engine.snapshot()); // written when the disk is dropped
         }

@@ -165,7 +165,7 @@ def test_the_same_seeds_and_inputs_give_the_same_bytes() -> None:
 
 @pytest.mark.parametrize("status", ["suspect", "unreachable", "dead", "banned"])
 def test_only_others_can_say_that_of_a_node(status: str) -> None:
-    with pytest.raises(ArgumentError, match="for others to say"):
+    with pytest.raises(ArgumentError, match="must be alive or left"):
         made(1).update_status(status)  # type: ignore[arg-type] # any of the words, from a parameter
 
 

@@ -103,7 +103,7 @@ def test_a_leftover_that_others_could_read_does_not_make_the_view_readable(
 
 def test_an_empty_path_names_no_directory(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.chdir(tmp_path)
-    with pytest.raises(ArgumentError, match="a path ends in the name"):
+    with pytest.raises(ArgumentError, match="a path must end in a file"):
         StateStore("")
     assert list(tmp_path.iterdir()) == []
 

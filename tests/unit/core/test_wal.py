@@ -131,7 +131,7 @@ def test_a_path_without_a_name_is_refused_before_any_file_is_touched(
 ) -> None:
     monkeypatch.chdir(tmp_path)
     for path in ("", ".."):
-        with pytest.raises(ArgumentError, match="a path ends in the name"):
+        with pytest.raises(ArgumentError, match="a path must end in a file"):
             WriteAheadLog(path)
     assert list(tmp_path.iterdir()) == []
 
