@@ -73,23 +73,23 @@ pub(crate) struct BandwidthEstimator {
     first: u64,
     /// Start and minimum transit time of each recent second, in microseconds. Transit times include the offset of the receiver's clock.
     shortest: VecDeque<(i64, i64)>,
-    /// Arrival and transit times of the latest packets.
+    /// (Arrival time, one-way transit time) of the latest packets, in microseconds, for measuring the queueing delay.
     transits: VecDeque<(i64, i64)>,
-    /// Arrival times by the receiver's clock, and packet sizes.
+    /// (Arrival time in microseconds by the receiver's clock, size in bytes) of recent packets, for measuring the arrival rate.
     arrived: VecDeque<(i64, u32)>,
-    /// Time of each report, with its number of packets and of lost packets.
+    /// (Time, packets reported, packets lost) of each transport-wide feedback of the last second, for measuring the loss rate.
     reports: VecDeque<(i64, u32, u32)>,
     estimate: Estimate,
-    /// Time of the latest report.
+    /// Time of the latest transport-wide feedback, in microseconds since `start`.
     last_feedback: i64,
     /// Total bitrate of the streams that are currently sent, in bits per second.
     needed: f64,
-    /// Latest result of `budget`, or None if the receiver had sent no feedback for a second at that time.
+    /// Budget last divided among the streams, for detecting a change. None if the receiver had sent no feedback for a second at that time.
     allocated: Option<BitrateBudget>,
     /// Queueing delay in microseconds.
     delay: f64,
     bad_reports: u32,
-    /// Time of the latest reduction of the rate.
+    /// Time at which the bandwidth estimate was last reduced, in microseconds since `start`.
     lowered: i64,
     suspicion: Option<SuspectedQueue>,
     probe: Option<Probe>,
@@ -377,7 +377,8 @@ impl BandwidthEstimator {
         self.arrivals(RATE_WINDOW).map_or(0.0, |(bytes, took, (size, gap))| to_rate(bytes - size, took - gap))
     }
 
-    /// Return (bytes, duration, (packet size, gap)) for the last `within` microseconds of arrivals. The inner pair is the longest gap.
+    /// Measure the packets that arrived in the last `within` microseconds. Return their total bytes, the time that they span, and the
+    /// longest gap between two arrivals as (size of the packet after the gap, duration of the gap).
     fn arrivals(&self, within: i64) -> Option<(u32, i64, (u32, i64))> {
         let &(last, _) = self.arrived.back()?;
         let from = self.arrived.partition_point(|&(at, _)| at + within < last);

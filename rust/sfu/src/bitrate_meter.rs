@@ -13,7 +13,7 @@ const TEMPORAL: usize = 8;
 #[derive(Default)]
 pub(crate) struct BitrateMeter {
     since: Option<Instant>,
-    /// Bytes of each temporal layer since `since`.
+    /// Bytes received for each temporal layer in the current measurement window.
     bytes: [usize; TEMPORAL],
     /// Bitrate of each temporal layer in bits per second, or None until the first window has ended.
     rates: Option<[f64; TEMPORAL]>,

@@ -148,7 +148,8 @@ impl DataChannels {
         self.by_peer.get(&peer).is_some_and(|channels| self.unhandled >= UNHANDLED || channels.is_too_fast(now))
     }
 
-    /// Return the event for a received message. Only unreliable channels lose messages that exceed the rate.
+    /// Charge a received message to the peer's rate limit, and return its event for the application. Return None if the channel is unknown,
+    /// or if the channel is unreliable and the peer is being throttled.
     pub(crate) fn take(&mut self, peer: PeerId, data: ChannelData, now: Instant) -> Option<Event> {
         let is_paused = self.is_paused(peer, now);
         let channels = self.by_peer.get_mut(&peer)?;
@@ -198,7 +199,7 @@ impl DataChannels {
         events
     }
 
-    /// Return the event about a channel that had to be closed.
+    /// Return the `ChannelBroken` event for a reliable channel that the SFU had to close, or None if the channel is unknown.
     pub(crate) fn broken(&self, peer: PeerId, id: ChannelId, why: String) -> Option<Event> {
         let channel = self.by_peer.get(&peer)?.open.iter().find(|channel| channel.id == id)?;
         Some(Event::ChannelBroken(peer, channel.label.clone(), why))

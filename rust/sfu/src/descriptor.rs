@@ -26,7 +26,7 @@ pub(crate) struct Descriptor {
     /// Picture id, with 7 or 15 bits.
     pub(crate) picture: Option<u16>,
     is_long: bool,
-    /// Offsets of `picture` and `base` in the payload.
+    /// Byte offset of the picture id in the payload, for rewriting the id. `base_at` is the offset of TL0PICIDX.
     picture_at: u8,
     base_at: u8,
     /// Whether picture ids must be renumbered without gaps when the node drops frames. False for VP9, whose frames refer to other frames by
@@ -41,7 +41,7 @@ pub(crate) struct Descriptor {
     pub(crate) begins_keyframe: bool,
 }
 
-/// Replacement bytes for a payload, by offset.
+/// Bytes to overwrite in a VP8 or VP9 payload, so that one receiver gets its own picture id and TL0PICIDX.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub(crate) struct PayloadPatch {
     places: [(u8, u8); 3],

@@ -31,7 +31,7 @@ thread_local! {
     static NEWEST: RefCell<KeySlot> = RefCell::default();
 }
 
-/// Build a connection, and return it with the slot that will contain its keys.
+/// Call `build`, which creates a str0m connection. Return its result, and the cell that gets the SRTP keys after the DTLS handshake.
 pub(crate) fn with_key_slot<T>(build: impl FnOnce() -> T) -> (T, KeySlot) {
     let built = build();
     (built, NEWEST.take())

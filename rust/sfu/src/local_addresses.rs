@@ -20,7 +20,8 @@ impl LocalAddresses {
         Self { advertised: candidates.iter().map(Candidate::addr).collect(), translated: Vec::new() }
     }
 
-    /// Return the candidate for a datagram that arrived at `local`.
+    /// Return the local ICE candidate to report to str0m for a datagram that arrived at `local`. An unknown address (behind NAT) becomes a
+    /// new candidate. Beyond `MAX_TRANSLATED` such addresses, an advertised candidate is used instead.
     pub(crate) fn candidate_for(&mut self, local: SocketAddr, rtc: &mut Rtc) -> SocketAddr {
         if self.advertised.contains(&local) || self.translated.contains(&local) {
             return local;
@@ -36,7 +37,7 @@ impl LocalAddresses {
         self.advertised.iter().find(same_family).copied().unwrap_or(local)
     }
 
-    /// Remove the candidates behind NAT from an offer or answer.
+    /// Remove the candidates with the node's private addresses (behind NAT) from an offer or answer, because peers cannot reach them.
     pub(crate) fn hide_translated(&self, description: String) -> String {
         if self.translated.is_empty() {
             return description;

@@ -20,7 +20,7 @@ const ENOUGH: u32 = 20;
 const REPORTED: Duration = Duration::from_millis(1_000);
 /// Share of the sent bitrate below which a REMB means congestion. Without congestion, a REMB just follows the sent bitrate.
 const BELOW: f64 = 0.9;
-/// Factor of spare bandwidth for the next layer, whose bitrate varies.
+/// Headroom for varying bitrates: the factor by which the allowed rate exceeds a newly tried bitrate, and pacing exceeds the allowed rate.
 const MARGIN: f64 = 1.2;
 /// Time after a rate increase within which congestion counts as a failure of that increase.
 const TRIED: Duration = Duration::from_secs(10);

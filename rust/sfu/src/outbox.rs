@@ -54,7 +54,8 @@ impl Outbox {
         self.datagrams.push((route, self.bytes.len()));
     }
 
-    /// Add the datagram that `write(scratch, out)` appends to `out`. The callback returns None if it has appended nothing.
+    /// Queue a datagram that the callback `write(scratch, out)` builds in place, by appending to `out`. `scratch` is space for the
+    /// unencrypted payload. The callback returns None if it has appended nothing.
     pub(crate) fn write<T>(
         &mut self,
         route: Route,

@@ -23,7 +23,7 @@ use crate::local_addresses::LocalAddresses;
 use crate::packet::Packet;
 use crate::stream::{Ssrcs, Stream};
 
-/// SSRC of no stream, for the dummy PLI that makes str0m reveal the nominated address pair.
+/// Dummy SSRC for a PLI that is sent only to learn the nominated ICE address pair from the datagram that str0m produces.
 const UNUSED_SSRC: u32 = 0;
 
 /// Maximum number of source addresses whose ICE connectivity checks are remembered for one peer, for `nominate_early`.
@@ -31,7 +31,7 @@ const CHECKS: usize = 32;
 /// Maximum size of a STUN connectivity check in bytes. The user name alone can have 513 bytes.
 const STUN_SIZE: usize = 1024;
 
-/// SCTP stream id of the placeholder data channel in offers without media. Clients number their own channels from 0.
+/// SCTP stream id of an unused data channel, which gives an offer without media a section to connect with. Clients count from 0.
 const UNUSED_STREAM: u16 = 65_534;
 
 /// Peer id, chosen by the application and never reused.
@@ -60,7 +60,7 @@ pub(crate) struct Peer {
     pub(crate) due: Option<Instant>,
     /// Whether str0m may have output to poll.
     pub(crate) needs_poll: bool,
-    /// Whether the egress has queued packets.
+    /// Whether the peer is in the SFU's queue of peers with media packets to send.
     pub(crate) is_scheduled: bool,
     /// Whether queued packets wait for the pacer.
     pub(crate) is_paced: bool,
@@ -72,7 +72,7 @@ pub(crate) struct Peer {
     checks: Option<Vec<ConnectivityCheck>>,
     /// Messages for reliable data channels that SCTP does not buffer yet.
     unsent: SendQueues,
-    /// Whether the placeholder data channel on `UNUSED_STREAM` has been created.
+    /// Whether an unused data channel has been added, which gives an offer without media a section for ICE and DTLS to connect with.
     has_unused_stream: bool,
 }
 
@@ -195,7 +195,8 @@ impl Peer {
         }
     }
 
-    /// Undo `lend_streams`: unregister the outgoing streams from str0m, and create or update the egress stream of each section.
+    /// Take the outgoing streams back from str0m after an SDP operation, so that str0m sends no RTCP for them (see `lend_streams`). Create
+    /// or update the outgoing stream of each known section and of each section in the SDP `description`.
     fn take_streams(&mut self, description: &str) {
         let new = description.lines().filter_map(|line| line.strip_prefix("a=mid:")).map(Mid::from);
         let mids: HashSet<Mid> = new.chain(self.egress.streams.keys().copied()).collect();
@@ -225,7 +226,7 @@ impl Peer {
         Some(stream.has_format(packet, || find().copied()))
     }
 
-    /// Make str0m send a datagram that is not STUN, which reveals the nominated address pair.
+    /// Learn the nominated ICE address pair, which outgoing media needs: make str0m send a dummy PLI, whose datagram has these addresses.
     pub(crate) fn discover_route(&mut self) {
         self.rtc.direct_api().send_pli_feedback(UNUSED_SSRC.into(), UNUSED_SSRC.into());
     }
@@ -269,7 +270,7 @@ impl Peer {
         }
     }
 
-    /// Return the candidate for a datagram that arrived at a local address, which may be behind NAT.
+    /// Return the local ICE candidate to report to str0m for a datagram that arrived at `local`, which may be a private address behind NAT.
     pub(crate) fn candidate_for(&mut self, local: SocketAddr) -> SocketAddr {
         self.addresses.candidate_for(local, &mut self.rtc)
     }
@@ -302,7 +303,7 @@ impl Peer {
         }
     }
 
-    /// Return whether a data channel that the client has opened is reliable, or None for the node's placeholder channel.
+    /// Return whether a data channel is reliable, or None for the unused channel that the node adds to offers without media.
     pub(crate) fn is_reliable(&mut self, id: ChannelId) -> Option<bool> {
         let channel = self.rtc.channel(id)?;
         let config = channel.config()?;
@@ -368,7 +369,7 @@ impl Peer {
     }
 }
 
-/// Run `work`, and turn a panic into an error.
+/// Run a call into str0m, and turn a panic into an error, so that the panic ends only this peer's connection.
 pub(crate) fn guarded<T>(work: impl FnOnce() -> Result<T, RtcError>) -> Result<T, RtcError> {
     catch_unwind(AssertUnwindSafe(work))
         .unwrap_or_else(|_| Err(RtcError::Io(std::io::Error::other("internal error of the node"))))

@@ -20,7 +20,7 @@ pub(crate) struct Peers {
     /// Peers with packets to send, in order of scheduling. `scheduled_at` is the time at which this queue became non-empty.
     scheduled: VecDeque<PeerId>,
     pub(crate) scheduled_at: Option<Instant>,
-    /// Approximate number of queued packets.
+    /// Approximate number of packets queued for all peers, which decides whether sending is split among threads.
     pub(crate) packets: usize,
     /// Peers whose packets wait for the pacer. The peers are scheduled again at `next_tick`.
     paced: Vec<PeerId>,

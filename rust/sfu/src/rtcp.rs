@@ -11,7 +11,8 @@ const RECEIVER_REPORT: u8 = 201;
 const GOODBYE: u8 = 203;
 const TRANSPORT_FEEDBACK: u8 = 205;
 const PAYLOAD_FEEDBACK: u8 = 206;
-/// Feedback message types (FMT). `NACK` and `ARRIVALS` belong to `TRANSPORT_FEEDBACK`, the other three to `PAYLOAD_FEEDBACK`.
+/// RTCP feedback message type (FMT) of a generic NACK. `NACK` and `ARRIVALS` are types of `TRANSPORT_FEEDBACK` packets; `PICTURE_LOSS`,
+/// `FULL_INTRA` and `APPLICATION` are types of `PAYLOAD_FEEDBACK` packets.
 const NACK: u8 = 1;
 const ARRIVALS: u8 = 15;
 const PICTURE_LOSS: u8 = 1;

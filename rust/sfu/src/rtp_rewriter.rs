@@ -16,7 +16,7 @@ const RUNS: usize = 64;
 /// Maps sequence numbers, timestamps and picture ids of changing sources to those of one outgoing stream.
 #[derive(Default)]
 pub(crate) struct RtpRewriter {
-    /// Offsets by source sequence number, newest last. Empty before the first packet after a change of the source or a pause.
+    /// Offsets that renumber each range of source packets, newest last. Empty until the first packet after a source change or a pause.
     runs: VecDeque<OffsetRange>,
     /// Highest sequence number of the source, whether forwarded or dropped.
     newest: u64,
@@ -26,7 +26,7 @@ pub(crate) struct RtpRewriter {
     last_picture: u16,
     last_base: u8,
     base_shift: u8,
-    /// Id of the latest dropped picture.
+    /// Picture id of the latest dropped packet, so that a dropped frame of several packets shifts the outgoing picture ids only once.
     skipped_picture: Option<u16>,
 }
 
@@ -59,7 +59,7 @@ impl RtpRewriter {
         self.runs.clear();
     }
 
-    /// Return the RTP time of what the publisher captures at this moment, or None before the first packet.
+    /// Return the outgoing RTP timestamp that corresponds to `now`, for sender reports, or None before the first packet.
     pub(crate) fn time_at(&self, now: Instant) -> Option<u32> {
         let last = self.last?;
         let ahead = ticks(last.captured.saturating_duration_since(now), last.clock);

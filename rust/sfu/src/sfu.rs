@@ -335,7 +335,7 @@ impl Sfu {
         batches
     }
 
-    /// Return a batch of `split_for_threads` to the SFU.
+    /// Give the receivers of a batch from `split_for_threads` back to the SFU, after a thread has sent their packets.
     pub fn return_batch(&mut self, batch: SendBatch, now: Instant) {
         for Receiver { id, peer, is_busy, interrupted } in batch.receivers {
             self.peers.insert(id, peer);
@@ -359,7 +359,7 @@ impl Sfu {
             .extend(self.tracks.layer_changes.drain(..).map(|(subscriber, share)| Event::Layer(subscriber, share)));
     }
 
-    /// Process all output of a peer's str0m connection.
+    /// Process all output of a peer's str0m connection. `result` is the outcome of the preceding str0m call; an error removes the peer.
     fn drain_output(&mut self, id: PeerId, result: Result<(), RtcError>, now: Instant) {
         if let Err(error) = result {
             return self.fail(id, &error);

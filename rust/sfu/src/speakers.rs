@@ -43,7 +43,7 @@ pub(crate) enum AudioDecision {
     Forward,
     /// Forward the packet after the track's earlier packets, which `take_buffered` returns.
     Activate,
-    /// Keep the packet with `buffer`. It is only forwarded if the track becomes active within a moment.
+    /// Hold the packet back with `Speakers::buffer`. The packet is only forwarded if its track becomes one of the loudest within a moment.
     Buffer,
 }
 
@@ -52,7 +52,7 @@ struct Microphone {
     speaker: Arc<str>,
     /// Bit map of recent 50 ms time slots, with a bit set for each slot at speech level. The lowest bit is the newest slot.
     slots: u32,
-    /// Start of the newest slot.
+    /// Start time of the newest 50 ms slot of speech detection.
     newest: Instant,
     peak: f32,
     peaked: Instant,

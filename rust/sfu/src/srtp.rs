@@ -13,7 +13,8 @@ const INDEX: usize = 4;
 /// Flag in the SRTCP index that marks an encrypted packet.
 const ENCRYPTED: u32 = 1 << 31;
 const BLOCK: usize = 16;
-/// First key derivation label for SRTP (RFC 3711 § 4.3). `REPORTS` is the first label for SRTCP.
+/// Key derivation label of the SRTP encryption key; the next two labels give the authentication key and salt (RFC 3711 § 4.3). `REPORTS` is
+/// the same for SRTCP.
 const PACKETS: u8 = 0;
 const REPORTS: u8 = 3;
 

@@ -216,7 +216,8 @@ impl Stream {
         Some(sent.number)
     }
 
-    /// Encrypt a packet as a retransmission (RFC 4588), and append it to `out`. Return its size in bytes.
+    /// Retransmit the packet with the extended sequence number `number`: append it to `out` as an encrypted RTX packet (RFC 4588). Return
+    /// its size in bytes, or None if RTX is not negotiated or the packet is no longer kept.
     pub(crate) fn resend(
         &mut self,
         number: u64,

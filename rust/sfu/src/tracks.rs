@@ -73,17 +73,17 @@ struct Layer {
     sender: Option<Ssrc>,
     /// Highest extended sequence number received.
     newest: u64,
-    /// Bitrate without key frames.
+    /// Meter for the layer's bitrate. Key frames are not counted.
     meter: BitrateMeter,
     /// RTP timestamp of the latest key frame. `keyframe_bytes` counts the received bytes of that frame.
     keyframe: Option<u32>,
     keyframe_bytes: usize,
-    /// Pixels of a frame, if the node can read the resolution from the codec.
+    /// Resolution as width times height, for sorting the layers. None unless the codec is VP8.
     pixels: Option<usize>,
     /// Whether the latest key frame has been received completely.
     is_keyframe_whole: bool,
     last_packet: Option<Instant>,
-    /// Value of `Track::frames` at the time of the latest packet.
+    /// Frame count of the whole track at this layer's latest packet, for detecting that the layer has stopped while others continue.
     frames_at_last_packet: u64,
     /// Time of the latest key frame request.
     requested: Option<Instant>,
@@ -107,11 +107,11 @@ struct VideoStep {
 pub(crate) struct Tracks {
     /// Number of forwarded frames, counted once for each receiver.
     pub(crate) forwarded: u64,
-    /// Time of the next call of `request_keyframes`.
+    /// Time at which the next key frame request to a publisher is due, or None if no request is pending.
     next_request: Option<Instant>,
     /// Layer changes by subscriber section that the SFU has not yet emitted as events.
     pub(crate) layer_changes: Vec<(Section, LayerStatus)>,
-    /// Peers that speak at the moment.
+    /// Active speakers, whose videos get bandwidth before other videos of the same priority.
     pub(crate) speaking: HashSet<PeerId>,
     by_source: HashMap<Section, Track>,
     pending_frames: PendingFrames,
@@ -172,7 +172,7 @@ impl Tracks {
         self.request_keyframes(peers, now);
     }
 
-    /// Choose the layer of every subscriber of a track.
+    /// Choose the simulcast layer of every subscriber of a track again, by reallocating each subscriber's bandwidth.
     fn review(&mut self, source: Section, peers: &mut Peers, now: Instant) {
         let Some(track) = self.by_source.get_mut(&source) else { return };
         track.reviewed = Some(now);
@@ -543,7 +543,7 @@ impl Track {
 /// Return the number of pixels of a VP8 key frame from its first packet (RFC 6386 § 9.1).
 fn vp8_pixels(packet: &Packet) -> Option<usize> {
     const START_CODE: [u8; 3] = [0x9d, 0x01, 0x2a];
-    /// Maximum length of the payload descriptor and the frame tag, in bytes.
+    /// Maximum number of bytes before the start code of a VP8 key frame: the payload descriptor and the frame tag.
     const BEFORE: usize = 6 + 3;
     if packet.format.spec().codec != Codec::Vp8 {
         return None;
