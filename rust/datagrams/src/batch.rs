@@ -26,7 +26,7 @@ pub(crate) struct Batch<'a> {
     pub(crate) can_segment: bool,
 }
 
-/// Consecutive datagrams with the same addresses. All datagrams have the size of the first one, but the last one may be smaller.
+/// One `sendmmsg` message: consecutive datagrams with the same addresses. All have the same size, but the last one may be smaller.
 #[derive(Clone)]
 struct Message {
     from: Option<IpAddr>,
@@ -118,7 +118,7 @@ impl<'a> Batch<'a> {
     }
 }
 
-/// Return whether a datagram of `size` bytes can follow these datagrams in one message.
+/// Return whether a datagram of `size` bytes can follow `payloads` in one UDP GSO message.
 fn can_append(payloads: &[IoSlice<'_>], size: usize) -> bool {
     let (segment, count) = (payloads[0].len(), payloads.len());
     payloads[count - 1].len() == segment
@@ -127,7 +127,7 @@ fn can_append(payloads: &[IoSlice<'_>], size: usize) -> bool {
         && count * segment + size <= MAX_MESSAGE_BYTES
 }
 
-/// Create the header of a message. The header points into all three arguments.
+/// Create the `sendmmsg` header of a message. The header points into all three arguments, which must outlive it.
 fn header(to: &SockAddr, control: &mut ControlMessages, payloads: &[IoSlice<'_>]) -> mmsghdr {
     // SAFETY: a zeroed mmsghdr is valid.
     let mut header: mmsghdr = unsafe { mem::zeroed() };
