@@ -19,7 +19,7 @@ pub enum FastPathOutcome {
 /// Offer/answer state of two peers, with the flags that force their messages onto the slow path.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct Negotiation {
-    /// Pending offer and generation numbers.
+    /// Offer/answer state of the two peers: whose offer is pending, and the numbers (generations) of their latest offers.
     pub progress: OfferAnswer,
     /// Whether ICE candidates have arrived before their offer, and are buffered until it arrives.
     pub has_early: bool,

@@ -37,7 +37,8 @@ impl<'a> Heartbeat<'a> {
         }
     }
 
-    /// Return the reply as a complete server frame, or None for a notification.
+    /// Return the reply as a WebSocket frame, or None for a notification. `server_time` is Unix time in milliseconds, and `seq` is the
+    /// number of the last room event sent to the client.
     pub fn reply(&self, server_time: u64, seq: u64) -> Option<Vec<u8>> {
         reply(self.encoding, self.id?, 3, |result| {
             for (key, number) in [("t", self.t), ("serverTime", server_time), ("seq", seq)] {

@@ -28,7 +28,8 @@ impl HeartbeatCache {
         Self { intervals, owner_state: None, last_forwarded: never, last_heartbeat: never }
     }
 
-    /// Record a heartbeat. Return whether to answer it here. If not, forward it and call [`record_forwarded`](Self::record_forwarded).
+    /// Record a heartbeat, and return whether this node may answer it. If not, forward it to the room's owner and call
+    /// [`record_forwarded`](Self::record_forwarded). `seq_seen` is the last event acknowledged by the client, `last_seq` the last one sent.
     pub fn may_answer(&mut self, now: f64, seq_seen: Option<u64>, last_seq: u64) -> bool {
         let is_early = now - std::mem::replace(&mut self.last_heartbeat, now) < self.intervals.min_interval;
         !is_early

@@ -4,7 +4,8 @@ use std::collections::VecDeque;
 
 use crate::frame_tail::FrameRingBuffer;
 
-/// Bounded event log of a room. An entry is an arbitrary object (`E`), or an encoded WebSocket frame with its recipient (`R`).
+/// Bounded log of a room's newest events, for replay to clients that resume. An entry is an event object (`E`), or an event that is already
+/// encoded as a WebSocket frame for one recipient (`R`).
 #[derive(Debug)]
 pub struct LogTail<R, E> {
     epoch: u64,
@@ -19,18 +20,18 @@ pub struct LogTail<R, E> {
 
 #[derive(Debug)]
 enum Entry<R, E> {
-    /// Recipient of a frame, whose bytes are in `LogTail::frames`.
+    /// Event that is stored as an encoded WebSocket frame in `LogTail::frames`. The value is the event's only recipient.
     Frame(R),
-    /// Object of the caller, with its size in bytes.
+    /// Event that is stored as an object instead of a WebSocket frame, with the bytes that it counts towards the log's size limit.
     Other(E, usize),
 }
 
-/// Entry of the log.
+/// Borrowed view of one event in a room's log, as [`LogTail::newest`] returns it.
 #[derive(Debug, PartialEq, Eq)]
 pub enum LogEntry<'a, R, E> {
     /// Recipient of an encoded event, and its WebSocket frame as two slices of the ring buffer.
     Frame(&'a R, (&'a [u8], &'a [u8])),
-    /// Object that the caller has appended with [`LogTail::push`].
+    /// Event that was appended as an object with [`LogTail::push`], instead of as a WebSocket frame.
     Other(&'a E),
 }
 
@@ -41,7 +42,7 @@ impl<R, E> LogTail<R, E> {
         Self { epoch, seq, entries, frames, bytes: 0, max_entries, max_bytes, replicated_seq: None }
     }
 
-    /// Return the epoch, which distinguishes this log from others of the same room.
+    /// Return the log's epoch, a number that is higher each time the room opens again. Epoch and sequence number identify an event.
     pub fn epoch(&self) -> u64 {
         self.epoch
     }

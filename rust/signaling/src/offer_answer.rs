@@ -45,13 +45,13 @@ pub enum AnswerVerdict {
 /// Offer/answer state of two peers: the pending offer and the generation numbers. Can be serialized for a replica.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct OfferAnswer {
-    /// Generation of the latest delivered offer of either side, or None before the first.
+    /// Number (generation) of the latest delivered offer of either peer, or None before the first. The number rises with each new offer.
     pub generation: Option<u32>,
     /// Side whose offer is pending.
     pub offerer: Option<Side>,
-    /// Generation of the latest offer of each side.
+    /// Number (generation) of each peer's latest offer, indexed by `Side`, for detecting a repeated offer.
     pub offers: [Option<u32>; 2],
-    /// Side and generation of the latest answer.
+    /// Peer that sent the latest answer, and the number (generation) of the offer that it answered, for detecting a repeated answer.
     pub answered: Option<(Side, u32)>,
 }
 
@@ -62,7 +62,7 @@ impl OfferAnswer {
     /// Encoded size in bytes.
     pub const BYTES: usize = 6 * FIELD;
 
-    /// Encode the state for another node: six optional numbers, with 0 and 1 for the sides.
+    /// Encode the state for the room's replica on another node, as six optional numbers. A `Side` is encoded as 0 or 1.
     pub fn to_bytes(&self) -> [u8; Self::BYTES] {
         let side = |side: Side| side as u32;
         let fields = [

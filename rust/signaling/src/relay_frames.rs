@@ -36,7 +36,7 @@ impl RelayEventFrame<'_> {
 /// Position of an event in its room's log (protocol § 3).
 #[derive(Clone, Copy, Debug)]
 pub struct EventPosition {
-    /// Epoch of the room's log.
+    /// Epoch of the room's log: a number that is higher each time the room opens again.
     pub epoch: u64,
     /// Event number in the log.
     pub seq: u64,

@@ -85,14 +85,14 @@ enum SectionChange {
     Reject,
 }
 
-/// Lines of the session, or of one media section.
+/// Part of an SDP: the session-level lines, or one media section.
 #[derive(Default)]
 struct Section<'a> {
     text: &'a str,
     /// Kind of the section, or 0 for the session and for unknown kinds.
     kind: MediaKind,
     port: &'a str,
-    /// Last direction attribute.
+    /// Direction from the section's last `a=sendrecv`, `a=sendonly`, `a=recvonly` or `a=inactive` line, or None without such a line.
     direction: Option<Direction>,
     directions: usize,
     mid: Option<&'a str>,
