@@ -50,7 +50,7 @@ impl FailureDetector {
         Ok(Self { threshold, expected_interval, max_nodes, intervals })
     }
 
-    /// Check that `id` is known, or that there is room for it.
+    /// Fail if the node `id` is new and the detector already tracks its maximum number of nodes. Nothing is stored.
     pub fn reserve(&self, id: &NodeId) -> Result<(), Error> {
         if self.intervals.len() < self.max_nodes || self.intervals.contains_key(id) {
             Ok(())

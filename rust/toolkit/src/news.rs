@@ -3,8 +3,8 @@
 use palaver_gossip::record::{self, Record};
 use palaver_gossip::{BroadcastBuffer, ChangeKey, Error, NodeId, Priority, Status};
 
-/// Queue each record of `news` for gossip as a separate change. `news` is from `merge_bytes` on the table of the local node `own`. Records
-/// of unknown kinds are skipped. If a record is malformed, nothing is queued.
+/// Queue each membership record of `news` for gossip as a separate change. `news` has the encoded records that `merge_bytes` returned for
+/// the table of the local node `own`. Records of unknown kinds are skipped. If a record is malformed, nothing is queued.
 pub fn queue_news(buffer: &mut BroadcastBuffer, news: &[u8], own: &NodeId) -> Result<(), Error> {
     let mut changes = Vec::with_capacity(news.len() / record::STATUS_RECORD_LENGTH);
     for part in record::split(news) {

@@ -27,7 +27,7 @@ pub struct Packet {
     pub to: SocketAddr,
     /// Payload.
     pub bytes: Vec<u8>,
-    /// Whether the packet needs a stream, because it is too long for a datagram.
+    /// Whether the packet must be sent over a stream such as TCP, because it is too long for a datagram.
     pub stream: bool,
 }
 
@@ -36,11 +36,11 @@ pub struct Packet {
 pub struct LocalMemberUpdate {
     /// New status: alive, or left, which is final. Only other nodes can set the remaining statuses.
     pub status: Option<Status>,
-    /// See [`Vitals::load`].
+    /// Load in thousandths of the node's capacity. Above 1,000 the node is overloaded.
     pub load: Option<u16>,
-    /// See [`Vitals::sessions`].
+    /// Number of client sessions on the node.
     pub sessions: Option<u32>,
-    /// See [`Vitals::draining`].
+    /// Whether the node is draining, and accepts no new work.
     pub draining: Option<bool>,
 }
 
@@ -132,7 +132,7 @@ impl ProductionNode {
         Ok(())
     }
 
-    /// Send a command to the engine.
+    /// Pass a command, such as `Leave`, to the gossip engine. Fail if the node has stopped.
     pub fn command(&mut self, command: Command, now: Time) -> Result<(), Error> {
         if self.engine.has_stopped() {
             return Err(Error::Stopped);
@@ -170,7 +170,7 @@ impl ProductionNode {
         self.engine.deadline()
     }
 
-    /// Process a packet from the network. Return whether it was accepted.
+    /// Process a received packet, and return whether it was accepted. `stream` is true if it arrived over a stream, not as a datagram.
     pub fn receive(&mut self, from: SocketAddr, bytes: &[u8], stream: bool, now: Time) -> bool {
         let (takes, before) = (!self.engine.has_stopped(), self.engine.counters().refused);
         let input = if stream { Input::Stream { from, bytes } } else { Input::Datagram { from, bytes } };
