@@ -23,7 +23,7 @@ pub(crate) struct PairwiseLinks {
 }
 
 impl PairwiseLinks {
-    /// Fail in a process that was forked after the creation of this object.
+    /// Raise an error in a process that was forked after these links were created, because parent and child would use the same nonces.
     pub(crate) fn check_process(&self) -> PyResult<()> {
         if std::process::id() == self.process {
             return Ok(());

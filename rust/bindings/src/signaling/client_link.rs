@@ -114,7 +114,7 @@ impl ClientLink {
         Ok(true)
     }
 
-    /// Send a message that consists of these parts to the other node. The caller must call `schedule_write` afterwards.
+    /// Send `head` followed by `parts` to the other node as one message. The caller must call `schedule_write` afterwards.
     fn forward(&self, py: Python<'_>, head: &[u8], parts: &[&[u8]]) -> PyResult<()> {
         let parts: Vec<_> = [head].into_iter().chain(parts.iter().copied()).collect();
         match &self.pipe {

@@ -27,7 +27,7 @@ pub(crate) type IndexedLimit = (Py<RateLimit>, usize);
 pub(crate) const SLOW_PATH: PyResult<FastPathOutcome> = Ok(FastPathOutcome::SlowPath);
 
 thread_local! {
-    /// Reusable buffer for unmasked messages.
+    /// Reusable buffer for a client's WebSocket payload after unmasking (RFC 6455 § 5.3).
     static UNMASKED: Cell<Vec<u8>> = const { Cell::new(Vec::new()) };
 }
 
@@ -121,7 +121,7 @@ fn name_of(py: Python<'_>, method: RelayMethod) -> &Bound<'_, PyString> {
     }
 }
 
-/// Cached route from a client to another peer: their offer/answer state, and the peer's listener.
+/// Cached data for relaying a client's SDP and candidates to one other peer: their offer/answer state, and that peer's event listener.
 struct PeerRoute {
     transport: String,
     to: String,
@@ -133,7 +133,7 @@ struct PeerRoute {
     receiver: Py<Listener>,
 }
 
-/// Cache of a client's routes to other peers. A cache miss calls the Python function `find`.
+/// Cache of the peers to which a client relays SDP and candidates. On a miss, the Python function `find` looks the peer up in the room.
 struct PeerRoutes {
     find: Py<PyAny>,
     known: Vec<PeerRoute>,
@@ -263,7 +263,8 @@ impl FastPath {
         self.relay(py, shared, message, now)
     }
 
-    /// Relay an offer, answer or ICE candidate. The checks run in the order of the slow path: handler, router, admission, transport, room.
+    /// Relay a client's offer, answer or ICE candidates to another peer, or return `SlowPath` to leave the message to Python. The checks
+    /// run in the same order as in Python: handler, router, admission, transport, room.
     fn relay(
         &mut self,
         py: Python<'_>,

@@ -50,7 +50,8 @@ pub(crate) struct HeartbeatCache {
     dialogue: Py<RequestTracker>,
     encoding: Encoding,
     cache: signaling::HeartbeatCache,
-    /// Request id of the latest heartbeat forwarded to the room's owner, and the node URLs announced to clients at that time.
+    /// Request id of the latest heartbeat forwarded to the room's owner, and the URLs for reconnecting that clients were given at that
+    /// time. Later heartbeats are answered locally only after that request has its reply, and while the URLs stay the same.
     forwarded: Option<(Py<PyAny>, Py<PyAny>)>,
 }
 

@@ -22,7 +22,8 @@ pub(crate) struct LogTail {
 /// Offer/answer state of two peers for the room's replica: the key that identifies the pair, and the encoded state.
 pub(crate) type NegotiationUpdate<'a> = (&'a str, [u8; OfferAnswer::BYTES]);
 
-/// Flag for changes of a room's log that need replication. The first change after `settle` adds the room's name to the list `names`.
+/// Marker for a room whose log has changes that are not replicated yet. The first change appends the room's `name` to `names`, the shared
+/// list of rooms to replicate. `LogTail::settle` clears the marker.
 struct DirtyFlag {
     names: Py<PyList>,
     name: Py<PyString>,
@@ -30,7 +31,8 @@ struct DirtyFlag {
 }
 
 impl LogTail {
-    /// Append an event. Return whether it was queued for the replica, with the offer/answer state `changed`, or else mark the log dirty.
+    /// Append an event frame for the peer `to`. If the room's replica is up to date, queue the event and the new offer/answer state
+    /// `changed` for the replica, and return true. Otherwise mark the room for later replication, and return false.
     pub(crate) fn push_frame(
         &mut self,
         frame: &[u8],

@@ -36,7 +36,7 @@ pub(crate) struct Outbox {
 }
 
 impl Outbox {
-    /// Remove and return the oldest frames, about `Outboxes::piece_bytes` in total.
+    /// Remove and return the oldest frames for one write, up to the frame with which their size reaches `Outboxes::piece_bytes`.
     pub(crate) fn take_oldest(&mut self, py: Python<'_>) -> Vec<Py<PyBytes>> {
         let mut outboxes = self.shared.borrow_mut(py);
         let (taken, size) = self.frames.take_oldest(outboxes.piece_bytes, |frame| frame.as_bytes(py).len());

@@ -46,7 +46,8 @@ impl RateLimit {
 }
 
 impl RateLimit {
-    /// Check whether all rate limiter buckets allow `count` events. Return their new states for [`charge`], or None if one is exhausted.
+    /// Check whether all leaky buckets allow `count` events. Each Python list in `meters` holds one bucket's state at index `place`. Return
+    /// the new states for [`charge`], or None if a bucket is exhausted.
     pub(crate) fn check(
         &self,
         py: Python<'_>,

@@ -18,7 +18,7 @@ use crate::signaling::log_tail::LogTail;
 #[pyclass(module = "palaver.core")]
 pub(crate) struct RelayCopies {
     link: Py<ClientLink>,
-    /// Relayed events, buffered until `leave` sends them. Only used if the link to the replica's node has no native `LinkPipe`.
+    /// Relayed events that wait to be sent in a batch through Python. Only used if the link to the replica's node has no native `LinkPipe`.
     waiting: signaling::RelayBatcher,
     /// Reusable buffer for the header of one replicated event.
     head: Vec<u8>,
