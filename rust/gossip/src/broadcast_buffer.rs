@@ -64,9 +64,9 @@ impl std::str::FromStr for Priority {
 /// Identity of a queued gossip update. A newer update with the same key replaces the older one.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Hash)]
 pub struct ChangeKey {
-    /// Kind of record, so that a node's status does not replace its address.
+    /// Record type of the update. Part of the key, so that an update of a node's status does not replace a queued update of its address.
     pub kind: u8,
-    /// Id of the node or application message.
+    /// Id of the node that the update is about, or of the application's broadcast.
     pub subject: NodeId,
 }
 
@@ -83,7 +83,7 @@ struct QueuedChange {
     bytes: Box<[u8]>,
     priority: Priority,
     sent: u8,
-    /// Maximum number of transmissions, if lower than the general limit.
+    /// Maximum number of times to gossip this change. The limit that follows from the cluster size applies if it is lower.
     times: u8,
     previous: u32,
     next: u32,
@@ -99,7 +99,7 @@ struct ChangeList {
 const NONE: u32 = u32::MAX;
 const EMPTY: ChangeList = ChangeList { first: NONE, last: NONE };
 
-/// Number of linked lists for each priority, one for each transmission count. Enough for clusters of up to 10^15 members.
+/// Upper bound on a change's transmission count. Each priority has one linked list per count. Enough for clusters of 10^15 members.
 const MAX_SENDS: usize = 64;
 
 /// Maximum number of changes that `next_batch` skips for being too large before it stops filling the packet.
@@ -258,7 +258,7 @@ impl BroadcastBuffer {
         true
     }
 
-    /// Return whether a change of one of these kinds has been sent fewer than `times` times.
+    /// Return whether a queued change with one of the record types in `kinds` has been gossiped fewer than `times` times.
     pub fn has_pending_sends(&self, kinds: &[u8], times: u8) -> bool {
         let mut slots = self.index.values().map(|&slot| &self.slab[slot as usize]);
         slots.any(|change| change.sent < times && kinds.contains(&change.key.kind))

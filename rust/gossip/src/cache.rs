@@ -1,4 +1,4 @@
-//! Ids of recently seen messages, in two generations, which bounds the memory and makes expiry cheap.
+//! Duplicate detection for messages. Recent ids are kept in two sets, and the older set is dropped whole, which bounds memory cheaply.
 
 use std::collections::HashSet;
 

@@ -45,7 +45,7 @@ impl DroppedLinks {
         self.peers.get(peer).map(|(_, link)| link)
     }
 
-    /// Remove and return the state of a peer that has a link again.
+    /// Remove and return the replay protection state of a peer's dropped link, so that a new link to that peer can continue from it.
     pub(crate) fn recall(&mut self, peer: &NodeId) -> Option<DroppedLink> {
         self.peers.remove(peer).map(|(_, link)| link)
     }

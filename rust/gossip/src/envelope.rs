@@ -107,7 +107,7 @@ impl GossipEnvelope {
     /// Maximum size of a payload: 1 MiB, for streams. A datagram should have at most 1,200 bytes in total.
     pub const MAX_PAYLOAD: usize = 1 << 20;
 
-    /// Sign a payload.
+    /// Build a packet from `header` and `payload`, and sign it with the node's key. The payload is not encrypted.
     pub fn seal(keys: &KeyManager, header: PacketHeader, payload: &[u8]) -> Result<Self, Error> {
         Error::check_size("payload", payload.len(), Self::MAX_PAYLOAD)?;
         let sender = keys.node_id();

@@ -15,7 +15,7 @@ use crate::Error;
 pub struct NodeId([u8; 16]);
 
 impl NodeId {
-    /// Maximum length of a name in bytes, so that at least one zero follows.
+    /// Maximum length in bytes of a name that is stored in the id itself, so that at least one zero byte of padding follows.
     pub const MAX_NAME: usize = 15;
 
     /// Maximum length of a hashed name, in characters.
@@ -155,7 +155,7 @@ impl IdHashBuilder {
     }
 }
 
-/// The fractional digits of the golden ratio, as in splitmix64.
+/// Mixing constant of the id hasher: the fractional digits of the golden ratio, as in splitmix64.
 const MULTIPLIER: u64 = 0x9E37_79B9_7F4A_7C15;
 
 fn fold(a: u64, b: u64) -> u64 {

@@ -57,7 +57,7 @@ impl KeyManager {
         }
     }
 
-    /// Return the seed, which must be kept secret: it is the node's identity.
+    /// Return the Ed25519 private key (its 32-byte seed), which must be kept secret: it is the node's identity.
     pub fn private_key(&self) -> &[u8; 32] {
         self.signing.as_bytes()
     }
@@ -130,7 +130,7 @@ impl KeyManager {
         valid
     }
 
-    /// Return the parsed key, unless it is revoked. Trusted keys need no decompression.
+    /// Parse a public key for verifying a signature. Return None if the key is malformed or revoked. Trusted keys are already parsed.
     fn usable(&self, bytes: &[u8]) -> Option<PublicKey> {
         let bytes: &[u8; 32] = bytes.try_into().ok()?;
         if self.revoked.contains(bytes) {

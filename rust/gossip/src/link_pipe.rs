@@ -38,13 +38,15 @@ const IDLE_THRESHOLD: Duration = Duration::from_micros(150);
 #[derive(Debug)]
 pub struct LinkWriter {
     to: NodeId,
-    /// Number of the next packet.
+    /// Sequence number of the next packet on this connection, with which the receiver detects omitted packets.
     number: u64,
-    /// Packets waiting to be encrypted, and the number of message bytes in them.
+    /// Packets waiting to be encrypted.
     packets: VecDeque<Vec<u8>>,
+    /// Number of message bytes in `packets`.
     size: usize,
-    /// Packet that is being written, and the number of bytes written.
+    /// Encrypted packet that is being written to the socket.
     packet: Vec<u8>,
+    /// Number of bytes of `packet` that the socket has accepted.
     taken: usize,
     /// Buffer of a written packet, for reuse.
     spare: Vec<u8>,
@@ -57,7 +59,7 @@ pub struct LinkWriter {
 }
 
 impl LinkWriter {
-    /// Create a writer. `number` is the number of the first packet.
+    /// Create the writer for a connection to the node `to`. `number` is the first packet's sequence number, which the receiver has chosen.
     pub fn new(to: NodeId, number: u64, now: Instant) -> Self {
         Self {
             to,
@@ -134,7 +136,8 @@ impl LinkWriter {
         !self.is_full && now.saturating_duration_since(self.written) > IDLE_THRESHOLD
     }
 
-    /// Mark a write as scheduled for the end of this event loop iteration. Return true if the caller must schedule it.
+    /// Request a batched write at the end of this event loop iteration. Return true if the caller must schedule that write, false if one is
+    /// already scheduled or the writer is closed.
     pub fn write_soon(&mut self) -> bool {
         !self.is_closed && !mem::replace(&mut self.is_due, true)
     }
@@ -144,7 +147,7 @@ impl LinkWriter {
         self.is_due = false;
     }
 
-    /// Return whether there is anything to write. If not, `now` is recorded as the time of the latest write.
+    /// Return whether any data is left to write to the socket. If none is left, call `now` and start the idle time of the connection.
     pub fn has_more(&mut self, now: impl FnOnce() -> Instant) -> bool {
         self.is_full = !(self.sealed().is_empty() && self.packets.is_empty()); // until the socket has accepted everything
         if !self.is_full {
@@ -158,7 +161,7 @@ impl LinkWriter {
         &self.packet[self.taken..]
     }
 
-    /// Encrypt the next packet.
+    /// Encrypt the next queued packet, if any, and make it available through [`sealed`](Self::sealed).
     ///
     /// # Errors
     /// As [`PairwiseLinks::seal`].
@@ -211,12 +214,14 @@ pub struct LinkReader {
 }
 
 impl LinkReader {
-    /// Create a reader. `number` is the number of the first packet.
+    /// Create the reader for a connection from the node `from`. `number` is the sequence number that the first packet must have, and
+    /// `max_message` the maximum size of a message in bytes.
     pub fn new(from: NodeId, number: u64, max_message: usize) -> Self {
         Self { from, number, max_message, partial_packet: Vec::new(), partial_message: Vec::new() }
     }
 
-    /// Copy the incomplete packet to `scratch`, and make room for `size` bytes from the socket behind it. Return the offset for them.
+    /// Prepare `scratch` for a socket read of `size` bytes: copy the incomplete packet of the previous read to its start, and grow the
+    /// buffer. Return the offset at which the new bytes belong.
     pub fn make_room(&self, scratch: &mut Vec<u8>, size: usize) -> usize {
         let begun = self.partial_packet.len();
         scratch.resize(scratch.len().max(begun + size), 0);

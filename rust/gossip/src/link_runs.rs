@@ -1,11 +1,12 @@
 //! Choice between the encrypted links to a peer's old and new process, while the peer's restart is not confirmed by a valid packet.
 
-/// Link to a peer's latest epoch. The link to the previous epoch is kept until a packet of the latest one has been decrypted.
+/// Encrypted link to a peer's latest epoch (process start). After the peer restarts, the link to its previous process is kept until a
+/// packet of the new process has been decrypted.
 #[derive(Debug, Clone)]
 pub(crate) struct EpochLinks<L> {
     pub(crate) latest: L,
     earlier: Option<Box<L>>,
-    /// Whether outgoing packets use the link of the previous epoch.
+    /// Whether outgoing packets use the link to the peer's previous process, from before its unconfirmed restart.
     sends_to_earlier: bool,
 }
 
@@ -20,14 +21,16 @@ impl<L> EpochLinks<L> {
         Self { latest: later, earlier: Some(proven), sends_to_earlier: false }
     }
 
-    /// Record that a packet was decrypted with the link that `is` matches. If that is the latest link, drop the previous one.
+    /// Record that a packet was decrypted with the link for which the predicate `is` holds. If that is the link to the peer's latest
+    /// process, the restart is confirmed, and the link to the previous process is dropped.
     pub(crate) fn confirm(&mut self, is: impl Fn(&L) -> bool) {
         if is(&self.latest) {
             (self.earlier, self.sends_to_earlier) = (None, false);
         }
     }
 
-    /// Use the link that `is` matches for outgoing packets. Return whether there is such a link.
+    /// Choose whether outgoing packets go to the peer's latest or previous process: use the link for which the predicate `is` holds. Return
+    /// false if it holds for neither.
     pub(crate) fn select(&mut self, is: impl Fn(&L) -> bool) -> bool {
         let earlier = !is(&self.latest);
         if earlier && !self.earlier.as_deref().is_some_and(is) {
@@ -42,7 +45,7 @@ impl<L> EpochLinks<L> {
         self.earlier.as_deref().filter(|_| self.sends_to_earlier).unwrap_or(&self.latest)
     }
 
-    /// Return the link that `is` matches, the latest or the previous one.
+    /// Return the link to the peer's latest or previous process for which the predicate `is` holds.
     pub(crate) fn find_mut(&mut self, is: impl Fn(&L) -> bool) -> Option<&mut L> {
         if is(&self.latest) { Some(&mut self.latest) } else { self.earlier.as_deref_mut().filter(|link| is(link)) }
     }

@@ -105,8 +105,8 @@ impl PairwiseLinks {
         self.link(theirs, Hello::verify, false)
     }
 
-    /// Establish a link from a verified node record. The link of a later epoch replaces the old link only after it has decrypted a packet.
-    /// Until then both links exist, and outgoing packets use the one established last.
+    /// Establish an encrypted link from a verified node record. If the peer has restarted, the new link replaces the old one only after a
+    /// packet has been decrypted with the new link. Until then both links exist, and outgoing packets use the one established last.
     pub(crate) fn establish_from_record(&mut self, theirs: &Hello) -> Result<(), Error> {
         self.link(theirs, |_| true, true)
     }
@@ -289,7 +289,7 @@ pub(crate) mod tests {
         other.establish(one.hello()).unwrap();
     }
 
-    /// Return the links of nodes 1 and 2 after their handshake.
+    /// Return the link sets of two test nodes that have completed a handshake with each other.
     pub(crate) fn pair() -> (PairwiseLinks, PairwiseLinks) {
         let (mut a, mut b) = (links(1, 5, 11), links(2, 7, 12));
         greet(&mut a, &mut b);

@@ -20,7 +20,7 @@ pub struct MemberEntry {
     pub id: NodeId,
     /// Incarnation and status, which are gossiped.
     pub precedence: VersionedStatus,
-    /// Time of the latest sign of life by the local clock. Not part of the digest.
+    /// Time of the member's latest sign of life, by the local clock. Not part of the hash with which nodes compare their tables.
     pub last_heartbeat: Time,
 }
 
@@ -59,7 +59,7 @@ impl StoredRecord {
 const OWN: usize = 0;
 
 impl MembershipTable {
-    /// Largest possible maximum number of members, because indices have 32 bits.
+    /// Upper limit for a table's `max_members`, because row indices have 32 bits.
     pub const MAX_MEMBERS: usize = u32::MAX as usize;
 
     /// Create a table with its own node only, which is alive at incarnation 0.
@@ -185,7 +185,7 @@ impl MembershipTable {
         self.digest.root()
     }
 
-    /// Return the same hash as [`Self::root`], and cache it until the next change.
+    /// Return the hash of the whole table, like [`Self::root`], and cache it until the table changes.
     pub fn cached_root(&mut self) -> u128 {
         self.digest.hash_queued();
         self.digest.root()
@@ -206,7 +206,7 @@ impl MembershipTable {
         self.records[self.find(id)?].as_deref()
     }
 
-    /// Return the latest load report of a node, if any. It is not part of the digest, because it changes all the time.
+    /// Return the latest load report of a node, if any. Load reports change all the time, so they are not part of the table's hash.
     pub fn vitals(&self, id: &NodeId) -> Option<&SignedVitals> {
         self.vitals[self.find(id)?].as_deref()
     }
@@ -222,7 +222,7 @@ impl MembershipTable {
         true
     }
 
-    /// Merge a verified record of a member. Return whether it is now the current one.
+    /// Store a member's verified node record, unless the table has the same or a newer one. Return whether the record was stored.
     pub(crate) fn store_record(&mut self, id: &NodeId, record: Arc<StoredRecord>) -> bool {
         let Some(row) = self.find(id) else { return false };
         if self.records[row].as_deref().is_some_and(|stored| stored.order >= record.order) {
@@ -243,7 +243,7 @@ impl MembershipTable {
             .map(|&row| row as usize)
     }
 
-    /// Check that there is room for all of `incoming`. The exact number of new members is computed only if necessary.
+    /// Check that merging `incoming` would not exceed the table's member limit. New members are counted exactly only near that limit.
     #[inline]
     pub fn reserve(&self, incoming: &[MemberEntry]) -> Result<(), Error> {
         if self.len() + incoming.len() <= self.max_members {
@@ -252,7 +252,7 @@ impl MembershipTable {
         self.reserve_exactly(incoming)
     }
 
-    /// Check that `id` is a member, or that there is room for it.
+    /// Check that merging an entry for `id` would not exceed the table's member limit.
     pub fn reserve_one(&self, id: &NodeId) -> Result<(), Error> {
         if self.len() < self.max_members || self.find(id).is_some() { Ok(()) } else { Err(self.full()) }
     }

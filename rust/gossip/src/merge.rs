@@ -17,9 +17,9 @@ use crate::{
 /// Result of merging encoded records.
 #[derive(Debug, Clone, PartialEq, Default)]
 pub struct MergeResult {
-    /// New records, ready to be forwarded.
+    /// Encoded records that were new to the membership table, to be gossiped to other members.
     pub news: Vec<u8>,
-    /// Changed rows with their new values.
+    /// Entries of the membership table that the merge has changed, with their new values.
     pub changed: Vec<MemberEntry>,
     /// Pairs of different records that a node has signed with the same incarnation and timestamp, which proves misbehaviour.
     pub equivocations: Vec<(NodeRecord, NodeRecord)>,

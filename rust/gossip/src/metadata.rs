@@ -3,7 +3,7 @@
 use crate::Error;
 use crate::record::word;
 
-/// Location of a node. Empty names stand for unknown ones.
+/// Region and availability zone of a node. An empty name stands for an unknown region or zone.
 #[derive(Debug, Clone, PartialEq, Eq, Hash, Default)]
 pub struct NodeMetadata {
     region: String,
@@ -14,7 +14,7 @@ impl NodeMetadata {
     /// Maximum length of a region or zone name in bytes. Cloud providers stay below 32.
     pub const MAX_NAME: usize = 64;
 
-    /// Create a location. Fails if a name is too long or contains control characters.
+    /// Create a node's location from its region and zone. Fails if a name is too long or contains control characters.
     pub fn new(region: impl Into<String>, zone: impl Into<String>) -> Result<Self, Error> {
         let (region, zone) = (region.into(), zone.into());
         for (what, name) in [("region", &region), ("zone", &zone)] {

@@ -39,7 +39,7 @@ pub struct HandshakeInfo {
     pub takes_links: bool,
 }
 
-/// Permission of an authority for a key to join: see [`crate::engine::Admission`].
+/// Authority's signed, expiring permission for one node key to join the cluster. See [`crate::engine::Admission`].
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct AdmissionTicket {
     /// Expiry in seconds of Unix time.
@@ -97,7 +97,7 @@ impl NodeRecord {
     /// Maximum length of a name or address in bytes. A host name has at most 253 characters, and a port 5.
     pub const MAX_TEXT: usize = 255;
 
-    /// Sign a record. A node can declare itself only as alive or left.
+    /// Create and sign a node's record about itself. The status in `precedence` must be alive or left.
     pub fn sign(
         keys: &KeyManager,
         precedence: VersionedStatus,
@@ -287,7 +287,7 @@ impl NodeRecord {
         self.admission.as_ref()
     }
 
-    /// Return the location.
+    /// Return the node's region and zone.
     pub fn metadata(&self) -> &NodeMetadata {
         &self.metadata
     }

@@ -30,7 +30,7 @@ mod portable {
             Self(ChaCha20Poly1305::new(bytes.into()))
         }
 
-        /// Encrypt a payload in place. Return the tag.
+        /// Encrypt a payload in place, with the packet `number` as nonce and `head` as associated data. Return the authentication tag.
         pub(crate) fn seal(&self, number: u64, head: &[u8], payload: &mut [u8]) -> [u8; TAG] {
             let tag = self.0.encrypt_inout_detached(&nonce(number).into(), head, payload.into());
             tag.expect("a payload of at most 1 MiB is below the cipher's 256 GiB").into()

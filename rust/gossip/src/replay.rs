@@ -29,7 +29,7 @@ pub struct ReplayGuard {
 }
 
 impl ReplayGuard {
-    /// Create a filter without any senders.
+    /// Create an empty duplicate filter that keeps replay windows for at most `max_senders` senders.
     pub fn new(max_senders: usize, hasher: IdHashBuilder) -> Result<Self, Error> {
         Error::check_capacity("replay guard", max_senders, usize::MAX)?;
         Ok(Self { max_senders, windows: HashMap::with_hasher(hasher) })
@@ -49,12 +49,12 @@ impl ReplayGuard {
         self.windows.remove(sender).is_some()
     }
 
-    /// Return the number of senders.
+    /// Return the number of senders that have a replay window.
     pub fn len(&self) -> usize {
         self.windows.len()
     }
 
-    /// Return whether there are no senders.
+    /// Return whether no sender has a replay window.
     pub fn is_empty(&self) -> bool {
         self.windows.is_empty()
     }

@@ -8,7 +8,7 @@ const SIGNATURE: usize = 64;
 /// Minimum size of a signed body in bytes: key and signature.
 pub(crate) const MIN_BYTES: usize = KEY + SIGNATURE;
 
-/// Encoded signed record, and the context string of its signature.
+/// Encoded signed record (public key, content, signature), with the context string that separates its signature from other record types.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(crate) struct SignedBody {
     context: &'static [u8],
@@ -16,7 +16,7 @@ pub(crate) struct SignedBody {
 }
 
 impl SignedBody {
-    /// Sign `content` together with the context and the public key.
+    /// Build a record from `content` and sign it. The signature also covers the public key, and `context` for domain separation.
     pub(crate) fn sign(context: &'static [u8], keys: &KeyManager, content: &[u8]) -> Self {
         let mut bytes = Vec::with_capacity(MIN_BYTES + content.len());
         bytes.extend_from_slice(keys.public_key().as_bytes());

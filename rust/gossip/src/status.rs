@@ -99,7 +99,8 @@ impl VersionedStatus {
         Status::ALL[(self.0 & 7) as usize]
     }
 
-    /// Return what a running node stores for this report about itself: alive at the next incarnation if reported as failed (SWIM §4.2).
+    /// Return the status that a running node adopts when it receives `self` as a report about itself: alive at the next incarnation if the
+    /// report is suspect, unreachable, dead or left (SWIM §4.2).
     pub fn refuted(self) -> Self {
         match self.status() {
             Status::Alive | Status::Banned => self,
@@ -108,7 +109,8 @@ impl VersionedStatus {
         }
     }
 
-    /// Return what a departed node stores for this report about itself: the status "left" at the same incarnation.
+    /// Return the status that a node that has left adopts when it receives `self` as a report about itself: left at the same incarnation,
+    /// unless the report is a ban.
     pub fn departed(self) -> Self {
         Self::new(self.incarnation(), Status::Left).map_or(self, |left| self.max(left))
     }

@@ -15,7 +15,7 @@ const MAX_TABLES: usize = 256;
 /// Number of verifications with one key after which its table is precomputed. By then they have cost as much as the table does.
 const PRECOMPUTE_AFTER: u32 = 100;
 
-/// Shared count of precomputed key tables, which enforces [`MAX_TABLES`].
+/// Shared count of the precomputed tables that speed up Ed25519 verification, which limits them to [`MAX_TABLES`].
 #[derive(Debug, Clone, Default)]
 pub(crate) struct KeyTableQuota(Arc<AtomicUsize>);
 

@@ -24,7 +24,7 @@ pub struct LogFrame<'a> {
     pub change: &'a [u8],
 }
 
-/// State of the log after the last valid frame.
+/// How a write-ahead log ends after its last valid frame: cleanly, with an incomplete write, or with corruption.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum LogEnd {
     /// The file ends with the last valid frame.
@@ -42,9 +42,9 @@ pub struct LogContents<'a> {
     pub frames: Vec<LogFrame<'a>>,
     /// Size of the header and the valid frames in bytes.
     pub valid_bytes: usize,
-    /// State of the log after the valid frames.
+    /// Whether the log ends cleanly after the valid frames, or with an incomplete write or corruption.
     pub end: LogEnd,
-    /// Writer for continuing the log.
+    /// Encoder for appending further frames to this log, with its salt and next sequence number.
     pub writer: LogWriter,
 }
 
@@ -64,7 +64,7 @@ impl LogWriter {
         Self { salt, next_seq: first_seq }
     }
 
-    /// Return the header of the new log.
+    /// Return the file header for a new log: magic, salt, first sequence number and checksum. Call this before encoding any frame.
     pub fn head(&self) -> [u8; LOG_HEAD] {
         let mut head = [0; LOG_HEAD];
         head[..8].copy_from_slice(&MAGIC);
@@ -80,7 +80,7 @@ impl LogWriter {
         self.next_seq
     }
 
-    /// Append the next frame to `out`. Return its number.
+    /// Encode `change` as the next log entry, and append the frame to `out`. Return the entry's sequence number.
     pub fn frame(&mut self, out: &mut Vec<u8>, kind: u8, change: &[u8]) -> Result<u64, Error> {
         Error::check_size("change", change.len(), Self::MAX_CHANGE)?;
         let length = change.len() as u32; // at most MAX_CHANGE
@@ -138,7 +138,8 @@ fn frame_at(salt: u64, bytes: &[u8]) -> Option<LogFrame<'_>> {
     is_good.then(|| LogFrame { seq: word(head, 8), kind: head[16], change: &frame[FRAME_HEAD..] })
 }
 
-/// Return whether a valid frame with a number from `next_seq` on starts anywhere in `bytes`.
+/// Return whether a valid frame numbered `next_seq` or higher starts anywhere in `bytes`. Such a frame after a damaged one shows
+/// corruption, and not merely a write that a crash interrupted.
 fn later_frame(salt: u64, bytes: &[u8], next_seq: u64) -> bool {
     // There cannot be more frames than bytes. This cheap test avoids most checksums.
     let numbers = next_seq..=next_seq.saturating_add(bytes.len() as u64);

@@ -90,8 +90,8 @@ impl SignatureBudget {
 }
 
 impl Engine {
-    /// Run `act`, which may verify signatures from `source`, unless `source` has sent too many invalid ones. A non-member is also charged
-    /// for input that is rejected for any other reason.
+    /// Run `act`, which may verify signatures from `source`, and charge invalid ones to the rate limit of `source`. Fail without running
+    /// `act` if that limit is exceeded. A non-member is also charged for input that is rejected for any other reason.
     pub(super) fn with_budget<R>(
         &mut self,
         source: SignatureSource,

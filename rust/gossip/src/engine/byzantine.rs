@@ -4,8 +4,9 @@ use super::wire::Message;
 use super::{Accusation, Engine, FailureCertificate};
 use crate::{NodeId, Status, VersionedStatus, record};
 
-/// Offsets of incarnation and status in the body of a node record.
+/// Byte range of the incarnation number in the body of a node record.
 const INCARNATION: std::ops::Range<usize> = 32..40;
+/// Offset of the status byte in the body of a node record.
 const STATUS: usize = 48;
 
 impl Engine {

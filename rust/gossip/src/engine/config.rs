@@ -42,8 +42,8 @@ pub struct EngineConfig {
     /// Interval for re-signing this node's record so that it does not expire. A third of `record_age`, so that two renewals may be lost.
     /// Renewals cost 0.15 bytes a second for each member.
     pub resign_interval: f64,
-    /// Maximum difference between the signing time of a record and now. Older records are rejected, and dead members with such records are
-    /// forgotten.
+    /// Maximum age of a signed record, and the maximum by which its signing time may be in the future. Other records are rejected, and a
+    /// dead member is forgotten once its record is older.
     pub record_age: f64,
     /// Time for which a removed member's tombstone is kept to reject its old records. Must exceed twice `record_age`.
     pub tombstone_age: f64,
@@ -55,7 +55,7 @@ pub struct EngineConfig {
     pub view_window: f64,
     /// Number of members that must acknowledge this node's leave message before the node stops.
     pub leave_acknowledgements: usize,
-    /// Maximum time for collecting `leave_acknowledgements`.
+    /// Maximum time that a leaving node waits for other members to acknowledge its leave message.
     pub leave_timeout: f64,
     /// Time for which a member that has recovered from a failure must answer before the application sees it as alive.
     pub return_hold: f64,
@@ -78,7 +78,7 @@ pub struct EngineConfig {
 }
 
 impl EngineConfig {
-    /// Maximum number of seeds.
+    /// Maximum number of seed addresses through which a node tries to join the cluster.
     pub const MAX_SEEDS: usize = 64;
     /// Maximum size of a broadcast in bytes, so that it fits into a datagram.
     pub const MAX_BROADCAST: usize = 850;

@@ -45,7 +45,7 @@ impl VerifiedNodeRecord {
         &self.stored.bytes
     }
 
-    /// Return the key exchange message that the record contains.
+    /// Build the member's handshake message from this record, for deriving link keys. Return None if the record has no X25519 key.
     pub(super) fn hello(&self, cluster: ClusterTag) -> Option<Hello> {
         self.exchange.map(|exchange| Hello::from_record(cluster, self.epoch, &exchange, &self.public_key))
     }

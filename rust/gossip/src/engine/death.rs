@@ -11,7 +11,8 @@ use super::timers::Timer;
 use crate::rng::ln;
 use crate::{NodeId, Status, VersionedStatus};
 
-/// Maximum random delay of death timeouts after a suspected partition, in seconds, so that one node declares a death and gossips it.
+/// Maximum random delay added to death timeouts after a suspected partition, in seconds. With this jitter, one node declares a member dead
+/// and gossips that, instead of all nodes at once.
 const SUSPENDED_DEATHS_SPREAD: f64 = 4.0;
 
 /// Lower bound of log10(cluster size) in the death timeout. With it, a process that stalls for five seconds (a debugger, a VM snapshot)
@@ -37,7 +38,8 @@ impl Engine {
         self.schedule(wait, Timer::DeathTimeout(*subject, incarnation));
     }
 
-    /// Return the unit of suspicion timeouts in seconds. It grows with the number of periods that gossip needs to reach all members.
+    /// Return log10(cluster size) × `probe_interval` in seconds, with a lower bound: the base of the timeouts for declaring a member dead.
+    /// The value grows with the time that gossip needs to reach all members.
     fn time_scale(&self) -> f64 {
         let members = self.size() as f64;
         let least = if self.is_other_protocol() { 1.0 } else { MIN_SCALE };

@@ -89,7 +89,8 @@ impl Engine {
         }
     }
 
-    /// Show a recovered member as alive when its hold time ends. `returns` detects a timer that a later failure has made obsolete.
+    /// Show a recovered member as alive when its flap damping delay ends. `returns` is the member's recovery count when the timer was set;
+    /// a different count now means that the timer is obsolete.
     pub(super) fn end_flap_hold(&mut self, id: NodeId, returns: u64) {
         let Some(flap) = self.flaps.by_member.get_mut(&id) else { return };
         if flap.returns != returns {

@@ -10,7 +10,7 @@ use crate::{ChangeKey, NodeId, Priority, Time};
 pub(super) struct GossipSchedule {
     next: Option<Time>,
     last: Time,
-    /// Members that have not received gossip in this round. Only used in small clusters.
+    /// Members still to be picked as gossip targets in the current round-robin pass. Only used in small clusters.
     round: Vec<NodeId>,
 }
 
@@ -22,7 +22,7 @@ const MAX_ROUND_ROBIN: usize = 64;
 /// §1.4) and gets it by anti-entropy, hours before the old one expires.
 pub(super) const RENEWAL_SENDS: u8 = 5;
 
-/// Value of `times` that sets no limit of its own, so that the cluster size alone determines how often a record is gossiped.
+/// Transmission limit for a queued record that means "no limit": the cluster size alone determines how often the record is gossiped.
 pub(super) const NO_LIMIT: u8 = u8::MAX;
 
 impl Engine {

@@ -35,7 +35,7 @@ pub(super) const REFUSAL_REPORT_INTERVAL: f64 = 60.0;
 /// Minimum age at which the own record is re-signed, in seconds. A cluster that starts or recovers has more urgent records to send.
 const MIN_RENEWAL_AGE: f64 = 60.0;
 
-/// Return the minimum age at which the own record is re-signed, in seconds, given the configured renewal interval.
+/// Return the age in seconds below which this node skips the renewal of its signed record: at most half of `resign_interval`.
 pub(super) fn min_renewal_age(resign_interval: f64) -> f64 {
     MIN_RENEWAL_AGE.min(resign_interval / 2.0)
 }

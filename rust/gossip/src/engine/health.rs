@@ -24,7 +24,7 @@ impl LocalHealth {
         self.score = self.score.saturating_sub(1);
     }
 
-    /// Return the factor for timeouts and the probe interval.
+    /// Return the multiplier that lengthens probe timeouts and the probe interval while this node is unhealthy: 1 for a healthy node.
     pub(super) fn factor(&self) -> f64 {
         f64::from(self.score + 1)
     }

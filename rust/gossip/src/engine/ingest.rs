@@ -97,8 +97,8 @@ impl Engine {
         Ok(())
     }
 
-    /// Handle a received record that is signed with this node's key. An unknown one predates a restart, or comes from another process with
-    /// the same key.
+    /// Handle a received node record that is signed with this node's key. A record that is newer than the current one predates a restart or
+    /// comes from another process with the same key, and is overridden with a higher incarnation.
     fn handle_own_record(&mut self, body: &[u8]) -> Result<(), Error> {
         let own = (self.incarnation(), self.own.contact.issued_at);
         if body == self.own.contact.bytes() || NodeRecord::order_hint(body).is_none_or(|theirs| theirs < own) {
@@ -247,7 +247,7 @@ impl Engine {
         self.log_and_gossip(contact.id, priority, &record, times);
     }
 
-    /// Update everything that depends on a member's status.
+    /// Update suspicions, probe targets, partition detection, flap damping and the application's view after a member's status has changed.
     pub(super) fn status_changed(&mut self, id: &NodeId, before: Option<VersionedStatus>) {
         let Some(after) = self.precedence_of(id) else { return };
         if before.is_none_or(|before| before.incarnation() < after.incarnation()) {

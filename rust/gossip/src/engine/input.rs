@@ -24,7 +24,7 @@ pub enum Input<'a> {
         /// Payload.
         bytes: &'a [u8],
     },
-    /// Complete message from a stream.
+    /// Complete message received over TCP.
     Stream {
         /// Remote address. Its port may differ from the sender's gossip port.
         from: SocketAddr,
@@ -51,7 +51,8 @@ pub enum Command {
     /// their caches remember it. Fails while the gossip buffer is full. Members that are unreachable or join later do not receive it, so
     /// the application must repeat what is still relevant then.
     Broadcast {
-        /// [`Priority::Application`], or [`Priority::Gone`] for revocations and bans. Other values count as `Application`.
+        /// Gossip priority of the broadcast: [`Priority::Gone`] for urgent ones such as revocations and bans. Any other value counts as
+        /// [`Priority::Application`].
         priority: Priority,
         /// Payload.
         payload: Vec<u8>,

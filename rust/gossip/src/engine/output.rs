@@ -11,7 +11,7 @@ pub struct Output {
     pub log: Vec<LogRecord>,
     /// UDP datagrams to send.
     pub datagrams: Vec<OutgoingMessage>,
-    /// Stream messages to send. Lost ones are recovered later.
+    /// Messages to send over TCP. The protocol recovers from their loss.
     pub streams: Vec<OutgoingMessage>,
     /// Events for the application.
     pub events: Vec<Event>,
@@ -36,12 +36,13 @@ pub struct OutgoingMessage {
     pub bytes: Vec<u8>,
 }
 
-/// Record to be kept across restarts.
+/// State that the caller must write to disk, so that it survives a restart of the node.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum LogRecord {
     /// Highest incarnation number that the node may use. Must be on disk before anything is sent; see [`crate::encode_ceiling`].
     Ceiling(u64),
-    /// Additional records for [`super::Command::Restore`]. May be lost, because other members have them.
+    /// Newly merged membership records, to pass to [`super::Command::Restore`] after a restart. May be lost, because other members have
+    /// them.
     Membership(Vec<u8>),
 }
 
@@ -59,7 +60,7 @@ pub enum Event {
     },
     /// Broadcast from another member.
     Broadcast {
-        /// Sender.
+        /// Id of the member that created the broadcast.
         origin: NodeId,
         /// Priority set by the sender.
         priority: Priority,
@@ -68,9 +69,9 @@ pub enum Event {
     },
     /// More members are unreachable than individual failures explain. No member is declared dead while this lasts.
     PartitionSuspected {
-        /// Number of unreachable members.
+        /// Number of members that did not answer when the partition was first suspected.
         unreachable: usize,
-        /// Number of members.
+        /// Number of alive and unreachable members when the partition was first suspected, including this node.
         members: usize,
     },
     /// The suspected network partition is over: enough members are reachable again.
@@ -83,9 +84,9 @@ pub enum Event {
     IdentityConflict,
     /// A node was not admitted. Reported at most once a minute.
     Refused {
-        /// Id of the node.
+        /// Id of the node that was refused admission.
         node: NodeId,
-        /// Reason, for the operator.
+        /// Reason why the node was refused admission, as text for the operator.
         why: &'static str,
     },
     /// The node has joined the cluster: it has received the membership from a seed.
@@ -118,9 +119,9 @@ pub struct MemberChange {
 /// Counters for metrics. They only increase.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
 pub struct Counters {
-    /// Datagrams and stream messages received.
+    /// Datagrams and TCP messages received.
     pub received: u64,
-    /// Messages rejected before they changed anything.
+    /// Received datagrams and TCP messages that were rejected before they changed any state.
     pub refused: u64,
     /// Messages rejected unchecked, because their source had sent too many invalid signatures.
     pub throttled: u64,
@@ -130,9 +131,9 @@ pub struct Counters {
     pub sent: u64,
     /// Bytes of datagrams sent.
     pub sent_bytes: u64,
-    /// Stream messages sent.
+    /// Messages sent over TCP.
     pub streams: u64,
-    /// Bytes of stream messages sent.
+    /// Bytes of messages sent over TCP.
     pub stream_bytes: u64,
     /// Probes started.
     pub probes: u64,

@@ -243,7 +243,8 @@ impl Engine {
         self.send_as(to, message, true, false);
     }
 
-    /// Encrypt and send a message. The packet is prefixed with this node's record if `introduce` is set or the node has just started.
+    /// Encrypt and send a message, over TCP if `stream` is set. If `introduce` is set or this node has just started, prefix the packet with
+    /// this node's record, which the receiver needs to derive the key.
     pub(super) fn send_as(&mut self, to: &NodeId, message: &Message<'_>, stream: bool, introduce: bool) {
         let Some(contact) = self.contacts.get(to).map(Arc::clone) else { return };
         let Some(address) = contact.address else { return };

@@ -14,7 +14,7 @@ pub(super) struct ProbeTracker {
     next_nonce: u32,
     running: HashMap<u32, Probe>,
     indirect_probes: HashMap<u32, IndirectProbe>,
-    /// Offset of this node's probe periods from the Unix epoch, in milliseconds. Set by the first probe.
+    /// Offset in milliseconds that is subtracted from Unix time to compute the number of the current probe period. Set by the first probe.
     base: Option<u64>,
 }
 
@@ -91,7 +91,8 @@ impl Engine {
         }
     }
 
-    /// Start a probe of `target`, unless one is running. A `regular` probe pings directly first; others go indirect at once.
+    /// Start a probe of `target`, unless one is running. A `regular` (scheduled) probe waits for a direct ack first; a probe that verifies
+    /// a suspicion also starts the indirect probes at once.
     pub(super) fn probe(&mut self, target: NodeId, regular: bool) {
         let running = &self.probes.running;
         if running.values().any(|probe| probe.target == target) || (!regular && running.len() >= MAX_PROBES) {
@@ -178,7 +179,8 @@ impl Engine {
         self.suspect(&probe.target, probe.incarnation);
     }
 
-    /// Send a ping. Gossip is piggybacked on it, and so are failure reports about the target, so that the target can refute them.
+    /// Send a ping, over TCP if `stream` is set, with the failure reports about the target, so that the target can refute them. With
+    /// `introduce`, the ping carries this node's record instead of piggybacked gossip.
     pub(super) fn ping(&mut self, target: &NodeId, nonce: u32, stream: bool, introduce: bool) {
         let records = self.ping_records(target, introduce);
         let message = Message::Ping(self.ping_payload(nonce, &records));

@@ -17,8 +17,8 @@ const EXTRA_PING_INTERVAL: f64 = 1.0;
 pub(super) const MAX_EXTRA_PINGS: usize = 8;
 
 impl Engine {
-    /// Recheck suspicions after a packet from `sender`. If the sender counts as failed and `uninformed` is set, send it the failure reports
-    /// about itself; pings and acks already include those reports.
+    /// Ping a suspected member again after a packet from `sender`. If `sender` counts as unreachable or dead, also send it the failure
+    /// reports about itself, unless `uninformed` is false: for a ping or ack, whose exchange already carries those reports.
     pub(super) fn recheck_sender(&mut self, sender: &NodeId, uninformed: bool) {
         if self.is_other_protocol() {
             return;

@@ -27,8 +27,9 @@ pub(super) struct Suspicion {
     pub(super) awaits_second_zone: bool,
 }
 
-/// Maximum number of accused members and of accusers of each, which bound the memory that other members can use.
+/// Maximum number of accused members that are tracked, which bounds the memory that other members can make this node use.
 const MAX_SUBJECTS: usize = 1 << 14;
+/// Maximum number of accusations that are kept against one member.
 const MAX_ACCUSERS: usize = 16;
 
 /// Time in seconds after which accusations without a quorum are dropped, and this node's own suspicions verified again.
@@ -57,7 +58,7 @@ impl Suspicions {
         suspects
     }
 
-    /// Return whether a suspected member can be pinged again after `interval` seconds, and record the ping.
+    /// Return whether this node suspects `subject` and has not pinged it again for `interval` seconds. If so, record a ping now.
     pub(super) fn may_ping(&mut self, subject: &NodeId, clock: &EngineClock, interval: f64) -> bool {
         let suspicion = self.by_subject.get_mut(subject).filter(|suspicion| suspicion.own);
         suspicion.is_some_and(|suspicion| clock.allows(&mut suspicion.pinged_at, interval))

@@ -81,7 +81,7 @@ pub(super) struct EngineClock {
     pub(super) unix_millis: u64,
     /// Total duration of all stalls in seconds.
     paused: f64,
-    /// The latest stalls: their start in engine time, and the total duration of all earlier ones.
+    /// Latest stalls of this process, each as (start in engine time, total duration of all earlier stalls), in seconds.
     pauses: VecDeque<(f64, f64)>,
 }
 
