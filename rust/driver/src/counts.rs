@@ -17,7 +17,7 @@ pub struct DriverCounters {
     pub streams_failed: u64,
     /// Incoming connections closed before their message was complete.
     pub connections_dropped: u64,
-    /// Number of open connections.
+    /// Number of open TCP connections of the gossip port, incoming and outgoing.
     pub connections: u64,
     /// Broadcasts dropped, because the application did not drain the event queue in time.
     pub broadcasts_lost: u64,

@@ -16,7 +16,8 @@ use crate::settings::StartError;
 
 /// Maximum number of queued bytes for the log. Further records are dropped, and a snapshot is written when the disk has caught up.
 const MAX_QUEUED: usize = 8 << 20;
-/// Minimum length of a log, in bytes, that is replaced with a snapshot. It must also be eight times as long as the previous snapshot.
+/// Minimum size in bytes at which the membership log is compacted into a snapshot. The log must also be eight times as large as the
+/// previous snapshot.
 const MIN_REPLACED_LOG: u64 = 4 << 20;
 /// Maximum time until appended records are synced to the disk.
 const SYNC_INTERVAL: Duration = Duration::from_millis(200);
@@ -121,7 +122,8 @@ impl MembershipStorage {
         }
     }
 
-    /// Return whether a snapshot must be written, because the log is long or has gaps, and clear that flag.
+    /// Return whether to write a membership snapshot now, because the log is long or lacks records. Returns true once for each request, and
+    /// only when no disk writes are queued.
     pub(crate) fn needs_snapshot(&self) -> bool {
         self.queue.queued_bytes.load(Relaxed) == 0 && self.queue.needs_snapshot.swap(false, Relaxed)
     }

@@ -166,7 +166,7 @@ impl Driver {
         self.bound
     }
 
-    /// Return the address that other nodes use.
+    /// Return the gossip address that this node announces to other nodes.
     pub fn advertised(&self) -> SocketAddr {
         self.advertised
     }
@@ -222,7 +222,7 @@ impl Driver {
         })
     }
 
-    /// Set whether the application accepts TCP links from other nodes, which arrive as [`DriverEvent::LinkOffered`].
+    /// Set whether the application accepts TCP connections for room traffic from other nodes. Each arrives as [`DriverEvent::LinkOffered`].
     pub fn take_links(&self, take: bool) -> Result<(), NodeStopped> {
         self.call(move |reactor| reactor.streams.takes_links = take)
     }

@@ -41,9 +41,9 @@ pub enum DriverEvent {
     Blocked(f64),
     /// The application's event loop sends heartbeats again, after a stall of this many seconds.
     Unblocked(f64),
-    /// Another node's application has opened a link.
+    /// Another node has opened a TCP connection for room traffic (a link), which the application now takes over.
     LinkOffered {
-        /// Connection for the link.
+        /// TCP socket of the incoming link from another node.
         socket: LinkSocket,
         /// Remote address.
         from: SocketAddr,

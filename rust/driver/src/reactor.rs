@@ -49,7 +49,7 @@ pub(crate) struct Reactor {
     watchdog: LoopWatchdog,
     vitals: Vitals,
     leave_reason: Option<&'static str>,
-    /// Number of members that acknowledged the departure, and the reason for stopping. None while the node runs.
+    /// Outcome of a stopped node: the number of members that acknowledged its departure, and why it stopped. None while the node runs.
     ended: Option<(usize, String)>,
     last_tick: f64,
 }

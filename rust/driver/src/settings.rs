@@ -34,7 +34,7 @@ pub struct Settings {
     pub queue: usize,
     /// Time in seconds without a heartbeat of the application after which the node reports that it is draining.
     pub blocked_after: f64,
-    /// Time in seconds without a heartbeat after which the node leaves the cluster. Infinity disables this.
+    /// Time in seconds that the application's event loop may be blocked before the node leaves the cluster. Infinity disables this limit.
     pub leave_after: f64,
 }
 
@@ -51,7 +51,7 @@ pub enum StartError {
     Disk(StorageError),
     /// A setting is invalid.
     Refused(Error),
-    /// The system provides no thread, poll, pipe or random numbers.
+    /// The operating system failed to provide a thread, a poller, a pipe or random numbers.
     System(io::Error),
 }
 

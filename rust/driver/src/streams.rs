@@ -145,7 +145,8 @@ impl TcpStreams {
         }
     }
 
-    /// Read or write a connection that has become ready. Return the sender's address with its message or link once that is complete.
+    /// Handle a poll event for the connection `token`. Once an incoming message is complete, or the connection turns out to be a link for
+    /// room traffic, return the remote address with that message or link.
     pub(crate) fn ready(
         &mut self,
         token: Token,
@@ -191,7 +192,7 @@ impl TcpStreams {
 }
 
 impl InboundStream {
-    /// Read up to the end of the message. Return whether it is complete, or the connection is a link.
+    /// Read the available bytes of the message. Return true once the message is complete, or the first bytes are [`LINK_PREFIX`].
     fn read(&mut self, scratch: &mut [u8]) -> io::Result<bool> {
         loop {
             let wanted = match self.bytes.first_chunk::<LENGTH>() {

@@ -28,7 +28,7 @@ impl LoopWatchdog {
         Self { blocked_after, leave_after, heartbeats: 0, last_check: 0.0, silence: 0.0, is_blocked: false }
     }
 
-    /// Return whether the application has sent its first heartbeat.
+    /// Return whether the watchdog is armed, which the first heartbeat of the application's event loop does.
     pub(crate) fn is_on(&self) -> bool {
         self.heartbeats > 0
     }
