@@ -51,7 +51,7 @@ impl From<Error> for StorageError {
 }
 
 impl StorageError {
-    /// Return the error as a file error, or as an error of the core if it is not about a file.
+    /// Convert a failed file operation or an unusable file to a `FileError`. Return `Err` for an invalid argument or invalid file content.
     pub fn into_file_error(self) -> Result<FileError, Error> {
         match self {
             Self::File(error) => Ok(error),

@@ -51,11 +51,12 @@ pub struct Log {
 }
 
 impl Log {
-    /// Maximum size of one append in bytes, including 17 for each change: 64 MiB, enough for the view of a million members. An append needs
-    /// twice its size in memory.
+    /// Maximum size of one append in bytes, including a 17-byte header for each change: 64 MiB, enough for the membership table of a
+    /// million members. An append needs twice its size in memory.
     pub const MAX_BATCH: usize = 64 << 20;
 
-    /// Open or create a log. Also return the damage found.
+    /// Open a write-ahead log, or create one whose entries are numbered from `first_seq` with a random checksum `salt`. Also return the
+    /// damage found in an existing file.
     pub fn open(
         path: &Path,
         policy: SyncPolicy,
@@ -131,7 +132,8 @@ impl Log {
         self.length
     }
 
-    /// Return the bytes of the log, for `replay`. Fails after an error, because readable bytes may not be on the disk.
+    /// Return the log's bytes, for parsing with `replay`. Fails after a failed write or sync has made the log unusable, because readable
+    /// bytes may then not be on the disk.
     pub fn read(&self) -> Result<Vec<u8>, StorageError> {
         self.open_file()?;
         let mut bytes = files::read(&self.path)?.unwrap_or_default();
@@ -177,7 +179,8 @@ impl Log {
         Ok(())
     }
 
-    /// Write the frames encoded in the scratch buffer. If that succeeds, `writer` becomes the encoder for the next frames.
+    /// Append the frames in the scratch buffer to the file. `writer` is the copy of the encoder that numbered these frames. The log adopts
+    /// that copy only on success, so that a failed write uses up no sequence numbers.
     fn write(&mut self, writer: LogWriter) -> Result<(), StorageError> {
         let mut file: &File = self.open_file()?;
         let written = file.write_all(&self.scratch);

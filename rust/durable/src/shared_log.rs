@@ -19,7 +19,7 @@ struct SharedState {
     state: Mutex<LogState>,
     /// Held during a sync, and acquired before `state`. With two simultaneous syncs, one could miss the other's error.
     sync_lock: Mutex<()>,
-    /// Id of the process that created `sync_lock`. After a fork, the thread that holds the lock may not exist in the child.
+    /// Id of the process that created this state. A forked child skips `sync_lock`, because the thread that held it may not exist there.
     process: u32,
     /// Signals the thread that a change must be synced, or that the log is dropped.
     wake_up: Condvar,
