@@ -118,7 +118,7 @@ def test_without_admission_nothing_but_the_loopback_is_bound(node: Make) -> None
     admitted.driver.start("0.0.0.0:0", advertise="127.0.0.1:7946")
     with pytest.raises(ArgumentError, match="without admission anybody"):
         admitted.driver.set_admission()
-    with pytest.raises(ArgumentError, match="authorities decide alone"):
+    with pytest.raises(ArgumentError, match="authorities cannot be combined"):
         node(authorities=[KeyManager().public_key], allowed_keys=[])
 
 

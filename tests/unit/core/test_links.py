@@ -45,9 +45,9 @@ def test_nobody_talks_without_a_greeting() -> None:
     ada, ben = greeted()
     assert ADA.node_id in ben and KeyManager().node_id not in ben
     assert ben.forget(ADA.node_id) and len(ben) == 0
-    with pytest.raises(SignatureError, match="greet first"):
+    with pytest.raises(SignatureError, match="exchange handshake messages first"):
         ben.seal(ADA.node_id, b"x")
-    with pytest.raises(SignatureError, match="greet first"):
+    with pytest.raises(SignatureError, match="exchange handshake messages first"):
         ben.open(ada.seal(BEN.node_id, b"x"))
 
 
