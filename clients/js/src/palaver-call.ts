@@ -271,7 +271,7 @@ export class Call extends Emitter<CallEvents> {
   isBlocked = false;
   #cleanups: (() => void)[] = [];
   #meter = new StatsMeter();
-  /** Timestamp of the newest incoming RTP packet, number of checks without a newer packet, and time of the last triggered heartbeat. */
+  /** State for detecting that incoming RTP has stopped: newest packet timestamp, checks since then, and time of the last heartbeat probe. */
   #received = { newest: 0, idleChecks: 0, probedAt: 0 };
 
   constructor(readonly client: Palaver) {
@@ -319,7 +319,7 @@ export class Call extends Emitter<CallEvents> {
     return [];
   }
 
-  /** Add tracks to `local` without sending them yet. A new track unpublishes the previous track of the same source. */
+  /** Register tracks as the call's local tracks without sending them yet. A new track unpublishes the previous track of the same source. */
   take(tracks: Tracks): void {
     for (const source of SOURCES) {
       const track = tracks[source];

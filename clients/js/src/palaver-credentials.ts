@@ -17,7 +17,7 @@ export function holderOf(token: string): string {
 export class Credentials {
   /** Whether the application has replaced the token since the client last sent a token to the node. */
   isUnsent = false;
-  /** Latest token of the application. `#token` differs after the node has renewed or refused this token. */
+  /** Token that the application supplied last, kept to ignore a repeated `setToken`. `#token` differs after a renewal or refusal. */
   #supplied: Token = "";
   #token: Token = "";
   /** Guest passes (invitation code plus guest id) by invitation code. */
@@ -51,7 +51,7 @@ export class Credentials {
     return this.#latest.text;
   }
 
-  /** Release the locks on the guest passes, so that the next client in this browser joins as the same guest. */
+  /** Unlock the guest ids that this client holds for invitation codes, so that the next client in this browser joins as the same guest. */
   release(): void {
     for (const pass of this.#passes.values()) void pass.then(({ release }) => release());
   }

@@ -40,7 +40,7 @@ export class WaitingGuests extends Emitter<{ change: readonly Guest[]; knock: Gu
     this.#remove(identity);
   }
 
-  /** Undo all `dismiss` calls. Guests who still wait reappear with their next knock. */
+  /** Undo all `dismiss` calls. Hidden guests who still wait for admission reappear with the next `peerKnocking` event. */
   recall(): void {
     this.#dismissed.clear();
   }

@@ -26,7 +26,7 @@ interface Consumer {
   producer: Producer;
   /** Connection that carries the media; null if the node has refused the subscription. */
   recv: Transport | null;
-  /** Whether the event `track` was emitted for this subscription. */
+  /** Whether the call has emitted `track` for this subscription, and so must emit `trackEnded` when the subscription ends. */
   live: boolean;
   /** Received video track, and the controller that requests the simulcast layer for its displayed size. */
   video?: { preference: LayerRequester; track: MediaStreamTrack };
@@ -287,7 +287,7 @@ export class MediaNodeCall extends Call {
     return transport;
   }
 
-  /** Close all connections, and close their consumers at the node unless the session is new (`fresh`). */
+  /** Close all connections to the SFU and drop all subscriptions. With `fresh` (a new session), the node has no consumers to close. */
   #reset(fresh: boolean): void {
     this.#epoch++;
     this.#consuming = false;

@@ -5,7 +5,7 @@ import { store, load } from "./palaver-storage.js";
 
 /** Format of an invitation code. Applications pass the code to the client as its token. */
 const CODE = /^\w{18}$/;
-/** Prefix of the storage key for the guest id. The invitation code completes the key. */
+/** Prefix of the Web Storage key under which the browser keeps its guest id for an invitation. The invitation code completes the key. */
 const KEY_PREFIX = "palaver.guest.";
 /** Time that a reloaded page waits until the browser releases the lock of the previous page, in ms. */
 const RELEASE_MS = 500;
@@ -14,7 +14,7 @@ export const isInvitation = (token: string): boolean => CODE.test(token);
 
 export interface Pass {
   text: string;
-  /** Release the Web Lock on the pass, so that the next client in this browser joins as the same guest. */
+  /** Release the Web Lock that reserves the guest id for this client, so that the next client in this browser joins as the same guest. */
   release: () => void;
 }
 

@@ -27,11 +27,11 @@ class PeerConnection extends Transport {
   emitted = new Set<Source>();
   /** Whether the peer supports separate media sections for a shared screen. */
   supportsScreens = false;
-  /** Generation of the last local offer that the node delivered to the peer. */
+  /** Sequence number (generation) of the last local offer that the node delivered to the peer. Used to resolve glare. */
   deliveredGeneration = 0;
   #certificate = "";
 
-  /** `offerer` is whether this side sends, or has sent, the latest offer. */
+  /** Create the connection to `peer`. `offerer` is whether this side sends, or has sent, the latest SDP offer. */
   constructor(client: Palaver, peer: string, public offerer: boolean) {
     super(client, P2P, peer, (section) => section === SCREEN_AUDIO);
   }
@@ -61,13 +61,13 @@ class PeerConnection extends Transport {
 export class PeerToPeerCall extends Call {
   override readonly kind = P2P;
   #connections = new Map<string, PeerConnection>();
-  /** Last unanswered offer of each peer. */
+  /** Latest SDP offer received from each peer that this side has not answered yet, by peer id. */
   #offers = new Map<string, TransportOffer>();
-  /** Queue of signaling steps by peer. */
+  /** Promise chain by peer id that runs the signaling steps with one peer (offers, answers, candidates) one at a time. */
   #queues = new Map<string, Promise<void>>();
   /** Streams that group tracks for lip synchronisation: microphone with camera, and the audio of a screen with its video. */
   #streams: Record<"person" | "screen", MediaStream> | undefined;
-  /** Sources that each peer has announced at some time. */
+  /** Sources for which each peer has ever had a producer, by peer id. Such a source plays only while it has an unpaused producer. */
   #announced = new Map<string, Set<Source>>();
 
   override get connections(): RTCPeerConnection[] {

@@ -124,7 +124,7 @@ export class PalaverPreview extends ElementBase {
   #meter: ReturnType<typeof createMeter> | undefined;
   #error!: HTMLElement;
   #switches!: Record<Device, HTMLButtonElement>;
-  /** Whether the preview has requested a device from the browser. */
+  /** Whether the preview has already tried to open a device, so that the attribute `auto` does not open the devices again. */
   #hasRequested = false;
   #cleanups: (() => void)[] = [];
 

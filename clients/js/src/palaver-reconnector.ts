@@ -32,7 +32,10 @@ export interface Attempt {
   url: string;
 }
 
-/** Backoff state for one lost connection. Call `open` until the session resumes. Waits once per pass over all nodes, not per node. */
+/**
+ * Sequence of reconnection attempts after one lost WebSocket. Call `open` until the session resumes. The backoff applies once per pass over
+ * all nodes, not per node.
+ */
 export class Reconnector {
   /** End the current backoff delay early, as after a network change. */
   wake = (): void => {};
@@ -43,7 +46,10 @@ export class Reconnector {
     route.lost(loss);
   }
 
-  /** Open a socket to the next node that answers. `cause` is the error of the previous attempt; `race` and `Socket` go to `openFirst`. */
+  /**
+   * Open a WebSocket to the next node that answers, after a backoff if all nodes were tried. `cause` is the error of the previous attempt.
+   * Aborting `race` cancels the connection attempts. `Socket` replaces the global WebSocket class.
+   */
   async open(cause: Error, race: AbortController, Socket?: SocketClass): Promise<Opened> {
     const isNewRound = !this.route.left.length;
     const waitMs = isNewRound ? this.#nextBackoffMs() : 0;

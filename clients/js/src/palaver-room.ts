@@ -20,7 +20,7 @@ type RoomEvent = { [Name in keyof Events]: [type: Name, params: Events[Name]] }[
 /** Number of recent message ids that are kept to drop duplicates, such as the history in a snapshot. */
 const MAX_MESSAGE_IDS = 1000;
 
-/** Sources that may be muted before their producer exists. */
+/** Sources that a moderator's mute covers even if the participant has no producer for them yet. */
 const UNANNOUNCED: readonly Source[] = ["microphone", "camera"];
 
 /** Return whether two producers have the same peer, kind and source. Equal ids are not enough, because clients may reuse an id. */
@@ -124,7 +124,10 @@ export class Room {
     return true;
   }
 
-  /** Replace the state with the snapshot in a join reply. Return the differences as events, so that listeners need no second code path. */
+  /**
+   * Replace the state with the snapshot in a join reply. Return the differences as events, so that listeners need no separate code for
+   * snapshots. `fresh` means a new session, for which the loss of your own producers is not reported as `producerClosed`.
+   */
   replace(reply: JoinResult, fresh: boolean): RoomEvent[] {
     const [peers, producers, own, before] = [this.peers, this.producers, this.#ownProducers, this.#propertyEvents()];
     [this.you, this.head] = [{ ...reply.you, id: reply.you.peer }, reply.room];
@@ -142,7 +145,7 @@ export class Room {
     return events;
   }
 
-  /** Record a message id. Return false for a duplicate. */
+  /** Remember the id of a received room message, to drop duplicates. Return false if the message was received before. */
   #recordMessage(id: string): boolean {
     if (this.#messageIds.has(id)) return false;
     this.#messageIds.add(id);

@@ -27,7 +27,7 @@ export function alternatives(reason: string, home: string): string[] {
 export class Route {
   readonly home: string;
   current: string;
-  /** Addresses not yet tried in the current pass over all nodes. */
+  /** Node addresses not yet tried in the current round of reconnection attempts. */
   left: string[] = [];
   #candidates: string[];
   /** Addresses of the node that has the session and of the other nodes in its cluster. */
@@ -65,7 +65,8 @@ export class Route {
   }
 
   /**
-   * Exclude the current node after a permanent refusal, and unless `alone` is true also its cluster. Return whether any address is left.
+   * Stop trying the current node because it has refused the client permanently. The other nodes of its cluster are skipped too, unless
+   * `alone` says that only this node refuses. Return whether another address is left to try.
    */
   refused(alone = false): boolean {
     const excluded = !alone && this.#cluster.includes(this.current) ? [this.current, ...this.#cluster] : [this.current];

@@ -18,7 +18,7 @@ export const SCREEN_AUDIO = 1;
 
 export const isOfScreen = (source: Source): boolean => source === "screen" || source === "screenAudio";
 
-/** Return the transceivers by source, without stopped ones. */
+/** Map each track source, such as camera or screen, to its transceiver, by kind and order. Stopped transceivers are skipped. */
 export function bySource(transceivers: RTCRtpTransceiver[]): Map<Source, RTCRtpTransceiver> {
   const sections = new Map<Source, RTCRtpTransceiver>();
   for (const transceiver of transceivers) {

@@ -18,7 +18,7 @@ export class DevicePublisher {
   /** Queue of operations by source, so that quick clicks run one after the other. */
   #queues = new Map<Source, Promise<void>>();
 
-  /** The caller must close `devices` after the call, or may use them for the next one. */
+  /** Create a publisher of `devices` in `call`. After the call, the caller must close `devices` or use them for the next call. */
   constructor(protected readonly call: Call, protected readonly devices: Devices) {
     this.cleanups = [
       devices.on("lost", ({ source }) => void this.#enqueue(source, () => this.onUnplugged(source))),

@@ -95,7 +95,7 @@ export class LiveState implements CallState {
   #tracks = new Map<string, Map<string, Received>>();
   /** Connection state by peer, or under null in a call over the media node. */
   #connections = new Map<string | null, RTCPeerConnectionState | undefined>();
-  /** Reduced videos by producer id. */
+  /** Remote videos that the SFU sends in a lower resolution or not at all, by producer id. */
   #reduced = new Map<string, Reduced>();
   #isScheduled = false;
   #last: CallState;

@@ -40,7 +40,10 @@ export function upgradeProperty<Name extends string>(element: { [Key in Name]: u
   if (descriptor && Reflect.deleteProperty(element, name)) element[name] = descriptor.value;
 }
 
-/** Element that plays and labels the participant in `who`, which must be set after each change. The content is in the light DOM. */
+/**
+ * `<palaver-tile>` element, which plays one participant's video and audio and shows the name. Set the property `who` to the participant
+ * again after each change. The content is in the light DOM, so page styles apply.
+ */
 export class PalaverTile extends ElementBase {
   static readonly words = WORDS;
 

@@ -20,7 +20,7 @@ import type {
 
 export type * from "./protocol.js";
 
-/** Tolerated difference between clocks, in seconds. */
+/** Clock skew that is tolerated when the validity period of a token or webhook is checked, in seconds. */
 export const LEEWAY_SECONDS = 60;
 
 /** Error for a token or webhook that is signed by another key, modified, expired or not yet valid. */
@@ -253,7 +253,7 @@ export class Admin {
     return this.call("POST", "rooms", { ...options, id: room });
   }
 
-  /** Change the `attributes` or `maxPeers` of a room. For a prepared room, all options of `prepare` can change. */
+  /** Change the `attributes` or `maxPeers` of a room. For a persistent room created with `prepare`, all options of `prepare` can change. */
   async update(room: string, changes: ChangeRoom): Promise<VersionResult> {
     return this.call("PATCH", pathOf(room), changes);
   }
