@@ -30,7 +30,7 @@ class ClientError(PalaverError):
     """Base class of the client's exceptions."""
 
     retry: str = "same"
-    """Whether and where to try again: never, same, reconnect or elsewhere."""
+    """Advice on retrying: "never", "same" (on this connection), "reconnect" (on a new one) or "elsewhere" (at another node)."""
 
 
 class ConnectionLost(ClientError):

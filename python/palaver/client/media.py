@@ -28,7 +28,7 @@ if TYPE_CHECKING:
     from palaver.client.client import Client
 
 RETRY_SECONDS = (1.0, 2.0, 4.0, 8.0, 15.0)
-"""Delays before a failed connection is replaced, in seconds, by the number of failures."""
+"""Backoff before a failed peer connection is replaced, in seconds, indexed by the number of earlier failures."""
 MAX_TRACKS_PER_CONNECTION = 32
 """Maximum number of tracks received over one peer connection. A node accepts 64 media sections, and a connection may come to need
 32 for audio and 32 for video."""
@@ -188,7 +188,10 @@ class Media:
             publication.attach(outlet)
 
     def _assign_outlet(self, publication: Publication, transport: NodeTransport) -> SenderTrack:
-        """Return the RTP sender's track for a publication. Reuse an idle sender of the same kind, or else add a transceiver."""
+        """Return the outgoing track (outlet) of the RTP sender that carries a publication.
+
+        A publication without a sender gets an idle sender of the same kind, or else a new transceiver.
+        """
         owned = {owner: outlet for outlet, owner in self._outlets.items() if owner is not None}
         if publication.id in owned:
             return owned[publication.id]

@@ -34,11 +34,11 @@ class NodeSelector:
     """
 
     def __init__(self, home: str) -> None:
-        """`home` may be an http:// or https:// URL, which is converted to ws:// or wss://."""
+        """Start with `home`, the URL given to `connect`. An http:// or https:// URL is converted to ws:// or wss://."""
         home = re.sub(r"^\w+:", lambda scheme: scheme[0].lower().replace("http", "ws"), home)
         self.home = self.current = home
         self.untried: list[str] = []
-        """URLs not yet tried in this round."""
+        """Node URLs not yet tried in the current round of reconnection attempts."""
         self._candidates = [home]
         self._cluster = [home]
         """URLs of the node that has the session, and of the other nodes that it has announced."""
@@ -48,7 +48,7 @@ class NodeSelector:
         self._cluster = [self.current, *_allowed_urls(nodes, self.home)]
 
     def lost(self, error: ConnectionLost) -> None:
-        """Start a new round of attempts after the connection was lost with this error."""
+        """Order the node URLs for reconnecting after a lost connection. Nodes that `error` names in a redirect come first."""
         redirects = redirect_urls(error.reason, self.home) if error.code == CloseCode.SHUTDOWN else []
         order = [*redirects, self.home, self.current] if redirects else [self.current, self.home]
         self._candidates = list(dict.fromkeys([*order, *self._cluster]))

@@ -13,13 +13,13 @@ from av import AudioFifo, AudioResampler, Packet
 
 RATE: Final = 48_000
 FRAME_SAMPLES: Final = 960
-"""Samples in a frame of 20 ms."""
+"""Number of samples per channel in an Opus frame of 20 ms."""
 DECODERS: Final = {"PCMU": ("pcm_mulaw", 8_000), "PCMA": ("pcm_alaw", 8_000), "G722": ("g722", 16_000)}
 """FFmpeg decoders and sample rates by codec name in SDP."""
 
 
 class OpusConverter:
-    """Converter for one stream. `codec` is a key of `DECODERS`."""
+    """Transcoder of one G.711 or G.722 audio stream to Opus. `codec` is the SDP name of the input codec (see `DECODERS`)."""
 
     def __init__(self, codec: str) -> None:
         name, rate = DECODERS[codec]

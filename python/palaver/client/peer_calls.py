@@ -116,7 +116,7 @@ class PeerCalls:
                     return
 
     async def _request_offer(self, peer: str) -> None:
-        """Ask a peer to repeat its offer."""
+        """Ask a peer, with `iceRestart`, to repeat an SDP offer that arrived before this side's call existed."""
         await self._media.client.call("iceRestart", seconds=RESTART_SECONDS, transport=TRANSPORT, to=peer)
 
     def _on_offer(self, event: Event) -> None:
@@ -126,7 +126,7 @@ class PeerCalls:
         self._process_in_order(event, self._apply_offer)
 
     def _process_in_order(self, event: Event, step: Callable[[Event], Any]) -> None:
-        """Process events of one peer sequentially, in their order."""
+        """Run the handler `step` for a peer's signaling event, after the handlers of that peer's earlier events have finished."""
         if event["transport"] != TRANSPORT:
             return
         peer = event["from"]

@@ -21,7 +21,7 @@ from palaver.client.room import Peer, Room
 
 REQUEST_TOPIC: Final = "palaver.ask"
 ANSWER_TOPIC: Final = "palaver.answer"
-"""Message topics that carry requests and answers. The client hides such messages from the application."""
+"""Topics of the room messages that carry calls between participants and their answers. The application never sees them."""
 MAX_CONCURRENT_ANSWERS: Final = 100
 """Maximum number of requests that are answered concurrently. Further ones are refused."""
 

@@ -16,15 +16,15 @@ FIRST_ATTEMPT_JITTER_SECONDS = 0.1
 """Maximum random delay of the first attempt, in seconds, because many clients may have lost the same node."""
 BACKOFF_SECONDS = 0.5
 BACKOFF_LIMIT_SECONDS = 10.0
-"""Upper limit of the exponential backoff between rounds, in seconds. The actual delay is random between 0 and the backoff (full
-jitter), which spreads the clients of a restarted node.
+"""Upper limit of the exponential backoff after all nodes were tried, in seconds. The actual delay is random between 0 and the
+backoff (full jitter), which spreads the clients of a restarted node.
 """
 
 
 class Reconnector:
-    """Series of connection attempts after one lost socket.
+    """Sequence of reconnection attempts after one lost WebSocket.
 
-    The owner must call `open` until the session continues. `open` waits only after all URLs of a round have been tried.
+    The caller must call `open` until the session continues. `open` backs off once per round over all nodes, not per node.
     """
 
     def __init__(
@@ -35,7 +35,10 @@ class Reconnector:
         on_attempt: Callable[[Event], None],
         rng: random.Random,
     ) -> None:
-        """`on_attempt` receives a `reconnecting` event before each attempt."""
+        """Prepare to reconnect after the error `loss`.
+
+        `route` orders the node URLs, `connect` opens one, and `on_attempt` receives a `reconnecting` event before each attempt.
+        """
         self._nodes = route
         self._connect = connect
         self._on_attempt = on_attempt
@@ -67,7 +70,7 @@ class Reconnector:
         return url
 
     def _backoff(self, cause: ClientError) -> float:
-        """Return the delay before a round, in seconds."""
+        """Return the delay before the next round over all nodes, in seconds: random backoff plus any `afterMs` of `cause`."""
         max_jitter = FIRST_ATTEMPT_JITTER_SECONDS
         if self._rounds:
             max_jitter = min(BACKOFF_LIMIT_SECONDS, BACKOFF_SECONDS * 2 ** (self._rounds - 1))

@@ -36,7 +36,7 @@ EARLY_AUDIO_SECONDS = 5.0
 DEFAULT_SIZE = 1280, 720
 """Video width and height, in pixels, used if no video frame arrives within EARLY_AUDIO_SECONDS."""
 TRACK_WAIT_SECONDS = 1.0
-"""Time for which a new recording waits for other tracks of the participant, in seconds."""
+"""Time for which a new file waits for a participant's other track, so that audio and video share the file, in seconds."""
 
 
 class RecordingError(PalaverError):
@@ -185,7 +185,7 @@ class Recorder:
         self._path = path
         self._on_open = opened
         self._track_groups: dict[str, list[_TrackGroup]] = {}
-        """Track groups by peer id."""
+        """Each participant's tracks by peer id, in groups of one audio and one video track that share a file."""
         self._closing: set[asyncio.Task[None]] = set()
         self._count = 0
 

@@ -64,7 +64,7 @@ def read_index(folder: Path) -> RecordingIndex:
 
 @contextmanager
 def _lock(folder: Path) -> Iterator[None]:
-    """Keep other recorders from writing the index during the block."""
+    """Lock the folder for the `with` block, so that no other recorder writes `recording.json` at the same time."""
     descriptor = os.open(folder, os.O_RDONLY)
     try:
         with suppress(OSError):  # some network file systems have no locks
@@ -170,7 +170,7 @@ class RecordingFolder:
         self.index.missing = [*dict.fromkeys((*stored.missing, *self.index.missing))]
 
     def _unused_path(self, stem: str) -> Path:
-        """Return a path whose name is unused, whatever the suffix."""
+        """Return a path without suffix for a new media file: `stem`, numbered if a file with any suffix already has that name."""
         taken = {path.stem for path in self.path.iterdir()}
         number = 1
         name = stem

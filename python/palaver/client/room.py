@@ -13,7 +13,7 @@ from palaver.client.events import Event
 MAX_MESSAGE_IDS: Final = 1000
 """Number of message ids that are remembered to detect duplicates."""
 OWN_PEER: Final = "you"
-"""Placeholder for the client's own peer id, which changes with a new session."""
+"""Key that replaces the client's own peer id when two room states are compared, because the id changes with a new session."""
 UNANNOUNCED_SOURCES: Final = ("microphone", "camera")
 """Sources that a peer-to-peer participant is assumed to send if it has created no producers."""
 
@@ -122,7 +122,7 @@ class Room:
         self.epoch: int = room["epoch"]
         self.locked: bool = room["locked"]
         self.mode: str = room.get("lock") or "closed"
-        """Mode of the lock, if the room is locked: closed or knock."""
+        """Mode of the room's lock while `locked` is true: "closed" (joins are refused) or "knock" (a moderator admits guests)."""
         self.max_peers: int | None = room.get("maxPeers")
         self.call: str = room.get("call", "node")
         """Kind of call: through the media node (node) or peer-to-peer (p2p)."""
@@ -166,7 +166,10 @@ class Room:
         )
 
     def _state_as_events(self) -> dict[tuple[str, str], dict[str, Any]]:
-        """Return the params of the events that would announce the current state, by (event name, peer)."""
+        """Return the current roles, attributes, lock and recording state as event params, keyed by (event name, peer).
+
+        Comparing the results before and after a snapshot gives the events that the client has missed.
+        """
         room: dict[str, Any] = {"attributes": self.attributes}
         if self.max_peers is not None:
             room["maxPeers"] = self.max_peers
@@ -193,7 +196,7 @@ class Room:
                 yield Event(name, {**peer_param, **params, "by": "hidden"})
 
     def _remember_message(self, id: str) -> bool:
-        """Remember a message. Return False for a duplicate."""
+        """Remember the id of a received room message, to drop duplicates. Return False if the message was received before."""
         if id in self._message_ids:
             return False
         self._message_ids[id] = None

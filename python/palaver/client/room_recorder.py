@@ -176,9 +176,9 @@ class RoomRecorder:
                 self._submit(partial(recorder.write, packet, is_video))
 
     def _stream_for(self, peer: Peer, producer: Producer) -> StreamRecorder:
-        """Return the participant's first stream recorder that has no other live producer of the same source.
+        """Return the stream recorder that writes a producer's track, and create one if necessary.
 
-        Create a stream recorder if none is free.
+        Two live producers of the same participant and source, such as two cameras, get separate stream recorders.
         """
         sources = SOURCES_IN_FILE[producer.source]
         others = self.client.room.producers.keys() - {producer.id}

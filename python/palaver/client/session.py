@@ -198,7 +198,10 @@ class Session:
         *,
         seconds: float | None = None,
     ) -> dict[str, Any]:
-        """Send a request on the current socket, whatever the session's state."""
+        """Send a request on the current socket without waiting for a join or resume, and return the result.
+
+        `on_result` gets the result before any later event is handled. `seconds` is the timeout.
+        """
         if self._socket is None:
             raise ConnectionLost(1006)
         call = self._requests.new(method, params)
@@ -208,7 +211,7 @@ class Session:
         return await self._requests.wait(call, seconds or self._timeout)
 
     def end(self, error: ClientError | None) -> None:
-        """End the session permanently."""
+        """End the session permanently and fail its pending requests. `error` is the cause, or None if the client has left."""
         if self.state == "closed":
             return
         self.state, self._end_error = "closed", error

@@ -23,7 +23,7 @@ SETTLE_SECONDS: Final = 3.0
 to the next larger simulcast layer within this time."""
 
 OpenFile = Callable[[float, str, tuple[int, int]], MediaFile]
-"""Function that creates a file, given start time, video codec and video size."""
+"""Function that creates a media file, given its start time in seconds, its video codec, and its video width and height."""
 
 
 class StreamRecorder:
@@ -39,7 +39,7 @@ class StreamRecorder:
         self._unmatched: deque[tuple[Packet[Any], bool]] = deque()
         """Interleaving queue of (packet, is_video) pairs: audio that is ahead of the video, or video ahead of the audio."""
         self._overdue = 0
-        """Number of packets in `_unmatched` that arrived before the last `flush_overdue`."""
+        """Number of packets at the front of the interleaving queue that the next `flush_overdue` writes, even if unmatched."""
         self._open_file = open_file
         self._file: MediaFile | None = None
         self._buffered: list[tuple[Packet[Any], bool]] = []
@@ -47,11 +47,11 @@ class StreamRecorder:
         self._converter: OpusConverter | None = None
         """Transcoder to Opus, for audio in other codecs."""
         self._codec = ""
-        """Codec of the video in `_buffered`, or an empty string if no video is buffered."""
+        """Codec of the video that is buffered for the next file, or an empty string if no video is buffered."""
         self._size = (0, 0)
-        """Largest video frame size in `_buffered`, as width and height in pixels."""
+        """Width and height of the largest video frame that is buffered for the next file, in pixels."""
         self._size_changed_at = 0.0
-        """Timestamp of the first key frame with the size `_size`, in seconds."""
+        """Timestamp at which the buffered video last changed its size, in seconds. A file starts once the size is stable."""
 
     def write(self, packet: Packet[Any], is_video: bool) -> None:
         """Add an encoded packet. The packets of each kind must come in the order of their timestamps."""

@@ -72,7 +72,7 @@ class NodeTransport:
         self.name = name
         self.pc = new_connection(client)
         self.mids_by_consumer: dict[str, str] = {}
-        """Mids by consumer id, from the last answer."""
+        """Mid of the media section that carries each consumer, by consumer id, as in the node's last SDP answer."""
         self._sections: dict[str, FanOut] = {}
         """Reader of each received track, by mid."""
         self.closed = False
@@ -121,7 +121,10 @@ class NodeTransport:
         return next((t for t in self.pc.getTransceivers() if t.mid == mid), None)
 
     def section(self, mid: str, timeline: Timeline) -> FanOut:
-        """Return the reader of the track that is received under this mid. Raise MediaEnded for an unknown mid."""
+        """Return the `FanOut` that reads the track received in the media section `mid`, with timestamps moved to `timeline`.
+
+        Raise MediaEnded for an unknown mid.
+        """
         if mid not in self._sections:
             transceiver = self.transceiver(mid)
             if transceiver is None or transceiver.receiver.track is None:
