@@ -56,15 +56,19 @@ class Engine:
 
     def fileno(self) -> int: ...
     def events(self) -> list[_Event]:
-        """Return the events since the last call."""
+        """Return the replies to requests and the notifications, such as state changes, that were queued since the last call."""
 
     def answer(self, request: int, peer: int, offer: str) -> None:
-        """Apply a peer's offer and reply with the answer. Creates the peer if it is new. A refused offer changes nothing."""
+        """Apply a peer's SDP offer, and create the peer if it is new. A refused offer changes nothing.
+
+        The SDP answer arrives in `events` as "done" with the id `request`, or the error as "refused".
+        """
 
     def offer(self, request: int, peer: int, kinds: Sequence[str], restarts_ice: bool = False) -> None:
-        """Reply with an offer that has one additional section for each kind, "audio" or "video". Creates the peer if it is new.
+        """Create an SDP offer with one more media section for each of `kinds` ("audio" or "video"), and the peer if it is new.
 
-        The first offer may be without media, so that the peer can connect in advance.
+        The offer arrives in `events` with the id `request`. The first offer may be without media, so that the peer can connect in
+        advance.
         """
 
     def accept(self, request: int, peer: int, answer: str) -> None: ...
@@ -72,10 +76,13 @@ class Engine:
         """Forward the media that `peer` sends on `mid` to exactly the outgoing sections `outlets`, each given as (peer, mid)."""
 
     def listen(self, peer: int, mid: str, room: str, speaker: str) -> None:
-        """Treat a section as a participant's microphone. In a large room, only the loudest microphones are forwarded."""
+        """Register a peer's media section as the microphone of `speaker` in `room`, for active speaker detection.
+
+        In a large room, only the loudest microphones are forwarded.
+        """
 
     def ignore(self, peer: int, mid: str) -> None:
-        """Stop treating a section as a microphone, because it was closed or muted."""
+        """Remove a peer's media section from active speaker detection, because its microphone was closed or muted."""
 
     def prefer(self, peer: int, mid: str, spatial: int, temporal: int, priority: int) -> None:
         """Limit the layers that a subscriber's section receives, and set its priority. All values are from 0 to 255."""

@@ -167,7 +167,7 @@ class MediaConnection(ABC):
         """Free the resources of a media section that was stopped. Repeated calls have no effect."""
 
     def _is_current_peer(self, identity: tuple[str, ...]) -> bool:
-        """Return whether ICE credentials and certificate belong to the current connection of the client."""
+        """Return whether an offer's ICE credentials and certificate show that the client has kept its peer connection."""
         return identity == self.identity
 
     # --- details ---

@@ -59,7 +59,7 @@ class EmbeddedMediaNode(ABC):
         self._producers: dict[tuple[str, str], Producer] = {}
         self._consumers: dict[tuple[str, str], Consumer] = {}
         self._audiences: dict[tuple[str, str], dict[str, Consumer]] = {}
-        """Consumers of each producer by consumer id, keyed by (room, producer id)."""
+        """Consumers of each producer: a map from (room, producer id) to the consumers by their id."""
         self._to_reassign: dict[Transport, None] = {}
         self._to_forward: dict[tuple[str, str], None] = {}
         """Producers, as (room, id), whose forwarding is updated at the end of this event-loop turn. Changes are batched, because
@@ -347,7 +347,7 @@ class EmbeddedMediaNode(ABC):
         self._schedule_forwarding(transport.handle.room, touched)
 
     def _schedule_forwarding(self, room: str, producers: Iterable[str]) -> None:
-        """Schedule an update of the forwarding for these producers at the end of this event-loop turn."""
+        """Schedule an update of the downtracks that receive these producers' media, for the end of this event-loop turn."""
         if not self._to_forward:
             asyncio.get_running_loop().call_soon(self._update_forwarding)
         self._to_forward.update(dict.fromkeys((room, producer) for producer in producers))

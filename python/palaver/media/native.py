@@ -310,7 +310,7 @@ class NativeConnection(MediaConnection):
         return offer
 
     async def trickle(self, candidates: Sequence[Candidate]) -> None:
-        """Ignore candidates: the client sends the connectivity checks, because the node has a fixed port (RFC 8445 § 2.5)."""
+        """Ignore the client's candidates: the node has a fixed port and only answers connectivity checks (RFC 8445 § 2.5)."""
 
     def set_layers(self, mid: str, limits: LayerLimits) -> None:
         downtrack = self.downtracks[mid]

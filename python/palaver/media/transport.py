@@ -41,9 +41,9 @@ class Consumer(Struct, eq=False):
 
 
 class Transport:
-    """Transport of a client.
+    """Server side of one client transport: its peer connection, and the producers and consumers that the connection carries.
 
-    `lock` must be held during a negotiation. Producers and consumers are in order of creation. Earlier ones get a
+    `lock` must be held during a negotiation. Producers and consumers are kept in order of creation, and earlier ones get a media
     section first.
     """
 
