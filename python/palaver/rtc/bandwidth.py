@@ -14,7 +14,7 @@ MAX_ESTIMATE: Final = 30_000_000.0
 """Estimate before any congestion, in bits per second."""
 MIN_ESTIMATE: Final = 50_000.0
 INTERVAL_MS: Final = 500
-"""Interval between estimates, in milliseconds."""
+"""Length of the measurement interval after which the bandwidth estimate is updated, in milliseconds."""
 CONGESTED_INTERVALS: Final = 2
 """Number of consecutive intervals with increased delay that count as congestion. A stalled event loop recovers sooner."""
 BASELINE_INTERVALS: Final = 20
@@ -37,12 +37,12 @@ class BandwidthEstimator:
     def __init__(self) -> None:
         self._estimate = MAX_ESTIMATE
         self._interval_start: int | None = None
-        """Start of the current interval, in milliseconds."""
+        """Arrival time at which the current measurement interval began, in milliseconds; None before the first packet."""
         self._bytes = 0
         self._sources: dict[int, None] = {}
         self._first_delay: float | None = None
         self._min_delay = 0.0
-        """Minimum delay in the current interval, relative to the first packet, in milliseconds."""
+        """Minimum one-way delay in this measurement interval, relative to the connection's first packet, in milliseconds."""
         self._delays: deque[float] = deque(maxlen=BASELINE_INTERVALS)
         self._delayed_intervals = 0
         """Number of consecutive intervals in which the one-way delay exceeded the baseline by more than QUEUE_MS."""
@@ -70,7 +70,7 @@ class BandwidthEstimator:
         return result
 
     def _delay(self, arrival_time_ms: int, abs_send_time: int) -> float:
-        """Return the additional delay of a packet compared to the first one, in milliseconds."""
+        """Return how much longer a packet's one-way delay is than that of the connection's first packet, in milliseconds."""
         delay = arrival_time_ms - abs_send_time * 1000 / (1 << 18)
         if self._first_delay is None:
             self._first_delay = delay

@@ -28,7 +28,7 @@ class FrameCopier:
     def __init__(self) -> None:
         self._graph = Graph()
         self._input_format = (0, 0, "")
-        """Width, height and pixel format of the input."""
+        """Width, height and pixel format for which the crop filter was built. A frame that differs needs a new filter."""
 
     def copies(self, media: Media, count: int) -> list[Media]:
         """Return `count` shallow copies of a video frame, or none if the frame is too small to be encoded.

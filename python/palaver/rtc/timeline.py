@@ -29,7 +29,7 @@ class ClockOffsetEstimator:
         self._jitter_buffer_seconds = JITTER_BUFFER_SECONDS[kind]
         self._offset: float | None = None
         self._min_delay = self._previous_min_delay = math.inf
-        """Minimum delays of the current and the previous window, in seconds."""
+        """Minimum of arrival time minus RTP time, in seconds, in the current and in the previous window of WINDOW_SECONDS."""
         self._window_start = 0.0
 
     def offset(self, source: float, now: float) -> float:
@@ -51,11 +51,11 @@ AUDIO_RATE = 48_000
 BYTES_PER_SAMPLE = 4
 """Size of a 16-bit stereo sample."""
 MAX_DRIFT_SECONDS = 1.0
-"""Maximum difference between a source's clock and the timeline before the offset is reset, in seconds."""
+"""Maximum distance of a frame's converted timestamp from the current time before the source is resynchronized, in seconds."""
 
 
 class Timeline:
-    """Clock that counts seconds since its creation."""
+    """Common clock for the timestamps of all media of a node or client, in seconds since the clock was created."""
 
     def __init__(self, clock: Callable[[], float] = time.monotonic) -> None:
         self._clock = clock
@@ -81,7 +81,7 @@ class TimelineConverter:
         self._delay = ClockOffsetEstimator(kind)
         self._resampler: AudioResampler | None = None
         self._resampler_input = ("", "", 0)
-        """Format, layout and sample rate of the resampler's input."""
+        """Sample format, channel layout and sample rate for which the resampler was built. Other audio needs a new resampler."""
 
     def convert(self, media: Media) -> Iterator[Media]:
         """Yield the converted frames, usually the same object with new `pts` and `time_base`."""
@@ -98,7 +98,7 @@ class TimelineConverter:
             yield frame
 
     def move_after_pause(self, frame: Media) -> None:
-        """Set the timestamp of a repeated frame to the current time if the source has been paused for long."""
+        """Set the timestamp of the cached last frame to now if the source has been idle for more than MAX_DRIFT_SECONDS."""
         now = round(self._timeline.now() * self._rate)
         if now - self._last > MAX_DRIFT_SECONDS * self._rate:
             frame.pts = self._last = now

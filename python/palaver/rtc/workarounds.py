@@ -36,7 +36,7 @@ MAX_KNOWN_SOURCES = 1024
 """Maximum number of SSRCs per connection in the RTP routing table. Browsers use a few for each media section."""
 
 CACHED_LEVELS = 256
-"""Maximum number of audio frames with a cached level, sufficient for the encoder queues of about twenty speakers."""
+"""Size of the cache of audio levels (RFC 6464), in frames. Enough for the encoder queues of about twenty speakers."""
 
 
 class _MidRtpRouter(RtpRouter):
