@@ -22,7 +22,7 @@ MAX_ENGINE_SECTIONS = 2 * MAX_SECTIONS
 """Maximum number of media sections of one connection in the engine, including stopped ones. More need a new connection."""
 
 PROTOCOL = "UDP/TLS/RTP/SAVPF"
-"""RTP profile that engines see, whatever the client writes (RFC 8829 § 5.1.2)."""
+"""RTP profile in every offer that is passed to a media engine, whichever profile the client wrote (RFC 8829 § 5.1.2)."""
 _FORWARDED_ATTRIBUTE = re.compile(r"a=(extmap:\d+(/\w+)? |msid:|ssrc:\d+ )\S")
 _DATA_ATTRIBUTES = ("a=sctp-port:", "a=sctpmap:", "a=max-message-size:")
 MAX_CHECKED_CANDIDATES = 4
@@ -53,14 +53,14 @@ class NegotiatedSections(Struct, frozen=True):
 
     @staticmethod
     def of(sections: Iterable[EngineSection]) -> NegotiatedSections:
-        """Return the state in which client and engine both have exactly these sections, as after an offer of the engine."""
+        """Return a negotiation result in which client and media engine have the same sections, as after the engine's offer."""
         engine = tuple(sections)
         tag = next((section.mid for section in engine if section.is_live), "")
         return NegotiatedSections(tuple((s.mid, s.kind, s.is_live) for s in engine), engine, tag)
 
     @staticmethod
     def from_description(description: Description) -> NegotiatedSections:
-        """Return the state in which client and engine both have exactly the sections of a description."""
+        """Return a negotiation result in which the client and the media engine both have exactly the sections of an SDP."""
         return NegotiatedSections.of(EngineSection(s.mid, s.kind, not s.is_stopped) for s in description.sections)
 
     def extend(self, offer: Offer) -> NegotiatedSections | None:

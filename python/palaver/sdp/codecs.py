@@ -122,7 +122,7 @@ def _is_payload_type(text: str) -> bool:
 
 
 def _split(attributes: Iterable[str]) -> list[tuple[str, str]]:
-    """Split attribute values into the payload type and the rest."""
+    """Split each value of a=rtpmap or a=fmtp into its payload type and the remaining text."""
     return [(type, rest.strip()) for type, _, rest in (value.partition(" ") for value in attributes)]
 
 

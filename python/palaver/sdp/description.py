@@ -28,7 +28,7 @@ class Section(Struct, frozen=True):
 
 
 class Description(Struct, frozen=True):
-    """Validated SDP."""
+    """Remote SDP that has passed the checks for WebRTC, with its media sections, ICE candidates and ICE and DTLS identity."""
 
     text: str
     """SDP for aiortc: without candidates, and with an explicit direction in each section."""
@@ -90,7 +90,7 @@ def _section(text: ParsedSdp, media: ParsedMediaSection, mid: str | None) -> Sec
 
 
 def _bundled(text: ParsedSdp, sections: list[Section]) -> list[ParsedMediaSection]:
-    """Return all active sections. Raise SdpError if they do not share one transport."""
+    """Return the media sections that are not stopped. Raise SdpError if they do not share one transport (BUNDLE)."""
     live = {s.mid: m for s, m in zip(sections, text.media, strict=True) if not m.is_stopped}
     transports = groups(text.attributes, live)
     if len(transports) > 1:

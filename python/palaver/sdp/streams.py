@@ -20,10 +20,10 @@ _MSID = re.compile(r"(a=(?:ssrc:\d+ )?msid:)\S+")
 def find_section(
     kind: str, group: str, sections: Mapping[str, str], streams: Mapping[str, str], taken: Mapping[str, str]
 ) -> str | None:
-    """Return the mid of a free media section that keeps a track in sync with its `group`, or None if there is none.
+    """Return the mid of a free media section in which a new track plays in sync with its lip-sync `group`, or None.
 
-    `sections` contains the kind of all sections by mid, in order of preference. `streams` contains their streams; sections
-    without one may join any stream. `taken` contains the sync groups of the sections in use.
+    All mappings are by mid. `sections` has the kind of every section, in order of preference. `streams` has the MediaStream ids;
+    a section without one may join any stream. `taken` has the lip-sync group of each section in use.
     """
     free = [mid for mid, value in sections.items() if value == kind and mid not in taken]
     if not free or not group or len(sections) >= CROWDED_SECTIONS:
@@ -37,7 +37,10 @@ def find_section(
 
 
 def join_stream(mid: str, group: str, streams: dict[str, str], taken: Mapping[str, str]) -> None:
-    """Give a media section the MediaStream id of its track's sync group, or a new id, unless the section already has one."""
+    """Give the media section `mid` the MediaStream id of its lip-sync `group`, or a new id, unless the section has an id.
+
+    `streams` has the ids by mid and is updated in place. `taken` has the lip-sync group of each section in use.
+    """
     if mid not in streams:
         own = (
             streams[other]
