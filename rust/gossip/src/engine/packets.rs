@@ -47,7 +47,7 @@ const RECORD_PROPAGATION: f64 = 10.0;
 /// Reason for rejecting an expired record, shown to the operator.
 const RECORD_EXPIRED: &str = "its record was issued too long ago, or its clock and the one here differ by hours";
 const BANNED: Error = Error::Decode("the node is banned");
-const VERSIONS_DIFFER: &str = "it speaks no version of the protocol that is spoken here";
+const VERSIONS_DIFFER: &str = "the peer supports none of this node's protocol versions";
 
 impl Engine {
     pub(super) fn receive(&mut self, from: SocketAddr, bytes: &[u8], stream: bool) {

@@ -33,7 +33,7 @@ fn who_speaks_no_version_in_common_is_refused_and_both_sides_are_told_why() {
     for (index, node) in world.nodes.iter().enumerate() {
         assert_eq!(node.engine.as_ref().unwrap().size(), if index == 4 { 1 } else { 4 });
     }
-    let why = "it speaks no version of the protocol that is spoken here";
+    let why = "the peer supports none of this node's protocol versions";
     assert!(refusals.contains(&(0, why)) && refusals.contains(&(4, why)), "{refusals:?}");
     assert!(refusals.len() <= 5, "one line each, not one a greeting: {refusals:?}");
 }
