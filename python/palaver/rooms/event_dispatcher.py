@@ -21,7 +21,10 @@ if TYPE_CHECKING:
 
 
 class ProducerSubscribers:
-    """Index of consumers by producer, for participants with `subscribe: "none"`, who get no events about other producers."""
+    """Index of the participants who consume each producer, used to choose the recipients of the producer's events.
+
+    Only participants who joined with `subscribe: "none"` are indexed, because they get no events about other producers.
+    """
 
     def __init__(self) -> None:
         self._by_producer: dict[str, set[str]] = {}
@@ -100,7 +103,8 @@ class EventDispatcher:
         """Running total of the cost of sending events. The rate limiter charges each request for the increase that it causes."""
         self._pending: list[LogEntry] = []
         self._queued_writes = 0
-        """Number of sockets that the queued events will be written to, so that the rate limiter charges each write once."""
+        """Number of socket writes that the rate limiter has been charged for since the last delivery. Queued events share one
+        write per socket."""
         self._on_change = on_change
         self._send_lossy = send_lossy
 
@@ -281,7 +285,7 @@ class RoomMessages:
         return [*(message for message in self.retained.messages.values() if message.id not in logged_ids), *logged]
 
     def exchanged(self, participant: Participant, until: int) -> list[Message]:
-        """Return the chat messages from and to a participant, from the last acknowledged event to sequence number `until`."""
+        """Return a participant's sent and received chat messages that it has not acknowledged, up to event number `until`."""
         room, log = self._room, self._room.log
         return [
             message_of(entry)

@@ -41,7 +41,7 @@ MAX_JOBS: Final = 32
 MAX_STATE: Final = 16 * 1024
 """Maximum length of a job's metadata, and of the state that an agent saves for a replacement agent, in characters."""
 MAX_MESSAGE_BYTES: Final = 32 * 1024
-"""Maximum size of the messages that a job keeps for its next agent, in bytes of JSON. The largest possible message fits."""
+"""Maximum size of the chat history that is stored for a replacement agent, in bytes of JSON. Any single message fits."""
 
 
 class ChatMessage(Struct):
@@ -58,7 +58,7 @@ class Job(Struct):
     id: str
     """Id of the job, which is also the identity of its agent."""
     agent: str
-    """Name under which workers for this job register."""
+    """Name of the requested agent. The job is offered only to agent workers that have registered under this name."""
     metadata: str = ""
     restart: bool = True
     """Whether another agent gets the job when an agent is lost."""
@@ -69,9 +69,9 @@ class Job(Struct):
     state: str = ""
     """Text that an agent has saved for a replacement agent."""
     chat: list[ChatMessage] = []
-    """Conversation that agents with LiveKit's SDK have reported."""
+    """Conversation history that the job's agents have reported through LiveKit's SDK, kept for a replacement agent."""
     messages: list[Message] = []
-    """Newest messages from and to the job's agents, copied from the room's log before acknowledged events are dropped."""
+    """Newest chat messages from and to the job's agents, kept for a replacement because the log drops acknowledged ones."""
     participant: str = ""
     """Identity of the participant whom the job serves. The job ends when that participant leaves. Empty: the whole room."""
 
@@ -85,7 +85,7 @@ class AgentReport(Struct):
     free: int = 0
     """Number of additional jobs that the agent worker can accept."""
     offered: int = 0
-    """Number of jobs offered to the agent worker since this report arrived."""
+    """Number of jobs offered to the agent worker since this report arrived. Counts against `free` until the next report."""
     offers: dict[str, OfferStatus] = {}
     """Progress of accepted job offers whose agent has not joined its room, by job id."""
 
@@ -112,7 +112,7 @@ def has_agent(room: Room, job: Job, now: float) -> bool:
 
 
 def has_callers(room: Room) -> bool:
-    """Return whether the room has any participant who is neither a recorder nor the agent of a job."""
+    """Return whether agents still have somebody to serve: a participant who is neither a recorder nor an agent."""
     return any(
         participant.identity not in room.jobs and not participant.grants.recorder
         for participant in room.participants.values()
@@ -120,7 +120,7 @@ def has_callers(room: Room) -> bool:
 
 
 def keep_messages(room: Room, job: Job, until: int) -> None:
-    """Copy the messages from and to a job's agent, up to the sequence number `until`, from the room's log into the job."""
+    """Save an agent's chat messages up to sequence number `until` in its job, so that a replacement agent gets the history."""
     agent = find_agent(room, job)
     if agent is not None and (messages := room.messages.exchanged(agent, until)):
         job.messages = _limit_size([*job.messages, *messages])
@@ -141,7 +141,7 @@ def list_conversation(room: Room, job: Job) -> list[Message]:
 
 
 def list_missed_messages(room: Room, job: Job, seat: Participant | None) -> list[Message]:
-    """Return the messages from other participants that no previous agent of the job has acknowledged.
+    """Return the chat messages that a replacement agent must still process, because no previous agent has acknowledged them.
 
     `seat` is the participant that the previous agent used. If `seat` is None, only the room's retained messages are searched.
     """
@@ -166,7 +166,10 @@ def _limit_size(messages: Iterable[Message]) -> list[Message]:
 
 
 def list_live_workers(registry: Room, now: float) -> list[tuple[Participant, AgentReport]]:
-    """Return the connected workers in a registry room that have reported recently, each with its last report."""
+    """Return the connected agent workers that have reported recently, each with its last report.
+
+    `registry` is the room that these workers join to receive job offers.
+    """
     return [
         (worker, report)
         for worker in registry.participants.values()
@@ -178,10 +181,10 @@ def list_live_workers(registry: Room, now: float) -> list[tuple[Participant, Age
 
 
 def find_offer_status(registry: Room, now: float, job: str, void_number: int) -> OfferStatus | None:
-    """Return the progress that a live worker reports for an accepted offer of a job, or None.
+    """Return how far an agent worker has got with starting the agent for a job that it accepted, or None if none reports it.
 
-    Ignore offers numbered `void_number` or lower, which belong to earlier attempts. If several workers report, prefer
-    the state `starting`.
+    `registry` is the room that the workers join to receive job offers. Offers numbered `void_number` or lower belong to earlier
+    attempts and are ignored. If several workers report, prefer the state `starting`.
     """
     statuses = [
         status

@@ -33,7 +33,7 @@ from palaver.rooms.room import LeaseTable, Room, is_unreplicated, last_common_se
 from palaver.rooms.session_manager import SessionManager
 
 COMPARED_FIELDS = ("transport", "kind", "source", "label", "mid", "encodings", "allow", "generation")
-"""Fields that identify a producer across both copies of a room. If one differs, the producer was closed and created again."""
+"""Fields compared when a room is merged after a partition. If one differs, the producer was closed and created again."""
 
 
 def merge_rooms(
@@ -83,7 +83,7 @@ def merge_rooms(
 
 
 class _RoomMerger(Struct, frozen=True):
-    """Steps of merging a remote copy of a room into the local room."""
+    """Steps of merging a room's state from the other side of a healed network partition (the remote copy) into the local room."""
 
     room: Room
     manager: SessionManager
@@ -160,7 +160,11 @@ class _RoomMerger(Struct, frozen=True):
         self._await_client(participant, record.session, self.common_seq)
 
     def _await_client(self, participant: Participant, record: SessionRecord, common_seq: int) -> None:
-        """Suspend a merged session until its client resumes, perhaps with a sequence number from across the partition."""
+        """Suspend a merged session until its client resumes.
+
+        `common_seq` is the last event number that both sides of the partition share. A client that resumes from a later one needs
+        a snapshot.
+        """
         session = participant.session
         session.has_foreign_seq, session.common_seq = True, common_seq
         session.last_seq = self.room.log.seq
@@ -286,9 +290,9 @@ class _RoomMerger(Struct, frozen=True):
 
 
 def _sent_messages(room: Room) -> frozenset[str]:
-    """Return the ids of the chat messages that are retained, in the event log, or in a cached reply to their sender.
+    """Return the ids of the chat messages known to have been sent in a room, so that a merge does not deliver them again.
 
-    The log may have dropped messages that all participants have acknowledged.
+    The event log may have dropped acknowledged messages, so the retained messages and the senders' cached replies count, too.
     """
     ids = {message.id for message in (*room.messages.retained.messages.values(), *room.messages.logged())}
     for participant in room.participants.values():

@@ -45,7 +45,7 @@ class UndeliveredEvents:
             self._changed()
 
     def changes(self) -> tuple[dict[int, bytes], list[int]]:
-        """Return the events that were added and the numbers that were removed since the previous call."""
+        """Return the webhook events added and the numbers of those removed since the previous call, for replication."""
         added, self._added = {number: self.events[number] for number in self._added}, {}
         removed, self._removed = self._removed, []
         return added, removed
@@ -81,7 +81,7 @@ ObservedEventName = EventName | Literal["moved_here", "moved_away"]
 
 
 EventDetails = RoomHead | WebhookLock | WebhookMute | WebhookRuling | WebhookMessage | WebhookInvitation
-"""Additional data of an event, by type of event."""
+"""Payload of a webhook event beyond its participant and track, such as the new lock or the ban."""
 
 
 class ObservedEvent(Struct, frozen=True):
@@ -98,7 +98,7 @@ class ObservedEvent(Struct, frozen=True):
     note: str = ""
     """Free-text reason that the moderator or operator gave for the action."""
     changes: int = 1
-    """Number of throttled updates of a participant that this event summarizes."""
+    """Number of name or attribute changes that rate limiting has coalesced into this `participant_updated` event."""
     details: EventDetails | None = None
     undelivered_events: UndeliveredEvents | None = None
     """Replicated store of the room that keeps the event until all webhook receivers have acknowledged it."""

@@ -288,7 +288,7 @@ class Consumer(Struct, eq=False):
 
     @property
     def media_id(self) -> str:
-        """Id at the media node. Consumer ids are unique only within one participant."""
+        """Id of the consumer at the media node. Includes the peer id, because `id` is unique only within one participant."""
         return f"{self.peer}/{self.id}"
 
 
@@ -309,7 +309,7 @@ class WebRtcTransport(Struct, eq=False):
     """Number of offers that the media node is processing."""
     fingerprints: frozenset[str] | None = None
     is_referenced: bool = False
-    """Whether a producer or consumer has named this transport, which must then survive a rejected offer."""
+    """Whether a producer or consumer was created on this transport. If so, a rejected offer must not delete the transport."""
     restarts: list[float] = []
     """Times of recent iceRestart calls, for the rate limit."""
 
@@ -349,7 +349,7 @@ class ProducerRegistry:
         """All open producers of the room, oldest first."""
         self._by_id: dict[str, list[Producer]] = {}
         self.closed = dict.fromkeys(closed)
-        """Ids of recently closed producers."""
+        """Ids of recently closed producers, kept so that a moderator's repeated close request succeeds."""
         self._last_number = 0
 
     def __len__(self) -> int:
@@ -370,7 +370,7 @@ class ProducerRegistry:
         return next(iter(self._by_id.get(id, ())), None)
 
     def is_taken(self, identity: str, id: str) -> bool:
-        """Return whether a producer id is taken for an identity: it sees a producer with that id, or too many have the id."""
+        """Return whether an identity must not use a producer id: it can see a producer with that id, or too many share the id."""
         return self.find(identity, id) is not None or len(self._by_id.get(id, ())) > MAX_DUPLICATE_IDS
 
     def add(self, producer: Producer) -> None:
@@ -605,7 +605,7 @@ class Participant(Struct, eq=False):
     """Number of consumers by producer id."""
     closed_ids: dict[str, None] = {}
     lost_producers: dict[str, None] = {}
-    """Ids of producers that were closed while the participant consumed them."""
+    """Ids of producers that were closed while the participant consumed them, kept so that it still gets `producerClosed`."""
     reply_cache: ReplyCache = field(default_factory=ReplyCache)
     quality: ConnectionQuality = field(default_factory=ConnectionQuality)
     stats: ParticipantStats = field(default_factory=ParticipantStats)

@@ -198,7 +198,7 @@ class RoomRecord(Record, frozen=True):
     role_revocations: RoleDemotions
     knocks: KnockThrottle
     closed: list[str]
-    """Ids of recently closed producers."""
+    """Ids of recently closed producers, kept so that a moderator's repeated close request succeeds."""
     timer_deadlines: dict[RoomTimer, float]
     last_leave_reason: LeaveReason
     max_peers: int | None = None
@@ -230,7 +230,7 @@ class Snapshot(Record, frozen=True):
 
 
 def known_events(events: list[EventRecord]) -> list[EventRecord]:
-    """Return the tail of an event log after the last event whose type this release does not know."""
+    """Return the part of a replicated event log that this release can replay: the events after the last of an unknown type."""
     unknown = [number for number, event in enumerate(events, 1) if event.kind and event.kind not in EVENTS]
     return events[unknown[-1] :] if unknown else events
 

@@ -296,7 +296,7 @@ class MediaRights(Struct, frozen=True):
         return cls(frozenset() if is_receive_only else sends, _KINDS if grants.can_subscribe else frozenset())
 
     def limited_by(self, other: MediaRights) -> MediaRights:
-        """Return the rights that remain in a connection with a peer that has the rights `other`."""
+        """Return the kinds of media that can flow to and from a peer with the rights `other`: one sends, the other receives."""
         return MediaRights(self.sends & other.receives, self.receives & other.sends)
 
 
@@ -331,7 +331,7 @@ class ClaimOverrides(Struct, frozen=True):
         )
 
     def with_token(self, token: Claims) -> ClaimOverrides | None:
-        """Carry the overrides over to a new token. Return None if the application issued that token after the overrides."""
+        """Apply these overrides to a refreshed token. Return None if the application issued it later, which voids them."""
         is_newer = token.decided_at is not None and token.decided_at > self.made_at
         return None if is_newer else replace(self, token=token)
 

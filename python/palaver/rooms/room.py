@@ -51,7 +51,7 @@ class RecordingState:
         self._end_reason = ""
         """Cause of an unexpected end that the recorder has reported, kept until the recorder leaves."""
         self._replaced: Participant | None = None
-        """Recorder whose session has ended because its identity is joining again. Cleared when that join completes."""
+        """Recorder that is being replaced by a new session of its identity, remembered so that the recording does not end."""
 
     def request(self, id: str) -> None:
         """Set the id of the recording that the node must start. An empty id withdraws the request."""
@@ -59,7 +59,10 @@ class RecordingState:
         self._room.mark_changed("")
 
     def is_requested_recorder(self, claims: Claims) -> bool:
-        """Return whether a token belongs to the recorder that the node has started for this room, which skips admission."""
+        """Return whether a token belongs to the recorder that the node has started for this room.
+
+        That recorder bypasses the room's lock and opening hours, and the application's join authorization.
+        """
         return claims.grants.recorder and claims.identity == self.requested_id
 
     def note_end_reason(self, recorder: Participant, reason: str) -> None:
@@ -176,7 +179,7 @@ class LeaseTable(Struct):
     ends: dict[str, float] = {}
     """Expiry time by lease name, on this node's monotonic clock. Leases without an expiry end with their holder's connection."""
     last: int = 0
-    """Highest fencing token issued so far."""
+    """Highest fencing token issued so far in the room, for a lease or a job offer."""
 
     def held_by(self, peer: str) -> list[str]:
         return [name for name, lease in self.held.items() if lease.peer == peer]
@@ -205,7 +208,8 @@ TAKEOVER_SEQ_GAP: Final = 1 << 20
 """Size of the gap that a room's new owner leaves in the event numbers, so that it never reuses those of unreplicated events."""
 
 TermHistory = dict[str, int]
-"""Ownership history of a room: the last sequence number before each takeover, by a unique id of the takeover, oldest first."""
+"""History of a room's owners: the last event number before each takeover by another node, by takeover id, oldest first. After a
+partition, the histories of two copies show where their event logs diverged."""
 
 
 def add_takeover(history: TermHistory, takeover_id: str, seq: int) -> TermHistory:
@@ -228,7 +232,7 @@ def is_unreplicated(history: TermHistory, seq: int) -> bool:
 
 
 def last_repeated(history: TermHistory, seq: int) -> int:
-    """Return `seq`, or the end of the re-logged chat messages if takeovers followed `seq`.
+    """Return the event number after which a partition merge finds new chat messages: `seq`, advanced past any repeated ones.
 
     A node that takes over a room logs the recent chat messages again under new numbers. A merge must not deliver these twice.
     """
@@ -373,7 +377,7 @@ class Room:
         self.lock: RoomLock | None = None
         self.knocks = KnockThrottle()
         self.mutes = ModeratorMutes()
-        """Mutes by moderators. Change them only inside `with muting(…)`."""
+        """Mutes that moderators have imposed. Change them only inside `with muting(…)`, which reports the changes."""
         self.role_revocations = RoleDemotions()
         self.leases = LeaseTable()
         self.trace_subscribers: dict[str, Participant] = {}
@@ -459,8 +463,9 @@ class Room:
     ) -> None:
         """Report an event of this room to webhooks and the event stream.
 
-        `by` is a peer id, or an actor outside the room. `incarnation` is given if the event belongs to another lifetime of the
-        room than the current one.
+        `by` is a peer id, or an actor outside the room, and `note` is that actor's free-text reason. `changes` counts the updates
+        that the event coalesces. `incarnation` is given if the event belongs to another lifetime of the room than the current
+        one.
         """
         if self._observer is None:
             return

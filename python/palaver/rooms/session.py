@@ -102,7 +102,7 @@ class RoomLog(LogTail):
         """Sequence number up to which the next call of `drop_old_entries` drops events."""
 
     def append(self, event: Event, to: frozenset[str] | str | None, but: str | None, codec: Codec = JSON) -> LogEntry:
-        """Append an event. `codec` should be the encoding that most recipients use."""
+        """Append an event for the peers in `to` (None: all) except the peer `but`. `codec` should suit most recipients."""
         body = codec.body(event)
         shared_event = None if type(to) is str else event
         entry = LogEntry(self.epoch, self.seq + 1, type(event), shared_event, to, but, codec, body)
@@ -223,7 +223,8 @@ class SignalingSession(Listener):
         """Whether the client may present a sequence number from the other side of a healed partition, where the numbers denote
         other events. Cleared once the client has resumed."""
         self.common_seq = -1
-        """Last sequence number that is the same on both sides of a partition. -1: the client needs a snapshot in any case."""
+        """Last event number that both sides of a healed partition share. A client that resumes from a later number needs a
+        snapshot of the room; with -1, any resume does."""
         self.former_seq = -1
         """Last sequence number that the client received from a previous owner of the room, if that event was never replicated;
         otherwise -1. Prevents duplicate chat messages when the copies of the room are merged after a partition."""
@@ -332,7 +333,7 @@ class SignalingSession(Listener):
         self.uncork()
 
     def push(self, entry: LogEntry) -> None:
-        """Send an event to the client. While the session is corked or disconnected, the event only stays in the log for later."""
+        """Send an event to the client. While delivery is held back (`cork`) or the socket is lost, the event waits in the log."""
         sink, last = self.sink, self.last_seq
         seq = entry.seq
         if sink is None or self.corked or seq <= last:
@@ -347,7 +348,7 @@ class SignalingSession(Listener):
             self.last_seq = seq  # a dropped event leaves no gap: `prev` of the next one refers to the last event sent
 
     def cork(self) -> None:
-        """Hold back events from now on. The room must have delivered all queued events."""
+        """Hold back the session's events until `uncork`, so that a reply goes first. The room must have no queued events."""
         if self.room is not None:
             self.corked, self.corked_at = True, self.room.log.seq
 

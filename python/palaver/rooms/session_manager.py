@@ -130,7 +130,7 @@ class RoomIndex:
         self.recorded: dict[str, Room] = {}
         """Rooms for which a recording was requested, by name. Includes rooms whose recording has ended."""
         self.staffed: dict[str, Room] = {}
-        """Rooms to which agents were dispatched, by name. Includes rooms whose agents have finished."""
+        """Rooms that the agent dispatcher must check for jobs, by name. Includes rooms whose agents have finished."""
         self._by_identity: dict[str, dict[str, SignalingSession]] = {}
         """Sessions by identity and session id."""
 
@@ -584,7 +584,7 @@ class SessionManager:
                 sink.close(CloseCode.STATE_GAP, "the room continues on another node: resume")
 
     def _open(self, id: str, call: CallKind, plan: RoomPreset | None = None) -> Room:
-        """Open a new room. The settings in `plan` apply unless the operator has prepared others for this room."""
+        """Open a new room with the initial settings `plan`, unless the operator has configured the room in advance."""
         _, epoch = self._owner(id)
         epoch = self._epoch = max(epoch, self._epoch + 1)
         room = self.create_room(id, epoch)

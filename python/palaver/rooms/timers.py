@@ -101,7 +101,10 @@ class RoomThrottle:
 
 
 class UpdateThrottle:
-    """Rate limiter that coalesces `participant_updated` webhook events. `is_open(room)` says whether the node owns a room."""
+    """Rate limiter that coalesces `participant_updated` webhook events.
+
+    `is_open(room)` returns whether a room is still open on this node.
+    """
 
     def __init__(self, timers: TimerQueue, clock: Callable[[], float], is_open: Callable[[Room], bool]) -> None:
         self._timers = timers
