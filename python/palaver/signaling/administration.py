@@ -62,7 +62,7 @@ class Principal(Struct, frozen=True):
     room: str = ""
     """Room that the principal's token is bound to; empty: any room."""
     rank_elsewhere: int | None = None
-    """Rank for actions on all rooms: that of the role in the token, not of one assigned in this room. None: same as `rank`."""
+    """Role rank for bans from all rooms, which a promotion within one room does not raise. None: same as `rank`."""
 
     def rank_in(self, room: str) -> int:
         """Return the principal's rank for a ban from its own room, or for a ban from all rooms if `room` is empty."""
@@ -281,7 +281,7 @@ class Administration:
         return ban, self._remove_identity(identity, rulings, actor, reason, ban.id)
 
     def catch_up(self) -> None:
-        """Load the bans and revocations that other workers of this node have stored, and remove the affected participants.
+        """Load the bans and revocations that the node's other worker processes have stored, and remove the affected participants.
 
         Participants of the same or a higher rank than the ban's author stay, but cannot join again.
         """
@@ -433,16 +433,17 @@ def _check_version(room: Room, expected: int | None) -> None:
 
 
 def _rank_by_token(participant: Participant) -> int:
-    """Return the rank of the role in the participant's token, which applies outside the room."""
+    """Return the rank of the role in the participant's token, regardless of role changes in the room. Used for global bans."""
     claims = participant.session.claims
     assert claims is not None, "every participant has a token"
     return RANK[claims.role]
 
 
 def _may_remove(target: Participant | None, actor: Principal, room: str) -> bool:
-    """Return whether the actor may kick or ban the target: by their ranks in `room`, or in their tokens if `room` is empty.
+    """Return whether the actor outranks the target and may kick or ban it from `room`, or from all rooms if `room` is empty.
 
-    The role of an absent target (None) is unknown, so only owners may ban absent identities.
+    For all rooms, the roles in the tokens count. The role of an absent target (None) is unknown, so only owners may ban absent
+    identities.
     """
     rank = actor.rank_in(room)
     if target is None:
@@ -506,7 +507,7 @@ class _MuteScope(Struct, frozen=True):
     owner: Participant
     producers: list[Producer]
     sources: tuple[Source, ...] = ()
-    """Track sources whose mute is stored for this participant; empty if the mute is stored for the whole room."""
+    """Track sources to record as muted or unmuted for this participant; empty if the mute is recorded for the whole room."""
 
 
 def mute(message: Message, params: Mute) -> MuteResult:
@@ -657,7 +658,10 @@ def _find_producer(room: Room, actor: Principal, id: str) -> Producer | None:
 
 
 def _require_control(actor: Principal, owner: str | None) -> None:
-    """Raise ProtocolError forbidden unless the actor is a moderator or `owner`, the only peer whose tracks are affected."""
+    """Raise ProtocolError forbidden unless the actor is a moderator, or mutes or unmutes only its own tracks.
+
+    `owner` is the peer id of the tracks' publisher, or None if the request affects the whole room.
+    """
     if owner != actor.peer and not _is_moderator(actor):
         raise ProtocolError("forbidden", need="roomAdmin")
 

@@ -67,7 +67,7 @@ def check_data(data: object, is_msgpack: bool = False) -> int:
 
 
 def check_retention(params: SendMessage, is_for_all: bool) -> None:
-    """Raise ProtocolError invalid_params if a message with `keep` is lossy or has a list of recipients."""
+    """Raise ProtocolError invalid_params if a message to be kept for later participants is lossy or names recipients."""
     if params.keep and (params.lossy or not is_for_all):
         rule = "a stored message is for all later participants: it cannot have recipients or be lossy"
         raise ProtocolError("invalid_params", rule, path="$.keep")
@@ -152,7 +152,7 @@ class LoadShedding(ProtocolError):
 
 
 class _AdmissionRule(Struct, frozen=True):  # Reading a field takes half as long as with a NamedTuple.
-    """Preconditions of one method: rate limit, session states, grant, and overload level."""
+    """Preconditions for admitting a request to one method: rate limit, session states, permission, and tolerated overload."""
 
     rate: int
     """Rate-limit class of the method, as an index into RATE_CLASSES."""
@@ -175,8 +175,8 @@ _RULES: Final = {
 }
 
 RELAYED: Final = frozenset({"sdpOffer", "sdpAnswer", "iceCandidate"})
-"""Methods that relay messages between peers. They may only require that the caller is in a room, as the fast path checks no
-more."""
+"""Methods that relay SDP and ICE candidates between peers. Their only precondition must be that the caller is in a room, because
+the native fast path that relays them checks nothing else."""
 assert all(_RULES[name] == _AdmissionRule(_RULES[name].rate, _IN_ROOM, None, 0, False) for name in RELAYED)
 
 
@@ -264,7 +264,7 @@ class AdmissionController:
         return False
 
     def rate_of(self, method: str) -> tuple[RateLimit, int]:
-        """Return the rate limit of a method, and the index of the method's class in a RateLimitState."""
+        """Return the rate limit of a method, and the index at which a RateLimitState tracks that limit."""
         rule = _RULES[method]
         return self._rate_limits[rule.rate], rule.rate
 
@@ -292,7 +292,11 @@ class AdmissionController:
         times[_BROADCAST_BYTES] = now + ahead
 
     def _refuse_bytes(self, backlog: float, size: int) -> None:
-        """Raise ProtocolError rate_limited for a broadcast over the byte limit, unless the sender's whole burst is unused."""
+        """Raise ProtocolError rate_limited for a broadcast of `size` bytes that exceeds the sender's byte rate limit.
+
+        `backlog` is the time until the sender's burst allowance is full again, in seconds. With a full allowance, any size
+        passes.
+        """
         if backlog <= 0:
             return
         wait = min(backlog, backlog + size * self._byte_seconds - self._burst_seconds)
@@ -304,7 +308,10 @@ class AdmissionController:
         )
 
     def admits(self, caller: Caller, rate: int, now: float) -> bool:
-        """Charge connection, address and identity for a request. Return False, with nothing charged, if one is at its limit."""
+        """Count a request against the rate limits of its connection, IP address and identity. `rate` is the rate-limit class.
+
+        Return False, with nothing counted, if one of the limits is reached.
+        """
         limit, own, address = self._rate_limits[rate], caller.meter.times, caller.address.times
         identity = caller.identity or self._identity_meter(caller)
         if identity is None:
@@ -312,7 +319,7 @@ class AdmissionController:
         return limit.admit(now, 1, rate, own, address, identity.times)
 
     def _refuse_request(self, caller: Caller, rate: int, now: float) -> NoReturn:
-        """Raise ProtocolError rate_limited for the first of connection, address and identity that is at its limit."""
+        """Raise ProtocolError rate_limited for the first exhausted rate limit: of the connection, its address or its identity."""
         tolerances = self._rate_limits[rate].tolerances
         waits = [
             (account, meter.times[rate] - tolerance - now)
@@ -487,7 +494,7 @@ class RefusedJoins:
         self.record_with_token(message.caller, getattr(params, "token", None), error, getattr(params, "room", ""))
 
     def record_with_token(self, caller: Caller, token: str | None, error: ProtocolError, room: str = "") -> None:
-        """Record a refusal with the identity of `token`, or of the caller's earlier token if None."""
+        """Record a refused join under the identity in `token` or, if that is None, in the caller's earlier token."""
         claims = self._claims_of(token or caller.token or "") or caller.session.claims
         if claims is not None:
             room = room or caller.session.room_id or claims.grants.room

@@ -223,7 +223,7 @@ class BanStore:
     # --- changes by other workers and nodes ---
 
     def catch_up(self) -> list[BanRecord]:
-        """Load the changes that other workers have written to the shared database. Return the new and extended records."""
+        """Load the bans and revocations that other worker processes have written to disk. Return the new and extended ones."""
         changes = self._ledger.read_changes()
         if changes is None:
             stored = {ruling.id: ruling for ruling in chain(self._ledger.load(), self._load_lifted())}

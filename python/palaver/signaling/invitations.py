@@ -366,10 +366,10 @@ class Invitations:
     def __init__(
         self, register: ReplicatedEntryStore, node: str, wall: Callable[[], float], entropy: Callable[[int], bytes]
     ) -> None:
-        """Create the rules on top of `register`.
+        """Create the invitation service, which stores its invitations in `register`.
 
-        `node` is this node's name, unique in the cluster. `wall()` returns seconds since the Unix epoch, and
-        `entropy(n)` returns n random bytes.
+        `node` is this node's name, unique in the cluster. `wall()` returns seconds since the Unix epoch, and `entropy(n)` returns
+        n random bytes.
         """
         self._register = register
         self._guests_suffix = f".{_letters_of(node.encode(), NODE_LETTERS)}{GUESTS_SUFFIX}"
@@ -406,7 +406,7 @@ class Invitations:
         return sum(1 for _ in self._entries(room))
 
     def of_room(self, room: str, rank: int) -> list[Invitation]:
-        """Return the active invitations of a room. Codes for roles above `rank` are omitted."""
+        """Return the active invitations of a room. Secret codes are omitted for roles above `rank`, the requester's role rank."""
         invitations = map(self._stored, self._entries(room))
         return [self._to_wire(invitation, rank) for invitation in invitations if invitation.record.room == room]
 
@@ -499,10 +499,10 @@ class Invitations:
         return invitation.record.knock and guest not in invitation.guests
 
     def count_guest(self, claims: Claims) -> None:
-        """Store a joining guest, if the invitation has a limit of uses or expires within MAX_CALL_SECONDS.
+        """Record a joining guest, to enforce the invitation's limit of uses or to let the guest rejoin after its expiry.
 
-        For an invitation with a limit of uses, raise ProtocolError with `invitation_over` if no new guests are
-        accepted, or `unavailable` if the guest cannot be written to disk.
+        Without a limit, the guest is recorded only if the invitation expires within MAX_CALL_SECONDS. With a limit, raise
+        ProtocolError `invitation_over` if no new guests are accepted, or `unavailable` if the guest cannot be written to disk.
         """
         invitation = self._find(claims.invitation) if claims.invitation else None
         if invitation is None:

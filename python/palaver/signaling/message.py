@@ -137,7 +137,7 @@ class Caller:
         self.connected_at = 0.0
         """Time of the connection, in monotonic seconds."""
         self.token = connection.bearer
-        """Last token that the client has sent before it joined a room."""
+        """Token with which the client last authenticated before joining. Passed on if the connection is forwarded."""
         self.is_forwarded = False
         """Whether another node has accepted the client's token and forwarded the connection to this node."""
         self.pending: dict[Message, Batch | None] = {}
@@ -166,7 +166,7 @@ class Message(Struct, eq=False, gc=False):
     """Size of the received message, in bytes."""
     params: Any = None
     raw: Raw = _NONE
-    """Undecoded params, used while `params` is None."""
+    """Encoded params of the request, which the router decodes if `params` is still None."""
     reply_precedes_events: bool = False
     """Whether the reply must precede all events of the session, because the request has joined a room."""
     span: Span | None = None
@@ -207,7 +207,7 @@ class Batch:
         self.replies: list[bytes] = []
         self.messages: list[Message] = []
         self.joins = 0
-        """Number of join requests in the batch that have been handled so far."""
+        """Number of joins in the batch so far. Only the first may cause the connection to be forwarded to another node."""
         self._waiting = waiting
 
     def add(self, reply: bytes | None, message: Message | None) -> bool:

@@ -449,7 +449,7 @@ class SignalingMessageHandler:
 
 
 def _needs_replication_first(message: Message) -> bool:
-    """Return whether the reply must wait for replication.
+    """Return whether the reply to a request must wait until its change is replicated to the room's standby node.
 
     A `join` that repeats an earlier one changes nothing and need not wait.
     """

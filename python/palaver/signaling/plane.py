@@ -1,4 +1,4 @@
-"""Composition of the signaling components."""
+"""Assembly of a node's signaling layer: creates sessions, request handlers and router, and wires them together."""
 
 from __future__ import annotations
 
@@ -64,12 +64,11 @@ def failure_detection_seconds(settings: GatewaySettings) -> float:
 
 
 class SignalingPlane:
-    """Sessions, handlers, router and message handler of one node. Media nodes report to `media_reports`.
+    """Signaling layer of one node: creates and connects its sessions, request handlers, router and message handler.
 
-    `clock` returns monotonic seconds, `wall` seconds since the Unix epoch, `entropy(n)` n random bytes, `spawn` runs a coroutine,
-    and `drain(seconds)` makes the node refuse new clients for a while.
-
-    The caller must call `sessions.advance(now)` at least every 100 ms.
+    Media nodes send their events to `media_reports`. `clock` returns monotonic seconds, `wall` seconds since the Unix epoch,
+    `entropy(n)` n random bytes, `spawn` runs a coroutine, and `drain(seconds)` makes the node refuse new clients for a while. The
+    caller must call `sessions.advance(now)` at least every 100 ms.
     """
 
     def __init__(
@@ -222,7 +221,7 @@ class SignalingPlane:
         return apply
 
     def catch_up(self) -> None:
-        """Apply bans, revocations and prepared rooms that other workers of this node have written."""
+        """Apply the bans, revocations, invitations and room presets that the node's other worker processes have stored."""
         self.administration.catch_up()
         self.register.catch_up()
 

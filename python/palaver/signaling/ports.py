@@ -32,7 +32,7 @@ TransportState = Literal["new", "connecting", "connected", "failed", "closed"]
 
 
 FastPathHandler = FastPath | ClientProxy
-"""Native objects that handle a client's messages before Python sees them."""
+"""Native handler that gets a client's messages before Python: FastPath for a local room, ClientProxy for a remote one."""
 
 
 class BadSdp(PalaverError):
@@ -305,10 +305,10 @@ class RoomDirectory(Protocol):
     """Directory of room owners. A single node always owns all rooms."""
 
     def owner(self, room: str) -> tuple[str, int]:
-        """Return the node that owns a room, and the epoch. A room that is opened now gets this epoch or a higher one.
+        """Return the node that owns a room, and the lowest epoch (incarnation number) that the room gets if it is opened now.
 
-        The epoch must be higher than that of any earlier room with this name, because (room, epoch)
-        identifies one incarnation of a room.
+        The epoch must be higher than that of any earlier room with this name, because (room, epoch) identifies one incarnation of
+        a room.
         """
         ...
 
@@ -340,13 +340,13 @@ class ForwardedClient(Struct, frozen=True):
     session: str
     """Id of the client's session, which the room's owner continues to use."""
     token: str | None
-    """Token that the client sent before the join."""
+    """Access token with which the client authenticated before its join request, for the room's owner to verify; or None."""
     messages: list[bytes]
     """Message that contains the join, and those received after it."""
     span: Span | None = None
     """Trace span of the join, ended once its outcome is known."""
     shown: str | None = None
-    """Token in the join request, with which the owner authenticates the client while it is in the waiting room."""
+    """Access token in the join request, if any. Authenticates the client at the room's owner while it awaits admission."""
 
 
 class ClientForwarder(Protocol):
@@ -387,7 +387,7 @@ class RoomOwnedByOtherNode(PalaverError):
         self.span: Span | None = None
         """Trace span of the join request, which the node that forwards the client ends later."""
         self.token: str | None = None
-        """Token in the params of the join request, if any."""
+        """Access token in the params of the join request, if any, which is passed on with the forwarded connection."""
 
 
 class RemoteRoomQuery(PalaverError):

@@ -137,10 +137,10 @@ class PreparedRooms:
         return 0 if room is None else self._administration.close_room(room, OPERATOR, reason)
 
     def open(self, id: str, plan: RoomPreset, wait_seconds: float) -> Room:
-        """Open a room, which closes unless somebody joins within `wait_seconds`.
+        """Open a room with the settings `plan`, and close it again unless somebody joins within `wait_seconds`.
 
-        In an open or prepared room, only the attributes and maximum size of `plan` apply. Raise ProtocolError room_not_open,
-        room_over, node_draining, limit or too_large.
+        If the room is already open or was configured in advance, only the attributes and maximum size of `plan` apply. Raise
+        ProtocolError room_not_open, room_over, node_draining, limit or too_large.
         """
         check_attributes(plan.attributes)
         is_prepared = self.admit(id) is not None

@@ -113,7 +113,7 @@ class FastPathFactory:
         )
 
     def enable(self, caller: Caller) -> None:
-        """Give a connection its fast path, if the connection is open and its client is in a room."""
+        """Let native code handle a connection's SDP, ICE candidates and heartbeats, if it is open and its client is in a room."""
         connection, session = caller.connection, caller.session
         room, participant = session.room, session.participant
         if connection.fast_path is not None or not connection.is_open:
@@ -183,7 +183,7 @@ class RoomQueryHandler:
     ) -> None:
         self._directory = directory
         self._room: str | None = None
-        """Room of the query that is being answered, or None."""
+        """Room of the forwarded query being answered, or None. Counts as local, so that the query is not forwarded again."""
         self._router = router
         self._sessions = sessions
         self._admission = admission

@@ -238,7 +238,7 @@ class BasePayload(Struct, kw_only=True):
 
 
 class Payload(BasePayload, kw_only=True):
-    """Claims of a participant's token."""
+    """JWT claims of a participant's token, in which the identity (`sub`) is mandatory."""
 
     sub: Name
 
@@ -474,10 +474,10 @@ class TokenVerifier:
         return next_end <= self._renewal_limit(claims) and self._lifetime(claims) > 0
 
     def reissue(self, claims: Claims, is_in_room: bool = True) -> str | None:
-        """Return a new token with the same claims, or None if this node has no secret to sign with.
+        """Return a renewed token with the same claims, or None if this node has no secret to sign with.
 
-        For a participant in a room, the new token lasts as long as the old one did, within the renewal limit. For other clients,
-        the expiry time stays the same.
+        For a participant in a room, the new token lasts as long as the old one did, but at most `auth.renewal_seconds` beyond the
+        expiry of the application's original token. For other clients, the expiry time stays the same.
         """
         key = self._keys.get(claims.key_id)
         if key is None or key.algorithm != "HS256":
@@ -555,9 +555,9 @@ class TokenVerifier:
         return bool(jwt.get_algorithm_by_name(key.algorithm).verify(signed, key.prepared, signature))
 
     def _key_of(self, kid: object, issuer: object) -> tuple[VerificationKey, str] | None:
-        """Return the key that a token names, with its id if it is a configured key.
+        """Return the verification key that a token's `kid` or `iss` names, and the key's id in `auth.keys`; or None.
 
-        The id is empty for published keys, so that this node never renews their tokens with its own secret.
+        The id is empty for keys from an issuer's JWKS, so that this node never renews their tokens with its own secret.
         """
         if isinstance(kid, str) and (published := self._published.get(kid)) is not None:
             return published, ""
@@ -594,7 +594,7 @@ class TokenVerifier:
         return claims.expires_at - (now if claims.issued_at is None else min(claims.issued_at, now))
 
     def _renewal_limit(self, claims: Claims) -> float:
-        """Return the latest expiry time for renewals of a token."""
+        """Return the time beyond which renewals cannot extend a token: its original expiry plus any `auth.renewal_seconds`."""
         return claims.original_expiry + (self._settings.renewal_seconds or math.inf)
 
     def _check_lifetime_and_audience(self, claims: Claims, audiences: list[str]) -> None:

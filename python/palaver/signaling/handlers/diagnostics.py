@@ -114,7 +114,10 @@ class DiagnosticsHandler:
         return ChaosInjectResult(fault.id, int((self.wall() + params.ttl_s) * 1000))
 
     def _apply_immediate_effects(self, fault: Fault, ttl: float, message: Message) -> None:
-        """Apply the immediate effects of a fault. The caller's own connection is closed after the reply."""
+        """Apply the one-time effects of an injected fault: drain the node, or close media transports or WebSockets.
+
+        The caller's own WebSocket is closed only after the reply.
+        """
         code = _CLOSE_CODES.get(fault.kind)
         message.work = len(self.sessions.sessions)
         if fault.kind == "drain" and fault.scope == "node":

@@ -109,7 +109,7 @@ class MediaControlHandler:
         return Empty()
 
     def stats(self, kind: str, message: Message, params: Stats) -> Empty | StatsResult:
-        """Store WebRTC statistics of a producer or consumer. A request without samples gets those of the last five minutes."""
+        """Store WebRTC statistics of a producer or consumer. Without samples, return the stored ones of the last 5 minutes."""
         room, participant = message.room_and_participant
         if (params.producer is None) == (params.consumer is None):
             raise ProtocolError("invalid_params", "specify a producer or a consumer", path="$.producer")

@@ -24,7 +24,7 @@ class RecordingHandler:
         return Changed(self._recordings.start(room))
 
     def stop(self, message: Message, params: StopRecording) -> Changed:
-        """Stop the recording of a room. A recorder stops only its own recording."""
+        """Stop the recording of a room for a moderator. If a recorder calls, note why it stops, and start no replacement."""
         room, participant = message.room_and_participant
         if participant.grants.recorder:
             room.recording.note_end_reason(participant, params.reason)

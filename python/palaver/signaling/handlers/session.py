@@ -94,7 +94,8 @@ class SessionHandler:
     auth: JoinAuthenticator
     rulings: BanStore
     charge: Callable[[str, int, float], None]
-    """Function (identity, bytes, now) that raises ProtocolError rate_limited if the identity has sent too much to others."""
+    """Function (identity, bytes, now) that counts what a join broadcasts against the identity's byte rate limit. Raises
+    ProtocolError rate_limited."""
     directory: RoomDirectory
     is_here: Callable[[str], bool]
     join_policy: JoinPolicy | None
@@ -102,7 +103,7 @@ class SessionHandler:
     plan_of: Callable[[str], RoomPreset | None]
     """Function that raises ProtocolError room_not_open or room_over for a prepared room outside its opening hours."""
     _joining: Counter[str] = field(default_factory=Counter, init=False)
-    """Number of joins by identity that wait for a media node or an application."""
+    """Number of pending joins by identity, which wait for a media node or for the application's authorization."""
 
     @property
     def routes(self) -> Mapping[str, HandlerMethod]:
