@@ -130,7 +130,7 @@ MAX_VALUES: Final = 4096
 
 
 def floats_to_integers(params: Any) -> None:
-    """Replace each float that is a whole number by an int, in place, anywhere in decoded params."""
+    """Replace whole-number floats (2.0) by ints anywhere in decoded params, in place, so that integer fields accept them."""
     containers: list[Any] = [params] if params.__class__ in _ITEM_ITERATORS else []
     budget = MAX_VALUES
     for container in containers:  # the loop appends nested containers

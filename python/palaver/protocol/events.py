@@ -13,7 +13,7 @@ from msgspec import Struct
 from palaver.protocol.types import Candidate, Encoding, Kind, LayerReason, Resolution, Role, Source
 
 LeaseEnd = Literal["released", "expired", "disconnected", "left", "forbidden"]
-"""Reason why a lease ended. Its holder lost the connection ("disconnected"), or the right to send data ("forbidden")."""
+"""Reason why a lease (named lock) ended. "forbidden" means that its holder has lost the right to send data."""
 
 
 class Event(Struct, rename="camel", omit_defaults=True):
@@ -304,7 +304,7 @@ class JobOffered(Event):
     """Offer of a job, which only one agent worker receives. To accept the offer, join the room with the token."""
 
     job: str
-    """Id of the job, which is also the identity in the token."""
+    """Id of the offered job, which is also the identity under which the agent joins the room."""
     room: str
     token: str
     attempt: int
@@ -313,7 +313,7 @@ class JobOffered(Event):
     state: str = ""
     """Checkpoint that the previous agent of this job has stored, from which the new agent continues."""
     number: int = 0
-    """Number of the offer. Later offers of a job have greater numbers."""
+    """Serial number of the offer, used as a fencing token: once an agent has joined, older offers of the job are void."""
     messages: list[Message] = []
     """Conversation so far, oldest first."""
     participant: str = ""
@@ -361,7 +361,7 @@ class YouToken(Event):
 
 
 class Trace(Event):
-    """Event with a debugging mark that a participant has published by traceEvent."""
+    """Event with a named debugging marker that a participant has published with the request `traceEvent`."""
 
     droppable: ClassVar[bool] = True
 

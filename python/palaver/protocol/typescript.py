@@ -31,7 +31,7 @@ export interface EventHead {
 
 
 def declarations(*others: type[msgspec.Struct]) -> str:
-    """Return a module with an interface for each Struct, `Verbs`, `Events`, and the names of errors.
+    """Return TypeScript source that declares the protocol: its Structs, methods (`Verbs`), events and error reasons.
 
     `others` are further Structs to declare, such as the bodies of webhooks.
     """

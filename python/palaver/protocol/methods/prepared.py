@@ -40,7 +40,10 @@ class PrepareRoom(Params):
 
 
 class ChangeRoom(UpdateRoom):
-    """Changes to a room. Lock, kind of call and times only apply to rooms configured in advance. null resets a setting."""
+    """Admin API request that changes a room. null resets a setting.
+
+    The lock, call topology and times can only be changed for rooms that were configured in advance.
+    """
 
     lock: LockRoom | UnsetType | None = UNSET
     call: CallKind | UnsetType | None = UNSET
