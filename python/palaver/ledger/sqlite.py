@@ -128,7 +128,7 @@ class LedgerFile:
 
 
 class SqliteLedger:
-    """Persistent store of bans and revocations (rulings), which a node's workers share. Call `close` at the end."""
+    """SQLite store of bans and token revocations, which a node's worker processes share. Call `close` at the end."""
 
     def __init__(self, path: Path) -> None:
         """Open or create the file.
