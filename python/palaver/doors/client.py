@@ -134,8 +134,10 @@ class InProcessClient(Outbox):
         self.fast_path: FastPathHandler | None = None
         self.is_open = True
         self.seen: int | None = None
-        """Event sequence number that heartbeats acknowledge, or None for the last delivered event. The room keeps later events
-        for a resume."""
+        """Sequence number up to which heartbeats acknowledge the room's events, or None for all delivered events.
+
+        The room keeps unacknowledged events for a resume, so an adapter sets the number from which its client would resume.
+        """
         self.wheel_slot = -1
         self._can_resume = can_resume
         self._gateway = gateway
@@ -147,7 +149,7 @@ class InProcessClient(Outbox):
         self._closing: tuple[int, str] | None = None
         self._ping_seconds = 0.0
         self.resume_point: Resume | None = None
-        """Ticket and last sequence number with which a later join can resume the session. None before the first join."""
+        """Resume ticket and last event sequence number, with which a later join resumes the session. None before a join."""
         table.add(self, table.clock() + table.settings.handshake_seconds)
         table.handler.connected(self)
 

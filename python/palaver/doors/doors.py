@@ -30,7 +30,7 @@ class Doors:
         administer: Callable[[AdminRequest], Awaitable[AdminResponse]],
         create_agent_token: Callable[..., str],
     ) -> None:
-        """Create the enabled doors.
+        """Create the protocol adapters (doors) that the settings enable.
 
         `node` returns the id of this node, or an empty string without a cluster. `ask_node` sends an admin request to another
         node. `administer` executes an admin operation at the node that owns the room. `create_agent_token` returns a token for

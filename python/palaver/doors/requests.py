@@ -47,7 +47,7 @@ class TokenClaims(Struct, frozen=True):
 
     @property
     def job_offer(self) -> int:
-        """Number of the job offer for which an agent's token was issued. 0 for other tokens, whatever their claim `job` says."""
+        """Serial number of the job offer for which an agent's token was issued (claim `job`). 0 without the grant `agent`."""
         return self.job if self.video.agent is True and isinstance(self.job, int) else 0
 
     @property

@@ -78,7 +78,10 @@ class DoorConnection(web.RequestHandler):
         self._released = released
 
     def release(self) -> None:
-        """Exempt the connection from the gateway's handshake limits. The gateway counts its InProcessClient instead."""
+        """Exempt the connection from the gateway's limits for unfinished handshakes, once its client has joined a room.
+
+        The gateway then counts the client's InProcessClient instead.
+        """
         self._released()
 
     def handle_error(

@@ -77,7 +77,7 @@ class PatchResult(Result):
     fragment: str = ""
     """SDP fragment with the node's ICE credentials and candidate after an ICE restart, or an empty string without one."""
     version: int = 0
-    """Generation of the ICE session, which is its ETag."""
+    """Serial number of the ICE session, which increases with each ICE restart. The client receives it as the ETag."""
 
 
 class MediaSession:
@@ -99,7 +99,7 @@ class MediaSession:
         self._sections: Counter[str] = Counter()
         """Number of media sections on which a player receives, by kind."""
         self._available: dict[str, Producer] = {}
-        """Producers of the room by id, the oldest first."""
+        """Producers (published tracks) of the room from which a WHEP player's tracks are selected, by id, the oldest first."""
         self._consumers: dict[str, str] = {}
         """Consumer id by producer id, for the tracks that a WHEP player receives."""
         self._selection = asyncio.Lock()

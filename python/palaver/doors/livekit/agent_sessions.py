@@ -81,7 +81,10 @@ def _inline_content(header: DataStream.Header) -> bytes:
 
 
 def _store(job: Job, report: bytes) -> bool:
-    """Append the chat message in a serialized AgentSessionMessage to the job's chat. Return whether there was a message."""
+    """Append the chat message in `report`, a serialized AgentSessionMessage, to the history for a job's replacement agent.
+
+    Return whether the report contained a chat message.
+    """
     try:
         message = AgentSessionMessage.FromString(report).event.conversation_item_added.item.message
     except DecodeError:

@@ -94,7 +94,10 @@ class Conversation(Result):
 
 class AcceptedOffer(Result):
     number: int = 0
-    """Number of the job offer that the job's current agent accepted, or 0 if no agent of the job is in the room."""
+    """Serial number of the job offer that the job's current agent accepted, or 0 if no agent of the job is in the room.
+
+    Later offers have greater numbers, so an agent with a lower number has been replaced.
+    """
 
 
 class AgentWorkerDoor:
@@ -114,7 +117,7 @@ class AgentWorkerDoor:
             Operation("GET", "/v1/rooms/{room}/agents/{job}/seat", "getAgentSeat",
                       "Get the offer whose agent has the seat of a job.", self._show_seat, AcceptedOffer),
         )  # fmt: skip
-        """Internal admin operations that other nodes of the cluster call on this node."""
+        """Internal admin operations with which other nodes ask a room's owner for a job's conversation and its current agent."""
 
     def routes(self) -> list[web.RouteDef]:
         return [web.get("/agent", self._serve)]
@@ -180,7 +183,10 @@ class AgentWorker:
         self._create_token = create_token
         self._admin = admin
         self._running: dict[str, tuple[str, str, int]] = {}
-        """Room, job id and offer number of the assigned jobs, by LiveKit's job id."""
+        """Room, Palaver's job id and serial number of the offer for each job that the worker runs, by LiveKit's job id.
+
+        Used to terminate a job once another agent has accepted a later offer for the job.
+        """
         self._is_checking = False
         self._registration = connect(self)
         self._status = agent.UpdateWorkerStatus()
@@ -381,7 +387,7 @@ class AgentWorker:
             self._is_checking = False
 
     async def _find_holder(self, room: str, job: str) -> int:
-        """Return the number of the job offer that the job's current agent accepted, or 0 if unknown."""
+        """Ask the room's owner for the serial number of the offer that the job's current agent accepted. Return 0 if unknown."""
         try:
             return (await self._admin("getAgentSeat", AcceptedOffer, room=room, job=job)).number
         except TwirpError:
@@ -396,20 +402,29 @@ class AgentWorker:
             return []
 
     def _release(self, id: str) -> None:
-        """Remove an accepted job whose placeholder client has closed. Terminate the job unless its process has joined."""
+        """Forget an accepted job after the client that reserved the agent's session has closed.
+
+        Unless the agent process has taken over the session, tell the worker to terminate the job.
+        """
         job = self._accepted.pop(id, None)
         if job is not None and not job.has_joined:
             self._start(self._terminate(id))
 
 
 class AcceptedJob:
-    """Placeholder client that joins a room as the agent when a worker accepts a job, until the agent process takes over."""
+    """In-process client that reserves an accepted job, so that no other worker gets the job while the agent process starts.
+
+    The client joins the room as the agent, and the agent process then resumes the client's session.
+    """
 
     def __init__(self, connect: Callable[[ClientListener], InProcessClient], released: Callable[[], None]) -> None:
-        """Connect the client. `released` is called when the agent process takes over the session, or the connection ends."""
+        """Connect the in-process client that reserves the agent's session while the agent process starts.
+
+        `released` is called when the agent process takes over the session, or the connection ends.
+        """
         self.client = connect(self)
         self.has_joined = False
-        """Whether the agent process has taken over the session."""
+        """Whether the worker's agent process has joined the room, by resuming the session that was reserved for the agent."""
         self._released = released
 
     async def join(self, offer: events.JobOffered, response: agent.AvailabilityResponse) -> str:

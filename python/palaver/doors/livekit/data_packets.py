@@ -34,7 +34,7 @@ agent's packets as duplicates."""
 
 
 class DataPackets:
-    """Handler of the data channels of all LiveKit clients in rooms that this node owns (DataChannelHandler)."""
+    """Router of LiveKit's data packets between the clients' data channels, in rooms that this node owns (DataChannelHandler)."""
 
     LABELS: Final = (RELIABLE, LOSSY)
 
@@ -76,7 +76,10 @@ class DataPackets:
             self._send_message(participant.session, message)
 
     def send(self, room: Room, message: Message, to: Recipients) -> None:
-        """Forward a message of the signaling protocol to LiveKit clients as a user packet (MessageListener)."""
+        """Send an application message from the signaling protocol to LiveKit clients, as a `UserPacket` on their data channels.
+
+        Implements MessageListener.
+        """
         label = LOSSY if isinstance(message, LossyMessage) else RELIABLE
         channels = room.media.data_channels(label)
         if not channels:

@@ -104,7 +104,7 @@ class LiveKitDoor:
 
 
 class _NullListener:
-    """Listener for a client that never joins a room."""
+    """Listener that ignores everything, for the temporary client with which /rtc/validate checks a token."""
 
     def on_event(self, event: events.Event) -> None: ...
 

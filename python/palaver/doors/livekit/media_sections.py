@@ -50,7 +50,7 @@ class SubscribedTrack(NamedTuple):
 
 
 class NeededSections(NamedTuple):
-    """Number of media sections that the client's next offer must add."""
+    """Numbers of audio and video sections that the client's next SDP offer must add in order to receive more tracks."""
 
     audio: int
     video: int
@@ -97,9 +97,10 @@ def shown_tracks(sdp: str) -> dict[str, str]:
 
 
 def first_tracks(sdp: str) -> dict[str, str]:
-    """Return the id of the producer in each media section of the node's SDP, by mid, if it is the section's first producer.
+    """Return, by mid, the producer in each media section of the node's SDP if no other producer has used the section before.
 
-    The value is empty for a section without a track, and for a reused section, whose stream id ends with the track's sid (see
+    Browsers read a section's track id only once, so a resumed connection must know which sections were reused. The value is empty
+    for a section without a track, and for a reused section, whose stream id ends with the track's sid (see
     `SubscribedTrack.stream`).
     """
     return {
@@ -136,16 +137,19 @@ class ReceivingSections:
         self.assigned: dict[str, str | None] = {}
         """Mid by producer, for all producers that the client receives. None: the client must offer another section first."""
         self._shown: dict[str, str] = {}
-        """Producer by mid in the last SDP that the client was sent."""
+        """Producer in each media section (by mid) of the last SDP sent to the client. Shows when a renegotiation is needed."""
         self._may_request = False
-        """Whether the node may request another offer. False from a request until the next negotiation."""
+        """Whether the node may ask the client for another SDP offer. False while a requested offer is outstanding."""
         self._offered = Counter[str]()
         """Number of `recvonly` media sections in the client's last offer, by kind."""
         self._requested = Counter[str]()
-        """Number of requested sections that no offer has contained yet, by kind. An offer can cross a request in transit."""
+        """Number of media sections that the node has asked the client to add and has not seen in an SDP offer yet, by kind.
+
+        The next offer need not contain the sections, because an offer can cross the request in transit.
+        """
 
     def restore(self, shown: Mapping[str, str]) -> None:
-        """Set the producers by mid that a resuming client knows from its previous connection."""
+        """Restore which producer each media section carries (`shown`, by mid) in the SDP that a resuming client still has."""
         self._shown = {**shown}
 
     def assign(self, producer: str, mid: str | None) -> None:
@@ -155,7 +159,7 @@ class ReceivingSections:
         self.assigned.pop(producer, None)
 
     def answer(self, assigned: Mapping[str, str], offered: Counter[str] | None = None) -> dict[str, str]:
-        """Record a negotiation, and return the producers by mid that the node's SDP must name.
+        """Record an SDP negotiation, and return the producer that each media section of the node's SDP must carry, by mid.
 
         `assigned` has the mids by producer that the media node has chosen. `offered` is the result of `receiving_sections` for
         the client's offer, or None if the node makes the offer and adds all missing sections itself.

@@ -125,11 +125,11 @@ class LiveKitParticipant:
         """Events that arrived before the result of the join was processed."""
         self._token = ""
         self._is_agent = False
-        """Whether the client is an agent that has joined with the token of a job offer."""
+        """Whether the client is an agent process that runs a job: its token was issued with a job offer to an agent worker."""
         self._seat: ResumeState | None = None
-        """Resume state in the last token that was sent to the client."""
+        """Resume state last sent to the client inside a refreshed token, so that a new token is only sent after a change."""
         self._generation = 0
-        """Counter that increases with each SDP offer of the client, sent as `generation` in `sdpOffer`."""
+        """Counter of the client's SDP offers, sent as `generation` in `sdpOffer` so that the node can reject outdated offers."""
         self._auto_subscribe = True
         self._syncs_tracks = True
         """Whether tracks may share a MediaStream for lip sync. Firefox cannot tell the ids of such tracks apart."""

@@ -97,7 +97,7 @@ class AdminTokens:
             Operation("GET", "/v1/rooms/{room}/demotions/{identity}", "getDemotion",
                       "Get the role that a participant was demoted to.", self._show_demotion, RoleDemotions),
         )  # fmt: skip
-        """Internal admin operations that other nodes of the cluster call on this node."""
+        """Internal admin operation with which other nodes ask a room's owner whether a participant has been demoted."""
 
     def _show_demotion(self, call: OperationCall) -> RoleDemotions:
         room, identity = self._rooms.get(call.path["room"]), call.path["identity"]

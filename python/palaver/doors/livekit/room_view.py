@@ -180,7 +180,7 @@ class RoomView:
         return [self.participant(peer) for peer in self.participants if peer != self.me]
 
     def update(self, peers: Iterable[str]) -> SignalResponse:
-        """Return a message with the current state of these participants. Skip participants who have left."""
+        """Return a LiveKit participant update with the current state of the participants `peers`, except those who have left."""
         return _update(self.participant(peer) for peer in peers if peer in self.participants)
 
     def departure(self, peer: str, identity: str) -> SignalResponse:

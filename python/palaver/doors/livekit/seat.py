@@ -10,9 +10,9 @@ import msgspec
 from msgspec import Meta, Struct
 
 VERSION_STEP: Final = 100_000
-"""Jump of the participant version counter on a resume. Large enough to pass all versions sent since the token was issued."""
+"""Amount added to `ParticipantInfo.version` on a resume, to exceed all versions sent since the client's token was issued."""
 GENERATION_STEP: Final = 1_000
-"""Jump of the SDP offer counter on a resume. Large enough to pass all offers made since the token was issued."""
+"""Amount added to the SDP offer counter on a resume, to exceed all offers made since the client's token was issued."""
 MAX_LIST_BYTES: Final = 1536
 """Maximum size of each list in the resume state, in bytes. The state travels in a URL, which proxies limit to 8 KiB."""
 MAX_ANNOUNCED: Final = 32
@@ -21,11 +21,11 @@ MAX_ANNOUNCED: Final = 32
 T = TypeVar("T")
 
 ResumeCounter = Annotated[int, Meta(ge=0, le=2**31)]
-"""Counter in the resume state from a client, bounded so that it still fits LiveKit's 32-bit fields after a resume raises it."""
+"""Counter in a client's resume state, bounded so that it still fits LiveKit's 32-bit fields after a resume adds to it."""
 
 
 class ResumeState(Struct, frozen=True, array_like=True):
-    """State that a LiveKit client needs to resume its session.
+    """State that a LiveKit client carries in its token, so that any node can resume the client's session.
 
     The state is not signed: the ticket works only with a token of the same identity, and other fields affect only that client.
     """
@@ -34,9 +34,9 @@ class ResumeState(Struct, frozen=True, array_like=True):
     last_seq: int
     epoch: int
     version: ResumeCounter
-    """Highest `ParticipantInfo.version` that the client had been sent when the token was issued."""
+    """Highest `ParticipantInfo.version` sent before the token was issued. After a resume, updates must have higher versions."""
     generation: ResumeCounter
-    """Counter of the client's SDP offers, as last sent in `generation` of `sdpOffer`."""
+    """Counter of the client's SDP offers (`generation` in `sdpOffer`), which must keep increasing after a resume."""
     joined_at: Annotated[int, Meta(ge=0, le=2**62)] = 0
     """Time of the join, in seconds since the Unix epoch."""
     audience: tuple[str, ...] | None = None
@@ -46,7 +46,7 @@ class ResumeState(Struct, frozen=True, array_like=True):
 
 
 def fit_into_token(items: Iterable[T]) -> tuple[T, ...]:
-    """Return the longest prefix of `items` whose encoded size is at most MAX_LIST_BYTES."""
+    """Return as many leading `items` as fit into MAX_LIST_BYTES, for a list in the resume state that a client's token carries."""
     fitting, size = [], 0
     for item in items:
         size += len(msgspec.msgpack.encode(item))

@@ -46,7 +46,10 @@ class SignalSocket:
         self._has_work = asyncio.Event()
         self._is_closing = False
         self._paid_until = 0.0
-        """Theoretical arrival time of the next request, as in the generic cell rate algorithm, in monotonic seconds."""
+        """State of the rate limiter: the time at which the client's burst allowance is full again, in monotonic seconds.
+
+        The generic cell rate algorithm calls this value the theoretical arrival time.
+        """
         self._writer: asyncio.Task[None] | None = None
         self._transport: asyncio.Transport | None = None
 

@@ -48,7 +48,7 @@ class SubscriberConnection:
         """Kind of restart that the next offer performs, such as "ice", or None for no restart."""
         self._negotiation: asyncio.Task[None] | None = None
         self._offered: int | None = None
-        """Generation of the unanswered offer, if any. Not all clients repeat the generation in their answer."""
+        """Serial number (`generation`) of the node's unanswered SDP offer, or None. Not all clients repeat it in their answer."""
 
     @property
     def is_new(self) -> bool:
@@ -66,7 +66,7 @@ class SubscriberConnection:
         self._negotiation = asyncio.get_running_loop().create_task(self._offer(restart), name="LiveKit offer")
 
     async def accept(self, answer: SessionDescription) -> None:
-        """Apply the answer to the last offer. Raise RequestRefused."""
+        """Pass the client's SDP answer to the node's pending offer on to the media node. Raise RequestRefused."""
         if self._offered is None:
             return
         generation, self._offered = self._offered, None

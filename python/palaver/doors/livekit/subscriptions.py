@@ -73,7 +73,7 @@ class Subscriptions:
         return self._task
 
     async def wait(self) -> None:
-        """Wait until the latest update has finished. Start the first update if there has been none."""
+        """Wait until the client's consumers are reconciled with its subscriptions. Start an `update` if none has run yet."""
         await asyncio.wait([self._task or self.update()])
 
     def close(self) -> None:
