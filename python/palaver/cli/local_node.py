@@ -39,7 +39,7 @@ NO_SUCH_PATH: Final = "there is no such thing"
 UNKNOWN_FIELD: Final = "unknown field"
 """Text in the message with which the admin API rejects an unknown parameter."""
 _NO_CHECK_TIME: Final = ssl.VerifyFlags(0x200000)
-"""X509_V_FLAG_NO_CHECK_TIME in OpenSSL's x509_vfy.h."""
+"""OpenSSL flag that ignores a certificate's validity period (X509_V_FLAG_NO_CHECK_TIME), for the node's pinned certificate."""
 
 Url = Annotated[
     str | None,

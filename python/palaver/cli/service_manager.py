@@ -28,7 +28,7 @@ class ServiceManager:
     """
 
     def __init__(self, environ: MutableMapping[str, str]) -> None:
-        """Remove the protocol's variables from `environ`, so that child processes do not inherit them."""
+        """Read systemd's NOTIFY_SOCKET and WATCHDOG_* variables, and remove them so that child processes do not inherit them."""
         self._address = environ.pop("NOTIFY_SOCKET", "")
         microseconds, process = environ.pop("WATCHDOG_USEC", ""), environ.pop("WATCHDOG_PID", "")
         is_watched = microseconds.isdecimal() and process in ("", str(os.getpid()))

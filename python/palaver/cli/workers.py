@@ -77,7 +77,10 @@ def supervise(
 
 
 def _workers(settings: Settings, listeners: Sequence[socket.socket], stack: ExitStack) -> list[Worker]:
-    """Reserve ports and create sockets, and return those of each worker process. Closing `stack` releases all of them."""
+    """Reserve the ports and create the sockets of all worker processes, and return a `Worker` with them for each process.
+
+    Closing `stack` releases all ports and sockets.
+    """
     gateway, http, cluster = settings.gateway, settings.http, settings.cluster
     numbers = range(1, gateway.workers + 1)
     descriptors = tuple(listener.fileno() for listener in listeners)
@@ -149,7 +152,10 @@ def reserve_gossip_port(stack: ExitStack, host: str, port: int) -> int:
 
 
 def _worker_inboxes(count: int, stack: ExitStack) -> Iterator[tuple[int, ...]]:
-    """Yield each worker's Unix sockets for passing client connections: one to receive on, and one to each other worker."""
+    """Yield, for each worker process, the Unix sockets over which workers hand client connections to each other.
+
+    Each tuple has one descriptor per worker: a worker receives on the entry at its own index, and sends on the others.
+    """
     pairs = [socket.socketpair(socket.AF_UNIX, socket.SOCK_SEQPACKET) for _ in range(count)]
     for reads, writes in pairs:
         stack.enter_context(reads)
