@@ -10,7 +10,7 @@ from palaver.protocol.types import Params, Result
 
 MemberStatus = Literal["alive", "suspect", "unreachable", "dead", "left", "banned"]
 Encoded = Annotated[str, Meta(min_length=1, max_length=2_048, pattern="^[A-Za-z0-9+/=]*$")]
-"""Base64 text of a signed key notice or ban."""
+"""Base64 text of a ban or of a change to the cluster's admission keys, signed by the cluster's authority."""
 
 
 class ClusterView(Result):

@@ -104,7 +104,10 @@ class EventFeed:
             yield bytes(chunk)
 
     def _encode_events(self, answers: EventsByNode) -> Iterator[bytes]:
-        """Yield the encoded events one by one, and advance the reader's position."""
+        """Yield the nodes' new room events as server-sent events, and advance the client's stream position.
+
+        Also yields an event when a node stops or resumes responding, and when the client may have missed events of a node.
+        """
         for node, new_events in answers:
             name, node_json = node_key(node.id), msgspec.json.encode({"node": node})
             if (new_events is None) != (name in self._unresponsive):

@@ -19,7 +19,7 @@ class EventLog(Protocol):
     """Read access to the room events that this node has stored. Events are numbered in the order of storage."""
 
     newest: int
-    """Number of the newest stored event."""
+    """Number of the newest room event in this node's journal. Events are numbered consecutively."""
 
     async def wait_beyond(self, number: int) -> None:
         """Wait until the journal contains an event whose number is greater than `number`."""

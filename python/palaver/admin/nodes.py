@@ -14,7 +14,7 @@ from palaver.rooms.session import SignalingSession
 
 
 class RoomLocation(Struct, frozen=True):
-    """Owner, successor and ownership term of an open room."""
+    """Place of an open room in the cluster: its owner node, the node with its replica, and a `term` that counts takeovers."""
 
     node: NodeRef
     successor: NodeRef | None

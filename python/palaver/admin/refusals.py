@@ -38,7 +38,7 @@ class RefusalPage(ListPage):
 
 class RefusalsApi:
     def __init__(self, recent_refusals: Callable[[], list[RefusedJoin]], nodes: ClusterNodes | None = None) -> None:
-        """`recent_refusals()` returns the refusals of the last hour."""
+        """Create the API. `recent_refusals()` returns the joins and handshakes that this node has refused in the last hour."""
         self._recent_refusals = recent_refusals
         self._nodes = nodes
         self.list_operation = Operation("GET", "/v1/refusals", "listRefusals",

@@ -46,7 +46,7 @@ class AdminResponse(NamedTuple):
 
 
 def decode_request(operation: Operation, request: AdminRequest) -> OperationCall:
-    """Decode a request. Raises ProtocolError invalid_params."""
+    """Decode the query and the body of a request to the types that `operation` declares. Raises ProtocolError invalid_params."""
     try:
         query = msgspec.convert(request.query, operation.query, strict=False)
     except msgspec.ValidationError as error:

@@ -181,7 +181,7 @@ class LockView(Result):
 
 
 class PreparedView(Result):
-    """Settings with which a prepared room will open. Times are seconds since the Unix epoch."""
+    """Settings of a room that an operator has configured in advance. Times are seconds since the Unix epoch."""
 
     id: str
     version: int

@@ -98,7 +98,7 @@ class AdminWeb:
         self.streams = EventStreams()
 
     def change_token(self, token: str) -> None:
-        """Change the token, and end streams that were opened with the old one."""
+        """Replace the admin token after a reload, and end the event streams that were opened with the old token."""
         if token.encode() != self._token:
             self._token = token.encode()
             self.streams.end()
