@@ -63,9 +63,12 @@ class StageReport(Struct, frozen=True):
     lost: int
     """Number of deliveries and replies that never arrived although the server answered later messages."""
     undrained: int
-    """Number of deliveries and replies that were still outstanding when the drain phase ended."""
+    """Number of deliveries and replies that were still in flight when the wait after the measurement (`Timing.drain`) ended."""
     limited: tuple[int, int] | None
-    """Onset of rate limiting: ns into the measurement of the first rejected or lost message, and the deliveries since."""
+    """Onset of rate limiting, or None if the server has rejected and lost no message.
+
+    A pair: the time of the first rejected or lost message in ns since the measurement began, and the deliveries since then.
+    """
     overdue: int
     """Number of messages (or bursts) that a fixed-rate stage should have sent by the end of the measurement, but had not."""
     left_out: int

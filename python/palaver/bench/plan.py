@@ -55,7 +55,7 @@ class Client(Struct, frozen=True):
     reads: bool = True
     """Whether the client keeps reading after it has joined. False simulates a slow reader with a small receive buffer."""
     words: tuple[bytes, ...] = ()
-    """Values for the placeholder WORD, such as tokens. Each join uses the next one."""
+    """Texts that replace the placeholder WORD in the client's messages, such as access tokens. Each join uses the next text."""
     churns: int | None = None
     """Index of the stage during which the client repeatedly joins and leaves. None: it stays for the whole run."""
     back: JoinStep | None = None
@@ -82,9 +82,12 @@ class LossProbe(Struct, frozen=True):
     fence: Message
     """Barrier request, sent when a message is overdue. Its reply shows that the server has processed all earlier messages."""
     fenced: bytes
-    """Marker in the first 256 bytes that identifies the reply to `fence`."""
+    """Bytes that identify the reply to the barrier request `fence`. Searched for in the first 256 bytes of a message."""
     requests: tuple[Message, ...] = ()
-    """Notifications of the flow as requests, sent after a loss so that the server replies with the error. Empty if not needed."""
+    """The flow's messages as requests with an id, sent after a loss so that the server's error reply reveals the cause.
+
+    Empty if the flow sends requests anyway.
+    """
 
 
 class Flow(Struct, frozen=True):
@@ -95,10 +98,10 @@ class Flow(Struct, frozen=True):
     messages: tuple[Message, ...]
     """Message templates that the sender cycles through."""
     arrival: bytes
-    """Marker in the first 256 bytes that identifies a delivery of this flow at a receiver."""
+    """Bytes by which a receiver recognizes a message of this flow. Searched for in the first 256 bytes of each message."""
     stage: int = 0
     reply: bytes | None = None
-    """Marker in the first 256 bytes that identifies the server's reply to the sender. None: the flow expects no replies."""
+    """Bytes by which the sender recognizes the server's reply, within its first 256 bytes. None: the flow expects no replies."""
     prologue: Message | None = None
     """Message that the sender sends once before `messages`, such as an offer before ICE candidates."""
     epilogue: Message | None = None
@@ -160,7 +163,7 @@ class Plan(Struct, frozen=True):
     connecting: int = 128
     """Maximum number of simultaneous connection attempts before the stages begin."""
     error: bytes = b""
-    """Marker in the first 256 bytes that identifies an error reply."""
+    """Bytes by which the load generator recognizes an error reply. Searched for in the first 256 bytes of each message."""
     reason: bytes = b""
     """Text that precedes the reason in an error reply."""
     refused: bytes = b""
@@ -175,7 +178,7 @@ class Plan(Struct, frozen=True):
     keepalive: tuple[bytes, bytes] | None = None
     """Application-level ping of the server, and the pong with which clients answer."""
     numbered: bytes | None = None
-    """Text that precedes the sequence number in events from the server."""
+    """Text after which the load generator finds an event's sequence number, which clients send back to acknowledge or resume."""
     tls: Tls | None = None
     returns: ResumeSupport | None = None
     """How clients resume their session. None: disconnected clients do not reconnect."""

@@ -169,7 +169,10 @@ class _PlanBuilder:
     def _add_room(
         self, size: int, *, same: bool = False, reads: bool = True, churns: int | None = None, tokens: int = 1
     ) -> list[int]:
-        """Add clients that join a new room, or the `same` room as the previous clients. Return their indexes."""
+        """Add `size` simulated clients that join a new room, or with `same` the previous room. Return the clients' indexes.
+
+        Each client gets `tokens` access tokens, one per join. `reads` and `churns` become the fields of `Client`.
+        """
         self._rooms += not same
         room = f"{self._run}-{self._rooms}"
         first = len(self.clients)
@@ -209,7 +212,7 @@ class _PlanBuilder:
 
 
 def join_step(room: str) -> JoinStep:
-    """Return the step that authenticates and joins in one message, and stores the peer id."""
+    """Return the step with which a simulated client authenticates and joins in one message, and captures its peer id."""
     request = _template("join", {"room": room, "token": _TOKEN}, id=1)
     return JoinStep(b'"result":{"session"', request, capture=b'"you":{"peer":"')
 
@@ -222,7 +225,10 @@ def resume_step(room: str) -> JoinStep:
 
 
 def relay_flow(pair: Sequence[int], size: int, replies: bool) -> Flow:
-    """Return a flow of offers, each with a new generation."""
+    """Return a flow in which the first client of `pair` sends SDP offers of `size` bytes to the second through the node.
+
+    Each offer has a new `generation` number. With `replies`, offers are requests, which the node answers.
+    """
     sender, receiver = pair
     params = {"transport": "t", "direction": "p2p", "to": _PEER, "sdp": offer(size), "generation": _NUMBER}
     request = _template("sdpOffer", params, receiver, id=_NUMBER)
@@ -237,7 +243,7 @@ def relay_flow(pair: Sequence[int], size: int, replies: bool) -> Flow:
 
 
 def trickle_flow(pair: Sequence[int], size: int, burst: int) -> Flow:
-    """Return a flow of ICE candidates after an initial offer."""
+    """Return a flow in which one client of `pair` sends the other an offer, then bursts of ICE candidates of `size` bytes."""
     sender, receiver = pair
     base = {"transport": "c", "to": _PEER, "generation": 1}
     line = {"candidate": candidate(size), "sdpMid": "0", "sdpMLineIndex": 0}
@@ -272,7 +278,10 @@ def message_flow(room: Sequence[int], size: int) -> Flow:
 
 
 def _broadcast_flow(room: Sequence[int], verb: str, params: dict[str, Any], arrival: bytes) -> Flow:
-    """Return a flow from the first client in the room to the others."""
+    """Return a flow in which the first client of `room` calls the method `verb`, and the others receive the resulting event.
+
+    The receivers recognize the event by the bytes `arrival`.
+    """
     sender, *receivers = room
     return Flow(
         sender=sender,

@@ -25,7 +25,7 @@ class Axis(NamedTuple):
     ticks: Sequence[float]
     """Tick values in ascending order."""
     place: Callable[[float], float] = lambda value: value
-    """Function that maps values to linear positions. The first and the last tick are at the ends of the axis."""
+    """Scale of the axis, such as a logarithm: maps a value to a linear position. The outermost ticks are the ends of the axis."""
     text: Callable[[float], str] = lambda value: f"{value:g}"
 
 

@@ -76,7 +76,7 @@ def limits_behind(message: str) -> tuple[str, ...]:
 
 
 def options_to_raise(settings: Iterable[str]) -> str:
-    """Return command-line options that raise these limits."""
+    """Return the `--set` options with which a node raises the named limit settings so far that no load test reaches them."""
     return " ".join(f"--set {name}={HIGH_LIMITS[name]}" for name in dict.fromkeys(settings))
 
 

@@ -42,7 +42,7 @@ class StageResults(Struct, frozen=True, rename="camel"):
     lost: int
     """Number of deliveries and replies that never arrived although the node answered later messages."""
     undrained: int
-    """Number of deliveries and replies that were still outstanding when the drain phase ended."""
+    """Number of deliveries and replies that were still in flight when the wait after the measurement (`Timing.drain`) ended."""
     left_out: int
     overdue: int
     """Number of messages that a fixed-rate stage should have sent by the end of the measurement, but had not."""
