@@ -48,7 +48,7 @@ def _usable_credentials(target: CheckTarget) -> Credentials | None:
 
 
 def _check_credentials(target: CheckTarget) -> Iterator[Finding]:
-    """Check the node's invitation, or its stored key and ticket, without creating any file."""
+    """Check the node's credentials for the cluster: its invitation, or its stored key and admission ticket. Creates no file."""
     cluster, directory = target.settings.cluster, target.state_dir / "cluster"
     if cluster.invitation:
         yield from _check_invitation(cluster.invitation, directory)
@@ -73,7 +73,7 @@ def _check_credentials(target: CheckTarget) -> Iterator[Finding]:
 
 
 def _check_invitation(text: str, directory: Path) -> Iterator[Finding]:
-    """Report why the node would reject cluster.invitation at its start, or that its ticket expires soon."""
+    """Report why the node would reject cluster.invitation at its start, or that the node's admission ticket expires soon."""
     store = IdentityStore(directory)
     try:
         invitation = store.invitation(text)

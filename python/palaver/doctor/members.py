@@ -66,12 +66,12 @@ async def check(target: CheckTarget) -> list[Finding]:
 
 
 async def _query_members(ask: AdminQuery) -> tuple[dict[str, str], dict[str, Any]]:
-    """Return the names of members that do not answer this node (by id), and the cluster-wide response of /v1/nodes."""
+    """Query a running node, and return the names of members that do not answer it (by id), and all members' /v1/nodes reports."""
     return await _members_without_link(ask), await run_in_daemon_thread(ask, "/v1/nodes", cluster="true")
 
 
 async def _members_without_link(ask: AdminQuery) -> dict[str, str]:
-    """Return the names of members that do not answer over their link, by id. New members get LINK_SECONDS to connect."""
+    """Return the names of members that do not answer over the TCP link between nodes, by id. Retries for LINK_SECONDS."""
     began = time.monotonic()
     while True:
         rooms = await run_in_daemon_thread(ask, "/v1/rooms", cluster="true", limit=1)
@@ -156,7 +156,7 @@ def check_reachability(
 
 
 def check_links(names: Iterable[str]) -> Iterator[Finding]:
-    """Report members that are known from gossip but do not answer over their link."""
+    """Yield an error for each named member that is known from gossip (UDP) but does not answer over the nodes' TCP link."""
     for name in names:
         yield Finding(
             f"{name} is a member of the cluster, but there is no link to it, so its rooms cannot be reached from "

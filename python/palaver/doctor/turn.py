@@ -19,7 +19,10 @@ from palaver.protocol.types import IceServer
 from palaver.signaling.media import ice_servers
 
 REFUSAL_SECONDS: Final = 0.3
-"""Time to wait for an ICMP "port unreachable" from a TURN server, in seconds. An allocation would only time out."""
+"""Time to wait for an ICMP "port unreachable" in reply to a STUN request to a TURN server, in seconds.
+
+The request precedes the TURN allocation, which would only time out if no server listens.
+"""
 REFUSAL_CODES: Final = (401, 403)
 IDENTITY: Final = "palaver-doctor"
 """Participant identity in the TURN credentials that the check creates."""
