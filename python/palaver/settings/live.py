@@ -60,7 +60,10 @@ PRESENCE_SETTINGS: Final = {
     "tls_certificate": "tls_certificate",
     "tls_key": "tls_certificate",
 }
-"""Settings that a reload can change only while their feature stays on, each mapped to the setting that enables the feature."""
+"""Settings that a reload can change but not turn on or off, each mapped to the setting that enables its feature.
+
+For example, a reload can replace a TLS certificate, but enabling TLS needs a restart.
+"""
 
 
 class Reload(NamedTuple):
@@ -69,7 +72,7 @@ class Reload(NamedTuple):
     settings: Settings
     """Settings to apply: new values for reloadable settings, and the old values for all others."""
     changed: tuple[str, ...]
-    """Paths of the settings that have changed."""
+    """Paths of the changed settings whose new values take effect without a restart."""
     needs_restart: tuple[str, ...]
     """Paths of the settings whose new values take effect after a restart."""
 

@@ -155,7 +155,7 @@ def line_of(lines: Mapping[KeyPath, int], path: KeyPath) -> int | None:
 
 
 class _ScanError(Exception):
-    """Invalid TOML syntax."""
+    """Error with which the scanner for the line numbers of TOML keys stops at invalid syntax."""
 
 
 class _TomlKeyScanner:

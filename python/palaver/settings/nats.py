@@ -121,7 +121,7 @@ _FILES: Final[dict[str, tuple[Callable[[str], bool], str]]] = {
     "nats_credentials": (is_credentials, "a credentials file of NATS, with a JWT and a seed"),
     "nats_ca": (lambda text: "BEGIN CERTIFICATE" in text, "a file of certificates in PEM"),
 }
-"""Check of the file's content and description of valid content, for each NATS setting that names a file."""
+"""For each NATS setting that names a file: a function that validates the content, and a description of valid content."""
 
 
 def _broken_file_rule(path: str, file: str, is_valid: Callable[[str], bool], rule: str) -> Iterator[InvalidSetting]:

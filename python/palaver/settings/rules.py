@@ -95,7 +95,10 @@ def _overlap(first: str, second: str) -> bool:
 
 
 MAX_ALTERNATIVES_BYTES = 110
-"""Space for URLs in the reason of a CLOSE frame, in bytes: 123 (RFC 6455 § 5.5) minus "go to " and a margin."""
+"""Maximum length of a URL in gateway.alternatives, in bytes. A draining node sends these URLs in the reason of a CLOSE frame.
+
+The reason holds 123 bytes (RFC 6455 § 5.5), minus "go to " and a margin.
+"""
 
 
 def broken_rules(settings: Settings, *, dev: bool = False, files: bool = True) -> Iterator[InvalidSetting]:

@@ -14,7 +14,7 @@ from palaver.settings.cluster_rules import parse_advertised
 from palaver.settings.groups import ClusterSettings, GatewaySettings, Settings
 
 PORT_STRIDE: Final = 10
-"""Difference between the ports of consecutive workers."""
+"""Distance between the port numbers of consecutive worker processes, for the ports that workers do not share."""
 MAX_PORT: Final = 65_535
 GOSSIP_HOST: Final = "127.0.0.1"
 """Gossip address of worker processes that form a cluster among themselves, because the settings configure none."""
@@ -27,7 +27,7 @@ class Worker(Struct, frozen=True):
     port: int
     """Gateway port that all workers share."""
     own_ports: tuple[int, ...]
-    """Individual gateway port of each worker, in order."""
+    """Additional gateway port of each worker process, in order, at which a redirected client reaches exactly that worker."""
     side_ports: tuple[int, ...]
     """HTTP port (admin API, health, metrics) of each worker, in order."""
     gossip_ports: tuple[int, ...] = ()
@@ -72,7 +72,7 @@ def rulings_file(settings: Settings, worker: Worker | None = None) -> Path:
 
 
 def worker_port(settings: Settings, number: int) -> int:
-    """Return the individual gateway port of a worker. 0 selects a free port."""
+    """Return the gateway port at which only worker process `number` listens, beside the shared port. 0 selects a free port."""
     return settings.gateway.port and settings.gateway.port + PORT_STRIDE * number
 
 
@@ -95,7 +95,7 @@ def worker_urls(gateway: GatewaySettings, worker: Worker, host: str) -> list[str
 
 
 def gossip_port(cluster: ClusterSettings, number: int) -> int:
-    """Return the gossip port of a worker in the cluster from the settings. 0 selects a free port."""
+    """Return the gossip port of worker process `number`, derived from cluster.port. 0 selects a free port."""
     return cluster.port and cluster.port + PORT_STRIDE * (number - 1)
 
 
@@ -122,7 +122,10 @@ def worker_settings(settings: Settings, worker: Worker) -> Settings:
 
 
 def _own_cluster(cluster: ClusterSettings, worker: Worker) -> ClusterSettings:
-    """Return settings for a cluster on loopback that consists of these workers. The invitation contains their addresses."""
+    """Return the cluster settings with which the worker processes form a cluster among themselves, on loopback.
+
+    No seeds are needed, because the worker's invitation contains the addresses of the workers.
+    """
     return replace(
         cluster,
         enabled=True,
@@ -137,7 +140,7 @@ def _own_cluster(cluster: ClusterSettings, worker: Worker) -> ClusterSettings:
 
 
 def _shared_cluster(cluster: ClusterSettings, worker: Worker) -> ClusterSettings:
-    """Return the cluster settings for a worker, with the previous workers as additional seeds."""
+    """Return the settings with which a worker process joins the configured cluster, with the other workers as extra seeds."""
     ports = worker.gossip_ports or tuple(gossip_port(cluster, number) for number in range(1, worker.number + 1))
     own = ports[worker.number - 1]
     others = (f"{url_host(cluster.host)}:{port}" for port in ports if port not in (0, own))
