@@ -120,7 +120,7 @@ class FrameReader(asyncio.BufferedProtocol):
         self._has_activity = True
 
     def take_activity(self) -> bool:
-        """Return whether any data has arrived since the previous call."""
+        """Return whether the client has shown activity since the previous keepalive check, and reset the flag."""
         has_activity, self._has_activity = self._has_activity, False
         return has_activity
 
@@ -142,7 +142,7 @@ class FrameReader(asyncio.BufferedProtocol):
         self._connection.pause_for_inbox()
 
     def _read_fast_path(self, fast_path: FastPathHandler, buffer: memoryview, size: int) -> int:
-        """Pass received data to the native message handler, and return the number of bytes that it has consumed."""
+        """Let the native core handle SDP, candidates and heartbeats without Python. Return the bytes of `buffer` consumed."""
         table = self._table
         try:
             taken, messages, payload = fast_path.take(buffer, size, table.settings.max_message_bytes)
@@ -456,7 +456,7 @@ class WebSocketConnection(Outbox):
             self._close_our_half()
 
     def write(self, piece: bytes) -> None:
-        """Write data that could not be sent to the socket directly through the asyncio transport, which buffers it."""
+        """Send data that a direct write to the socket could not send. The asyncio transport buffers the data."""
         try:
             self._transport.write(piece)
         except RuntimeError:  # the transport was closed by asyncio, and `lost` will follow

@@ -94,7 +94,7 @@ MAX_TICK_SECONDS_WHEN_BUSY = 0.02
 work, so that clients wait less: with 15,000 idle clients, 0.2 ms instead of 1 to 3 ms. On a node with few connections they would
 only cost CPU time, 7 ms per second."""
 BUSY_CONNECTIONS = 500
-"""Number of connections beyond which the interval between two checks shrinks in proportion."""
+"""Number of connections above which the gateway checks deadlines more often, in proportion, to keep each check short."""
 
 DRAIN_NOTICE_SECONDS = 60.0
 """Time that load balancers need to notice a drain, in seconds. Those of AWS check twice, 30 s apart."""

@@ -55,7 +55,7 @@ class Request(NamedTuple):
 
 
 class UpgradeOptions(NamedTuple):
-    """Options of a valid upgrade request from an allowed origin."""
+    """Values from a valid WebSocket upgrade request: Sec-WebSocket-Key, host, query, subprotocols and X-Forwarded-For."""
 
     key: str
     host: str

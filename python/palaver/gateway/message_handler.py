@@ -8,7 +8,7 @@ from typing import Protocol
 from palaver.signaling.ports import Connection
 
 Message = bytes
-"""Whole message without frame headers."""
+"""Payload of one complete WebSocket message, without frame headers."""
 
 
 class MessageHandler(Protocol):

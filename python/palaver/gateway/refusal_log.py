@@ -26,7 +26,11 @@ class RefusalLog:
         self._warnings: dict[str, tuple[float, set[str]]] = {}
 
     def warn(self, kind: str, advice: str, client: str, event: str = REFUSED) -> None:
-        """Log advice for the operator, unless it is empty or was logged recently. Each `kind` has its own rate limit."""
+        """Log `advice` for the operator about a refused client, unless the advice is empty or was logged recently.
+
+        Each `kind` of refusal has its own rate limit. `client` is the IP address, and `event` the log message with %s for the
+        advice.
+        """
         if not advice:
             return
         now = self._clock()
