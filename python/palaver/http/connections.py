@@ -16,9 +16,9 @@ from aiohttp.typedefs import Handler
 from palaver.acceptor import RESERVED_FOR_FILES, Acceptor, Address
 
 MAX_CONNECTIONS: Final = 1024
-"""Maximum number of connections, if the process may open enough files."""
+"""Maximum number of connections to the HTTP port for health checks, metrics and admin API, if the open-file limit allows."""
 DESCRIPTOR_SHARE: Final = 4
-"""Divisor of the open-file limit that caps the side port's connections: 4 leaves three quarters to the gateway."""
+"""Divisor of the open-file limit that caps the admin and metrics port's connections: 4 leaves three quarters to WebSockets."""
 KEEPALIVE_SECONDS: Final = 75.0
 """Maximum idle time between two requests, in seconds. Longer than the 60 s of common proxies, which should close first."""
 WRITE_TIMEOUT_SECONDS: Final = 30.0
@@ -86,7 +86,10 @@ class SidePortAcceptor(Acceptor):
 
 
 class SidePortConnection(web.RequestHandler):
-    """Connection of the side port, from accept until its end or until another protocol takes over the transport."""
+    """Connection to the HTTP port for health checks, metrics and the admin API, with a deadline for its first request.
+
+    The object exists from accept until the connection ends, or until the gateway takes over the transport for a WebSocket.
+    """
 
     def __init__(self, connections: SidePortAcceptor, server: web.Server) -> None:
         self._event_loop = asyncio.get_running_loop()
@@ -134,7 +137,7 @@ class SidePortConnection(web.RequestHandler):
             self._connection.abort()
 
     def detach_transport(self) -> asyncio.Transport | None:
-        """Detach the transport from this connection and return it, or None if the connection is closed."""
+        """Give up the transport, so that the gateway can serve a WebSocket on it. Return the transport, or None if closed."""
         transport, self.transport = (self.transport, None)  # connection_lost closes everything except the transport
         if transport is not None:
             self.connection_lost(None)

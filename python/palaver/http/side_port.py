@@ -215,7 +215,7 @@ class SidePort:
         self._runner, self._connections = runner, connections
 
     def _handshake_seconds(self) -> float:
-        """Return gateway.handshake_seconds, which also limits a side port connection's TLS handshake and first request."""
+        """Return the timeout for the TLS handshake and first request of an HTTP connection: gateway.handshake_seconds."""
         settings = GatewaySettings() if self._gateway is None else self._gateway.settings
         return settings.handshake_seconds
 
