@@ -52,7 +52,7 @@ class DiagnosticTool:
         return DiagnosticReport("gossip activity", not quiet, tuple(findings))
 
     def report_failures(self) -> DiagnosticReport:
-        """Report the suspected members, most frequent first."""
+        """Report the cluster members that were suspected of having failed, the most frequently suspected first."""
         counts = self.metrics.failure_suspicions
         if not counts:
             return DiagnosticReport("failures", True, ("no member was suspected",))

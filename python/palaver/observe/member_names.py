@@ -6,7 +6,7 @@ from collections.abc import MutableMapping
 from typing import Any, Final
 
 FIELDS: Final = ("member", "by")
-"""Fields of log records that contain the id of a member."""
+"""Fields of log records that contain the node id of a cluster member, and next to which the member's name is logged."""
 
 _names: Final[dict[str, str]] = {}
 """Names by node id. Global, like the logging configuration."""

@@ -53,7 +53,7 @@ class Metric(Struct, frozen=True):
 MetricSource = Callable[[], Iterable[Metric]]
 """Function that returns current metrics. Called for each scrape on the event loop's thread, so it must not block."""
 Value = float | tuple[float, str]
-"""Value of a metric, alone or with the description that the metric exports."""
+"""Input of `counters` and `gauges` for one metric: a number, or a pair of a number and the metric's help text."""
 
 
 def counters(subsystem: str, values: Mapping[str, Value]) -> list[Metric]:

@@ -36,7 +36,7 @@ class MetricsExporter:
         ProcessCollector(registry=self._registry)
 
     def add(self, name: str, source: MetricSource) -> None:
-        """Add a source, or replace the one with this name."""
+        """Register a function whose metrics every export includes. Replaces an earlier source with the same name."""
         self._sources[name] = source
 
     def export(self, format: Literal["prometheus", "json"] = "prometheus") -> bytes:

@@ -69,7 +69,7 @@ class MetricsTracker:
 
     @property
     def failure_suspicions(self) -> Mapping[str, int]:
-        """Number of suspicions by node id."""
+        """Number of times that each cluster member was suspected of having failed, by node id."""
         return self._suspicions
 
     def record_gossip(self, node_id: str, count: int = 1) -> None:
