@@ -81,7 +81,7 @@ class Delivery(ABC):
         """Send an event, and return the reason of a failure or "". Raises ReceiverUnavailable."""
 
     def _pause_until(self, until: float) -> None:
-        """Start no attempts before `until`, in seconds of the monotonic clock."""
+        """Pause all deliveries to the receiver until the time `until`, in seconds of the monotonic clock."""
         self._paused_until = until
         self._wake.set()
 

@@ -59,13 +59,13 @@ class EventEncoder:
 
     def __init__(self, node: str, last: int, wall: Callable[[], float], entropy: Callable[[int], bytes]) -> None:
         self.last = last
-        """Number of the newest event."""
+        """Number of this node's newest event in the journal. The next encoded event gets `last + 1`."""
         self._node = node
         self._wall = wall
         self._entropy = entropy
         self._incarnations: dict[str, RoomIncarnation] = {}
         self._no_room = RoomIncarnation(self._new_id("ND"), "", 0)
-        """Placeholder that provides the id and sequence numbers for events that do not belong to an open room."""
+        """Stand-in room incarnation, which provides the `sid` and sequence numbers of events that belong to no open room."""
 
     def encode(self, observed: ObservedEvent) -> JournalRecord:
         incarnation = self._no_room if observed.is_independent else self._incarnations.get(observed.room)
@@ -88,7 +88,10 @@ class EventEncoder:
                 return self._record(incarnation, observed, event, ends or observed.is_independent)
 
     def encode_again(self, incarnation: RoomIncarnation, seq: int, event: bytes) -> JournalRecord:
-        """Encode an event that the room's former owner may not have sent to all receivers, with a new number of this node."""
+        """Return a journal record for an event taken over from a room's former owner, which may not have delivered the event.
+
+        The event keeps its id and its sequence number `seq` in the room, and gets this node's next event number.
+        """
         webhook_event = msgspec.json.decode(event, type=WebhookEvent)
         self.last += 1
         webhook_event.number = self.last

@@ -22,7 +22,10 @@ CONTENT_TYPE: Final = "application/webhook+json"
 SIGNATURE_REJECTED: Final = frozenset({400, 401, 403})
 """Status codes with which receivers reject a signature that they cannot verify."""
 INTERNAL_ERROR: Final = 500
-"""Status code of receivers that crash on an invalid signature. Counts as a rejected signature until the first success."""
+"""HTTP status of receivers that crash on a signature they cannot verify.
+
+Until a webhook has been accepted, this status makes the node try the signature with the next variant of the secret.
+"""
 
 BUSY: Final = frozenset({HTTPStatus.TOO_MANY_REQUESTS, HTTPStatus.SERVICE_UNAVAILABLE})
 MAX_RETRY_AFTER_SECONDS: Final = 3_600.0
@@ -45,10 +48,11 @@ class HttpDelivery(Delivery):
         sign: Callable[[bytes], Sequence[str]],
         convert: EventConverter | None = None,
     ) -> None:
-        """Create the delivery to one receiver.
+        """Create the delivery of webhooks to `url`. `name` identifies the receiver in logs and metrics.
 
-        `name` is for logs and metrics. `sign` returns a signature for each variant of the secret (with and without
-        quotes or white space). Without `convert`, the receiver gets events in the format of the journal.
+        `body` reads an event from the journal, and `settle` removes an event from the receiver's queue there. `sign` returns a
+        signature for each variant of the secret (with and without quotes or white space). Without `convert`, the receiver gets
+        events in the format of the journal.
         """
         super().__init__(url, name, settings, body, settle)
         self.url = url

@@ -63,7 +63,7 @@ class JoinAuthorizer:
 
     @property
     def failure(self) -> str:
-        """Reason why the last request failed; empty if it succeeded or was long ago."""
+        """Reason why the last request to the application (auth.ask) failed; empty if the request succeeded or was long ago."""
         is_recent = time.monotonic() - self._failed_at < FAILURE_REPORT_SECONDS
         return self._failure if is_recent and self.is_configured else ""
 

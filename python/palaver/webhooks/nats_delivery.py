@@ -54,7 +54,10 @@ class NatsDelivery(Delivery):
     def __init__(
         self, events: EventSettings, node: str, settings: WebhookSettings, body: ReadEvent, settle: MarkDone
     ) -> None:
-        """Create the delivery without connecting. Raises StartError if the NATS client is not installed."""
+        """Create the delivery without connecting. Raises StartError if the NATS client is not installed.
+
+        `body` reads an event from the journal, and `settle` removes an event from the NATS queue there.
+        """
         require_client("events", events)
         super().__init__(NATS_RECEIVER, events.nats_subject, settings, body, settle)
         self.waiting_reason = "the first connection attempt has not finished"

@@ -38,7 +38,7 @@ IsElsewhere = Callable[[RoomIncarnation], Awaitable[bool]]
 SentElsewhere = Callable[[RoomIncarnation], Awaitable[Collection[str]]]
 JOURNAL_FILE: Final = "events.sqlite"
 MAX_WRITE_WAIT_SECONDS: Final = 1.0
-"""Maximum time that a reader waits for the latest events to be stored, in seconds. A disk needs milliseconds."""
+"""Maximum time that a query for a room's events waits until the latest ones are in the journal, in seconds."""
 HELP: Final = {
     "pending": "Events waiting for delivery, counted for each URL.",
     "sent": "Events answered with 2xx.",
@@ -72,13 +72,16 @@ class UnconfirmedEvents:
         self._body = body
         self._settle = settle
         self._waiting: dict[str, list[tuple[Delivery, int, float]]] = {}
-        """Held-back events by the `sid` of their room incarnation, oldest first for each receiver."""
+        """Unsent events from before the crash, by the `sid` of their room incarnation, oldest first for each receiver."""
 
     def add(self, delivery: Delivery, number: int, sid: str, created: float) -> None:
         self._waiting.setdefault(sid, []).append((delivery, number, created))
 
     async def drop_sent(self, sid: str, sent: Collection[str]) -> None:
-        """Drop the events of a room incarnation that another node has sent. The caller must then call `release` for the rest."""
+        """Drop the pre-crash events of room incarnation `sid` whose ids are in `sent`, because another node has sent them since.
+
+        The caller must then call `release` for the remaining events.
+        """
         for event in self._waiting.get(sid, [])[:]:
             delivery, number, _ = event
             body = await self._body(number)
@@ -87,12 +90,12 @@ class UnconfirmedEvents:
                 self._settle((delivery.receiver, number))
 
     def release(self, sid: str) -> None:
-        """Queue the held-back events of a room incarnation for delivery."""
+        """Queue the unsent events from before the crash for delivery, for the room incarnation `sid`."""
         for delivery, number, created in self._waiting.pop(sid, ()):
             delivery.add(number, sid, created)
 
     def release_all(self, exceptions: Collection[str] = ()) -> None:
-        """Queue all held-back events for delivery, except those of the room incarnations in `exceptions`."""
+        """Queue all unsent events from before the crash for delivery, except those of the room incarnations in `exceptions`."""
         for sid in [*self._waiting]:
             if sid not in exceptions:
                 self.release(sid)
@@ -115,7 +118,7 @@ class EventRetention:
     def __init__(self, receivers: int) -> None:
         self._confirmations = receivers + 1
         self._retained: dict[int, _RetainedEvent] = {}
-        """Retained events by their number at this node, oldest first."""
+        """Events kept in their room's replicated state until they are stored and delivered, by event number, oldest first."""
         self._bytes = 0
 
     def add(self, number: int, seq: int, event: bytes, room: UndeliveredEvents) -> None:
@@ -126,7 +129,7 @@ class EventRetention:
             self._release(next(iter(self._retained)))
 
     def confirm(self, number: int) -> None:
-        """Record that an event has reached one receiver or the disk."""
+        """Record that event `number` has reached one receiver or the disk. After the last one, stop replicating the event."""
         event = self._retained.get(number)
         if event is not None:
             event.missing_confirmations -= 1
@@ -180,7 +183,7 @@ class Webhooks:
         self._secret = secret
         self._journal_writer = JournalWriter(journal, settings.queue_events, self._written)
         self.newest = journal.last()
-        """Number of the newest stored event."""
+        """Number of the newest room event in this node's journal. Events are numbered consecutively."""
         self._encoder = EventEncoder(node, self.newest, time.time, os.urandom)
         self._events_stored = asyncio.Event()
         self._http_deliveries = [
