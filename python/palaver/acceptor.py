@@ -59,7 +59,7 @@ class Acceptor:
     """
 
     reserved_descriptors = RESERVED_DESCRIPTORS
-    """Number of file descriptors that connections of this acceptor cannot use."""
+    """Number of file descriptors that this acceptor leaves free for the rest of the process, by pausing early."""
     max_accepts_per_turn = MAX_ACCEPTS_PER_TURN
 
     def __init__(self, taken: Callable[[socket.socket, Address], None]) -> None:
@@ -161,5 +161,8 @@ class Acceptor:
 
 
 def lowest_reserved_descriptor(reserved: int) -> int:
-    """Return the lowest reserved file descriptor. The kernel always assigns the lowest free one."""
+    """Return the lowest of the last `reserved` descriptors below the open-file limit, which connections must not use.
+
+    The kernel always assigns the lowest free descriptor, so a descriptor from this number on means that the rest is used up.
+    """
     return max(1, resource.getrlimit(resource.RLIMIT_NOFILE)[0] - reserved)

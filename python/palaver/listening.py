@@ -15,7 +15,7 @@ BACKLOG: Final = 128
 """Default number of connections that wait in the kernel."""
 
 PORT_FLAGS: Final = {"gateway": "--port", "http": "--http-port", "cluster": "--gossip-port"}
-"""Option of `palaver dev` and `palaver serve` for the port in each group of settings."""
+"""Command-line option that sets the port of each group of settings, for the advice in "port is taken" errors."""
 
 Address = tuple[Any, ...]
 

@@ -347,7 +347,7 @@ def _read_table() -> None:
 _read_table()
 
 PACKAGES: Final = {name.rpartition(".")[0] for name in MOVED}
-"""Packages of the old modules. Packages that no longer exist are created empty."""
+"""Parent packages of the old module names. Those that no longer exist are created empty, so that old imports work."""
 
 
 class MovedModuleFinder(MetaPathFinder, Loader):

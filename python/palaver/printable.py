@@ -6,7 +6,7 @@ import re
 from typing import Final
 
 UNPRINTABLE: Final = re.compile("[\\x00-\\x1f\\x7f-\\x9f\\u2028-\\u202e\\u2066-\\u2069\\ud800-\\udfff]")
-"""Control characters, line separators, characters that change the text direction, and lone surrogates."""
+"""Pattern of the characters to escape for terminals: control characters, line separators, bidi overrides, lone surrogates."""
 
 
 def printable(text: str, *, lines: bool = False) -> str:

@@ -179,7 +179,10 @@ JobFunction = Callable[[Job], Coroutine[Any, Any, object]]
 
 
 class Worker:
-    """Worker that runs each job as a task. `options` are those of `palaver.client.connect`."""
+    """Worker that registers with a node under an agent name, accepts job offers, and runs `function` as a task for each job.
+
+    `options` are those of `palaver.client.connect`.
+    """
 
     def __init__(
         self, name: str, function: JobFunction, *, url: str, token: Token, max_jobs: int = 10, **options: Any
@@ -195,7 +198,7 @@ class Worker:
         self._outcomes: deque[tuple[float, Job]] = deque(maxlen=MAX_REPORTED_OFFERS)
         """Jobs whose function ended without joining the room, each with the monotonic time of the end, in seconds."""
         self._has_news = asyncio.Event()
-        """Event that triggers the next report early, set when a job starts or ends without joining."""
+        """Signal to send the next `reportAgent` heartbeat early. Set when a job starts, or ends without joining its room."""
 
     @property
     def jobs(self) -> list[Job]:
@@ -218,7 +221,10 @@ class Worker:
                 await asyncio.wait(self._jobs)
 
     async def _serve(self) -> None:
-        """Join the registry room and accept job offers until that session ends. Running jobs have their own sessions."""
+        """Join the room `agents:<name>`, in which the node offers jobs to workers, and accept offers until that session ends.
+
+        Running jobs are not affected, because they have their own sessions.
+        """
         async with Client(self._url, self._token, **self._options) as client:
             await client.join(f"agents:{self.name}", subscribe="none")
             log.info("registered as %s at %s", self.name, client.url)
@@ -231,7 +237,7 @@ class Worker:
                 reports.cancel()
 
     def _accept(self, job: Job) -> None:
-        """Start the function for an offer, unless the worker is full or has started this attempt already."""
+        """Run the worker's function for an offered job, unless the worker is full or already runs this attempt of the job."""
         is_repeat = any((known.id, known.attempt) == (job.id, job.attempt) for known in self._jobs.values())
         if len(self._jobs) < self._max_jobs and not is_repeat:
             task = asyncio.create_task(self._execute(job), name=f"job {job.id}")
