@@ -114,7 +114,7 @@ class NodeMetadata:
     region: Final[str]
     """Region, for example ``eu-west``."""
     zone: Final[str]
-    """Zone within the region. Nodes of one zone tend to fail together."""
+    """Failure zone within the region, such as one building. Nodes of one zone tend to fail together."""
     def __eq__(self, other: object, /) -> bool: ...
     def __hash__(self) -> int: ...
 
@@ -292,7 +292,7 @@ class Merged:
     """Encoded records that were new to the table. Forwarding only these has the same effect as forwarding all."""
     @property
     def changed(self) -> Members:
-        """Current rows of the changed members."""
+        """Current ``(incarnation, status, last_heartbeat)`` of the members that the merge has changed, by node id."""
     @property
     def equivocations(self) -> list[tuple[NodeRecord, NodeRecord]]:
         """Pairs of different records that a node has signed for the same time, which prove that it is faulty or malicious."""
@@ -752,7 +752,7 @@ class LinkPipe:
     client_link: ClientLink | None
     """Native handler that sees each received message first. ``read`` returns only the messages that are left for Python."""
     ferry: ClientLink | None
-    """Earlier name of ``client_link``."""
+    """Alias of ``client_link`` (the native handler of received messages) for programs of earlier releases."""
     @property
     def waiting(self) -> int:
         """Number of queued bytes that have not been written to the socket yet."""
@@ -766,10 +766,10 @@ class LinkPipe:
         Return whether the queue is empty. Raise OSError for a broken socket, or what ``PairwiseLinks.seal`` raises.
         """
     def read(self) -> list[bytes] | None:
-        """Read up to 256 KiB from the socket, and return the complete messages that need the slow path.
+        """Read up to 256 KiB from the socket, and return the complete messages that Python must handle.
 
-        ``client_link`` handles the messages up to the first that it cannot; all from there on are returned. Return None if the
-        other side has closed the connection.
+        ``client_link`` handles messages natively up to the first that it cannot; all from there on are returned. Return None if
+        the other side has closed the connection.
 
         Raise OSError for a broken socket, and CoreError for invalid data, after which nothing more can be read.
         """
@@ -885,7 +885,7 @@ class ClusterDriver:
         thread's CPU time ``cpu_seconds``.
         """
     def root(self) -> bytes:
-        """Return a digest of 16 bytes that is equal on two nodes exactly if their views are."""
+        """Return a 16-byte digest of the membership view, which is equal on two nodes exactly if their views are equal."""
     def set_vitals(self, *, load: int = 0, sessions: int = 0, draining: bool = False) -> None:
         """Set the node's load, in thousandths of its capacity (0 to 65,535), and its sessions.
 
@@ -911,7 +911,7 @@ class ClusterDriver:
         administrators: Sequence[bytes] | None = None,
         ticket: bytes | None = None,
     ) -> None:
-        """Replace the admission rules, and announce a new ``ticket`` of this node if there is one.
+        """Replace the rules for which nodes may join, and announce a new admission ``ticket`` of this node if there is one.
 
         Members stay until their records are signed again, within about two and a half hours. To remove a node immediately, ban
         it. Raise ArgumentError if the rules would admit everybody and other machines can reach this node.
@@ -992,7 +992,7 @@ class ProductionNode:
         """Counters of the engine, named as in ClusterDriver.counters."""
     @property
     def root(self) -> bytes:
-        """Digest of 16 bytes that is equal on two nodes exactly if their views are."""
+        """Digest of the membership view, 16 bytes. Equal on two nodes exactly if their views are equal."""
     def members(self) -> list[Member]:
         """Return all members sorted by id, including this node."""
     def update_status(
@@ -1244,20 +1244,21 @@ class OfferAnswer:
     has_early: bool
     """Whether ICE candidates arrived before their offer. Python must then relay the next offer, followed by the candidates."""
     is_guarded: bool
-    """Whether each SDP must be checked against the peers' media permissions. Offers and answers then bypass the fast path."""
+    """Whether each SDP must be checked against the peers' media permissions. Python then relays offers and answers itself."""
     is_over: bool
-    """Whether one of the peers has left."""
+    """Whether the peer-to-peer connection has ended, because one of the peers has left the room."""
     news: list[Any] | None
-    """Shared list of negotiations whose state Python must still replicate to another node. The fast path appends this object
-    after a change that it could not replicate itself."""
+    """Replication backlog that a room's negotiations share. The native relay appends this OfferAnswer after a state change that
+    it could not replicate itself, so that Python sends the state to the room's replica."""
     def take_offer(self, by_larger: bool, generation: int, /) -> Literal["new", "glare", "repeat", "yields", "stale"]:
-        """Process an offer, and return what to do with it. ``by_larger`` is whether the peer with the larger id sent it.
+        """Apply an SDP offer to the negotiation state, and return whether to deliver the offer or why not.
 
-        ``new`` and ``glare`` must be delivered; the latter replaces the other peer's open offer. ``repeat``: delivered before.
-        ``yields``: the other peer's open offer has precedence. ``stale``: outdated generation.
+        ``by_larger`` is whether the peer with the larger id sent the offer. ``new`` and ``glare`` must be delivered; the latter
+        replaces the other peer's open offer. ``repeat``: delivered before. ``yields``: the other peer's open offer has
+        precedence. ``stale``: outdated ``generation`` (negotiation round).
         """
     def take_answer(self, by_larger: bool, generation: int, /) -> Literal["new", "repeat", "unasked", "stale", "ahead"]:
-        """Process an answer, and return what to do with it.
+        """Apply an SDP answer to the negotiation state, and return whether to deliver the answer or why not.
 
         ``new`` must be delivered. ``repeat``: delivered before. ``unasked``: the other peer has no open offer.
         ``stale`` or ``ahead``: the open offer has a later or an earlier generation.
@@ -1269,11 +1270,12 @@ class Listener:
 
     def __new__(cls, *_: object) -> Self: ...
     sink: Any
-    """Destination of events: an Outbox, or an object with ``send_frame``, ``binary`` and ``is_slow``; None while disconnected."""
+    """Client connection that receives the room's events; None while disconnected. An Outbox, or an object with ``send_frame``,
+    ``binary`` and ``is_slow``."""
     last_seq: int
     """Sequence number of the last event sent to this listener."""
     corked: bool
-    """Whether events are held back instead of being sent to ``sink``."""
+    """Whether events wait in the room's log instead of going to the client, because a reply, as to a join, must be sent first."""
 
 def tell_all(
     listeners: list[_L],
@@ -1286,8 +1288,8 @@ def tell_all(
 ) -> list[_L]:
     """Send the room event with sequence number ``seq`` to all listeners except ``but``. Takes 0.05 µs per listener.
 
-    Return the listeners that did not get the event: those without a sink, corked ones, and those that already have this
-    event or a later one.
+    Return the listeners that did not get the event: those that are disconnected, hold events back (``corked``), or already have
+    this event or a later one.
 
     ``frame(binary)`` creates the frame for listeners that have the previous event, ``frame_after(binary, last)`` for those whose
     last received event is the older ``last``. Each distinct frame is created only once. Without ``frame_after``, the latter
@@ -1296,7 +1298,7 @@ def tell_all(
 
 @final
 class FastPaths:
-    """Limits, clock and counters that all fast paths of a node share."""
+    """Limits, clock and counters that the native message handlers (FastPath) of all clients of a node share."""
 
     def __new__(
         cls,
@@ -1305,10 +1307,10 @@ class FastPaths:
         seconds: Mapping[str, Histogram],
         unless: Sequence[list[Any]],
     ) -> FastPaths:
-        """Create the shared state of a node's fast paths.
+        """Create the state that the native message handlers (FastPath) of all clients of a node share.
 
-        ``calls`` and ``seconds`` contain the number and durations of requests by method. While a list in ``unless`` is
-        not empty, all messages take the slow path.
+        ``calls`` and ``seconds`` collect the number and durations of requests by method. ``unless`` suspends native handling:
+        while one of its lists is not empty, such as that of injected faults, Python handles all messages.
         """
     def limit(
         self,
@@ -1320,9 +1322,9 @@ class FastPaths:
         large_bytes: int,
         large: tuple[RateLimit, int],
     ) -> None:
-        """Set the size limits and rate limits for relayed offers, answers and candidates.
+        """Set the size limits and rate limits for natively relayed offers, answers and candidates.
 
-        Until this call, all messages take the slow path. Each rate limit is paired with its index in a client's lists of bucket
+        Until this call, Python handles all messages. Each rate limit is paired with its index in a client's lists of bucket
         states (``place`` and ``meters`` of ``RateLimit.admit``). Messages above ``large_bytes`` are charged by their size to the
         last list, at the rate ``large``.
         """
@@ -1335,10 +1337,10 @@ class FastPaths:
         seconds: Histogram,
         has_news: Callable[[Any], object],
     ) -> None:
-        """Answer heartbeats on the fast path. ``wall`` returns Unix time in seconds.
+        """Answer client heartbeats natively, without running Python code. ``wall`` returns Unix time in seconds.
 
-        A heartbeat takes the slow path if ``has_news(sink)`` says that the client needs a new list of nodes, or if the heartbeat
-        acknowledges events beyond the sender's attributes ``seq_seen`` and ``seq_done``.
+        Python still handles a heartbeat if ``has_news(connection)`` says that the client needs a new list of nodes, or if the
+        heartbeat acknowledges events beyond ``seq_seen`` and ``seq_done`` of the client's session.
         """
 
 @final
@@ -1364,18 +1366,19 @@ class FastPath:
         meters: Sequence[list[float]],
         find: Callable[[str, str], tuple[OfferAnswer, Listener] | None],
     ) -> FastPath:
-        """Create the fast path of a client that has joined a room.
+        """Create the native message handler of a client that has joined a room.
 
-        ``sink`` gets the replies; once the sender has another sink, all messages take the slow path. ``find(transport,
-        to)`` returns the offer/answer state with a peer, and its listener. The result is cached until the connection has ended.
+        ``sender`` is the client's session, and ``sink`` its connection, which gets the replies. Once the session has another
+        connection, Python handles all messages. ``find(transport, to)`` returns the offer/answer state with the peer ``to``, and
+        that peer's session. The result is cached until the peer connection has ended.
         """
     def pass_on(self, message: bytes, /) -> bool:
-        """Handle one client message on the fast path. Return False, with nothing changed, if it needs the slow path."""
+        """Relay or answer one client message natively. Return False, with nothing changed, if Python must handle the message."""
     def take(self, buffer: bytearray | memoryview, size: int, max_payload: int, /) -> tuple[int, int, int]:
-        """Handle messages at the start of the first ``size`` bytes read from a client's WebSocket.
+        """Handle natively the messages at the start of the first ``size`` bytes read from a client's WebSocket.
 
-        The messages are those that ``take_messages`` finds. Return the length of their frames in bytes, their number,
-        and the length of their payloads in bytes.
+        Only messages that ``take_messages`` would return are considered. For the handled messages, return the length of their
+        frames in bytes, their number, and the length of their payloads in bytes.
         """
 
 @final
@@ -1427,29 +1430,34 @@ class LogTail:
         """Append an encoded event for the recipient ``to``. Takes 0.15 µs for 2 KB. The ring buffer grows by 1/16 at a time."""
 
     def report(self, names: list[str] | None, name: str, /) -> None:
-        """Enable dirty tracking: append ``name`` to ``names`` at the first change after each ``settle``. None disables it."""
+        """Track whether the room has changes that need replication, as a dirty flag.
+
+        ``names`` is a shared list of dirty rooms, or None to stop tracking. The log appends the room's ``name`` to the list at
+        its first change, and again only after ``settle`` has cleared the flag.
+        """
 
     def stir(self) -> None:
-        """Mark the log as dirty, for a change of the room that adds no entry (see ``report``)."""
+        """Mark the room as needing replication, after a change that adds no entry to the log (see ``report``)."""
 
     def settle(self) -> None:
-        """Clear the dirty flag, so that the next change is reported again (see ``report``)."""
+        """Clear the dirty flag when the room's changes are replicated, so that the next change lists the room as dirty again."""
 
     def follow(self, copies: RelayCopies | None, name: str, /) -> None:
-        """Mark the log's replica on another node as up to date, and replicate further frames as they are appended.
+        """Mark the log's replica on another node as up to date, and replicate further relayed SDP and candidates natively.
 
-        These frames are queued in ``copies`` under the room's ``name``, and do not mark the log as dirty.
+        Frames from ``keep_frame`` and the FastPath are then queued in ``copies``, the queue for the replica's node, under the
+        room's ``name``. They do not mark the log as dirty.
 
-        Any other entry makes the replica outdated until the caller has updated it and calls this method again.
-        Pass None for ``copies`` if there is no replica any more.
+        Any other entry makes the replica outdated until the caller has updated it and calls this method again. Pass None for
+        ``copies`` if there is no replica any more.
         """
 
     @property
     def copied(self) -> int | None:
-        """Number of the last replicated entry; None without a replica."""
+        """Sequence number of the last entry that was sent to the room's replica on another node; None without a replica."""
 
     def leap(self, seq: int, /) -> None:
-        """Drop all entries, and continue with the number after ``seq``."""
+        """Skip ahead in the sequence numbers: drop all entries, and give the next entry the number ``seq + 1``."""
 
     def shorten(self, entries: int, /) -> None:
         """Drop the oldest entries until at most ``entries`` are left. An empty log frees its buffer."""
@@ -1464,26 +1472,29 @@ class RelayCopies:
     """Queue of relayed offers, answers and candidates for the room replicas on another node."""
 
     def __new__(cls, link: ClientLink, /) -> RelayCopies:
-        """Create the queue for the link to one node. Records enter the link's LinkPipe at once, or else wait for ``leave``."""
-    def leave(self) -> bool:
-        """Send the records queued since the last call, in messages of at most 64 KiB or one record.
+        """Create the replication queue for the link to one node.
 
-        Return whether there were any; then the caller must flush the link. Must be called at the end of a loop iteration, before
-        the relayed offers, answers and candidates are written to clients.
+        Events enter the link's LinkPipe at once. If the link has no pipe, they are buffered until ``leave`` sends them.
+        """
+    def leave(self) -> bool:
+        """Send the queued offers, answers and candidates to the replicas' node, in messages of at most 64 KiB or one event.
+
+        Return whether any were queued since the last call; then the caller must flush the link. Must be called at the end of a
+        loop iteration, before these events are written to clients.
         """
 
 @disjoint_base
 class ClientLink:
-    """Fast path for the link to another node: messages from and to clients, and relayed events for replicas."""
+    """Native handler of the link to another node, which passes on client messages and replicated events without Python code."""
 
     def __new__(
         cls, member: object, send: Callable[[bytes], object], pipe: LinkPipe | None, copies: dict[str, Any]
     ) -> Self:
-        """Create the fast path of a link. Messages are sent over ``pipe``, or by calling ``send`` without one.
+        """Create the native handler of the link to ``member``. Messages go over ``pipe``, or through ``send`` without a pipe.
 
-        ``copies`` contains the replicas by room. A replica has an ``owner``, from which alone relays are accepted, a ``log``
-        (LogTail), and ``progress``, a dict for the state of peer connections (``OfferAnswer.progress``). Each key joins
-        transport, smaller and larger peer id with newlines.
+        ``copies`` contains this node's replicas by room, to which replicated SDP and candidates are appended. A replica has an
+        ``owner``, the only accepted sender, a ``log`` (LogTail), and ``progress``, a dict for the state of peer connections
+        (``OfferAnswer.progress``). Each key joins transport, smaller and larger peer id with newlines.
         """
     remote_clients: Final[dict[int, Any]]
     """Clients that are connected to the other node and use this node's rooms, by that node's client number. A client's messages
@@ -1491,19 +1502,21 @@ class ClientLink:
     proxies: Final[dict[int, ClientProxy]]
     """Clients that are connected to this node and use rooms that the linked node owns, by client number."""
     def take(self, message: bytes, /) -> bool:
-        """Handle a message of the other node.
+        """Handle a client's message or a replicated event from the linked node natively.
 
-        Return False, with nothing changed, for a message that needs the slow path. Raise DecodeError for malformed
-        relays.
+        Return False, with nothing changed, if Python must handle the message. Raise DecodeError for malformed replicated events.
         """
     def flush(self) -> bool:
-        """Write queued messages as ``LinkPipe.write`` does. Return False without a pipe."""
+        """Write the messages queued for the linked node without blocking, and return whether none remain.
+
+        Return False if the link has no LinkPipe. Raise what ``LinkPipe.write`` raises.
+        """
     def tell(self, client: int, outbox: Outbox, /) -> None:
         """Send the frames queued in a remote client's outbox to the node that the client is connected to."""
 
 @disjoint_base
 class ClientProxy:
-    """Fast path for a client whose room another node owns.
+    """Native forwarder of a local client's messages to the node that owns the client's room.
 
     Forwards JSON requests with a numeric id, and notifications. The client's HeartbeatCache answers heartbeats if possible.
     Instances are immutable.
@@ -1512,7 +1525,10 @@ class ClientProxy:
     def __new__(
         cls, link: ClientLink, client: int, sink: object, dialogue: Dialogue, heartbeats: HeartbeatCache
     ) -> Self:
-        """Create the proxy of a local client, which has the number ``client`` on ``link``. ``sink`` gets the client's frames."""
+        """Create the proxy that forwards a local client's messages over ``link`` to the owner of the client's room.
+
+        ``client`` is the client's id on the link, and ``sink`` its connection, which gets the owner's frames.
+        """
     def pass_on(self, message: bytes, /) -> bool: ...
     def take(self, buffer: bytearray | memoryview, size: int, max_payload: int, /) -> tuple[int, int, int]: ...
 
@@ -1529,7 +1545,7 @@ class HeartbeatCaches:
         owner_hears: float,
         at_most: float,
     ) -> Self:
-        """Create the shared data of a node's HeartbeatCaches.
+        """Create the state that all HeartbeatCache objects of a node share to answer heartbeats for rooms on other nodes.
 
         ``doors`` returns the node URLs that are announced to clients, ``wall`` Unix time in seconds. ``calls`` counts
         requests by method.
@@ -1551,15 +1567,19 @@ class HeartbeatCache:
 
 @disjoint_base
 class Dialogue:
-    """Base class that tracks the unanswered requests and the last event of a client whose room is on another node."""
+    """Base class that tracks the unanswered requests and the last event of a client whose room is on another node.
+
+    With this state, the client can continue at a new owner of the room without reconnecting.
+    """
 
     MAX_UNANSWERED: Final[int]
-    """Maximum number of stored unanswered requests. Only a malicious client exceeds it."""
+    """Maximum number of unanswered requests that are stored to be repeated at a new room owner. Only a malicious client exceeds
+    it."""
     def __new__(cls, *_: object, **__: object) -> Self: ...
     last_seq: int | None
-    """Number of the last event sent to the client; None before the join."""
+    """Sequence number of the last room event sent to the client; None before the join."""
     unanswered: Final[dict[int | str | None, bytes]]
-    """Unanswered messages by request id."""
+    """Client messages that the room's owner has not answered yet, by request id. They are sent again if the room moves."""
     def keep(self, id: int | str | None, message: bytes, /) -> None: ...
     def keep_plain(self, message: bytes, /) -> bool:
         """Store a client's request as unanswered, if it is JSON that starts with ``jsonrpc`` and a numeric ``id``.
@@ -1567,7 +1587,10 @@ class Dialogue:
         Return whether the message has this form, or is a notification, which is not stored.
         """
     def hear_plain(self, frame: bytes, /) -> bool:
-        """Update ``last_seq`` or ``unanswered`` from an event or reply for the client. Return False if Python must decode it."""
+        """Track a frame on its way to the client: note an event's sequence number, or mark a reply's request as answered.
+
+        Return False if the frame is not JSON in the usual form, so that Python must decode it.
+        """
 
 def rendezvous(key: bytes | str, weights: dict[str, int], count: int = 1) -> list[str]:
     """Return the owner of ``key`` among the nodes of ``weights``, and its successors: at most ``count`` node ids.
@@ -1588,12 +1611,13 @@ class Outbox:
 
     def __new__(cls, outboxes: Outboxes[Any], /) -> Self: ...
     descriptor: int
-    """Socket descriptor; negative (the default) if only a transport may write. Must stay open while ``is_clear``."""
+    """File descriptor of the client's socket for native writes; negative (the default) if only the asyncio transport may write.
+    Must stay open while ``is_clear`` is True."""
     is_clear: bool
-    """Whether frames may be queued and written directly (the default). Must be False while the socket closes
-    or a transport has buffered data."""
+    """Whether frames may be queued and written straight to the socket (the default). Must be False while the socket closes or its
+    asyncio transport has buffered data."""
     is_slow: bool
-    """Whether the client reads too slowly, so that the fast path relays nothing to it. Set by the subclass."""
+    """Whether the client reads too slowly, so that no SDP or candidates are relayed to it natively. Set by the subclass."""
     binary: bool
     """Whether the client gets binary frames instead of text."""
     @property
@@ -1601,20 +1625,23 @@ class Outbox:
         """Number of queued bytes, including frame headers."""
 
     def send_frame(self, frame: bytes, droppable: bool = False) -> bool:
-        """Queue a complete frame (RFC 6455 § 5.2).
+        """Queue a complete WebSocket frame for the client (RFC 6455 § 5.2), and return whether the frame was accepted.
 
-        Return whether the frame was accepted. ``admit_frame`` decides if ``is_clear`` is False or the queue would
-        exceed ``long_bytes``.
+        ``admit_frame`` decides if the socket is closing or has a backlog (``is_clear`` is False), or if the queue would exceed
+        ``long_bytes``.
         """
 
     def admit_frame(self, size: int, droppable: bool, /) -> bool:
-        """Return whether to queue a frame although the queue is long or the socket is not clear. The base class returns False."""
+        """Return whether to queue a frame although the queue is long, or the socket is closing or has a backlog.
+
+        Subclasses override this hook to apply backpressure. The base class returns False.
+        """
 
     def push_frame(self, frame: bytes, /) -> None:
         """Queue a WebSocket control frame, regardless of the queue's limits and without counting it as a message."""
 
     def flush_soon(self) -> None:
-        """Mark the outbox for the next flush. Queueing a frame does the same."""
+        """Include this outbox in the next ``Outboxes.flush``, which writes to the sockets. Queueing a frame does the same."""
 
     def take_frames(self) -> bytes:
         """Dequeue about ``piece_bytes`` of the oldest frames, for writing through an asyncio transport. Return b"" if empty."""

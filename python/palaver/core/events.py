@@ -25,7 +25,7 @@ class MemberChange:
 
 
 Change = MemberChange
-"""Earlier name of MemberChange, which the native core also uses."""
+"""Alias of MemberChange for programs of earlier releases. The native core also looks the class up by this name."""
 
 
 @dataclass(frozen=True, slots=True)

@@ -6,7 +6,7 @@ Status: TypeAlias = Literal["alive", "suspect", "unreachable", "dead", "left", "
 """Status of a member. Of two statements with the same incarnation, the one later in this list wins."""
 
 Priority: TypeAlias = Literal["refutation", "gone", "suspect", "alive", "application"]
-"""Priority with which a change is gossiped, most urgent first."""
+"""Priority with which a change is gossiped. The values are listed from most to least urgent."""
 
 Row: TypeAlias = tuple[int, Status, float]
 """State of a member: incarnation (0 to 2**61 - 1), status, and last heartbeat (local monotonic clock in seconds, 0.0 for
