@@ -14,7 +14,10 @@ from palaver.native import ClientLink
 
 
 class ClientLinks(dict[NodeIncarnation, ClientLink]):
-    """Native fast-path links by cluster member. The links append replicated SDP and ICE candidates directly to `replicas`."""
+    """Native handlers of the links to other nodes, by member, which pass on client traffic without running Python code.
+
+    The handlers append replicated SDP and ICE candidates directly to `replicas`.
+    """
 
     def __init__(self, links: Links, replicas: dict[str, Any]) -> None:
         super().__init__()

@@ -22,7 +22,7 @@ RequestHandler = Callable[[bytes, Callable[[int, bytes], None]], None]
 """Function that answers another member's request. Gets the request, and a callback for the HTTP status and the body, which
 must fit into one message of a link."""
 ReplyCallback = Callable[[wire.RoomReply | None], None]
-"""Callback for an answer, or None after a timeout."""
+"""Callback for another member's reply to an admin request or client query. Gets None after a timeout."""
 OwnerReplyCallback = Callable[[NodeIncarnation | None, wire.RoomReply | None], None]
 """Callback for a room's owner and its answer. The owner is None if it could not be found, and
 NO_OWNER if the room does not exist."""
@@ -44,7 +44,7 @@ class OwnerRequests:
         self._later = later
         self._numbers = count(1)
         self._pending: dict[int, tuple[NodeIncarnation, ReplyCallback]] = {}
-        """Pending requests: member and callback by number."""
+        """Requests that await a reply, by request number: the member that was asked, and the callback for the reply."""
 
     def send(
         self, member: NodeIncarnation, request: bytes, on_reply: ReplyCallback, room: str = "", by_client: bool = False

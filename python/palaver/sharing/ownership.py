@@ -34,10 +34,13 @@ class LocalRooms(Protocol):
 
     @property
     def epoch(self) -> int:
-        """Highest room epoch (incarnation number) that this node has assigned or that another member has reported."""
+        """Highest room epoch that this node has assigned or that another member has reported.
+
+        The epoch is a number that tells a room from earlier rooms with the same name.
+        """
 
     def begin_above(self, epoch: int) -> None:
-        """Make sure that all rooms opened from now on get an epoch above the given one."""
+        """Give all rooms opened from now on an epoch above the given one, to tell them from earlier rooms with the same names."""
 
     def open_replica(self, replica: Replica) -> None:
         """Open a room from a replica. Its participants reconnect by themselves."""
@@ -52,7 +55,10 @@ class LocalRooms(Protocol):
         """Give up a room that has two owners: send its state to the winning `owner`, and redirect all participants there."""
 
     def replicate_again(self, room: str) -> None:
-        """Send a complete replica after this node's term has increased. The successor may have rejected the previous one."""
+        """Send the room's whole state to its standby node again, after this node's ownership term has increased.
+
+        The standby node may have rejected the previous replica in favour of another owner's.
+        """
 
     def return_suspended(self, room: str, owner: NodeIncarnation) -> None:
         """Send a room that this node closed on the smaller side of a partition to `owner`, which has continued the room."""
@@ -67,7 +73,7 @@ class _Claim(Struct):
 
     unanswered: set[NodeIncarnation]
     newest_version: tuple[int, int] = (0, 0)
-    """Term and sequence number of the newest replica that a member has reported."""
+    """Ownership term and last event number of the newest replica of the claimed room that a member has reported."""
     holder: NodeIncarnation | None = None
     """Member that has reported the newest replica; None once the replica has been requested."""
     has_unreachable_owner: bool = False
@@ -92,7 +98,7 @@ class Ownership:
         self._members: frozenset[NodeIncarnation] = frozenset()
         """Other members with a link to this node."""
         self._weights: dict[str, int] = {}
-        """Weights of the nodes that may own rooms."""
+        """Weights for rendezvous hashing (shares of new rooms) of the nodes that may own rooms, by node id."""
         self._is_settled = False
         self.is_cut_off = False
         """Whether this node must not own rooms, because it may be on the smaller side of a partition."""
@@ -122,7 +128,7 @@ class Ownership:
         return self._first_member(room) == self._me
 
     def term(self, room: str) -> int:
-        """Return this node's term as the room's owner, or 0 if it does not own the room."""
+        """Return this node's ownership term for the room, which increases with each new owner, or 0 if it is not the owner."""
         return self._owned_terms.get(room, 0)
 
     def find(self, room: str, on_owner: OwnerCallback, is_wanted: bool = True) -> None:
@@ -189,7 +195,7 @@ class Ownership:
             del self._cached_owners[room]
 
     def release_unopened(self) -> None:
-        """Release claimed rooms that nobody has opened. Must be called regularly."""
+        """Give up rooms that this node has owned for UNOPENED_SECONDS without anybody opening them. Call this regularly."""
         cutoff = self._clock() - UNOPENED_SECONDS
         for room in [room for room, since in self._unopened.items() if since < cutoff]:
             del self._unopened[room], self._owned_terms[room]
@@ -217,7 +223,10 @@ class Ownership:
             self._search_owner(room)
 
     def _release_all_unopened(self) -> None:
-        """Release all unopened rooms and cancel all claims, because these rooms may exist on the other side of the partition."""
+        """Give up the rooms that this node has won but not opened yet, and cancel its pending ownership claims.
+
+        These rooms may exist on the other side of the partition.
+        """
         for room in self._unopened:
             del self._owned_terms[room]
         self._unopened.clear()
@@ -405,7 +414,7 @@ class Ownership:
     def _become_owner(self, room: str, replica: Replica | None, term: int = 0) -> None:
         """Become the owner of a new room, or of a room that continues from a replica.
 
-        `term` is the highest that members have reported.
+        `term` is the highest ownership term (a counter of the room's successive owners) that members have reported.
         """
         self._owned_terms[room] = max(term, 0 if replica is None else replica.term) + 1
         self._unopened[room] = self._clock()

@@ -1,4 +1,4 @@
-"""Replication of bans, revocations, prepared rooms and invitations to all nodes of a cluster (anti-entropy).
+"""Replication of bans, token revocations, pre-configured rooms and guest invitations to all nodes (anti-entropy).
 
 A new record is sent to all members at once. Over a new link, both sides exchange their digest sums (the XOR of the record hashes
 in each bucket). Each side then requests the records that it lacks from one member after another, so that common records are sent
@@ -30,7 +30,7 @@ difference."""
 class ReplicatedRecord(Protocol):
     @property
     def stamp(self) -> tuple[object, ...]:
-        """Identifier of this version of the record, equal on all nodes."""
+        """Identifier of this version of the record, equal on all nodes. Anti-entropy compares records by its hash."""
 
 
 R = TypeVar("R", bound=ReplicatedRecord)
@@ -45,7 +45,7 @@ class RecordDigests(Generic[R]):
 
     def __init__(self, records: Iterable[R] = ()) -> None:
         self._records: dict[int, dict[int, R]] = {}
-        """Records by bucket and digest."""
+        """Records by the number of their hash bucket, then by their digest."""
         self._sums: dict[int, int] = {}
         for record in records:
             self.toggle(record)
@@ -60,11 +60,11 @@ class RecordDigests(Generic[R]):
         self._sums[number] = self._sums.get(number, 0) ^ digest
 
     def sums(self) -> dict[int, int]:
-        """Return the XOR of all digests by bucket. Empty buckets are omitted."""
+        """Return the checksum (XOR of the record digests) of each non-empty hash bucket, for comparison with other nodes."""
         return {number: sum for number, sum in self._sums.items() if sum}
 
     def differing_buckets(self, sums: Mapping[int, int]) -> list[int]:
-        """Return the buckets whose sums differ from another node's."""
+        """Return the hash buckets whose checksums differ from another node's `sums`, and so contain different records."""
         return [
             bucket for bucket in sums.keys() | self._sums.keys() if sums.get(bucket, 0) != self._sums.get(bucket, 0)
         ]
@@ -90,7 +90,7 @@ PIECE_BYTES: Final = 64 * 1024
 
 
 class SyncMessages(NamedTuple):
-    """Constructors of the three messages that synchronize one kind of records."""
+    """Constructors of the three anti-entropy messages for one kind of records: checksums, request, and records."""
 
     sums: Callable[[dict[int, int]], wire.Message]
     request: Callable[[dict[int, list[int]]], wire.Message]
@@ -98,7 +98,7 @@ class SyncMessages(NamedTuple):
 
 
 class RecordSync(Generic[R]):
-    """Anti-entropy protocol for one kind of records.
+    """Anti-entropy protocol that keeps one kind of records, such as bans, equal on all nodes.
 
     `clock` returns monotonic seconds. `digests` must always cover all known records.
     """
@@ -178,7 +178,7 @@ class RecordSync(Generic[R]):
             self._request_buckets()
 
     def _request_buckets(self) -> None:
-        """Request the records of the next differing buckets, from the current member or else from the next one."""
+        """Request the records of the next hash buckets whose checksums differ, from the current member or else the next."""
         while not self._missing:
             self._requested_from = next(iter(self._sums), None)
             if self._requested_from is None:
@@ -286,7 +286,7 @@ _decode_entry = msgspec.msgpack.Decoder(VersionedEntry).decode
 
 
 class EntryReplication:
-    """Replication of prepared rooms and invitations between this node and all others."""
+    """Replication of pre-configured rooms and guest invitations between this node and all others."""
 
     def __init__(self, links: Links, register: ReplicatedEntryStore, clock: Callable[[], float]) -> None:
         self._register = register
@@ -296,7 +296,7 @@ class EntryReplication:
         register.connect_replication(digests.toggle, self.sync.broadcast)
 
     def tick(self) -> None:
-        """Start an anti-entropy round if one is due, and remove expired rooms and invitations. Must be called regularly."""
+        """Start an anti-entropy round if due, and drop expired pre-configured rooms and invitations. Call this regularly."""
         if self.sync.tick():
             self._register.sweep()
 

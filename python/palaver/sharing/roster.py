@@ -85,9 +85,11 @@ class Roster:
         self.lost_at: dict[str, float] = {}
         """Times at which links ended, by node id, for unreachable nodes that may still own rooms."""
         self._unconfirmed: set[NodeIncarnation] = set()
-        """Members that have not answered since this node started or stalled."""
+        """Members that have not answered a probe since this node started or stalled. This node waits for them before it owns
+        rooms."""
         self._timeout_number = 0
-        """Generation counter of the settle timeout. A timer of an earlier generation does nothing."""
+        """Number of the current timer that limits the wait for all members' answers after a start or stall. Older timers do
+        nothing."""
         self._update_client_urls()
         self._start_timeout()
 
@@ -123,7 +125,7 @@ class Roster:
 
     @property
     def without_answers(self) -> frozenset[NodeIncarnation]:
-        """Members whose release is too old to replicate cached `sendMessage` replies on their own, without the participant."""
+        """Members of an older release, which accept the deduplication records of `sendMessage` only in a participant's record."""
         return frozenset(member for member, status in self._statuses.items() if not status.reads_answers)
 
     @property
@@ -183,7 +185,7 @@ class Roster:
         self._report_change()
 
     def settle_if_complete(self) -> None:
-        """Allow this node to own rooms if all expected members have answered and the bans are in sync.
+        """Allow this node to own rooms after a start or stall, once all expected members have answered and the bans are in sync.
 
         Must be called several times a second.
         """

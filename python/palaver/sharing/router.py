@@ -340,7 +340,7 @@ class RoomRouter:
         return self._plane.sessions.rooms
 
     def hand_over(self, room: str) -> bool:
-        """Transfer a room to its successor and redirect its participants.
+        """Transfer a room to its standby node (successor) and redirect its participants. Return False if there is no other node.
 
         Return False if there is no other node. Clients connected to other nodes notice nothing, because these nodes
         forward them to the successor.
@@ -538,7 +538,7 @@ class RoomRouter:
 
 
 class ClusterForwarding:
-    """Access of signaling and the gateway to the RoomRouter, which exists only once the node has joined its cluster.
+    """Facade through which signaling and the gateway use the RoomRouter, which exists only once the node has joined its cluster.
 
     Until `start`, this node owns no rooms, and clients that ask for one wait in a queue.
     """

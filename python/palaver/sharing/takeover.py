@@ -108,7 +108,8 @@ class PartitionMerger:
         self._clock = clock
         self._incoming: dict[NodeIncarnation, dict[str, bytearray]] = {}
         self._unconfirmed: dict[NodeIncarnation, dict[str, tuple[Snapshot, float]]] = {}
-        """Snapshots whose receipt is not confirmed yet, with their clock offsets, by receiver and room."""
+        """Room snapshots that were sent for merging after a partition and are not acknowledged yet, with their clock offsets, by
+        receiver and room."""
 
     def send(self, owner: NodeIncarnation, snapshot: Snapshot, clock_offset: float = 0.0) -> None:
         """Send a room's snapshot to the room's owner.
@@ -147,7 +148,7 @@ class PartitionMerger:
         self._unconfirmed.get(member, {}).pop(room, None)
 
     def link_lost(self, member: NodeIncarnation) -> None:
-        """Send unconfirmed state to the current owner again after a link was lost."""
+        """Send unacknowledged room snapshots for merging again, to the current owners, after the link to `member` was lost."""
         self._incoming.pop(member, None)
         for room, (snapshot, clock_offset) in self._unconfirmed.pop(member, {}).items():
             self._ownership.find(room, partial(self._owner_found, snapshot, clock_offset))
@@ -184,7 +185,8 @@ class TakeoverLog:
         self.releases = dict.fromkeys(RELEASE_MESSAGES, 0)
         self._later = later
         self._unlogged: dict[tuple[str, NodeIncarnation], list[tuple[str, int]]] = {}
-        """Rooms with their numbers of participants, by log message and member."""
+        """Takeovers and releases that wait to be logged in one line: rooms with their numbers of participants, by log message and
+        member."""
 
     def record_takeover(self, room: str, participants: int, owner: NodeIncarnation, reason: TakeoverReason) -> None:
         """Record a room that this node has taken over from `owner`."""

@@ -37,7 +37,7 @@ class MessageFragment(Message, frozen=True, tag="Piece"):
 
 
 class ClientMessages(Message, frozen=True, tag="Said"):
-    """Client messages that were received together."""
+    """Batch of messages from one client, forwarded by the node that has the client's socket to the owner of its room."""
 
     route = "home", "owner"
     client: int
@@ -55,7 +55,7 @@ class ClientFrames(Message, frozen=True, tag="Told"):
 
 
 class ClientAttached(Message, frozen=True, tag="Arrived"):
-    """A client asks for a room of the receiver, which handles the client's messages from now on."""
+    """Request that the receiver, as a room's owner, handle the messages of a client whose socket is at the sender."""
 
     route = "home", "owner"
     client: int
@@ -73,7 +73,7 @@ class ClientAttached(Message, frozen=True, tag="Arrived"):
 
 
 class ClientDetached(Message, frozen=True, tag="Gone"):
-    """The client's socket has closed."""
+    """Notification to a room's owner that a forwarded client's socket has closed."""
 
     route = "home", "owner"
     client: int
@@ -116,7 +116,8 @@ class NodeStatus(Message, frozen=True, tag="Standing"):
     """Free capacity of the sender's media engine in thousandths, at least one; 0: no engine, or draining."""
     name: str = ""
     reads_answers: bool = False
-    """Whether the sender understands `ReplicatedEvents.answers`. Older releases need a `ReplicatedParticipant` instead."""
+    """Whether the sender accepts the deduplication records of `sendMessage` requests in `ReplicatedEvents.answers`. Older
+    releases need a complete `ReplicatedParticipant` instead."""
 
 
 class MediaCall(Message, frozen=True, tag="MediaOrder"):
@@ -125,7 +126,7 @@ class MediaCall(Message, frozen=True, tag="MediaOrder"):
     route = "owner", "media node"
     room: str
     term: int
-    """Term of the sender as the room's owner. Of two owners, the media node obeys the one with the higher term."""
+    """Sender's ownership term, which increases with each new owner of the room. The media node obeys the highest term."""
     method: str
     arguments: bytes
     number: int = 0
@@ -140,7 +141,7 @@ class MediaResult(Message, frozen=True, tag="MediaAnswer"):
     result: bytes
     """Encoded result; empty after an error."""
     error: str = ""
-    """Name of the exception class."""
+    """Name of the exception class that the media node's method has raised; empty on success."""
     error_message: str = ""
     line: int | None = None
     """Line of the SDP that caused the error."""
@@ -178,7 +179,7 @@ class OwnerQuery(Message, frozen=True, tag="Where"):
 
 
 class OwnerReply(Message, frozen=True, tag="There"):
-    """Answer to an `OwnerQuery`."""
+    """Answer to an `OwnerQuery`, which names the node that owns the room."""
 
     route = "first member", "member"
     room: str
@@ -199,23 +200,24 @@ class KnownOwner(Struct, frozen=True, array_like=True):
     owner: NodeIncarnation | None
     """Owner of the room as far as the answering member knows, possibly that member itself."""
     term: int
-    """Ownership term of the room if the answering member owns it or has a replica; otherwise 0."""
+    """Ownership term (a counter of the room's successive owners) if the answering member owns the room or has a replica;
+    otherwise 0."""
     seq: int = 0
     """Sequence number of the last event in the answering member's replica."""
 
     @property
     def version(self) -> tuple[int, int]:
-        """Term and sequence number of the replica. The greater value is newer."""
+        """Ownership term and last event number of the answering member's replica. The greater value is newer."""
         return self.term, self.seq
 
 
 class ClaimReply(Message, frozen=True, tag="Answer"):
-    """Answer to an `OwnershipClaim`, with one entry per room."""
+    """Answer to an `OwnershipClaim`: what the sender knows about the owner and the replica of each claimed room."""
 
     route = "member", "first member"
     rooms: dict[str, KnownOwner]
     epoch: int
-    """Highest epoch (incarnation number) that the sender has assigned to a room."""
+    """Highest epoch that the sender has assigned to a room. The epoch tells a room from earlier rooms with the same name."""
 
 
 class ReplicaRequest(Message, frozen=True, tag="Give"):
@@ -226,7 +228,7 @@ class ReplicaRequest(Message, frozen=True, tag="Give"):
 
 
 class ReplicaSent(Message, frozen=True, tag="Given"):
-    """The answer to a `ReplicaRequest` is complete."""
+    """End marker after the replica that a room's new owner has asked for with a `ReplicaRequest`."""
 
     route = "member", "new owner"
     room: str
@@ -237,25 +239,25 @@ class OwnedRooms(Message, frozen=True, tag="Mine"):
 
     route = "owner", "member"
     rooms: dict[str, int]
-    """Ownership terms of the sender, by room."""
+    """Rooms that the sender owns, each with its ownership term, a counter that increases with every new owner."""
     vacant: frozenset[str] = frozenset()
-    """Rooms without connected participants."""
+    """Rooms of the sender without connected participants. If a room has two owners, the side with participants keeps the room."""
 
 
 class MergeOffer(Message, frozen=True, tag="Parted"):
-    """Part of a room's state from the other side of a partition."""
+    """Part of a room's state from the other side of a partition, sent to the surviving owner for merging."""
 
     route = "former owner", "owner"
     room: str
     now: float
     """Current time on the clock that the snapshot's timestamps refer to, in seconds."""
     piece: bytes
-    """Part of an encoded Snapshot without events."""
+    """Next chunk of the encoded room state (a Snapshot without events), which the receiver merges into its own room."""
     is_last: bool
 
 
 class MergeDone(Message, frozen=True, tag="Taken"):
-    """Confirmation that all `MergeOffer` parts of a room have arrived."""
+    """Confirmation that a room's owner has received the room's complete state from the other side of a partition."""
 
     route = "owner", "former owner"
     room: str
@@ -269,7 +271,7 @@ class ReplicaChange(Message, frozen=True, tag="Change"):
 
 
 class ReplicatedRoom(Message, frozen=True, tag="RoomCopy"):
-    """State of a room without its participants, messages and events."""
+    """State of a room without its participants, messages and events, sent to the node that keeps the room's replica."""
 
     route = "owner", "successor"
     room: str
@@ -277,13 +279,13 @@ class ReplicatedRoom(Message, frozen=True, tag="RoomCopy"):
     now: float
     """Current time on the owner's clock, which the times in all records of the room refer to."""
     is_new: bool
-    """Whether a complete new replica starts with this message."""
+    """Whether this message starts a complete new replica of the room, rather than updating the existing replica."""
     record: bytes
-    """Encoded RoomRecord."""
+    """Encoded state of the room without its participants, messages and events (a RoomRecord)."""
 
 
 class ReplicatedParticipant(Message, frozen=True, tag="SeatCopy"):
-    """State of one participant."""
+    """State of one participant, sent to the node that keeps the room's replica."""
 
     route = "owner", "successor"
     room: str
@@ -321,7 +323,7 @@ class ReplicatedEvents(Message, frozen=True, tag="EventsCopy"):
     seq: int
     """Sequence number of the last event in this message."""
     old: int
-    """Sequence number up to which the log drops events at its next periodic cleanup."""
+    """Sequence number up to which the room's event log drops events at its next periodic cleanup."""
     events: list[bytes]
     undelivered_events: dict[int, bytes] = {}
     """Webhook events that have not reached all receivers yet, by sequence number."""
@@ -332,7 +334,7 @@ class ReplicatedEvents(Message, frozen=True, tag="EventsCopy"):
 
 
 class ConfirmationRequest(Message, frozen=True, tag="Mark"):
-    """Request for a `Confirmation` once all previous changes have been applied.
+    """Request that the receiver acknowledge, with a `Confirmation`, once it has applied all previous replica changes.
 
     After a stall, a node also sends this request to every member, to find out which links still work.
     """
@@ -342,14 +344,14 @@ class ConfirmationRequest(Message, frozen=True, tag="Mark"):
 
 
 class Confirmation(Message, frozen=True, tag="Marked"):
-    """Answer to the `ConfirmationRequest` with the same number."""
+    """Acknowledgement that the sender has applied all replica changes before the `ConfirmationRequest` with this number."""
 
     route = "successor", "owner"
     number: int
 
 
 class Handover(Message, frozen=True, tag="Yours"):
-    """Transfer of a room's ownership to the receiver."""
+    """Transfer of a room's ownership to the receiver, which already has the room's replica."""
 
     route = "owner", "successor"
     room: str
@@ -370,7 +372,7 @@ class ReplicaConflict(Message, frozen=True, tag="Unkept"):
 
 
 class RoomRequest(Message, frozen=True, tag="Request"):
-    """Request from an operator, through the sender's admin API, or from a client of the sender."""
+    """Admin API request or client query that the sender forwards to the owner of a room."""
 
     route = "member", "owner"
     number: int
@@ -382,7 +384,7 @@ class RoomRequest(Message, frozen=True, tag="Request"):
 
 
 class RoomReply(Message, frozen=True, tag="Reply"):
-    """Answer to the `RoomRequest` with the same number."""
+    """Answer of a room's owner to the admin request or client query (`RoomRequest`) with the same number."""
 
     route = "owner", "member"
     number: int
@@ -408,32 +410,35 @@ class BanRecordsRequest(Message, frozen=True, tag="RulingsWanted"):
 
 
 class BanRecords(Message, frozen=True, tag="Ruled"):
-    """Bans and revocations, including lifted ones: new ones, or the answer to `BanRecordsRequest`."""
+    """Bans and token revocations, including lifted ones: new ones, or those that a `BanRecordsRequest` has asked for."""
 
     route = "member", "member"
     now: float
-    """Current time on the sender's clock, which the expiry times refer to."""
+    """Current time on the sender's clock, which the expiry times of the bans and revocations refer to."""
     rulings: list[bytes]
     is_last: bool = False
     """Whether this message is the last part of the answer to a `BanRecordsRequest`."""
 
 
 class EntryDigestSums(Message, frozen=True, tag="EntrySums"):
-    """Checksums of the sender's prepared rooms and invitations by bucket."""
+    """Checksums of the sender's pre-configured rooms and guest invitations by hash bucket, for anti-entropy."""
 
     route = "member", "member"
     sums: dict[int, int]
 
 
 class EntryRecordsRequest(Message, frozen=True, tag="EntriesWanted"):
-    """Request for prepared rooms and invitations that the sender lacks, with the digests of its own by bucket."""
+    """Request for the pre-configured rooms and guest invitations that the sender lacks.
+
+    Contains the digests of the sender's own records, by hash bucket.
+    """
 
     route = "member", "member"
     digests: dict[int, list[int]]
 
 
 class EntryRecords(Message, frozen=True, tag="Entries"):
-    """Prepared rooms and invitations: new ones, or the answer to `EntryRecordsRequest`."""
+    """Pre-configured rooms and guest invitations: new ones, or those that an `EntryRecordsRequest` has asked for."""
 
     route = "member", "member"
     entries: list[bytes]
@@ -451,7 +456,7 @@ REPLICA_MESSAGES: Final = (
     ReplicatedEvents,
     ReplicaDropped,
 )
-"""Messages from a room's owner to its successor."""
+"""Types of the messages that update or delete a room's replica, sent by the owner to the standby node (successor)."""
 
 encode = msgspec.msgpack.Encoder().encode
 _decode: Final[Callable[[bytes], Message]] = msgspec.msgpack.Decoder(AnyMessage).decode

@@ -59,7 +59,7 @@ class BufferedMessages(list[bytes]):
 
 
 class _ProxiedClient:
-    """Forwarding state of one client."""
+    """State of one local client whose messages are forwarded to the node that owns its room."""
 
     __slots__ = (
         "buffered",

@@ -187,7 +187,10 @@ class RemoteClients:
                 participant.session.sink.redirect()
 
     def close_fast_paths(self) -> None:
-        """Turn the native fast path off for every remote client, until that client's next successful request."""
+        """Make Python handle the messages of every remote client, until that client's next successful request.
+
+        Used after a stall, when the native handlers must not serve rooms that other nodes may own by now.
+        """
         for link in self._client_links.values():
             for client in link.remote_clients.values():
                 client.fast_path = None

@@ -13,7 +13,7 @@ from palaver.protocol.request import is_id
 
 
 class _RequestFields(Struct):
-    """Part of a request that ResumePoint reads."""
+    """Id of a client's request, the only field that is decoded to track unanswered requests."""
 
     id: int | str | UnsetType = UNSET
 
@@ -23,10 +23,10 @@ class _IdField(Struct):
 
 
 class _ReplyResult(Struct):
-    """Part of a reply's result that ResumePoint reads."""
+    """Fields of a join reply's result that a forwarded client needs to continue at a new room owner."""
 
     session: _IdField | str | UnsetType = UNSET
-    """Session; an object with an id only in the reply to a join."""
+    """Session in a reply's result. Only the reply to a join has an object here, from which ResumePoint takes the session id."""
     room: _IdField | str | UnsetType = UNSET
     seq: int = 0
 
@@ -36,7 +36,7 @@ class _EventParams(Struct):
 
 
 class _MessageFields(Struct):
-    """Part of a reply or event that ResumePoint reads."""
+    """Fields of a reply or event that are decoded to track a forwarded client's answered requests and last event."""
 
     id: int | str | None = None
     result: _ReplyResult | UnsetType = UNSET
@@ -103,7 +103,10 @@ class ResumePoint(Dialogue):
                     self.room = reply.result.room.id
 
     def take_unanswered(self) -> list[bytes]:
-        """Return the unanswered messages in order, and clear them. Notifications are excluded."""
+        """Return and clear the client's unanswered requests, in order, so that they can be repeated at the room's new owner.
+
+        Notifications are excluded.
+        """
         unanswered = [*dict.fromkeys(self.unanswered.values())]
         self.unanswered.clear()
         return unanswered

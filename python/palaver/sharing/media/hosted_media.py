@@ -40,7 +40,7 @@ class _HostedRoom(Struct):
     term: int = 0
     transports: set[TransportHandle] = field(default_factory=set)
     timer_generation: int = 0
-    """Generation counter of the timer that closes unused media. A timer of an earlier generation does nothing."""
+    """Number of the current timer that closes the room's media if no owner uses the media. Older timers do nothing."""
 
 
 class _BufferedData(Struct):
@@ -95,7 +95,8 @@ class HostedMedia:
     def _room_for(self, member: NodeIncarnation, message: wire.MediaCall) -> _HostedRoom | None:
         """Return the hosted room that a command is for, or None if the sender must not control the room's media.
 
-        A new owner continues existing media with the command `keep_only`. Any other first command starts with new media.
+        A new owner continues existing media by sending the resynchronization command `keep_only` first. Any other first command
+        starts with new media.
         """
         if self.engine is None or self._owns(message.room):
             return None

@@ -30,7 +30,7 @@ ERROR_CLASSES: Final = {kind.__name__: kind for kind in (BadSdp, CodecUnsupporte
 
 
 class FutureLike(Protocol):
-    """Awaitable result, compatible with asyncio.Future."""
+    """Awaitable result of a call to a remote media node: the subset of asyncio.Future that RemoteMediaNode needs."""
 
     def done(self) -> bool: ...
     def set_result(self, result: Any, /) -> object: ...
@@ -41,7 +41,8 @@ class FutureLike(Protocol):
 class RemoteMediaNode:
     """Client stub for the media node of another member: sends each call of the MediaNode interface over a link.
 
-    `term_of(room)` returns this node's term as owner; `promise` creates an awaitable result.
+    `term_of(room)` returns this node's ownership term, by which the media node rejects commands of former owners. `promise`
+    creates an awaitable result.
     """
 
     data_channels = True

@@ -16,13 +16,14 @@ class TransportSections:
 
     def __init__(self) -> None:
         self.offers = 0
-        """Number of pending offers."""
+        """Number of SDP negotiations that the media node has not answered yet. No section is predicted while there are any."""
         self.consumers: dict[str, tuple[Kind, str | None]] = {}
-        """Kind and mid by consumer id."""
+        """Media kind of each consumer and the mid of its SDP media section, by consumer id. The mid is None until a section is
+        free."""
         self._groups: dict[str, str] = {}
-        """Sync groups by consumer id."""
+        """Sync group (tracks that are played in sync, such as a camera and its microphone) of each consumer, by consumer id."""
         self._streams: dict[str, str] = {}
-        """MediaStream ids by mid."""
+        """Id of the MediaStream that each SDP media section belongs to, by mid."""
         self._is_uncertain = False
         """Whether predictions are suspended, because the media node's assignment may differ from this one until its next
         answer."""
@@ -64,9 +65,10 @@ class RoomSections:
     def __init__(self) -> None:
         self.transports: dict[TransportHandle, TransportSections] = {}
         self._producers: dict[str, str] = {}
-        """Producer ids by consumer id."""
+        """Id of the producer that each consumer receives, by consumer id."""
         self._consumers: dict[str, dict[str, TransportSections]] = {}
-        """Consumers by producer id, with their transports' sections."""
+        """Consumers of each producer, by producer id. Each consumer id maps to the section assignment of the consumer's
+        transport."""
 
     def transport(self, handle: TransportHandle) -> TransportSections:
         return self.transports.setdefault(handle, TransportSections())

@@ -39,16 +39,21 @@ class PendingConfirmations:
     def __init__(self, links: Links) -> None:
         self._links = links
         self.waiting: list[tuple[str, ConfirmedCallback]] = []
-        """Rooms and callbacks for which no confirmation has been requested yet."""
+        """Callbacks that wait for their room's changes to be replicated, and for which no acknowledgement has been requested
+        yet."""
         self._sent: dict[NodeIncarnation, dict[int, list[tuple[str, ConfirmedCallback]]]] = {}
-        """Rooms and callbacks of unanswered confirmation requests, by successor and request number."""
+        """Callbacks that wait for a standby node (successor) to acknowledge replicated changes, with their rooms, by that node
+        and request number."""
         self._last_number = 0
 
     def wait(self, room: str, confirmed: ConfirmedCallback) -> None:
         self.waiting.append((room, confirmed))
 
     def send(self, successor_of: Callable[[str], NodeIncarnation | None]) -> None:
-        """Request confirmations for the changes sent so far. Rooms without a successor are confirmed immediately."""
+        """Ask each room's standby node (successor) to acknowledge the changes sent so far.
+
+        The callbacks of rooms without a successor run immediately.
+        """
         waiting, self.waiting = self.waiting, []
         by_successor: dict[NodeIncarnation, list[tuple[str, ConfirmedCallback]]] = {}
         for room, confirmed in waiting:
@@ -84,11 +89,11 @@ class PendingConfirmations:
 class _ReplicationState(Struct):
     successor: NodeIncarnation
     former_successors: frozenset[NodeIncarnation]
-    """Previous successors, which keep their replicas until the new one is complete."""
+    """Previous standby nodes of the room, which keep their replicas until the new standby node has a complete one."""
     room: bytes = b""
     """Encoded RoomRecord that was sent last, for detecting changes."""
     is_accepted: bool = True
-    """Whether the successor accepts the replica. After a partition, the successor may prefer another owner's replica."""
+    """Whether the standby node (successor) accepts the replica. After a partition, it may prefer another owner's replica."""
 
     @property
     def holders(self) -> frozenset[NodeIncarnation]:
@@ -96,7 +101,10 @@ class _ReplicationState(Struct):
 
 
 class ReplicaSender:
-    """Sender of this node's room changes to the successors. `term_of(room)` returns this node's term as the room's owner."""
+    """Sender of the changes of this node's rooms to their successors, the standby nodes that keep the replicas.
+
+    `term_of(room)` returns this node's ownership term for the room.
+    """
 
     def __init__(
         self,
@@ -123,9 +131,10 @@ class ReplicaSender:
         self._relays: dict[NodeIncarnation, RelayCopies] = {}
         """Native buffers of relayed offers, answers and candidates that still have to be replicated, by successor."""
         self._unflushed: set[NodeIncarnation] = set()
-        """Successors with queued messages."""
+        """Standby nodes (successors) for which replica changes are queued but not yet written to the socket."""
         self.blocked: set[NodeIncarnation] = set()
-        """Successors whose link cannot accept more data. While there are any, nothing may be written to clients."""
+        """Standby nodes (successors) whose link cannot accept more replica data. While there are any, nothing may be written to
+        clients, which must not see unreplicated changes."""
         self._tracebacks = RateLimiter(rate=1.0, burst=10.0)
 
     # --- successors ---
@@ -133,7 +142,11 @@ class ReplicaSender:
     def set_members(
         self, members: frozenset[NodeIncarnation], weights: dict[str, int], without_answers: frozenset[NodeIncarnation]
     ) -> None:
-        """Choose each room's successor among the members that may own rooms. `without_answers`: members of an older release."""
+        """Choose each room's standby node (successor) among the members that may own rooms.
+
+        `without_answers` are members of an older release, which accept the deduplication records of `sendMessage` only in a
+        participant's record.
+        """
         self._without_answers = without_answers
         self._members_by_node = {member.node: member for member in members}
         self._weights = {node: weight for node, weight in weights.items() if node in self._members_by_node}
@@ -159,19 +172,19 @@ class ReplicaSender:
             room.log.stir()
 
     def send_complete(self, room: Room) -> None:
-        """Schedule a complete replica of a room instead of its next changes."""
+        """Send the room's whole state to its standby node (successor) at the next replication, instead of only the changes."""
         if room.id in self._states:
             self._states[room.id].is_accepted = True
             room.log.follow(None, room.id)
             room.log.stir()
 
     def mark_rejected(self, successor: NodeIncarnation, room: str) -> None:
-        """Record that the successor has rejected the replica in favour of another owner's."""
+        """Record that the room's standby node (successor) has rejected the replica in favour of another owner's."""
         if self.successor(room) == successor:
             self._states[room].is_accepted = False
 
     def is_accepted(self, room: str) -> bool:
-        """Return whether the successor can take over the room, as far as this node knows."""
+        """Return whether the room's standby node (successor) has accepted the replica and can take over, as far as is known."""
         return room in self._states and self._states[room].is_accepted
 
     def successor(self, room: str) -> NodeIncarnation | None:
@@ -180,7 +193,7 @@ class ReplicaSender:
         return None if state is None else state.successor
 
     def next_successor(self, room: str) -> NodeIncarnation | None:
-        """Return the member that rendezvous hashing selects as the room's successor with the current membership."""
+        """Return the member that rendezvous hashing now selects as the room's standby node (successor)."""
         return self._members_by_node[rendezvous(room, self._weights)[0]] if self._weights else None
 
     def opened(self, room: str) -> None:
@@ -188,7 +201,7 @@ class ReplicaSender:
         self._changed.append(room)
 
     def stop(self, room: str) -> None:
-        """Stop replicating a room that its successor now owns."""
+        """Stop replicating a room that was handed over to its standby node (successor)."""
         self.confirmations.confirm_all(room)
         self._states.pop(room, None)
 
@@ -198,7 +211,7 @@ class ReplicaSender:
         self._send_drops(room, () if state is None else state.holders)
 
     def _drop_previous(self, room: str, former_successors: frozenset[NodeIncarnation]) -> None:
-        """Ask former successors to delete their replicas, now that the new successor has confirmed a complete one."""
+        """Ask a room's former standby nodes to delete their replicas, now that the new one has confirmed a complete replica."""
         state = self._states.get(room)
         if state is not None:
             state.former_successors -= former_successors
@@ -212,7 +225,7 @@ class ReplicaSender:
     # --- replication ---
 
     def confirm(self, room: str, confirmed: ConfirmedCallback) -> None:
-        """Call `confirmed` when the successor has applied all changes so far, or immediately without a successor."""
+        """Call `confirmed` once the room's standby node has applied all changes so far, or immediately if there is none."""
         if room not in self._states and room in self._sessions.rooms:
             self.begin(self._sessions.rooms[room])
         if room in self._states:
@@ -315,7 +328,7 @@ class ReplicaSender:
 
 
 def _events(room: Room, seq: int) -> Iterator[wire.ReplicatedEvents]:
-    """Yield the events after a sequence number, in messages of limited size."""
+    """Yield a room's events after the sequence number `seq`, in replication messages of about PIECE_BYTES."""
     log = room.log
     last = max(seq, log.seq - len(log))
     piece, size = [], 0

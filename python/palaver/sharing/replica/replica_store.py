@@ -50,7 +50,8 @@ class Replica:
         self.old = 0
         self.undelivered_events: dict[int, bytes] = {}
         self.answers: dict[str, dict[str, int]] = {}
-        """Times of `sendMessage` requests since the participant's record, by peer id and message id, for detecting retries."""
+        """Deduplication records of `sendMessage` requests that are newer than the participant's replicated record: the time of
+        each request, by peer id and message id."""
 
     @property
     def seq(self) -> int:
@@ -58,7 +59,7 @@ class Replica:
 
     @property
     def version(self) -> tuple[int, int]:
-        """Term and sequence number of the replica. The greater value is newer."""
+        """Ownership term and last event number of the replica. Of two replicas, the one with the greater value is newer."""
         return self.term, self.seq
 
     def add_events(self, message: wire.ReplicatedEvents) -> None:
