@@ -26,7 +26,8 @@ from palaver.settings.cluster_rules import NAME_RULE, is_cluster_name
 
 LEDGER_FILE: Final = "authority.json"
 MAX_LEDGER_BYTES: Final = 1 << 25
-"""Maximum size of the ledger, in bytes. Fits 65,536 members (EngineConfig::max_members) and as many banned nodes."""
+"""Maximum size of the authority's file of keys and admitted nodes, in bytes. Fits 65,536 members (EngineConfig::max_members) and
+as many banned nodes."""
 MAX_NAME_CHARACTERS: Final = 256
 """Maximum length of a node's name in the ledger, in characters. Gossip records have the same limit in bytes."""
 KeyState = Literal["active", "retiring", "revoked"]
@@ -36,7 +37,7 @@ R = TypeVar("R")
 
 
 class AuthorityKey(Struct, frozen=True, rename="camel"):
-    """Key pair of the authority. Tickets of `active` and `retiring` keys are valid, and only the `active` key signs new ones."""
+    """Key pair of the authority. Admission tickets of `active` and `retiring` keys are valid; only `active` signs new ones."""
 
     id: str
     public_key: str
@@ -64,7 +65,7 @@ class Ledger(Struct, frozen=True, rename="camel"):
 
 
 def _changes_ledger(method: Callable[Concatenate[Authority, P], R]) -> Callable[Concatenate[Authority, P], R]:
-    """Decorate a method that changes the ledger: take the directory's lock and reload the ledger first."""
+    """Decorate a method that changes the authority's stored state (ledger): lock the directory and reload the state first."""
 
     @wraps(method)
     def locked(authority: Authority, /, *arguments: P.args, **keywords: P.kwargs) -> R:
@@ -76,7 +77,7 @@ def _changes_ledger(method: Callable[Concatenate[Authority, P], R]) -> Callable[
 
 
 class Authority:
-    """Certificate authority of a cluster, which signs tickets and bans.
+    """Certificate authority of a cluster, which signs the admission tickets and bans of nodes.
 
     Use `open` for an existing one and `create` for a new one.
 
@@ -164,7 +165,7 @@ class Authority:
 
     @_changes_ledger
     def rotate(self) -> list[bytes]:
-        """Create a new signing key and new tickets for all nodes. The previous key remains valid for verification.
+        """Create a new signing key and new admission tickets for all nodes. The previous key remains valid for verification.
 
         Return signed messages to broadcast to the cluster in order. Raises SettingsError if MAX_AUTHORITIES keys are valid.
         """
@@ -224,7 +225,7 @@ class Authority:
         return self._notices(renewals)
 
     def _notices(self, renewals: Sequence[TicketRenewal]) -> list[bytes]:
-        """Return signed notices of the current key set and of renewed tickets.
+        """Return signed messages that announce the authority's current keys and the renewed admission tickets to the cluster.
 
         The key set is signed with each valid key, oldest first, for nodes that do not know the newer keys.
         """
@@ -284,7 +285,7 @@ class Authority:
 
 
 def _check_ids(ledger: Ledger) -> None:
-    """Raise ValueError if an id does not match its public key."""
+    """Raise ValueError if the id of a signing key or an admitted node in the authority's state does not match its public key."""
     ids = [(key.public_key, key.id) for key in ledger.keys]
     ids += [(node.public_key, node.node_id) for node in ledger.nodes]
     for public_key, expected_id in ids:

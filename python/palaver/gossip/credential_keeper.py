@@ -1,4 +1,4 @@
-"""Credentials of a node and its admission rules, from settings, an invitation, and later notices of an authority."""
+"""Credentials of a node and its admission rules, from settings, an invitation, and later signed updates of an authority."""
 
 from __future__ import annotations
 
@@ -26,7 +26,10 @@ renewals of a large cluster, and below 1 MiB."""
 
 
 class CredentialKeeper:
-    """Holder of a node's key, ticket and trusted authorities. Changes from notices are saved to disk before they take effect."""
+    """Holder of a node's key, admission ticket and trusted authorities.
+
+    Signed updates from an authority are saved to disk before they take effect.
+    """
 
     def __init__(self, settings: ClusterSettings, directory: Path | None) -> None:
         """Read the credentials of this node. Raises SettingsError if they are missing, expired or invalid."""
@@ -122,7 +125,7 @@ class CredentialKeeper:
         return "ticket"
 
     def retry(self) -> list[str]:
-        """Apply the notices whose signer was unknown when they arrived, and return descriptions of the changes.
+        """Apply buffered authority updates whose signing key was unknown on arrival, and return descriptions of the changes.
 
         Must be called after each change, because gossip is unordered.
         """

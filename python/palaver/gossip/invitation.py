@@ -48,7 +48,7 @@ class Invitation(Struct, frozen=True, array_like=True):
     """Admission ticket: expiry as Unix time in seconds (8 bytes, little-endian), and the authority's signature (64 bytes)."""
     authorities: tuple[bytes, ...]
     serial: int
-    """Version of the set of authorities. A greater number is newer."""
+    """Version number of the authority's set of public keys in this invitation. A greater number is newer."""
     seeds: tuple[str, ...] = ()
     private_key: bytes = b""
     """Private key of the node. Empty if the node has its own key."""

@@ -300,7 +300,7 @@ class ClusterMember:
         return None
 
     def on_broadcast(self, listener: Broadcast) -> None:
-        """Call `listener(origin, payload)` for each broadcast, except notices of authorities."""
+        """Call `listener(origin, payload)` for each broadcast, except the key and ticket updates of the cluster's authority."""
 
         def watch(event: events.Event) -> None:
             if isinstance(event, events.BroadcastReceived) and not is_notice(event.payload):

@@ -1,4 +1,4 @@
-"""Notices of an authority to the cluster, which change keys and tickets without a restart.
+"""Notices: signed updates by which a cluster's authority changes keys and admission tickets without a restart.
 
 Notices are sent as application broadcasts. Any member can forward one, because only its signature decides whether it is valid.
 """
@@ -22,7 +22,7 @@ NOTICE_PREFIX: Final = b"PN1"
 
 
 class NoticeError(PalaverError):
-    """Error for an invalid notice, which has changed nothing."""
+    """Error for a signed update of the cluster's authority that is malformed or cannot be verified. Nothing has been changed."""
 
 
 class AuthoritySet(Struct, frozen=True, array_like=True, tag="authorities"):
@@ -49,7 +49,7 @@ Notice = AuthoritySet | TicketRenewal
 
 
 def sign_notice(notice: Notice, authority: KeyManager, cluster: str) -> bytes:
-    """Return the signed notice as the payload of a broadcast."""
+    """Sign an authority's update (new keys or a renewed admission ticket), and return it as the payload of a broadcast."""
     body = msgspec.msgpack.encode(notice)
     signature = authority.sign(_signed_bytes(cluster, body))
     return NOTICE_PREFIX + msgspec.msgpack.encode(_SignedNotice(body, authority.public_key, signature))
@@ -60,7 +60,10 @@ def is_notice(payload: bytes) -> bool:
 
 
 def read_notice(payload: bytes, authorities: Collection[bytes], cluster: str) -> Notice:
-    """Return the content of a notice that one of `authorities` has signed. Raises NoticeError."""
+    """Verify and decode a broadcast update (new keys or a renewed admission ticket) that one of `authorities` has signed.
+
+    Raises NoticeError.
+    """
     try:
         signed = msgspec.msgpack.decode(payload.removeprefix(NOTICE_PREFIX), type=_SignedNotice)
         if signed.signer not in authorities:
