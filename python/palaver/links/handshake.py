@@ -1,7 +1,7 @@
 """Handshake that authenticates each of the two TCP connections which form a link between two nodes.
 
-The dialing side sends `MAGIC` and its greeting, receives the greeting and introduction of the other side, and sends its own
-introduction. Greetings are signed (docs/internals/pairwise-links.md), introductions are encrypted. Both are maps, so that later
+The dialing side sends `MAGIC` and its Greeting, receives the Greeting and HandshakeProof of the other side, and sends its own
+HandshakeProof. Greetings are signed (docs/internals/pairwise-links.md), proofs are encrypted. Both are maps, so that later
 versions can add fields; a receiver must check `version` first.
 """
 
@@ -38,14 +38,14 @@ class Greeting(Struct):
 
 
 class HandshakeProof(Struct):
-    """Second, encrypted message of each side of a link handshake."""
+    """Second, encrypted message of each side of a link handshake, which proves the sender's identity and rules out replays."""
 
     life: int
     """Incarnation number of the sender's process."""
     number: int
     """Random initial sequence number for the packets that the sender of this proof will receive."""
     echo: int = 0
-    """Copy of the other side's `number`, which shows that this message is not a replay."""
+    """Copy of the random `number` in the other side's proof, which shows that this message is not a replay."""
     link: int = 0
     """Random id that both connections of a link share."""
     dialler_sends: bool = True
@@ -68,7 +68,7 @@ class LinkConnection(Struct):
     is_outgoing: bool
     """Whether this process sends messages on the connection, rather than receives them."""
     number: int
-    """Sequence number of the first packet on the connection."""
+    """Sequence number that the first encrypted packet on this connection must have, as agreed in the handshake."""
 
 
 class Handshaker:

@@ -42,7 +42,7 @@ the first on the direct one."""
 
 
 class RelayedMessage(Struct, frozen=True, array_like=True):
-    """Message on an indirect link."""
+    """Message between two members without a direct link, which a third member relays."""
 
     to: str
     sender: NodeIncarnation
@@ -59,15 +59,16 @@ _decode = msgspec.msgpack.Decoder(RelayedMessage).decode
 
 
 class _Route(Struct):
-    """Open indirect link to a member."""
+    """Open link to a member that has no direct connection to this node, relayed by a third member."""
 
     relay: NodeIncarnation
     number: int
     pieces: bytearray = field(default_factory=bytearray)
     sends_directly: bool = False
-    """Whether this side already sends over the restored direct link."""
+    """Whether this side has switched from the relay back to the restored direct link for sending."""
     receives_directly: bool = False
-    """Whether the other side has finished sending on the indirect link. Until then, its direct messages wait in `buffered`."""
+    """Whether the other side has switched from the relay back to the direct link. Until then, its direct messages wait in
+    `buffered` to preserve the order."""
     buffered: list[bytes] = field(default_factory=list)
 
 
@@ -99,7 +100,8 @@ class IndirectLinks:
         self._relayed: dict[str, set[str]] = {}
         """Pairs of nodes between which this node relays: the ids of the other ends, by node id."""
         self._replaced_routes: dict[str, int] = {}
-        """Id of the last indirect link that was replaced by a direct one, by node id."""
+        """Id of the last relayed link that a restored direct link has replaced, by node id. The other side's switch-over message
+        ("goes on") must name this id."""
         self._last_hello: dict[NodeIncarnation, int] = {}
         """Greatest link id in a "hello" of each member, for ignoring duplicates that arrive through several relays."""
         self._pending_routes: dict[NodeIncarnation, _Route] = {}

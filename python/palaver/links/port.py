@@ -45,7 +45,7 @@ class LinkListener(Protocol):
     def check_stall(self) -> None:
         """Check whether this process has stalled.
 
-        Called before the native fast path handles received messages, because rooms may have changed owner during a stall.
+        Called before native code handles received messages without Python, because rooms may have changed owner during a stall.
         """
 
     def received(self, member: NodeIncarnation, messages: list[bytes]) -> None:
@@ -78,7 +78,7 @@ class Links(Protocol):
         """
 
     def pipe(self, to: NodeIncarnation) -> LinkPipe | None:
-        """Return the pipe by which the native core exchanges messages with a member, or None if the link has no such fast path.
+        """Return the message stream that native code uses to reach a member without Python, or None if the link has none.
 
         Messages on the pipe do not pass through `send` and `received`. The pipe is valid until `unlinked`.
         """

@@ -77,7 +77,8 @@ class NatsDiscovery:
         self._links = links
         self._pending_requests: dict[str, _PendingRequest] = {}
         self._greeting_count = 0
-        """Number of greetings processed since the last heartbeat."""
+        """Number of discovery messages processed in the current heartbeat interval, for the rate limit
+        GREETINGS_PER_HEARTBEAT."""
         self._heartbeats_since_announcement = 0
         self._refusal_logged_at = float("-inf")
 
@@ -111,7 +112,7 @@ class NatsDiscovery:
         self._links.connection.publish(subject, encode(self.admission.greeting))
 
     def handle_announcement(self, greeting: Greeting) -> None:
-        """Reply to a greeting that was sent to all members.
+        """Reply to the handshake greeting with which a node has announced itself to all members.
 
         The reply goes to the sender's own subject, and the sender greets back on this process's subject. That greeting arrives
         after all messages from an earlier process of the sender's node, so a new link cannot overtake them.
@@ -121,7 +122,7 @@ class NatsDiscovery:
             self._greet(member)
 
     def handle_greeting(self, greeting: Greeting) -> None:
-        """Process a greeting to this node: request a link if this node has the smaller id, or else greet back."""
+        """Process a handshake greeting to this node: request a link if this node has the smaller id, or else greet back."""
         member = self._admit(greeting)
         if member is None or self._is_linked(member):
             return
@@ -193,7 +194,7 @@ class NatsDiscovery:
         self._links.open_link(member, request.greeting, introduction)
 
     def handle_answer(self, opened: Opened) -> None:
-        """Open a link after the other member has answered this node's link request with its introduction."""
+        """Open a link after the other member has answered this node's link request with its encrypted HandshakeProof."""
         introduction = decode(opened.payload, type=HandshakeProof)
         pending = self._pending_requests.get(opened.sender_id)
         if pending is None or pending.link != introduction.link:

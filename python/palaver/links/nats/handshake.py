@@ -23,8 +23,8 @@ VERSION: Final = 1
 INTRODUCTION: Final = 5
 AUTHORITY_NOTICE: Final = 6
 TICKET_RENEWAL: Final = 7
-"""Types of encrypted messages other than link packets: introductions, notices of an authority, and greetings with a renewed
-ticket. Renewals are encrypted, because a replayed greeting with an old ticket would end the link."""
+"""Types of encrypted messages other than link packets: handshake proofs, signed updates of the cluster's authority, and greetings
+with a renewed admission ticket. Renewals are encrypted, because a replayed greeting with an old ticket would end the link."""
 
 
 class Greeting(Struct, frozen=True):
@@ -48,7 +48,7 @@ class HandshakeProof(Struct, frozen=True):
     """Encrypted message by which each side of a new link proves its identity."""
 
     link: int
-    """Random link id, chosen by the node that requests the link. Packets with another id are ignored."""
+    """Random id of the new link, chosen by the node that requests the link. Packets with another link id are ignored."""
     name: str = ""
 
 

@@ -58,10 +58,10 @@ class NatsLink:
         max_payload: int,
         links: Callable[[], int],
     ) -> None:
-        """Create the link after a handshake with the member.
+        """Create the link after a handshake with `member`. `number` is the link's id.
 
-        `publish` encrypts and sends a packet, and returns the total number of published messages. `links` returns the
-        number of links of this member.
+        `publish` encrypts and sends a packet, and returns the total number of published messages. `links` returns the current
+        number of links, which determines the size of the flow-control window.
         """
         self.member = member
         self.number = number
@@ -104,7 +104,7 @@ class NatsLink:
         self._messages_out += 1
 
     def send_queued(self) -> None:
-        """Publish queued bytes as far as the window permits."""
+        """Publish queued bytes to NATS, as far as the flow-control window of unacknowledged bytes permits."""
         window = window_bytes(self._count_links())
         while self._queued and (free := window - (self._sent - self._acknowledged)) > 0:
             piece = self._queued[: min(self._max_piece, free)]
@@ -117,7 +117,7 @@ class NatsLink:
         return not self._queued and self._last_published <= confirmed
 
     def send_close(self, kind: PacketType) -> None:
-        """Send the last packet of the link. Messages that do not fit into the window are lost."""
+        """Send the last packet of the link. Queued messages that exceed the flow-control window are lost."""
         self.send_queued()
         self._send_packet(LINK_ABORTED if self._queued else kind)
         self._queued.clear()

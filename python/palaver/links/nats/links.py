@@ -64,8 +64,8 @@ class NatsLinks(OpenLinks[NatsLink]):
     ) -> None:
         """Create the NATS connection of this node, without opening it.
 
-        `roster` is notified of links that begin and end, and `on_notice` receives notices of the authority. `banned`
-        contains signed bans by node id. These nodes get no link, and the bans are sent to every new member.
+        `roster` is notified of links that begin and end, and `on_notice` receives signed updates of the cluster's authority.
+        `banned` contains signed bans by node id. These nodes get no link, and the bans are sent to every new member.
         """
         super().__init__()
         self.me = NodeIncarnation(keeper.keys.node_id, life)
@@ -213,7 +213,7 @@ class NatsLinks(OpenLinks[NatsLink]):
             self._send(link.member, AUTHORITY_NOTICE, notice)
 
     def send_renewed_ticket(self) -> None:
-        """Send this node's renewed ticket to all members, and end links with members that are no longer admitted."""
+        """Send this node's renewed admission ticket to all members, and end links with members that are no longer admitted."""
         for link in self._links.values():
             self._send(link.member, TICKET_RENEWAL, encode(self.discovery.admission.greeting))
         self.check_admission()

@@ -30,7 +30,10 @@ MAX_BANS: Final = 65_536
 
 
 class NatsAuthorityNotices:
-    """Receiver of an authority's signed notices and bans in a cluster over NATS. Verifies them, and stores the bans on disk."""
+    """Receiver of the authority's signed updates (keys, admission tickets, bans) in a cluster over NATS.
+
+    Verifies the updates, and stores the bans on disk.
+    """
 
     def __init__(self, keeper: CredentialKeeper, directory: Path | None) -> None:
         """Load the bans from `directory`, if given. Raises SettingsError if they cannot be read."""
@@ -49,7 +52,10 @@ class NatsAuthorityNotices:
                 self.bans[ban[32:48].hex()] = ban
 
     def apply(self, notice: bytes) -> str:
-        """Apply a notice or ban. Return what has changed, or "" if it was known. Raises NoticeError and SettingsError."""
+        """Apply a signed update of the cluster's authority: new keys, a renewed admission ticket, or a ban.
+
+        Return what has changed, or "" if the update was known. Raises NoticeError and SettingsError.
+        """
         if is_notice(notice):
             first = self._keeper.take(notice)
             return ", ".join([first, *self._keeper.retry()]) if first else ""
@@ -166,7 +172,10 @@ class NatsMember:
         return self.node_id in self._notices.bans
 
     def take_notice(self, payload: bytes) -> None:
-        """Apply a notice or ban of the authority and forward it to all members. Raises NoticeError and SettingsError."""
+        """Apply a signed update of the cluster's authority (keys, admission ticket or ban), and forward it to all members.
+
+        Raises NoticeError and SettingsError.
+        """
         changed = self._notices.apply(payload)
         assert self._links is not None, "links exist only after `start`"
         self._links.send_notice(payload)
