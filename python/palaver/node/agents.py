@@ -77,11 +77,12 @@ class OfferJob(Params):
     """Identities of workers that have had an offer for this job before, the earliest first."""
 
     void_number: int = 0
-    """Highest job offer number of earlier attempts. Progress that workers report for offers up to this number is ignored."""
+    """Number of the last offer made in earlier, failed attempts to start the job's agent. Progress that workers report for offers
+    up to this number is stale and ignored."""
 
 
 class OfferResult(Result):
-    """Outcome of OfferJob. Both fields are empty if no worker is available."""
+    """Outcome of a request to offer a job to an agent worker. Both fields are empty if no worker is available."""
 
     worker: str = ""
     """Identity of the worker that has received the offer."""
@@ -98,7 +99,7 @@ class JobDispatchState(Struct):
 
     waits_since: float
     next_at: float = 0.0
-    """Time of the next offer, unless an agent joins before."""
+    """Time at which the job is next offered to a worker, unless an agent joins before."""
     served_since: float | None = None
     """Time when the current agent was first seen; None while the job has no agent."""
     failures: int = 0
@@ -106,7 +107,8 @@ class JobDispatchState(Struct):
     tried: list[str] = field(default_factory=list)
     """Identities of the workers that were offered the job, the most recent last."""
     void_number: int = 0
-    """Highest job offer number of earlier attempts. Progress that workers report for offers up to this number is ignored."""
+    """Number of the last offer made in earlier, failed attempts to start the job's agent. Progress that workers report for offers
+    up to this number is stale and ignored."""
     status: OfferStatus | None = None
     """Progress of the worker that has accepted the current attempt, until the agent joins."""
     accepted_at: float = 0.0
@@ -138,7 +140,7 @@ class AgentDispatcher:
         self._wall = wall
         self._ask_owner = ask_owner
         self._dispatches: dict[str, JobDispatchState] = {}
-        """Dispatches by job id."""
+        """Dispatch state (offers, attempts and backoff) of each agent job in this node's rooms, by job id."""
         self._next_searches: dict[str, float] = {}
         """Earliest time of the next offer, by agent name, for names that had no available worker. Thousands of rooms
         may wait for the same agent name, so only one of their jobs polls the registry at a time."""
@@ -228,7 +230,7 @@ class AgentDispatcher:
         self._sessions.deliver_all()
 
     def _request_offer(self, room: Room, job: Job, dispatch: JobDispatchState) -> None:
-        """Ask the node that owns the workers' registry room to offer the job to a worker."""
+        """Ask for a job to be offered to an agent worker. The request goes to the node that owns the workers' registry room."""
         number = room.next_number()
         try:
             token = mint_for_room(self._settings.auth, job.id, room.id, self._wall(), agent=True, job=number)

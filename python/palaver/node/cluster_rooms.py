@@ -89,7 +89,7 @@ class ClusterRooms:
         return self.forwarding.router
 
     def set_draining(self, draining: bool) -> None:
-        """Accept no rooms and no media while the node drains."""
+        """Set whether the node drains, and announce its capacity. A draining node accepts no new rooms and no media."""
         self._is_draining = draining
         self.announce_capacity()
 

@@ -1,4 +1,4 @@
-"""Expiry dates of certificates, tickets and NATS credentials."""
+"""Expiry dates of certificates, cluster admission tickets and NATS credentials."""
 
 from __future__ import annotations
 
@@ -24,7 +24,7 @@ RENEWAL_ADVICE: Final = "renew it; the node reloads the file automatically"
 
 
 class Expiry(NamedTuple):
-    """Expiry date of a certificate or ticket, with advice for the operator."""
+    """Expiry date of a certificate, NATS credential or cluster admission ticket, with advice for the operator."""
 
     timestamp: float
     """Expiry as Unix time, in seconds."""

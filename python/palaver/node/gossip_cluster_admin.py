@@ -183,7 +183,7 @@ def _findings(reachability: cluster_events.Reachability) -> Iterable[str]:
 
 
 def apply_notice(member: Membership, notice: bytes) -> None:
-    """Apply a notice of an authority. Raises ProtocolError."""
+    """Apply a signed update of the cluster's authority, such as new keys, for the admin API. Raises ProtocolError."""
     try:
         member.take_notice(notice)
     except (NoticeError, CoreError) as error:

@@ -92,7 +92,7 @@ class HealthReport:
         self._find_issues = find_issues
         self._since: dict[IssueKey, float] = {}
         self._logged: dict[IssueKey, tuple[float, str]] = {}
-        """Time of the last log entry for an issue, and its text."""
+        """Time and text of the last log entry for each health issue, so that a lasting issue is logged once a day."""
 
     async def run(self) -> None:
         """Log new and resolved issues until cancelled."""

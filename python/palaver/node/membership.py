@@ -57,7 +57,7 @@ class Membership(Protocol):
 
 
 class RoomLinks(Links, Protocol):
-    """Links to other nodes, with their statistics."""
+    """Links to other nodes, over TCP or NATS, that carry messages about rooms and report traffic statistics."""
 
     def figures(self) -> Sequence[LinkTraffic]: ...
     def totals(self) -> dict[str, int]: ...

@@ -28,7 +28,7 @@ if TYPE_CHECKING:
 def optional_sources(
     *, spans: SpanExport | None, cluster: Membership | None, rooms: ClusterRooms | None, webhooks: Webhooks | None
 ) -> dict[str, MetricSource]:
-    """Return the metric sources of the parts that only some nodes have, by name."""
+    """Return the metric sources of optional parts (tracing, cluster, shared rooms, webhooks) that this node has, by name."""
     sources: dict[str, MetricSource] = {}
     if spans is not None:
         sources["tracing"] = spans.metrics

@@ -24,7 +24,7 @@ QUICK_CLOSE_SECONDS: Final = 0.2
 
 
 class SignalingNode:
-    """Signaling node with gateway, signaling plane, media node and side port.
+    """Complete node: WebSocket gateway, signaling, media node, and the HTTP port for health checks, metrics and the admin API.
 
     Call `await start()`, then `await run_until_stopped()`, then `await close()`. SIGTERM, SIGINT and `stop` start a drain, and a
     second signal ends it immediately. SIGHUP reloads the settings. Raises StartError if the node cannot be created.

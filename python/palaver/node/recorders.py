@@ -223,7 +223,7 @@ class RecorderManager:
         )
 
     def request_replacements(self) -> None:
-        """Make the recorders ask for replacements, because this node is about to stop."""
+        """Signal the recorder processes to ask their rooms' next owners for a replacement, because this node is about to stop."""
         for process in self._processes.values():
             _send_signal(process, signal.SIGTERM)
 

@@ -54,7 +54,8 @@ class SettingsReloader:
     ) -> None:
         """Create the reloader.
 
-        `source` loads settings in a thread or raises SettingsError. The files of a Source are watched.
+        `source` loads settings in a thread or raises SettingsError. If it is a `Source`, its settings files are watched for
+        changes.
         """
         self.problem = ""
         """Reason why the stored settings are unusable for a reload or the next start. Empty if they are valid."""
@@ -115,7 +116,7 @@ class SettingsReloader:
         return self._has_failed or files != self._files
 
     def _read_files(self) -> tuple[object, object]:
-        """Return two snapshots that reveal changes: the secret and certificate files, and these plus the settings files."""
+        """Return file contents for detecting changes: the secrets and certificates, and these plus the settings files."""
         files = (*_credentials(), *_certificates(self._live.tree))
         config_files = self._source.files if isinstance(self._source, Source) else ()
         return files, (files, [_content(file) for file in config_files])
@@ -188,7 +189,7 @@ def _credentials() -> tuple[object, ...]:
 
 
 def _certificates(settings: Settings) -> tuple[object, ...]:
-    """Return the content of the certificate files of both ports."""
+    """Return the content of the TLS certificate files of the WebSocket gateway and the HTTP port, for detecting changes."""
     names = (name for group in (settings.gateway, settings.http) for name in (group.tls_certificate, group.tls_key))
     return tuple(_content(Path(name)) for name in names if name)
 
