@@ -23,10 +23,10 @@ admin.cluster: http.cluster_api ClusterPort=ClusterAdmin
 admin.cluster_schemas: http.cluster_shapes ClusterEventQuery=palaver.admin.event_schemas.EventQuery
 admin.event_feed: http.event_feed Feed=EventFeed
 admin.event_log: http.event_log news_for=read_new_events
-admin.event_schemas: http.event_shapes LogQuery=RoomLogQuery News=NewEvents
+admin.event_schemas: http.event_shapes LogQuery=RoomLogQuery News=EventPollReply
 admin.events: http.events_api Living=palaver.rooms.room.Room
 admin.node: http.node_api http.node_shapes
-admin.nodes: http.nodes Nodes=ClusterNodes Place=RoomLocation
+admin.nodes: http.nodes Nodes=ClusterAccess Place=RoomLocation
 admin.openapi: http.admin_openapi
 admin.operation: http.operation Call=OperationCall
 admin.requests: http.answering Answer=AdminResponse Asked=AdminRequest Desk=RequestExecutor answer_of=encode_result
@@ -34,13 +34,14 @@ admin.requests: http.answering Answer=AdminResponse Asked=AdminRequest Desk=Requ
 admin.rooms: http.rooms_api
 admin.schemas: http.admin_shapes EventPage=palaver.admin.event_schemas.EventPage
     EventQuery=palaver.admin.event_schemas.EventQuery Query=QueryParams ReasonQuery=CloseRoomQuery
-admin.stream_position: http.position Heading=EventHeader HeadingRoom=EventRoom Mark=EventCursor name_of=node_key
+admin.stream_position: http.position Heading=EventHeader HeadingRoom=EventHeaderRoom Mark=EventCursor name_of=node_key
     read=parse_position write=format_position
 admin.views: http.admin_views place_of=room_sort_key
-admin.web: http.admin_web http.streams BODY_BYTES=MAX_BODY_BYTES BODY_SECONDS=BODY_TIMEOUT_SECONDS Streams=EventStreams
-bench.load_test: bench.run Measurement=RunMeasurement Progress=RunProgress Report=GeneratorReport Runner=LoadTestRun
+admin.web: http.admin_web http.streams AdminWeb=AdminHttpHandlers BODY_BYTES=MAX_BODY_BYTES
+    BODY_SECONDS=BODY_TIMEOUT_SECONDS Streams=EventStreams
+bench.load_test: bench.run Measurement=RunMeasurement Progress=RunProgress Report=LoadGeneratorReport Runner=LoadTestRun
     Sample=ServerSample
-bench.plan: Inquiry=LossProbe Returns=ResumeSupport Step=JoinStep
+bench.plan: Inquiry=LossProbe Returns=SessionResumePlan Step=JoinStep
 bench.plan_builder: bench.wire AFTER=RETRY_DELAY_PREFIX ERROR=ERROR_MARKER FENCE=FENCE_REQUEST FENCED=FENCE_REPLY
     LEAVE=LEAVE_MESSAGE LETTER=TWO_BYTE_LETTER NUMBERED=EVENT_NUMBER_PREFIX PER_SOURCE=MAX_CONNECTIONS_PER_ADDRESS
     REASON=REASON_PREFIX REFUSED=REFUSED_ID_PREFIX SEEN=ACKNOWLEDGEMENT Target=NodeUnderTest joining=join_step
@@ -130,18 +131,18 @@ gateway.connection_table: gateway.table gateway.timer_wheel Due=TimerEntry MANY=
     MAX_PAUSE=MAX_TICK_SECONDS MAX_PAUSE_AMONG_MANY=MAX_TICK_SECONDS_WHEN_BUSY
 gateway.discard_protocol: gateway.drain Drain=DiscardProtocol Ending=ClosingConnection
 gateway.frames: gateway.close_codes BadClose=InvalidCloseFrame Close=CloseFrame may_be_sent=is_sendable
-gateway.handshake: Wish=UpgradeOptions answer_to=answer_request closer_look=answer_request_slow_path
-    head_is_hopeless=cannot_be_http too_large=head_too_large
+gateway.handshake: Refusal=HttpRefusal Upgrade=AcceptedUpgrade Wish=UpgradeOptions answer_to=answer_request
+    closer_look=answer_request_slow_path head_is_hopeless=cannot_be_http too_large=head_too_large
 gateway.handshake_advice: gateway.advice about_bytes=advice_for_first_bytes about_tls=advice_for_tls_error
 gateway.inbox: gateway.pull BACKLOG_CONNECTIONS=MAX_PENDING_CONNECTIONS INBOX_MESSAGES=MAX_INBOX_MESSAGES
     Queue=ClosableQueue
 gateway.keepalive: gateway.pulse BEATS_PER_PING=CHECKS_PER_PING Pulse=KeepaliveAction pulse=keepalive_action
 gateway.message_handler: receiver=batch_receiver
 gateway.policy: normal_origin=normalize_origin
-gateway.refusal: shown=quote_untrusted
+gateway.refusal: Refusal=HttpRefusal shown=quote_untrusted
 gateway.upgrade: HalfOpen=PendingUpgrade
-gossip.authority: cluster.authority Admitted=AdmittedNode LEDGER=LEDGER_FILE MAX_LEDGER=MAX_LEDGER_BYTES
-    MAX_NAME=MAX_NAME_CHARACTERS
+gossip.authority: cluster.authority Admitted=AdmittedNode LEDGER=LEDGER_FILE Ledger=AuthorityState
+    MAX_LEDGER=MAX_LEDGER_BYTES MAX_NAME=MAX_NAME_CHARACTERS
 gossip.bootstrap: cluster.bootstrap
 gossip.cluster: cluster.cluster HOPS=MAX_REPLY_HOPS
 gossip.credential_keeper: cluster.credential_keeper EARLY=MAX_PENDING_NOTICES
@@ -153,7 +154,7 @@ gossip.manager: cluster.manager shown=format_address
 gossip.member: cluster.events cluster.member BEAT_SECONDS=HEARTBEAT_SECONDS TICKET_SECONDS=TICKET_DELAY_SECONDS
     Told=LogEntry narrate=log_entries
 gossip.memory_transport: cluster.memory_transport
-gossip.notice: cluster.notice CONTEXT=SIGNATURE_CONTEXT MARK=NOTICE_PREFIX
+gossip.notice: cluster.notice AuthoritySet=AuthorityKeysUpdate CONTEXT=SIGNATURE_CONTEXT MARK=NOTICE_PREFIX
 gossip.transport: cluster.transport MAX_PAYLOAD=MAX_PAYLOAD_BYTES QUEUE=MAX_QUEUED_PAYLOADS
 gossip.udp_transport: cluster.udp_transport
 http: AdminApi=palaver.admin.AdminApi ClusterPort=palaver.admin.ClusterAdmin
@@ -165,14 +166,15 @@ http.side_port: http.passing_on http.short_links EVERY_ANSWER=DEFAULT_HEADERS Ga
 links.handshake: cluster.link_greeting Greeter=Handshaker Half=LinkConnection Introduction=HandshakeProof
     NotGreeted=HandshakeError framed=with_length prepare=configure_socket
 links.indirect: routing.detours Carried=RelayedMessage Detours=IndirectLinks
-links.link: cluster.link LinkFigures=LinkTraffic
+links.link: cluster.link LinkFigures=LinkTrafficStats LinkOwner=TcpLinkListener
 links.nats.connection: cluster.nats_connection NatsOwner=NatsConnectionListener
 links.nats.discovery: cluster.nats_meetings Links=palaver.links.nats.links.NatsLinks NatsMeetings=NatsDiscovery
 links.nats.handshake: cluster.nats_greeting Admission=MemberAdmission Call=LinkRequest Introduction=HandshakeProof
     Subjects=palaver.links.nats.discovery.NatsSubjects
 links.nats.link: cluster.nats_link Missing=PacketStreamError
 links.nats.links: cluster.nats_links
-links.nats.member: cluster.nats_decrees cluster.nats_member NatsDecrees=NatsAuthorityNotices
+links.nats.member: cluster.nats_decrees cluster.nats_member NatsDecrees=AuthorityNoticeReceiver
+    NatsMember=NatsMembership
 links.nats.roster: cluster.nats_roll NatsRoll=NatsRoster shown=as_gossip_member
 links.port: routing.ports Member=NodeIncarnation
 links.tcp: cluster.link_dialler cluster.links Links=ClusterLinks
@@ -182,19 +184,19 @@ media.node: media.link CONNECT_SECONDS=palaver.media.connection.CONNECT_SECONDS 
 nats_client: NatsTrouble=NatsConnectionError
 node: HURRY_SECONDS=QUICK_CLOSE_SECONDS
 node.admin: node_admin admin_of=create_admin
-node.admin_nodes: node_room_views RoomViews=AdminNodes
-node.cluster_rooms: node_rooms door=client_url
+node.admin_nodes: node_room_views RoomViews=AdminClusterAccess
+node.cluster_rooms: node_rooms ClusterRooms=RoomRouterRunner door=client_url
 node.drain: node_drain
 node.event_delivery: node_events journals_left=abandoned_journals webhooks_of=create_webhooks
 node.gossip_cluster_admin: node_cluster ClusterViews=GossipClusterAdmin view_of=member_view
-node.membership: node_membership membership_of=create_membership
+node.membership: node_membership RoomLinks=InterNodeLinks membership_of=create_membership
 node.metrics: node_metrics sources_of=optional_sources
 node.nats_cluster_admin: node_nats NatsViews=NatsClusterAdmin
 node.page_config: node_page page_config_of=page_config
 node.report: node_report api_of=palaver.admin.NodeApi open_settings=public_settings report_of=node_report
     view_of=node_view
 node.state_lock: node_lock DirectoryTaken=StateDirectoryInUse unusable=explain_unusable
-node.wiring: node_directory
+node.wiring: node_directory ClusterDirectory=ClusterRoomDirectory SingleNodeDirectory=SingleNodeRoomDirectory
 node.worker_handoff: node_siblings Client=TransferredClient Hello=WorkerAnnouncement Siblings=WorkerHandoff
 observe: Report=DiagnosticReport Source=MetricSource Summary=GossipSummary
 observe.diagnostic_tool: LATE=LATE_INTERVALS QUIET=QUIET_SHARE Report=DiagnosticReport TURNS=MIN_PROBE_ROUNDS
@@ -208,16 +210,16 @@ private_file: cluster.private_file alone_in=lock_directory
 protocol.codec: protocol.frames protocol.nesting protocol.whole_numbers head_size=header_size
     make_whole=floats_to_integers settle=normalize_text
 protocol.methods.transport: protocol.candidates as_told=normalize_candidates
-protocol.request: Identified=InvalidRequestId Refused=RefusedRequest
+protocol.request: Identified=InvalidRequestId Refused=RefusedRequest WideEnvelope=UnboundedIdEnvelope
 protocol.schema: protocol.tables portable=to_ecma_pattern
 protocol.text: protocol.free_text FREE=palaver.protocol.types.FREE_TEXT compose=normalize_fields fault_of=broken_rule
     find_fault=find_invalid_text
-rooms.event_dispatcher: rooms.conversation rooms.telling Conversation=RoomMessages Telling=EventDispatcher
+rooms.event_dispatcher: rooms.conversation rooms.telling Conversation=RoomChat Telling=EventDispatcher
 rooms.fault_injection: rooms.faults Faults=FaultInjector
 rooms.merge: rooms.reunion reunite=merge_rooms
 rooms.observer: Life=RoomIncarnation Observation=ObservedEvent
 rooms.participant: rooms.media rooms.producers rooms.quality rooms.statistics EARLY_CANDIDATES=MAX_EARLY_CANDIDATES
-    EARLY_SECONDS=EARLY_CANDIDATE_SECONDS MAX_RINGS=MAX_STATS_RINGS Measured=StatsSubject MediaOrders=MediaCommands
+    EARLY_SECONDS=EARLY_CANDIDATE_SECONDS MAX_RINGS=MAX_STATS_RINGS Measured=StatsSubject MediaOrders=SfuControl
     NAMESAKES=MAX_DUPLICATE_IDS Producers=ProducerRegistry Quality=ConnectionQuality REMEMBERED=MAX_REPLIES
     REMEMBERED_IDS=MAX_CLOSED_IDS Statistics=ParticipantStats TOLD_SECONDS=MIN_QUALITY_INTERVAL_SECONDS
     score=mean_opinion_score
@@ -262,38 +264,39 @@ settings.keys: settings.key_texts settings.node_keys settings.texts bare=palaver
 settings.live: LIVE=RELOADABLE
 settings.load: settings.credentials settings.lines settings.toml_file Credential=CredentialFile TomlFault=TextFileError
     parsed=parse_toml
-settings.nats: addresses=redacted_servers servers_of=parse_servers
+settings.nats: NatsAccess=NatsConnectionSettings addresses=redacted_servers servers_of=parse_servers
 settings.rules: settings.ports ALTERNATIVE_BYTES=MAX_ALTERNATIVES_BYTES Place=ListenAddress
     SECRET_BYTES=MIN_SECRET_BYTES places=listen_addresses
 settings.tls: settings.certificates settings.own_certificate about_mismatch=mismatch_hint
     own_certificate=self_signed_certificate shown_certificate=read_certificate
 settings.workers: STRIDE=PORT_STRIDE advertised_by=worker_advertise own_port=worker_port
-sharing.client_links: routing.ferries Ferries=ClientLinks
+sharing.client_links: routing.ferries Ferries=ClientTrafficLinks
 sharing.clients.proxies: routing.departures Departures=ClientProxies Held=BufferedMessages refuse=reject_requests
 sharing.clients.remote_clients: routing.hosting routing.visitor Hosting=RemoteClients
     Signaling=palaver.signaling.message_handler.SignalingMessageHandler Visitor=RemoteClient
 sharing.clients.resume_point: routing.bookmark Bookmark=ResumePoint
-sharing.owner_requests: routing.asking Asking=OwnerRequests
-sharing.ownership: routing.ownership Rooms=LocalRooms
+sharing.owner_requests: routing.asking Asking=OwnerRequestForwarder
+sharing.ownership: routing.ownership Rooms=LocalRoomControl
 sharing.records: routing.ruling_marks routing.shared_rulings RulingMarks=RecordDigests SharedRulings=BanReplication
     mark_of=digest_of
 sharing.replica.replica_sender: routing.copying routing.marks Copying=ReplicaSender Marks=PendingConfirmations
 sharing.replica.replica_store: routing.copies Copies=ReplicaStore Copy=Replica
 sharing.roster: routing.roster
-sharing.router: routing.early routing.router Early=ClusterForwarding
+sharing.router: routing.early routing.router Early=RoomRouterFacade
 sharing.takeover: routing.handovers routing.leftovers routing.reunions Handovers=TakeoverLog Leftovers=OrphanedReplicas
     Reunions=PartitionMerger
 sharing.wire: routing.wire Answer=ClaimReply Arrived=ClientAttached Change=ReplicaChange Claim=OwnershipClaim
-    Close=CloseClient EventsCopy=ReplicatedEvents Give=ReplicaRequest Given=ReplicaSent Gone=ClientDetached
-    Known=KnownOwner LinkCopy=ReplicatedPeerConnection Mark=ConfirmationRequest Marked=Confirmation Mine=OwnedRooms
-    Over=NotOwner Pace=ClientBackpressure Parted=MergeOffer Piece=MessageFragment Reply=RoomReply Request=RoomRequest
-    RoomCopy=ReplicatedRoom Ruled=BanRecords RulingSums=BanDigestSums RulingsWanted=BanRecordsRequest
-    Said=ClientMessages SaidCopy=ReplicatedMessage SeatCopy=ReplicatedParticipant SentOn=ClientRedirected
-    Standing=NodeStatus Taken=MergeDone There=OwnerReply Told=ClientFrames Uncopied=ReplicaDropped
-    Unkept=ReplicaConflict Where=OwnerQuery Yours=Handover
-signaling.administration: signaling.muting PRIVATE=OWNER_ENABLED_SOURCES mute_by=mute_as unmute_by=unmute_as
+    Close=CloseClient EventsCopy=ReplicatedEvents Give=ReplicaRequest Given=ReplicaTransferEnd Gone=ClientDetached
+    Known=KnownRoomOwnership LinkCopy=ReplicatedPeerConnection Mark=ReplicationAckRequest Marked=ReplicationAck
+    Mine=OwnedRooms Over=NotOwner Pace=ClientBackpressure Parted=MergeOffer Piece=MessageFragment
+    Reply=ForwardedApiReply Request=ForwardedApiRequest RoomCopy=ReplicatedRoom Ruled=BanRecords
+    RulingSums=BanDigestSums RulingsWanted=BanRecordsRequest Said=MessagesFromClient SaidCopy=ReplicatedMessage
+    SeatCopy=ReplicatedParticipant SentOn=ClientRedirected Standing=NodeStatus Taken=MergeDone There=OwnerReply
+    Told=FramesToClient Uncopied=ReplicaDropped Unkept=ReplicaConflict Where=OwnerQuery Yours=Handover
+signaling.administration: signaling.muting Administration=ModerationService PRIVATE=OWNER_ENABLED_SOURCES
+    mute_by=mute_as unmute_by=unmute_as
 signaling.admission: signaling.attributes signaling.refusals CLASSES=RATE_CLASSES NEEDS=REQUIRED_GRANTS
-    Refusals=ErrorLimiter STATES=ALLOWED_STATES Shed=LoadShedding TOLD=BROADCAST_METHODS changed=changed_attributes
+    Refusals=ErrorLimiter STATES=ALLOWED_STATES Shed=LoadSheddingError TOLD=BROADCAST_METHODS changed=changed_attributes
     check=check_attributes require=require_grant size=attributes_size
 signaling.bans: signaling.ruling signaling.rulings Ruling=BanRecord Rulings=BanStore age=creation_key
     as_one=merge_rulings
@@ -301,26 +304,26 @@ signaling.handlers.media_control: ERRORS_TOLD=MAX_LOGGED_ERRORS NOT_OURS=DEVICE_
 signaling.handlers.session: Authentication=JoinAuthenticator MAX_ATTRIBUTES=palaver.signaling.admission.MAX_ATTRIBUTES
 signaling.keys: Key=VerificationKey
 signaling.media: signaling.ice_servers signaling.negotiation signaling.publishing signaling.sdp signaling.stream_router
-    ALLOWED_NAMES=MAX_ALLOWED_IDENTITIES Negotiation=MediaNegotiator Publishing=ProducerManager Within=TimeLimit
+    ALLOWED_NAMES=MAX_ALLOWED_IDENTITIES Negotiation=MediaNegotiator Publishing=ProducerManager Within=TimeoutAwaiter
     refusal=to_protocol_error
-signaling.message: signaling.rate_limit signaling.repeats Bucket=RateLimiter Meter=RateLimitState Meters=RateLimitStates
-    change_once=apply_idempotently
+signaling.message: signaling.rate_limit signaling.repeats Batch=BatchReplies Bucket=RateLimiter
+    Caller=ClientConnectionState Meter=RateLimitState Meters=RateLimitStates change_once=apply_idempotently
 signaling.message_handler: MAX_REFUSALS=palaver.signaling.admission.MAX_REFUSALS
-signaling.ports: Answer=MediaNodeSdp Away=RoomOwnedByOtherNode Departure=ForwardedClient FarRoom=RemoteRoomQuery
-    Forwarding=ClientForwarder KeysAsked=KeyRefreshPending
-signaling.router: signaling.questions signaling.relays Answer=RoomReply Question=RoomQuery Questions=RoomQueryHandler
-    Relays=FastPathFactory Verb=HandlerMethod ask=query_owner
+signaling.ports: Answer=MediaNodeSdp Away=RoomOwnedByOtherNode Departure=ForwardedClient FarRoom=QueryNeedsOwnerError
+    Forwarding=ClientForwarder KeysAsked=KeyRefreshPending Ledger=BanLedger MediaEvents=MediaEventListener
+signaling.router: signaling.questions signaling.relays Answer=RoomQueryReply Question=ForwardedRoomQuery
+    Questions=RoomQueryHandler Relays=FastPathFactory Verb=HandlerMethod ask=query_owner
 signaling.tokens: signaling.jws signaling.payload signaling.plain_token signaling.token_faults Parts=TokenParts
-    Video=VideoGrants bare_token=strip_token plain_claims=claims_of why_no_jwt=explain_malformed_token
-    why_not_signed=explain_bad_signature
-webhooks.delivery: Away=ReceiverUnavailable
+    Payload=ParticipantJwtPayload Video=VideoGrants bare_token=strip_token plain_claims=claims_of
+    why_no_jwt=explain_malformed_token why_not_signed=explain_bad_signature
+webhooks.delivery: Away=ReceiverUnavailable Delivery=EventSender
 webhooks.event_encoder: webhooks.narrator Life=palaver.rooms.observer.RoomIncarnation Narrator=EventEncoder
     Record=JournalRecord TYPES=TRACK_TYPES
 webhooks.http_delivery: webhooks.deliverer CONCURRENCY=palaver.webhooks.delivery.MAX_CONCURRENT_REQUESTS
-    Deliverer=HttpDelivery
+    Deliverer=HttpEventSender
 webhooks.journal: Settled=DeliveredEvent
 webhooks.journal_writer: webhooks.recorder BATCH=MAX_BATCH Recorder=JournalWriter
-webhooks.nats_delivery: webhooks.bus Bus=NatsDelivery
+webhooks.nats_delivery: webhooks.bus Bus=NatsEventSender
 webhooks.schedule: FIRST_PAUSE=MIN_BACKOFF_SECONDS LONGEST_PAUSE=MAX_BACKOFF_SECONDS Schedule=DeliveryQueue
     pause=backoff
 webhooks.webhooks: FILE=JOURNAL_FILE

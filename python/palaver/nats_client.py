@@ -16,7 +16,7 @@ from itertools import cycle
 from typing import TYPE_CHECKING, Final
 
 from palaver.errors import PalaverError, StartError
-from palaver.settings.nats import NatsAccess, NatsServer, is_credentials, parse_servers
+from palaver.settings.nats import NatsConnectionSettings, NatsServer, is_credentials, parse_servers
 from palaver.settings.tls import read_pem, readable_pem
 
 if TYPE_CHECKING:
@@ -46,7 +46,7 @@ class NatsConnectionError(PalaverError):
     """A connection to a NATS server has failed or ended. The message is the reason."""
 
 
-def require_client(group: str, access: NatsAccess) -> None:
+def require_client(group: str, access: NatsConnectionSettings) -> None:
     """Raise StartError if the client library that these settings need is not installed."""
     for name in ("nats", *(["nkeys"] if access.nats_credentials else [])):
         if find_spec(name) is None:
@@ -57,7 +57,7 @@ def require_client(group: str, access: NatsAccess) -> None:
 
 
 async def stay_connected(
-    access: NatsAccess,
+    access: NatsConnectionSettings,
     name: str,
     use_connection: Callable[[Client, ConnectionEnd], Awaitable[None]],
     on_failure: Callable[[NatsServer, str], None],
@@ -97,7 +97,7 @@ async def stay_connected(
 
 
 async def _connect(
-    client: Client, access: NatsAccess, server: NatsServer, name: str, connection_end: ConnectionEnd
+    client: Client, access: NatsConnectionSettings, server: NatsServer, name: str, connection_end: ConnectionEnd
 ) -> None:
     """Connect to one server, with the library's own reconnects disabled."""
     from nats import errors

@@ -21,7 +21,7 @@ from harness.node import running_node
 from harness.unreachable_addresses import refusing_address, silent_address
 from harness.web_app import serve_application
 from palaver.client.credentials import Credentials
-from palaver.node.wiring import SingleNodeDirectory
+from palaver.node.wiring import SingleNodeRoomDirectory
 
 
 async def test_a_refused_request_is_a_typed_error_with_its_reason(meeting: Meeting) -> None:
@@ -259,7 +259,7 @@ async def test_pages_of_a_node_that_dies_go_on_at_another_past_one_that_is_silen
     meeting: Meeting, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     others: list[str] = []
-    monkeypatch.setattr(SingleNodeDirectory, "nodes", lambda self, host: others)
+    monkeypatch.setattr(SingleNodeRoomDirectory, "nodes", lambda self, host: others)
     there = await meeting.enter_context(running_node())
     with silent_address() as silent:
         others += [silent, there.url]

@@ -9,7 +9,7 @@ import msgspec
 
 from harness.nodes import Cluster, ClusterClient, Node
 from palaver.admin.requests import AdminRequest
-from palaver.node.agents import AgentDispatcher, OfferJob
+from palaver.node.agents import AgentDispatcher, JobOfferRequest
 from palaver.protocol.codec import JSON
 from palaver.rooms.jobs import REPORT_SECONDS
 from palaver.settings import LiveSettings
@@ -148,7 +148,7 @@ class Office(Cluster):
 
         def answer(request: bytes, reply: Any) -> None:
             asked = msgspec.msgpack.decode(request, type=AdminRequest)
-            result = dispatcher.offer(asked.path["room"], JSON.decode_params(asked.body, OfferJob))
+            result = dispatcher.offer(asked.path["room"], JSON.decode_params(asked.body, JobOfferRequest))
             reply(200, msgspec.json.encode(result))
 
         node.answer = answer

@@ -12,7 +12,7 @@ import os
 import sys
 
 from palaver.cluster import ClusterMember
-from palaver.links.nats.member import NatsMember
+from palaver.links.nats.member import NatsMembership
 from palaver.links.port import Links, NodeIncarnation
 from palaver.node.membership import Membership, links_of
 from palaver.settings.groups import ClusterSettings
@@ -55,7 +55,7 @@ class MessageSender:
 
 def member_at(where: str) -> Membership:
     if where.startswith("nats://"):
-        return NatsMember(ClusterSettings(nats=where), name="talker")
+        return NatsMembership(ClusterSettings(nats=where), name="talker")
     return ClusterMember(ClusterSettings(port=0, seeds=(where,)), name="talker")
 
 

@@ -78,7 +78,7 @@ class Reports(list[str]):
 
 
 class RecordedMediaEvents:
-    """Implementation of MediaEvents that records all events."""
+    """Implementation of MediaEventListener that records all events."""
 
     def __init__(self) -> None:
         self.seen: list[tuple[str, TransportState]] = []

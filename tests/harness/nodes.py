@@ -14,14 +14,14 @@ from harness.simulated_media import SimulatedMediaNode, VirtualFuture, run_corou
 from harness.virtual_time import VirtualTime
 from palaver.ledger import MemoryLedger
 from palaver.links.port import NodeIncarnation
-from palaver.node.wiring import ClusterDirectory
+from palaver.node.wiring import ClusterRoomDirectory
 from palaver.rooms.observer import Observer
 from palaver.sharing import wire
-from palaver.sharing.media.hosted_media import HostedMedia
+from palaver.sharing.media.hosted_media import MediaRpcServer
 from palaver.sharing.owner_requests import RequestHandler
-from palaver.sharing.router import ClusterForwarding, RoomRouter
+from palaver.sharing.router import RoomRouter, RoomRouterFacade
 from palaver.signaling.plane import SignalingPlane
-from palaver.signaling.ports import Connection, MediaEvents, MediaNode, Tracer
+from palaver.signaling.ports import Connection, MediaEventListener, MediaNode, Tracer
 
 
 def _id(name: str) -> str:
@@ -44,13 +44,13 @@ class Node:
         self.runs = True
         self.answer: RequestHandler = lambda request, reply: reply(503, b"")
         """Handler of admin requests from other nodes."""
-        self.forwarding = ClusterForwarding()
+        self.forwarding = RoomRouterFacade()
         media_nodes: dict[str, MediaNode] = dict(stage.media)
 
         def soon(call: Callable[[], object]) -> None:
             clock.later(0, call)
 
-        hosted_media = HostedMedia(
+        hosted_media = MediaRpcServer(
             clock.later, soon, self.forwarding.owns, lambda events: stage.engine_at(name, events)
         )
         self.engine = hosted_media.engine
@@ -62,7 +62,7 @@ class Node:
         self.plane: SignalingPlane = make_plane(
             stage,
             node=name,
-            directory=ClusterDirectory(name, wall, self.forwarding),
+            directory=ClusterRoomDirectory(name, wall, self.forwarding),
             ledger=stage.ledgers.setdefault(name, MemoryLedger()),
             wall=wall,
             forwarding=self.forwarding,
@@ -275,7 +275,7 @@ class Cluster(Stage):
         """Return an observer for a node. Tests of webhooks override this method."""
         return None
 
-    def engine_at(self, name: str, events: MediaEvents) -> SimulatedMediaNode | None:
+    def engine_at(self, name: str, events: MediaEventListener) -> SimulatedMediaNode | None:
         """Return a media engine for a node. Tests of media override this method."""
         return None
 
@@ -410,7 +410,7 @@ class MediaCluster(Cluster):
 
     without: tuple[str, ...] = ()
 
-    def engine_at(self, name: str, events: MediaEvents) -> SimulatedMediaNode | None:
+    def engine_at(self, name: str, events: MediaEventListener) -> SimulatedMediaNode | None:
         return None if name in self.without else SimulatedMediaNode(name, events, self.clock.later)
 
     def spawn(self, work: Coroutine[Any, Any, None]) -> None:

@@ -12,10 +12,10 @@ from msgspec.structs import astuple
 from harness.memory_links import MemoryLinks, MemoryNetwork
 from palaver.links.port import NodeIncarnation
 from palaver.sharing import wire
-from palaver.sharing.media.hosted_media import EngineFactory, HostedMedia
+from palaver.sharing.media.hosted_media import EngineFactory, MediaRpcServer
 from palaver.sharing.media.remote_media_node import RemoteMediaNode
 from palaver.sharing.media.rpc import EVENTS
-from palaver.signaling.ports import MediaEvents
+from palaver.signaling.ports import MediaEventListener
 
 TASKS: set[asyncio.Task[Any]] = set()
 
@@ -41,8 +41,8 @@ class EngineNode:
             return await work
 
 
-def host_media(engine: EngineFactory) -> HostedMedia:
-    return HostedMedia(later, soon, lambda room: False, engine)
+def host_media(engine: EngineFactory) -> MediaRpcServer:
+    return MediaRpcServer(later, soon, lambda room: False, engine)
 
 
 class LinkEnd:
@@ -65,7 +65,7 @@ class LinkEnd:
     def unlinked(self, member: NodeIncarnation, is_complete: bool) -> None: ...
 
 
-async def remote_media_node(carried: HostedMedia, events: MediaEvents) -> Any:
+async def remote_media_node(carried: MediaRpcServer, events: MediaEventListener) -> Any:
     """Return the port to the engine as the owner of the rooms sees it."""
     network = MemoryNetwork(later, random.Random(1), delay=(0.0, 0.002))
     owner, there = network.join("1", 1), network.join("2", 1)
@@ -75,7 +75,7 @@ async def remote_media_node(carried: HostedMedia, events: MediaEvents) -> Any:
     )
 
     def hear(member: NodeIncarnation, message: Any) -> None:
-        if isinstance(message, wire.MediaResult):
+        if isinstance(message, wire.MediaRpcReply):
             node.handle_result(message)
         else:
             getattr(events, message.event)(*astuple(EVENTS[message.event].decode(message.arguments)))

@@ -11,7 +11,7 @@ import msgspec
 from harness.plane import Client, Stage, make_plane
 from palaver.rooms import replica
 from palaver.rooms.session import SignalingSession
-from palaver.signaling.message import Caller
+from palaver.signaling.message import ClientConnectionState
 from palaver.signaling.plane import SignalingPlane
 
 CLOCK_OFFSET_SECONDS = 5000.0
@@ -66,7 +66,7 @@ class ReplicationCheckStage(Stage):
         successor.messages.received_together(shadows[sender], list(messages))  # type: ignore[index]
         return shadows  # type: ignore[return-value]
 
-    def _attach(self, successor: SignalingPlane, caller: Caller) -> Client:
+    def _attach(self, successor: SignalingPlane, caller: ClientConnectionState) -> Client:
         """Connect a shadow of a caller to the successor, with the same state."""
         known = caller.connection
         shadow = Client(self, known.id, known.bearer, known.binary)
@@ -85,7 +85,7 @@ class ReplicationCheckStage(Stage):
         return shadow
 
 
-def _session(again: Caller, known: SignalingSession, successor: SignalingPlane) -> SignalingSession:
+def _session(again: ClientConnectionState, known: SignalingSession, successor: SignalingPlane) -> SignalingSession:
     if known.room is None:
         for name in ("session_id", "state", "claims", "failed_auths"):
             setattr(again.session, name, getattr(known, name))

@@ -5,7 +5,7 @@ from __future__ import annotations
 from collections.abc import Callable, Coroutine, Generator, Sequence
 from typing import Any
 
-from palaver.signaling.ports import MediaEvents, MediaNodeSdp, MediaUnavailable, TransportHandle
+from palaver.signaling.ports import MediaEventListener, MediaNodeSdp, MediaUnavailable, TransportHandle
 
 Later = Callable[[float, Callable[[], None]], object]
 
@@ -56,7 +56,7 @@ class SimulatedMediaNode:
 
     data_channels = False
 
-    def __init__(self, node: str, events: MediaEvents, later: Later, seconds: float = 0.0) -> None:
+    def __init__(self, node: str, events: MediaEventListener, later: Later, seconds: float = 0.0) -> None:
         self.node = node
         self.seconds = seconds
         self.connected: dict[TransportHandle, str] = {}

@@ -15,7 +15,7 @@ from palaver.cluster import Authority, NoticeError
 from palaver.core import KeyManager, sign_ban
 from palaver.links.nats.discovery import NatsDiscovery
 from palaver.links.nats.handshake import Greeting
-from palaver.links.nats.member import NatsMember
+from palaver.links.nats.member import NatsMembership
 from palaver.links.port import NodeIncarnation
 from palaver.settings.groups import ClusterSettings
 
@@ -27,7 +27,7 @@ class Invited:
 
     def __init__(self, directory: Path, server: NatsServer) -> None:
         self.authority = Authority.create(directory / "authority", "garden")
-        self.members: dict[str, NatsMember] = {}
+        self.members: dict[str, NatsMembership] = {}
         self.witnesses: dict[str, RecordingListener] = {}
         self._directory = directory
         self._server = server
@@ -38,7 +38,7 @@ class Invited:
             if name not in self.members:
                 more = {"invitation": self.authority.invite(name=name, ttl_seconds=3_600).token()}
             settings = ClusterSettings(nats=self._server.url, **more)  # type: ignore[arg-type]
-            member = self.members[name] = NatsMember(settings, name=name, directory=self._directory / name)
+            member = self.members[name] = NatsMembership(settings, name=name, directory=self._directory / name)
             await member.start()
             self.witnesses[name] = RecordingListener(member.open_links())
 

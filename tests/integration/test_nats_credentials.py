@@ -19,7 +19,7 @@ from harness.links import RecordingListener
 from harness.nats import nats_server, needs_nats
 from harness.node import wait_until
 from harness.tls import certificate
-from palaver.links.nats.member import NatsMember
+from palaver.links.nats.member import NatsMembership
 from palaver.settings.groups import ClusterSettings
 
 pytestmark = needs_nats
@@ -34,7 +34,7 @@ class Deaf:
 
 async def outcome(nats: str, **settings: str) -> str:
     """Why there is no connection; empty where there is one."""
-    member = NatsMember(ClusterSettings(nats=nats, **settings), name="a")  # type: ignore[arg-type]
+    member = NatsMembership(ClusterSettings(nats=nats, **settings), name="a")  # type: ignore[arg-type]
     await member.start()
     connection = member.open_links().connection
     before = connection.disconnect_reason
@@ -60,7 +60,7 @@ async def test_where_one_server_is_away_the_next_is_asked(tmp_path: Path) -> Non
     with nats_server(tmp_path) as server, socket.socket() as silent:
         silent.bind(("127.0.0.1", 0))  # and does not listen
         servers = f"nats://127.0.0.1:{silent.getsockname()[1]},{server.url}"
-        member = NatsMember(ClusterSettings(nats=servers), name="a")
+        member = NatsMembership(ClusterSettings(nats=servers), name="a")
         await member.start()
         member.open_links().listen(Deaf())
         await wait_until(lambda: member.why_alone() is None)
@@ -87,7 +87,7 @@ def test_links_go_over_tls_on_the_loop_of_the_node(tmp_path: Path) -> None:
 
     async def talk(url: str) -> None:
         settings = ClusterSettings(nats=url, nats_ca=str(tmp_path / "ca.pem"))
-        members = [NatsMember(settings, name=name) for name in "ab"]
+        members = [NatsMembership(settings, name=name) for name in "ab"]
         for member in members:
             await member.start()
         a, b = (RecordingListener(member.open_links()) for member in members)

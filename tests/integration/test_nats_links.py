@@ -15,7 +15,7 @@ from harness.nats import NatsServer, nats_server, needs_nats
 from harness.node import wait_until
 from harness.process_talker import SenderScript
 from palaver.gossip.identity import IdentityStore
-from palaver.links.nats.member import NatsMember
+from palaver.links.nats.member import NatsMembership
 from palaver.settings.groups import ClusterSettings
 
 pytestmark = [needs_nats, pytest.mark.usefixtures("programs")]
@@ -34,7 +34,7 @@ class NatsWorld:
     def __init__(self, directory: Path, server: NatsServer) -> None:
         self.directory = directory
         self.server = server
-        self.running: dict[str, NatsMember] = {}
+        self.running: dict[str, NatsMembership] = {}
         self._talkers: list[SenderScript] = []
 
     async def start(self, node: str, **more: object) -> RecordingListener:
@@ -43,7 +43,7 @@ class NatsWorld:
         directory = self.directory / node
         directory.mkdir(exist_ok=True)
         settings = ClusterSettings(nats=self.server.url, **more)  # type: ignore[arg-type]
-        member = self.running[node] = NatsMember(settings, name=node, directory=directory)
+        member = self.running[node] = NatsMembership(settings, name=node, directory=directory)
         await member.start()
         return RecordingListener(member.open_links())
 

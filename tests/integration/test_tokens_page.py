@@ -13,7 +13,7 @@ from harness.manual import code_blocks
 from harness.permission_tables import CLAIMS, DEFAULT_GRANTS
 from palaver.rooms.rights import Grants
 from palaver.settings import AuthSettings
-from palaver.signaling.tokens import Payload, TokenVerifier, VideoGrants
+from palaver.signaling.tokens import ParticipantJwtPayload, TokenVerifier, VideoGrants
 
 SECRET = "a secret for tests, of more than 32 bytes"
 
@@ -52,5 +52,5 @@ def test_the_tables_name_every_claim_and_grant() -> None:
     ours = {"orig_iat", "orig_exp", "jti", "job"}  # only nodes write them
     assert (
         CLAIMS.keys() | DEFAULT_GRANTS.keys()
-        == {*Payload.__struct_encode_fields__, *VideoGrants.__struct_encode_fields__, "iss"} - ours
+        == {*ParticipantJwtPayload.__struct_encode_fields__, *VideoGrants.__struct_encode_fields__, "iss"} - ours
     )

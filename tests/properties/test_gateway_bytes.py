@@ -13,7 +13,13 @@ from hypothesis import strategies as st
 
 from palaver.gateway import ClientGateway
 from palaver.gateway.frames import CloseFrame, close_payload, is_sendable, parse_close
-from palaver.gateway.handshake import HealthProbe, Refusal, Upgrade, answer_request, answer_request_slow_path
+from palaver.gateway.handshake import (
+    AcceptedUpgrade,
+    HealthProbe,
+    HttpRefusal,
+    answer_request,
+    answer_request_slow_path,
+)
 from palaver.gateway.policy import HandshakePolicy
 from palaver.protocol.codec import BINARY, TEXT
 from unit.gateway.raw_websocket import (
@@ -246,11 +252,11 @@ def test_any_bytes_as_a_request_are_upgraded_or_refused(raw: bytes) -> None:
     asked = raw.partition(b"\r\n\r\n")[0], "192.0.2.1", POLICY
     outcome = answer_request(*asked)
     assert outcome == answer_request_slow_path(*asked), "what the core reads is what a closer look finds"
-    if isinstance(outcome, Refusal):
+    if isinstance(outcome, HttpRefusal):
         assert outcome.status in (400, 403, 404, 405, 426, 431, 505)
         assert Answer(outcome.response()).status == outcome.status
     elif not isinstance(outcome, HealthProbe):
-        assert isinstance(outcome, Upgrade)
+        assert isinstance(outcome, AcceptedUpgrade)
         assert Answer(outcome.response()).status == 101
 
 

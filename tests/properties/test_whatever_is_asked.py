@@ -14,7 +14,7 @@ from harness.nodes import ClusterClient, MediaCluster
 from harness.random_requests import ROLES, RandomRequests
 from harness.settings import node_settings
 from harness.simulated_media import SimulatedMediaNode
-from palaver.signaling.ports import MediaEvents
+from palaver.signaling.ports import MediaEventListener
 
 STEPS = 200
 MUCH = 1e6
@@ -27,7 +27,7 @@ class Nodes(MediaCluster):
 
     delay = (0.0001, 0.002)
 
-    def engine_at(self, name: str, events: MediaEvents) -> SimulatedMediaNode | None:
+    def engine_at(self, name: str, events: MediaEventListener) -> SimulatedMediaNode | None:
         engine = super().engine_at(name, events)
         if engine is not None:
             engine.seconds = 0.05

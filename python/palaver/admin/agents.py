@@ -13,9 +13,9 @@ from palaver.protocol.errors import ProtocolError
 from palaver.protocol.methods.agent import Document
 from palaver.protocol.methods.producer import Changed
 from palaver.protocol.types import Name, Params, Result
-from palaver.rooms.room import RoomPreset
+from palaver.rooms.room import PreparedRoomSettings
 from palaver.rooms.session_manager import SessionManager
-from palaver.signaling.administration import Administration
+from palaver.signaling.administration import ModerationService
 
 WAIT_SECONDS: Final = 300.0
 """Time for which an empty room that an agent request has opened stays open for its first participant, in seconds."""
@@ -34,7 +34,7 @@ class JobList(Result):
 
 
 class AgentsApi:
-    def __init__(self, administration: Administration, sessions: SessionManager) -> None:
+    def __init__(self, administration: ModerationService, sessions: SessionManager) -> None:
         self._administration = administration
         self._sessions = sessions
         self.operations = (
@@ -53,7 +53,9 @@ class AgentsApi:
 
     def request(self, call: OperationCall) -> JobView:
         id, body = call.new_room, call.body
-        room = self._sessions.rooms.get(id) or self._administration.prepared.open(id, RoomPreset(), WAIT_SECONDS)
+        room = self._sessions.rooms.get(id) or self._administration.prepared.open(
+            id, PreparedRoomSettings(), WAIT_SECONDS
+        )
         return job_view(room, self._sessions.request_agent(room, body.agent, body.metadata, body.restart == "always"))
 
     def dismiss(self, call: OperationCall) -> Changed:

@@ -9,7 +9,7 @@ from typing import Any, TypeVar
 import msgspec
 
 from palaver.admin.audit_log import log_operation
-from palaver.admin.nodes import ClusterNodes
+from palaver.admin.nodes import ClusterAccess
 from palaver.admin.openapi import openapi
 from palaver.admin.operation import Operation, OperationCall
 from palaver.admin.requests import (
@@ -34,7 +34,7 @@ class AdminApi:
         self,
         operations: Iterable[Operation],
         notify_participants: Callable[[], None],
-        nodes: ClusterNodes | None = None,
+        nodes: ClusterAccess | None = None,
     ) -> None:
         """`notify_participants` sends pending events to clients after each operation. `nodes` is None without a cluster."""
         self._notify_participants = notify_participants
@@ -78,7 +78,7 @@ Page = TypeVar("Page", RoomPage, SessionPage)
 class RequestForwarder:
     """Forwarder of admin requests to the owner of a room, or to all nodes for a cluster-wide list."""
 
-    def __init__(self, nodes: ClusterNodes) -> None:
+    def __init__(self, nodes: ClusterAccess) -> None:
         self._nodes = nodes
 
     async def forward(self, operation: Operation, request: AdminRequest, call: OperationCall) -> AdminResponse | None:

@@ -5,11 +5,11 @@ from __future__ import annotations
 from palaver.admin.operation import Operation, OperationCall
 from palaver.admin.schemas import BanBody, BanLifted, BanPage, BanResult, PageQuery
 from palaver.admin.views import ban_view, first_page
-from palaver.signaling.administration import OPERATOR, Administration
+from palaver.signaling.administration import OPERATOR, ModerationService
 
 
 class BansApi:
-    def __init__(self, administration: Administration) -> None:
+    def __init__(self, administration: ModerationService) -> None:
         self._administration = administration
         self.operations = (
             Operation("GET", "/v1/bans", "listBans", "List the active bans.", self.list, BanPage, PageQuery),

@@ -11,7 +11,7 @@ import msgspec
 from msgspec.structs import replace
 
 from palaver.admin.event_log import EventLog, read_new_events
-from palaver.admin.event_schemas import NewEvents, StreamQuery
+from palaver.admin.event_schemas import EventPollReply, StreamQuery
 from palaver.admin.schemas import NodeRef
 from palaver.admin.stream_position import decode_header, format_position, node_key, parse_position
 
@@ -25,7 +25,7 @@ CHUNK_BYTES: Final = 32 * 1024
 """Size at which a batch of encoded events is written to the stream, in bytes."""
 STREAM_START: Final = b"retry: 1000\n\n"
 
-EventsByNode = list[tuple[NodeRef, NewEvents | None]]
+EventsByNode = list[tuple[NodeRef, EventPollReply | None]]
 """New events of each node, or None if the node does not respond."""
 ReadEvents = Callable[[StreamQuery], Awaitable[EventsByNode]]
 

@@ -6,7 +6,7 @@ from typing import Final, Protocol
 
 from msgspec import Raw
 
-from palaver.admin.event_schemas import NewEvents, StreamQuery
+from palaver.admin.event_schemas import EventPollReply, StreamQuery
 from palaver.admin.stream_position import EventCursor, decode_header, node_key, parse_position
 
 MAX_EVENTS: Final = 500
@@ -37,7 +37,7 @@ class EventLog(Protocol):
         """
 
 
-async def read_new_events(query: StreamQuery, log: EventLog, node: str) -> NewEvents:
+async def read_new_events(query: StreamQuery, log: EventLog, node: str) -> EventPollReply:
     """Return this node's events after the stream position `query.after`. Raises ProtocolError invalid_params for a bad position.
 
     If the position is empty, lacks this node, or names an event that is no longer stored, return no events and a cursor at the
@@ -45,15 +45,15 @@ async def read_new_events(query: StreamQuery, log: EventLog, node: str) -> NewEv
     """
     cursor = parse_position(query.after).get(node_key(node))
     if cursor is None:
-        return NewEvents([], await _cursor_at(log, log.newest), missed=bool(query.after))
+        return EventPollReply([], await _cursor_at(log, log.newest), missed=bool(query.after))
     is_stored = await _cursor_at(log, cursor.number) == cursor
     rows, oldest = await log.events(cursor.number, MAX_EVENTS, MAX_EVENTS_BYTES)
     if not is_stored or oldest > cursor.number + 1:
-        return NewEvents([], await _cursor_at(log, log.newest), missed=True)
+        return EventPollReply([], await _cursor_at(log, log.newest), missed=True)
     decoded = [(decode_header(body), Raw(body)) for _, body in rows]
     events = [body for header, body in decoded if query.room in ("", header.room.name)]
     last = decoded[-1][0].cursor if decoded else cursor
-    return NewEvents(events, last, more=last.number < log.newest)
+    return EventPollReply(events, last, more=last.number < log.newest)
 
 
 async def _cursor_at(log: EventLog, number: int) -> EventCursor:

@@ -51,7 +51,7 @@ class RoomLog(Result):
     more: Annotated[bool, Meta(description="Whether older events are available.")] = False
 
 
-class NewEvents(Result):
+class EventPollReply(Result):
     """Reply to a node that polls this one for the room events after a stream position."""
 
     events: list[Raw]

@@ -11,8 +11,8 @@ from msgspec.structs import replace
 
 from palaver.admin.event_feed import EventFeed
 from palaver.admin.event_log import EventLog, read_new_events
-from palaver.admin.event_schemas import EventPage, EventQuery, NewEvents, RoomLog, RoomLogQuery, StreamQuery
-from palaver.admin.nodes import ClusterNodes
+from palaver.admin.event_schemas import EventPage, EventPollReply, EventQuery, RoomLog, RoomLogQuery, StreamQuery
+from palaver.admin.nodes import ClusterAccess
 from palaver.admin.operation import Operation, OperationCall
 from palaver.admin.requests import AdminRequest, decode_response
 from palaver.admin.schemas import NodeRef
@@ -31,7 +31,7 @@ T = TypeVar("T")
 class EventsApi:
     """Admin operations for room events. `rooms` are the rooms that this node owns; `log` is None if it stores no events."""
 
-    def __init__(self, rooms: Mapping[str, Room], log: EventLog | None, nodes: ClusterNodes | None = None) -> None:
+    def __init__(self, rooms: Mapping[str, Room], log: EventLog | None, nodes: ClusterAccess | None = None) -> None:
         self._rooms = rooms
         self._log = log
         self._nodes = nodes
@@ -46,7 +46,7 @@ class EventsApi:
         )  # fmt: skip
         self.internal_operations = (
             Operation("GET", "", LIST_NEW_EVENTS, "Return new events of this node to another node.",
-                      self.list_new_events, NewEvents, StreamQuery),
+                      self.list_new_events, EventPollReply, StreamQuery),
             Operation("GET", "", GET_STORED_LOG, "Return the stored events of a room on this node.",
                       self.get_stored_log, RoomLog, RoomLogQuery),
             room_log,
@@ -59,12 +59,12 @@ class EventsApi:
         return EventPage([msgspec.json.decode(body, type=WebhookEvent) for _, body in rows], after, oldest)
 
     def stream(self, call: OperationCall) -> AsyncGenerator[bytes, None]:
-        ask_others = partial(self._ask_others, LIST_NEW_EVENTS, {}, kind=NewEvents)
+        ask_others = partial(self._ask_others, LIST_NEW_EVENTS, {}, kind=EventPollReply)
         wants_others = call.query.cluster and self._nodes is not None
         own = NodeRef(SINGLE_NODE, "") if self._nodes is None else self._nodes.this_node()
         return EventFeed(call.query, self._stored_events(), own, ask_others if wants_others else None).run()
 
-    async def list_new_events(self, call: OperationCall) -> NewEvents:
+    async def list_new_events(self, call: OperationCall) -> EventPollReply:
         assert self._nodes is not None, "only another node requests this operation"
         return await read_new_events(call.query, self._stored_events(), self._nodes.this_node().id)
 

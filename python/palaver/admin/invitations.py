@@ -5,13 +5,13 @@ from __future__ import annotations
 from palaver.admin.operation import Operation, OperationCall
 from palaver.admin.schemas import InvitationBody
 from palaver.protocol.methods.invitation import Invitation, InvitationList, InvitationRevoked
-from palaver.signaling.administration import OPERATOR, Administration
+from palaver.signaling.administration import OPERATOR, ModerationService
 
 
 class InvitationsApi:
     """Admin operations for invitations. The operator has the permissions of a moderator, and outranks all participants."""
 
-    def __init__(self, administration: Administration) -> None:
+    def __init__(self, administration: ModerationService) -> None:
         self._administration = administration
         self.operations = (
             Operation("GET", "/v1/rooms/{room}/invitations", "listInvitations", "List the invitations of a room.",

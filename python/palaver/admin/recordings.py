@@ -5,13 +5,13 @@ from __future__ import annotations
 from palaver.admin.operation import Operation, OperationCall
 from palaver.admin.schemas import EmptyBody
 from palaver.protocol.methods.producer import Changed
-from palaver.signaling.administration import OPERATOR, Administration, RecordingController
+from palaver.signaling.administration import OPERATOR, ModerationService, RecordingController
 
 
 class RecordingsApi:
     """Admin operations for recordings. The operator has the permissions of a moderator, and outranks all participants."""
 
-    def __init__(self, administration: Administration, recordings: RecordingController) -> None:
+    def __init__(self, administration: ModerationService, recordings: RecordingController) -> None:
         self._administration = administration
         self._recordings = recordings
         self.operations = (

@@ -11,7 +11,7 @@ from typing import Final
 
 from msgspec.structs import asdict
 
-from palaver.admin.nodes import ClusterNodes
+from palaver.admin.nodes import ClusterAccess
 from palaver.admin.operation import Operation, OperationCall
 from palaver.admin.schemas import (
     CloseRoomQuery,
@@ -43,9 +43,9 @@ from palaver.protocol.methods.conversation import UpdatePeerResult
 from palaver.protocol.methods.media_control import MuteResult
 from palaver.protocol.methods.prepared import ChangeRoom
 from palaver.protocol.methods.room_admin import KickUserResult, VersionResult
-from palaver.rooms.room import Room, RoomPreset, new_lock
+from palaver.rooms.room import PreparedRoomSettings, Room, new_lock
 from palaver.rooms.session_manager import SessionManager
-from palaver.signaling.administration import OPERATOR, Administration, mute_as, unmute_as
+from palaver.signaling.administration import OPERATOR, ModerationService, mute_as, unmute_as
 
 SEARCH_BATCH: Final = 1000
 """Number of room names that a search compares before it yields to the event loop."""
@@ -76,7 +76,7 @@ class RoomsApi:
     """Admin operations for rooms. The operator has the permissions of a moderator, and outranks all participants."""
 
     def __init__(
-        self, sessions: SessionManager, administration: Administration, nodes: ClusterNodes | None = None
+        self, sessions: SessionManager, administration: ModerationService, nodes: ClusterAccess | None = None
     ) -> None:
         self._sessions = sessions
         self._administration = administration
@@ -190,7 +190,7 @@ class RoomsApi:
 
     def open_room(self, call: OperationCall) -> RoomView:
         id, body = call.new_room, call.body or OpenBody()
-        plan = RoomPreset(body.attributes, body.max_peers or None, empty_seconds=body.empty_s)
+        plan = PreparedRoomSettings(body.attributes, body.max_peers or None, empty_seconds=body.empty_s)
         self._administration.prepared.open(id, plan, body.wait_s)
         return self._view(id)
 

@@ -34,14 +34,14 @@ class EventHeader(Struct, frozen=True):
     event: str
     id: str
     number: int
-    room: EventRoom
+    room: EventHeaderRoom
 
     @property
     def cursor(self) -> EventCursor:
         return EventCursor(self.number, self.id.removeprefix("EV_")[:6])
 
 
-class EventRoom(Struct, frozen=True):
+class EventHeaderRoom(Struct, frozen=True):
     name: str
 
 

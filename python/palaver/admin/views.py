@@ -9,7 +9,7 @@ from typing import Literal, TypeVar
 
 from msgspec.structs import astuple
 
-from palaver.admin.nodes import ClusterNodes
+from palaver.admin.nodes import ClusterAccess
 from palaver.admin.schemas import (
     BanView,
     JobView,
@@ -101,7 +101,7 @@ def _lock_view(lock: RoomLock | None) -> LockView | None:
     return None if lock is None else LockView(lock.mode, lock.message, sorted(lock.admit))
 
 
-def room_view(room: Room, nodes: ClusterNodes | None = None, prepared: PreparedRoom | None = None) -> RoomView:
+def room_view(room: Room, nodes: ClusterAccess | None = None, prepared: PreparedRoom | None = None) -> RoomView:
     view = RoomView(
         id=room.id,
         epoch=room.log.epoch,
@@ -139,7 +139,7 @@ def job_view(room: Room, job: Job) -> JobView:
     )
 
 
-def participant_view(participant: Participant, nodes: ClusterNodes | None = None) -> ParticipantView:
+def participant_view(participant: Participant, nodes: ClusterAccess | None = None) -> ParticipantView:
     room = participant.session.room
     assert room is not None, "the session of a participant has a room"
     report = participant.report if room.id.startswith(REGISTRY) else None
@@ -168,7 +168,7 @@ def participant_view(participant: Participant, nodes: ClusterNodes | None = None
     )
 
 
-def session_view(session: SignalingSession, nodes: ClusterNodes | None = None) -> SessionView:
+def session_view(session: SignalingSession, nodes: ClusterAccess | None = None) -> SessionView:
     """Return the state of a session. The resume ticket is a secret and not included."""
     participant, claims = session.participant, session.claims
     assert participant is not None and claims is not None, "a registered session has joined a room"

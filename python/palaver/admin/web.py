@@ -82,7 +82,7 @@ class EventStreams:
             timeout.reschedule(now)
 
 
-class AdminWeb:
+class AdminHttpHandlers:
     """HTTP handlers for an AdminApi. The application must install both `routes` and `error_middleware`."""
 
     def __init__(

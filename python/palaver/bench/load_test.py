@@ -81,7 +81,7 @@ class StageReport(Struct, frozen=True):
     """Number of deliveries and replies that were lost because the sender was disconnected."""
 
 
-class GeneratorReport(Struct, frozen=True):
+class LoadGeneratorReport(Struct, frozen=True):
     """Result of the native load generator. Durations are in ns."""
 
     stages: list[StageReport]
@@ -124,7 +124,7 @@ class ServerSample(NamedTuple):
 class RunMeasurement(NamedTuple):
     """Raw result of a run: the load generator's report and samples of the server's resource usage."""
 
-    report: GeneratorReport
+    report: LoadGeneratorReport
     before: ServerSample | None
     """Server sample before the first connection. None if the server's process is unknown."""
     settled: ServerSample | None
@@ -190,7 +190,7 @@ class LoadTestRun:
         return msgspec.convert(self._run.progress(), RunProgress)
 
     def _measurement(self, native_report: dict[str, Any]) -> RunMeasurement:
-        report = msgspec.convert(native_report, GeneratorReport)
+        report = msgspec.convert(native_report, LoadGeneratorReport)
         return RunMeasurement(report, self._before, self._settled, self._first, self._last, self._peak)
 
     def stop(self) -> None:

@@ -17,7 +17,7 @@ Part = bytes | int | str | EllipsisType | None
 """Part of a message: bytes, or a placeholder.
 
 - A number stands for the text that the client with this index has captured while joining, such as its peer id.
-- WORD stands for the next of `Client.words`, and TICKET for the client's resume ticket (`ResumeSupport`).
+- WORD stands for the next of `Client.words`, and TICKET for the client's resume ticket (`SessionResumePlan`).
 - ``...`` stands for the number of the message in its flow.
 - None stands for the last event sequence number that the sender has received (`Plan.numbered`).
 """
@@ -124,7 +124,7 @@ class Tls(Struct, frozen=True):
     """Certificate of the server in DER format, if it was already verified for this name. None: verify it with `roots`."""
 
 
-class ResumeSupport(Struct, frozen=True):
+class SessionResumePlan(Struct, frozen=True):
     """Description of how simulated clients resume their session at this server after a disconnect."""
 
     codes: tuple[int, ...]
@@ -180,5 +180,5 @@ class Plan(Struct, frozen=True):
     numbered: bytes | None = None
     """Text after which the load generator finds an event's sequence number, which clients send back to acknowledge or resume."""
     tls: Tls | None = None
-    returns: ResumeSupport | None = None
+    returns: SessionResumePlan | None = None
     """How clients resume their session. None: disconnected clients do not reconnect."""

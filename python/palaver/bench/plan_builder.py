@@ -20,7 +20,7 @@ from palaver.bench.plan import (
     Message,
     Part,
     Plan,
-    ResumeSupport,
+    SessionResumePlan,
     Stage,
     Timing,
     Tls,
@@ -46,7 +46,7 @@ REFUSED_ID_PREFIX: Final = b'"id":'
 RETRY_DELAY_PREFIX: Final = b'"afterMs":'
 LEAVE_MESSAGE: Final = Message((b'{"jsonrpc":"2.0","id":2,"method":"leave"}',))
 EVENT_NUMBER_PREFIX: Final = b'"seq":'
-RESUME_SUPPORT: Final = ResumeSupport(
+RESUME_SUPPORT: Final = SessionResumePlan(
     codes=(1006, CloseCode.SHUTDOWN, CloseCode.STATE_GAP), ticket=b'"ticket":"', never=b'"retry":"never"'
 )
 """Rules by which simulated clients resume their sessions. The close codes are those after which a reconnect can succeed."""

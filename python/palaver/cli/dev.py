@@ -25,7 +25,7 @@ if TYPE_CHECKING:
     from palaver.node import SignalingNode
     from palaver.protocol.types import Role
     from palaver.settings import NodeSettings, Settings
-    from palaver.signaling.administration import Administration
+    from palaver.signaling.administration import ModerationService
 
 DEVELOPMENT_WARNING: Final = (
     "Each browser warns once that this is not private, for the certificate is this machine's own: go on to the page\n"
@@ -199,7 +199,7 @@ def node_information(settings: Settings, room: str, gateway: tuple[str, int], ht
     }
 
 
-def guest_code(administration: Administration, room: str) -> str:
+def guest_code(administration: ModerationService, room: str) -> str:
     """Return the code of the room's permanent guest invitation. Creates the invitation unless an earlier run has stored one."""
     from palaver.protocol.methods.invitation import CreateInvitation
     from palaver.signaling.administration import OPERATOR

@@ -15,7 +15,7 @@ from palaver.doctor.system_processes import locker_of
 from palaver.errors import StartError
 from palaver.node.state_lock import LOCK_FILE
 from palaver.settings import MediaSettings
-from palaver.signaling.ports import MediaEvents
+from palaver.signaling.ports import MediaEventListener
 
 PRIVATE_NETWORKS: Final = tuple(
     map(
@@ -28,7 +28,7 @@ PRIVATE_NETWORKS: Final = tuple(
 )
 """Networks whose addresses are not reachable from outside (RFC 1918, RFC 6598, RFC 4193 and others)."""
 
-NO_EVENT_HANDLER: Final = cast("MediaEvents", None)
+NO_EVENT_HANDLER: Final = cast("MediaEventListener", None)
 """Event handler for the trial media node, which never has a transport and so reports no events."""
 
 

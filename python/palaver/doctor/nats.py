@@ -9,7 +9,7 @@ from typing import TYPE_CHECKING
 from palaver.doctor.finding import Finding
 from palaver.errors import StartError
 from palaver.nats_client import ConnectionEnd, require_client, stay_connected
-from palaver.settings.nats import NatsAccess, NatsServer, parse_servers
+from palaver.settings.nats import NatsConnectionSettings, NatsServer, parse_servers
 
 if TYPE_CHECKING:
     from nats.aio.client import Client
@@ -19,7 +19,7 @@ ServerCheck = Callable[["Client", ConnectionEnd], Awaitable[list[Finding]]]
 
 
 async def check_servers(
-    group: str, access: NatsAccess, check: ServerCheck, consequence: str, seconds: float
+    group: str, access: NatsConnectionSettings, check: ServerCheck, consequence: str, seconds: float
 ) -> list[Finding]:
     """Run `check` on the first usable NATS server, and return its findings. `consequence` is the impact if none is usable.
 

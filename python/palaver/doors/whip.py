@@ -64,7 +64,7 @@ _CREDENTIALS: Final = re.compile(r"^a=(ice-ufrag|ice-pwd):(\S+)", re.MULTILINE)
 Producer = ProducerInfo | events.ProducerAdded
 
 
-class PatchBody(Params):
+class IcePatchBody(Params):
     """ICE credentials from a PATCH request, as forwarded to the node that has the session."""
 
     ufrag: UsernameFragment
@@ -73,7 +73,7 @@ class PatchBody(Params):
     """Entity tag of the ICE session that the client refers to, or "*" for any."""
 
 
-class PatchResult(Result):
+class IcePatchResult(Result):
     fragment: str = ""
     """SDP fragment with the node's ICE credentials and candidate after an ICE restart, or an empty string without one."""
     version: int = 0
@@ -146,7 +146,7 @@ class MediaSession:
         await self._select()
         return joined
 
-    async def patch(self, ufrag: str, password: str, version: str) -> PatchResult:
+    async def patch(self, ufrag: str, password: str, version: str) -> IcePatchResult:
         """Restart ICE if the credentials are new.
 
         Raise RequestRefused with `stale_generation` if `version` is neither "*" nor the current ETag, or with the
@@ -156,12 +156,12 @@ class MediaSession:
             raise RequestRefused("the ICE session has been restarted since", "stale_generation")
         credentials = {"ice-ufrag": ufrag, "ice-pwd": password}
         if credentials == dict(_CREDENTIALS.findall(self._offered)):
-            return PatchResult()
+            return IcePatchResult()
         offered = _CREDENTIALS.sub(lambda line: f"a={line[1]}:{credentials[line[1]]}", self._offered)
         offer = SdpOffer(TRANSPORT, self._direction, offered, self.generation + 1)
         answer = await self.client.call("sdpOffer", offer, SdpOfferResult)
         self._offered, self.generation = offered, offer.generation
-        return PatchResult(_fragment(answer.sdp), self.generation)
+        return IcePatchResult(_fragment(answer.sdp), self.generation)
 
     def on_event(self, event: events.Event) -> None:
         match event:
@@ -284,8 +284,8 @@ class WhipDoor:
         self._sessions: dict[str, MediaSession] = {}
         self.operations = (
             Operation("PATCH", "/whip/{room}/{session}", "patchMediaSession",
-                      "Restart ICE of an encoder or player, or add candidates.", self._patch, PatchResult,
-                      body=PatchBody, body_required=True),
+                      "Restart ICE of an encoder or player, or add candidates.", self._patch, IcePatchResult,
+                      body=IcePatchBody, body_required=True),
             Operation("DELETE", "/whip/{room}/{session}", "endMediaSession",
                       "End the session of an encoder or player.", self._end, Empty),
         )  # fmt: skip
@@ -354,11 +354,11 @@ class WhipDoor:
         if len(credentials) != 2:
             return _refusal(400, "the fragment needs a=ice-ufrag and a=ice-pwd")
         version = request.headers.get("If-Match", "*").removeprefix("W/").strip('"')
-        body = PatchBody(credentials["ice-ufrag"], credentials["ice-pwd"], version)
+        body = IcePatchBody(credentials["ice-ufrag"], credentials["ice-pwd"], version)
         answer = await self._execute(self.operations[0], request, body)
         if answer.status != HTTPStatus.OK:
             return _refusal_of(answer)
-        result = msgspec.json.decode(answer.body, type=PatchResult)
+        result = msgspec.json.decode(answer.body, type=IcePatchResult)
         if not result.fragment:
             return web.Response(status=204, headers=CORS)
         headers = CORS | {"ETag": f'"{result.version}"'}
@@ -371,7 +371,7 @@ class WhipDoor:
             return _refusal_of(answer)
         return web.Response(headers=CORS)
 
-    async def _execute(self, operation: Operation, request: web.Request, body: PatchBody | None) -> AdminResponse:
+    async def _execute(self, operation: Operation, request: web.Request, body: IcePatchBody | None) -> AdminResponse:
         """Execute an operation at the node that has the session."""
         path = dict(request.match_info)
         node = path["session"].partition("-")[0]
@@ -386,7 +386,7 @@ class WhipDoor:
 
     # --- operations ---
 
-    async def _patch(self, call: OperationCall) -> PatchResult:
+    async def _patch(self, call: OperationCall) -> IcePatchResult:
         try:
             return await self._session(call).patch(call.body.ufrag, call.body.password, call.body.version)
         except RequestRefused as error:

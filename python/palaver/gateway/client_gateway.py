@@ -18,7 +18,7 @@ from palaver.gateway.frames import MAX_REASON_BYTES
 from palaver.gateway.inbox import MAX_PENDING_CONNECTIONS, ClosableQueue, Inbox
 from palaver.gateway.message_handler import Message, MessageHandler, batch_receiver
 from palaver.gateway.policy import HandshakePolicy, normal_address
-from palaver.gateway.refusal import Refusal
+from palaver.gateway.refusal import HttpRefusal
 from palaver.gateway.upgrade import PendingUpgrade, capacity_refusal
 from palaver.listening import explain_bind_error
 from palaver.protocol.close_codes import CloseCode
@@ -363,7 +363,7 @@ class ClientGateway:
         hops = [hop.strip() for value in forwarded_for for hop in value.split(",") if hop.strip()]
         return self._policy.client_address(normal_address(peer) or "", hops)
 
-    def capacity_refusal(self, address: str) -> Refusal | None:
+    def capacity_refusal(self, address: str) -> HttpRefusal | None:
         """Return the HTTP refusal for a new client from this address if the gateway is full or draining; otherwise None."""
         return capacity_refusal(self.table, address)
 

@@ -12,7 +12,7 @@ from urllib.parse import parse_qs
 
 from palaver.gateway.handshake_advice import FORWARD_UPGRADE_HEADERS, OLD_WEBSOCKET_VERSION, PROXY_PROTOCOL
 from palaver.gateway.policy import HandshakePolicy
-from palaver.gateway.refusal import Refusal, quote_untrusted
+from palaver.gateway.refusal import HttpRefusal, quote_untrusted
 from palaver.native import upgrade_request
 
 MAX_HEAD_BYTES = 16 * 1024
@@ -36,7 +36,7 @@ _FIELD = re.compile(r"\r\n([!#$%&'*+\-.^_`|~0-9A-Za-z]+):([\t -~\x80-\xff]*+)(?=
 _HOST = re.compile(r"(\[[0-9A-Fa-f:.]+\]|[A-Za-z0-9._~!$&'()*+,;=%-]+)(:[0-9]*)?")
 
 
-CONNECTION_ALLOWED: Final = Refusal(HTTPStatus.UPGRADE_REQUIRED, "this is a WebSocket", _UPGRADE_HEADERS)
+CONNECTION_ALLOWED: Final = HttpRefusal(HTTPStatus.UPGRADE_REQUIRED, "this is a WebSocket", _UPGRADE_HEADERS)
 """Response (426) to a plain GET from an allowed origin, with which a web page finds out why its WebSocket failed."""
 
 
@@ -70,7 +70,7 @@ class HealthProbe(NamedTuple):
     wants_body: bool
 
 
-class Upgrade(NamedTuple):
+class AcceptedUpgrade(NamedTuple):
     """Accepted WebSocket upgrade request, with the client's token and address."""
 
     key: str
@@ -88,9 +88,9 @@ class Upgrade(NamedTuple):
         )
 
 
-def _bad_request(reason: str, advice: str = "") -> Refusal:
+def _bad_request(reason: str, advice: str = "") -> HttpRefusal:
     advice = advice or f"the request of a client is not a WebSocket handshake: {reason}"
-    return Refusal(HTTPStatus.BAD_REQUEST, reason, advice=advice)
+    return HttpRefusal(HTTPStatus.BAD_REQUEST, reason, advice=advice)
 
 
 def cannot_be_http(head: bytes | bytearray) -> bool:
@@ -98,9 +98,9 @@ def cannot_be_http(head: bytes | bytearray) -> bool:
     return not head[:1].isalpha()
 
 
-def head_too_large(reason: str) -> Refusal:
+def head_too_large(reason: str) -> HttpRefusal:
     """Return the refusal for a request head that exceeds the limits."""
-    return Refusal(
+    return HttpRefusal(
         HTTPStatus.REQUEST_HEADER_FIELDS_TOO_LARGE,
         reason,
         advice=f"the head of a request has more than {MAX_HEAD_BYTES} bytes or {MAX_HEADERS} headers: check the cookies of "
@@ -108,7 +108,7 @@ def head_too_large(reason: str) -> Refusal:
     )
 
 
-def parse_request(head: bytes) -> Request | Refusal:
+def parse_request(head: bytes) -> Request | HttpRefusal:
     """Parse a request head, without its final blank line."""
     text = head.decode("latin-1")  # Only header values may contain non-ASCII characters.
     request_line = text.partition("\r\n")[0]
@@ -125,17 +125,17 @@ def parse_request(head: bytes) -> Request | Refusal:
     if version != "HTTP/1.1":
         if re.fullmatch(r"HTTP/[0-9]\.[0-9]", version):
             advice = f"a request used {version}: configure the proxy to use HTTP/1.1 (nginx: proxy_http_version 1.1)"
-            return Refusal(HTTPStatus.HTTP_VERSION_NOT_SUPPORTED, "this needs HTTP/1.1", advice=advice)
+            return HttpRefusal(HTTPStatus.HTTP_VERSION_NOT_SUPPORTED, "this needs HTTP/1.1", advice=advice)
         return _bad_request("malformed request line")
     if method != "GET" and re.match(r"/wh[ie]p(/|$)", target):
         advice = "an encoder or player tried to connect, but doors.whip is off"
-        return Refusal(HTTPStatus.NOT_FOUND, "this node has no WHIP and WHEP: doors.whip is off", advice=advice)
+        return HttpRefusal(HTTPStatus.NOT_FOUND, "this node has no WHIP and WHEP: doors.whip is off", advice=advice)
     if method != "GET":
         advice = (
             f"the gateway received a {quote_untrusted(method)} request, but only serves WebSockets; use the side port for other "
             "requests"
         )
-        return Refusal(HTTPStatus.METHOD_NOT_ALLOWED, "only GET", (("Allow", "GET"),), advice)
+        return HttpRefusal(HTTPStatus.METHOD_NOT_ALLOWED, "only GET", (("Allow", "GET"),), advice)
     if not _TARGET.fullmatch(target):
         return _bad_request("the request target must be a path")
     fields = _FIELD.findall(text, len(request_line))
@@ -154,7 +154,7 @@ def parse_request(head: bytes) -> Request | Refusal:
             return _bad_request("the request must have exactly one Host header")
 
 
-def answer_request(head: bytes, peer: str, policy: HandshakePolicy) -> Upgrade | HealthProbe | Refusal:
+def answer_request(head: bytes, peer: str, policy: HandshakePolicy) -> AcceptedUpgrade | HealthProbe | HttpRefusal:
     """Return the accepted upgrade, or the reason to refuse the request. `head` has no final blank line.
 
     `peer` is the IP address of the socket's peer. The native core parses the common form of requests
@@ -167,7 +167,7 @@ def answer_request(head: bytes, peer: str, policy: HandshakePolicy) -> Upgrade |
         name = _host_name(host)
         if path == policy.path and name is not None and (origin is None or policy.origin_allowed([origin], [host])):
             if protocols == SUBPROTOCOL and forwarded_for is None and not policy.token_in_query:
-                return Upgrade(key, SUBPROTOCOL, None, peer, name)  # no other option needs a check
+                return AcceptedUpgrade(key, SUBPROTOCOL, None, peer, name)  # no other option needs a check
             options = UpgradeOptions(key, name, query, _split_list(protocols), _split_list(forwarded_for))
             return _accept_upgrade(options, peer, policy)
     return answer_request_slow_path(head, peer, policy)
@@ -179,7 +179,9 @@ def client_address(head: bytes, peer: str, policy: HandshakePolicy) -> str:
     return policy.client_address(peer, request.tokens("x-forwarded-for")) if isinstance(request, Request) else peer
 
 
-def answer_request_slow_path(head: bytes, peer: str, policy: HandshakePolicy) -> Upgrade | HealthProbe | Refusal:
+def answer_request_slow_path(
+    head: bytes, peer: str, policy: HandshakePolicy
+) -> AcceptedUpgrade | HealthProbe | HttpRefusal:
     """Parse any request head in Python, and return the accepted upgrade, a health check, or a refusal.
 
     A web page sends a request without `Upgrade` to ask whether it may connect, and gets 403 or CONNECTION_ALLOWED. Since browsers
@@ -188,29 +190,29 @@ def answer_request_slow_path(head: bytes, peer: str, policy: HandshakePolicy) ->
     if policy.path != "/" and (probe := _HEALTH_PROBE.match(head)) and not _WEBSOCKET.search(head):
         return HealthProbe(probe[1] == b"GET")  # some health checks have no Host header, or use HTTP/1.0
     request = parse_request(head)
-    if isinstance(request, Refusal):
+    if isinstance(request, HttpRefusal):
         return request
     path, _, query = request.target.partition("?")
     keys = request.all("sec-websocket-key")
     if path != policy.path:
         advice = f"a client requested the path {quote_untrusted(path)}, but gateway.path is {policy.path}"
-        return Refusal(HTTPStatus.NOT_FOUND, "not found", advice=advice)
+        return HttpRefusal(HTTPStatus.NOT_FOUND, "not found", advice=advice)
     origins = request.all("origin") or ([] if keys else parse_qs(query).get("origin", []))
     if not policy.origin_allowed(origins, [*request.all("host"), *request.tokens("x-forwarded-host")]):
         advice = (
             f"a page from {quote_untrusted(', '.join(origins))} may not connect: add its origin to gateway.origins (for this "
             "node's own page, this is only needed if a proxy does not forward the Host header)"
         )
-        return Refusal(HTTPStatus.FORBIDDEN, "origin not allowed", advice=advice)
+        return HttpRefusal(HTTPStatus.FORBIDDEN, "origin not allowed", advice=advice)
     if "websocket" not in map(str.lower, request.tokens("upgrade")):
         if origins and not keys:
             return CONNECTION_ALLOWED
         # A client other than a browser is checking that the node exists, or a proxy has dropped the Upgrade header.
-        return Refusal(*CONNECTION_ALLOWED[:3], FORWARD_UPGRADE_HEADERS if keys else "")
+        return HttpRefusal(*CONNECTION_ALLOWED[:3], FORWARD_UPGRADE_HEADERS if keys else "")
     if "upgrade" not in map(str.lower, request.tokens("connection")):
         return _bad_request("Connection: Upgrade is missing", FORWARD_UPGRADE_HEADERS)
     if request.all("sec-websocket-version") != ["13"]:
-        return Refusal(
+        return HttpRefusal(
             HTTPStatus.UPGRADE_REQUIRED,
             "only version 13 is supported",
             (("Sec-WebSocket-Version", "13"), *_UPGRADE_HEADERS),
@@ -224,7 +226,7 @@ def answer_request_slow_path(head: bytes, peer: str, policy: HandshakePolicy) ->
     return _accept_upgrade(UpgradeOptions(keys[0], host, query, offered, forwarded_for), peer, policy)
 
 
-def _accept_upgrade(options: UpgradeOptions, peer: str, policy: HandshakePolicy) -> Upgrade | Refusal:
+def _accept_upgrade(options: UpgradeOptions, peer: str, policy: HandshakePolicy) -> AcceptedUpgrade | HttpRefusal:
     protocols, bearers = options.protocols, []
     if protocols:
         if not all(map(_TOKEN.fullmatch, protocols)):
@@ -237,7 +239,7 @@ def _accept_upgrade(options: UpgradeOptions, peer: str, policy: HandshakePolicy)
         return _bad_request("more than one token")
     if protocols and SUBPROTOCOL not in protocols:
         return _bad_request(f"only the subprotocol {SUBPROTOCOL} is supported")
-    return Upgrade(
+    return AcceptedUpgrade(
         key=options.key,
         subprotocol=SUBPROTOCOL if protocols else None,
         bearer=bearers[0] if bearers else None,

@@ -9,7 +9,7 @@ _MAX_QUOTED_CHARACTERS: Final = 100
 """Maximum number of characters of client-supplied text in a log message."""
 
 
-class Refusal(NamedTuple):
+class HttpRefusal(NamedTuple):
     """HTTP response to a request that is not upgraded. The socket is closed afterwards."""
 
     status: HTTPStatus

@@ -17,15 +17,15 @@ from palaver.gateway.discard_protocol import DiscardProtocol
 from palaver.gateway.handshake import (
     CONNECTION_ALLOWED,
     MAX_HEAD_BYTES,
+    AcceptedUpgrade,
     HealthProbe,
-    Upgrade,
     answer_request,
     cannot_be_http,
     client_address,
     head_too_large,
 )
 from palaver.gateway.policy import HandshakePolicy, normal_address
-from palaver.gateway.refusal import Refusal
+from palaver.gateway.refusal import HttpRefusal
 from palaver.gateway.refusal_log import ONE_PROXY_ADDRESS
 
 _NO_RESPONSE: Final = 0
@@ -159,18 +159,18 @@ class PendingUpgrade(asyncio.BufferedProtocol):
             door.handle_request(self._open_transport(), head + b"\r\n\r\n" + rest, self.lost)
             return
         answer = answer_request(head, self._peer, self._policy)
-        if isinstance(answer, Upgrade):
+        if isinstance(answer, AcceptedUpgrade):
             answer = capacity_refusal(self._table, answer.address) or answer
         elif answer is CONNECTION_ALLOWED:
             answer = capacity_refusal(self._table, client_address(head, self._peer, self._policy)) or answer
-        if isinstance(answer, Refusal):
+        if isinstance(answer, HttpRefusal):
             self._refuse(answer, client_address(head, self._peer, self._policy))
         elif isinstance(answer, HealthProbe):
             self._respond_and_close(_health_response(self._table.is_ready()).response(with_body=answer.wants_body))
         else:
             self._upgrade(answer, rest)
 
-    def _upgrade(self, upgrade: Upgrade, rest: bytes) -> None:
+    def _upgrade(self, upgrade: AcceptedUpgrade, rest: bytes) -> None:
         self._is_answered = True
         self.lost()
         if self._policy.is_proxy(self._peer) and upgrade.address == self._peer:
@@ -186,7 +186,7 @@ class PendingUpgrade(asyncio.BufferedProtocol):
         if rest:
             reader.feed(rest)
 
-    def _refuse(self, refusal: Refusal, address: str = "") -> None:
+    def _refuse(self, refusal: HttpRefusal, address: str = "") -> None:
         """Refuse the request. `address` is the client's address if it differs from the socket's."""
         self._table.counters.refused[int(refusal.status)] += 1
         log.debug("handshake from %s refused with %d: %s", self._peer, refusal.status, refusal.reason)
@@ -227,7 +227,7 @@ class PendingUpgrade(asyncio.BufferedProtocol):
             self._accept_task.cancel()
 
 
-def capacity_refusal(table: ConnectionTable, address: str) -> Refusal | None:
+def capacity_refusal(table: ConnectionTable, address: str) -> HttpRefusal | None:
     """Return the HTTP refusal for a new client from this address if the gateway is full or draining; otherwise None."""
     if table.closing:
         return _unavailable("this node is shutting down")
@@ -242,9 +242,9 @@ def capacity_refusal(table: ConnectionTable, address: str) -> Refusal | None:
     return None
 
 
-def _health_response(is_ready: bool) -> Refusal:
-    return Refusal(HTTPStatus.OK, "ok") if is_ready else _unavailable("this node accepts no clients right now")
+def _health_response(is_ready: bool) -> HttpRefusal:
+    return HttpRefusal(HTTPStatus.OK, "ok") if is_ready else _unavailable("this node accepts no clients right now")
 
 
-def _unavailable(reason: str, hint: str = "", status: HTTPStatus = HTTPStatus.SERVICE_UNAVAILABLE) -> Refusal:
-    return Refusal(status, reason, (("Retry-After", "5"),), hint)
+def _unavailable(reason: str, hint: str = "", status: HTTPStatus = HTTPStatus.SERVICE_UNAVAILABLE) -> HttpRefusal:
+    return HttpRefusal(status, reason, (("Retry-After", "5"),), hint)

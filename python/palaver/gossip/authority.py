@@ -20,7 +20,7 @@ from palaver.core import KeyManager, node_id_of, sign_ban, sign_ticket
 from palaver.errors import SettingsError
 from palaver.gossip.bootstrap import BootstrapConfig
 from palaver.gossip.invitation import MAX_TOKEN_CHARACTERS, Invitation
-from palaver.gossip.notice import MAX_AUTHORITIES, AuthoritySet, TicketRenewal, sign_notice
+from palaver.gossip.notice import MAX_AUTHORITIES, AuthorityKeysUpdate, TicketRenewal, sign_notice
 from palaver.private_file import lock_directory, read_private, write_private
 from palaver.settings.cluster_rules import NAME_RULE, is_cluster_name
 
@@ -55,7 +55,7 @@ class AdmittedNode(Struct, frozen=True, rename="camel"):
     banned: bool = False
 
 
-class Ledger(Struct, frozen=True, rename="camel"):
+class AuthorityState(Struct, frozen=True, rename="camel"):
     """Stored state of an authority: its keys and the nodes that it has admitted. Times are Unix times in seconds."""
 
     cluster: str
@@ -85,7 +85,7 @@ class Authority:
     directory; a lock serializes their changes.
     """
 
-    def __init__(self, directory: Path, ledger: Ledger) -> None:
+    def __init__(self, directory: Path, ledger: AuthorityState) -> None:
         self.directory = directory
         self.ledger = ledger
 
@@ -101,7 +101,7 @@ class Authority:
             raise SettingsError(
                 f"{directory}: there is an authority already; `palaver cluster keys rotate` renews its key"
             )
-        authority = cls(directory, Ledger(cluster, 1, ()))
+        authority = cls(directory, AuthorityState(cluster, 1, ()))
         authority._save(replace(authority.ledger, keys=(authority._new_key(),)))
         return authority
 
@@ -113,7 +113,7 @@ class Authority:
         if data is None:
             raise SettingsError(f"{directory}: there is no authority; `palaver cluster init` makes one")
         try:
-            ledger = msgspec.json.decode(data, type=Ledger)
+            ledger = msgspec.json.decode(data, type=AuthorityState)
             _check_ids(ledger)
         except (msgspec.MsgspecError, ValueError) as error:
             raise SettingsError(f"{path}: is damaged: {error}") from None
@@ -230,7 +230,7 @@ class Authority:
         The key set is signed with each valid key, oldest first, for nodes that do not know the newer keys.
         """
         cluster = self.ledger.cluster
-        keys = AuthoritySet(self.ledger.serial, self.trusted)
+        keys = AuthorityKeysUpdate(self.ledger.serial, self.trusted)
         valid_keys = [key for key in reversed(self.ledger.keys) if key.state != "revoked"]
         key_sets = [sign_notice(keys, self._load_key(key), cluster) for key in valid_keys]
         signer = self._signing_keys()
@@ -267,7 +267,7 @@ class Authority:
         write_private(self.directory / f"{key_id}.key", f"{keys.get_private_key().hex()}\n".encode())
         return AuthorityKey(key_id, keys.public_key.hex(), int(time.time()), "active")
 
-    def _save(self, ledger: Ledger) -> None:
+    def _save(self, ledger: AuthorityState) -> None:
         data = _encoded(ledger)
         if len(data) > MAX_LEDGER_BYTES:
             # Nodes with an expired ticket are not members and can be dropped. Bans are permanent.
@@ -284,7 +284,7 @@ class Authority:
         self.ledger = ledger
 
 
-def _check_ids(ledger: Ledger) -> None:
+def _check_ids(ledger: AuthorityState) -> None:
     """Raise ValueError if the id of a signing key or an admitted node in the authority's state does not match its public key."""
     ids = [(key.public_key, key.id) for key in ledger.keys]
     ids += [(node.public_key, node.node_id) for node in ledger.nodes]
@@ -293,5 +293,5 @@ def _check_ids(ledger: Ledger) -> None:
             raise ValueError(f"{public_key} is not the key of {expected_id}")
 
 
-def _encoded(ledger: Ledger) -> bytes:
+def _encoded(ledger: AuthorityState) -> bytes:
     return msgspec.json.format(msgspec.json.encode(ledger))

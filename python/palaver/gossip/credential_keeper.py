@@ -15,7 +15,7 @@ from palaver.core import KeyManager
 from palaver.errors import SettingsError
 from palaver.gossip.identity import Credentials, IdentityStore
 from palaver.gossip.invitation import read_invitation
-from palaver.gossip.notice import AuthoritySet, NoticeError, read_notice
+from palaver.gossip.notice import AuthorityKeysUpdate, NoticeError, read_notice
 from palaver.settings.groups import ClusterSettings
 
 _log = logging.getLogger(__name__)
@@ -114,7 +114,7 @@ class CredentialKeeper:
         credentials = self.credentials
         if credentials is None:
             return ""
-        if isinstance(notice, AuthoritySet):
+        if isinstance(notice, AuthorityKeysUpdate):
             if notice.serial <= credentials.serial:
                 return ""
             self._save(replace(credentials, authorities=notice.keys, serial=notice.serial))

@@ -16,7 +16,7 @@ from palaver.errors import PalaverError
 
 SIGNATURE_CONTEXT: Final = b"palaver notice v1\0"
 MAX_AUTHORITIES: Final = 8
-"""Maximum number of keys in an AuthoritySet. Eight keys and the signature take 400 of the 850 bytes of a broadcast."""
+"""Maximum number of keys in an AuthorityKeysUpdate. Eight keys and the signature take 400 of the 850 bytes of a broadcast."""
 NOTICE_PREFIX: Final = b"PN1"
 """First bytes of a gossip broadcast that carries an authority's signed notice, as opposed to application data."""
 
@@ -25,7 +25,7 @@ class NoticeError(PalaverError):
     """Error for a signed update of the cluster's authority that is malformed or cannot be verified. Nothing has been changed."""
 
 
-class AuthoritySet(Struct, frozen=True, array_like=True, tag="authorities"):
+class AuthorityKeysUpdate(Struct, frozen=True, array_like=True, tag="authorities"):
     """New set of authority keys. A node ignores it unless `serial` is greater than that of its current set."""
 
     serial: int
@@ -45,7 +45,7 @@ class _SignedNotice(Struct, frozen=True, array_like=True):
     signature: bytes
 
 
-Notice = AuthoritySet | TicketRenewal
+Notice = AuthorityKeysUpdate | TicketRenewal
 
 
 def sign_notice(notice: Notice, authority: KeyManager, cluster: str) -> bytes:
@@ -75,7 +75,7 @@ def read_notice(payload: bytes, authorities: Collection[bytes], cluster: str) ->
         notice: Notice = msgspec.msgpack.decode(signed.body, type=Notice)
     except msgspec.MsgspecError:
         raise NoticeError("the notice is damaged") from None
-    if isinstance(notice, AuthoritySet) and (
+    if isinstance(notice, AuthorityKeysUpdate) and (
         not 1 <= len(notice.keys) <= MAX_AUTHORITIES or {len(key) for key in notice.keys} != {32}
     ):
         raise NoticeError(f"a set of authorities has 1 to {MAX_AUTHORITIES} keys of 32 bytes")

@@ -18,7 +18,7 @@ from aiohttp.http import HttpProcessingError
 from aiohttp.typedefs import Handler, Middleware
 
 from palaver.admin.api import AdminApi
-from palaver.admin.web import AdminWeb
+from palaver.admin.web import AdminHttpHandlers
 from palaver.errors import StartError
 from palaver.gateway import ClientGateway
 from palaver.http.connections import SidePortAcceptor, SidePortConnection, track_activity
@@ -150,7 +150,7 @@ class SidePort:
         self.short_links = ShortLinks()
         self._admin = None
         if admin and settings.admin_token:
-            self._admin = AdminWeb(admin, settings.admin_token, self._address_of)
+            self._admin = AdminHttpHandlers(admin, settings.admin_token, self._address_of)
         self._runner: web.AppRunner | None = None
         self._connections: SidePortAcceptor | None = None
         self._address: tuple[str, int] | None = None

@@ -12,7 +12,7 @@ class MemoryLedger:
     def __init__(self) -> None:
         self._rulings: dict[str, BanRecord] = {}
         self._lifted: dict[str, BanRecord] = {}
-        self.entries = MemoryEntries()
+        self.entries = MemoryRoomSetupStore()
 
     def load(self) -> Iterable[BanRecord]:
         return list(self._rulings.values())
@@ -49,7 +49,7 @@ class MemoryLedger:
         pass
 
 
-class MemoryEntries:
+class MemoryRoomSetupStore:
     def __init__(self) -> None:
         self._entries: dict[tuple[str, str], VersionedEntry] = {}
 

@@ -46,7 +46,7 @@ _SELECT_FROM_BOTH: Final = " UNION ALL ".join(
 _decode_entry = msgspec.msgpack.Decoder(VersionedEntry).decode
 
 
-class LedgerFile:
+class SqliteDatabase:
     """SQLite file (WAL, synchronous=FULL, mode 0600) that a node's workers share, with tracking of disk errors.
 
     Read within `reading()`, write within `writing()`, and call `close` at the end. PRAGMA data_version shows in 2 µs whether
@@ -136,12 +136,12 @@ class SqliteLedger:
         Raises StartError if it is unusable, damaged, or locked by another process. If several processes share a new
         file, the first one must finish this call before the others start.
         """
-        self._file = LedgerFile(path)
+        self._file = SqliteDatabase(path)
         self._database = self._file.database
         self._last_read = self._data_version = 0
         with self._file.reading():
             self._create_tables()
-            self.entries = SqliteEntries(self._file)
+            self.entries = SqliteRoomSetupStore(self._file)
             """Store of prepared rooms and invitations, in the same file."""
 
     def _create_tables(self) -> None:
@@ -266,13 +266,13 @@ def _checksum(id: str, until: float | None, body: bytes) -> int:
     return zlib.crc32(body, zlib.crc32(f"{id}\n{end!r}\n".encode()))
 
 
-class SqliteEntries:
+class SqliteRoomSetupStore:
     """Persistent store of prepared rooms and invitations.
 
     Rows are numbered in order of writing, so that workers find new ones.
     """
 
-    def __init__(self, file: LedgerFile) -> None:
+    def __init__(self, file: SqliteDatabase) -> None:
         """Create the table if necessary. Must be called within `file.reading()`."""
         self._file = file
         self._last_read = self._data_version = 0

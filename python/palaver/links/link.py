@@ -11,14 +11,14 @@ from typing import Final, Protocol
 
 from palaver.core import CoreError, PairwiseLinks
 from palaver.links.handshake import LinkConnection
-from palaver.links.port import MAX_MESSAGE_BYTES, MAX_SILENT_HEARTBEATS, SILENCE_SECONDS, LinkTraffic
+from palaver.links.port import MAX_MESSAGE_BYTES, MAX_SILENT_HEARTBEATS, SILENCE_SECONDS, LinkTrafficStats
 from palaver.native import LinkPipe
 
 RESET_ON_CLOSE: Final = struct.pack("ii", 1, 0)
 """Value of SO_LINGER (socket(7)) that makes `close` reset the connection."""
 
 
-class LinkOwner(Protocol):
+class TcpLinkListener(Protocol):
     """Receiver of a TCP link's messages and events."""
 
     def check_stall(self) -> None: ...
@@ -33,7 +33,7 @@ class Link:
 
     def __init__(
         self,
-        owner: LinkOwner,
+        owner: TcpLinkListener,
         pairwise: PairwiseLinks,
         outgoing: LinkConnection,
         incoming: LinkConnection,
@@ -72,9 +72,9 @@ class Link:
         self._loop.add_reader(self._in, self._read)
         self._loop.add_reader(self._out, self._detect_peer_close)
 
-    def figures(self) -> LinkTraffic:
+    def figures(self) -> LinkTrafficStats:
         pipe = self.pipe
-        return LinkTraffic(
+        return LinkTrafficStats(
             self.member, self._since, pipe.bytes_in, pipe.bytes_out, pipe.messages_in, pipe.messages_out, pipe.waiting
         )
 

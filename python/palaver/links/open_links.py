@@ -7,7 +7,7 @@ from collections import Counter
 from collections.abc import Callable
 from typing import Final, Generic, ParamSpec, Protocol, TypeVar
 
-from palaver.links.port import LinkListener, LinkTraffic, NodeIncarnation
+from palaver.links.port import LinkListener, LinkTrafficStats, NodeIncarnation
 
 log = logging.getLogger(__name__)
 
@@ -19,7 +19,7 @@ class OpenLink(Protocol):
     end_reason: str
     """Reason why the link has ended; empty while it is open."""
 
-    def figures(self) -> LinkTraffic: ...
+    def figures(self) -> LinkTrafficStats: ...
 
 
 L = TypeVar("L", bound=OpenLink)
@@ -35,7 +35,7 @@ class OpenLinks(Generic[L]):
         """Open links by node id. A link is removed when the listener has been notified of its end."""
         self._closed_totals: Counter[str] = Counter()
 
-    def figures(self) -> list[LinkTraffic]:
+    def figures(self) -> list[LinkTrafficStats]:
         """Return the traffic counters of each open link."""
         return [link.figures() for link in self._links.values()]
 

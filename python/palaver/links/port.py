@@ -105,7 +105,7 @@ def check_size(message: bytes) -> None:
         raise ValueError(f"a message of {len(message)} bytes is too long for a link, which takes {MAX_MESSAGE_BYTES}")
 
 
-class LinkTraffic(Struct, frozen=True):
+class LinkTrafficStats(Struct, frozen=True):
     """Traffic of one link since it was opened."""
 
     member: NodeIncarnation

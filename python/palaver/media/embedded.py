@@ -22,7 +22,7 @@ from palaver.signaling.ports import (
     Direction,
     Kind,
     LayerReason,
-    MediaEvents,
+    MediaEventListener,
     MediaNodeSdp,
     MediaUnavailable,
     Restart,
@@ -31,7 +31,7 @@ from palaver.signaling.ports import (
 )
 
 
-class MediaIssue(NamedTuple):
+class MediaHealthIssue(NamedTuple):
     """Problem that prevents media for some clients or reduces performance, and its solution."""
 
     what: str
@@ -51,7 +51,7 @@ class EmbeddedMediaNode(ABC):
     codecs: Sequence[Codec]
     """Codecs of the engine in order of preference."""
 
-    def __init__(self, node: str, events: MediaEvents) -> None:
+    def __init__(self, node: str, events: MediaEventListener) -> None:
         self.node = node
         self._events = events
         self._transports: dict[TransportHandle, Transport] = {}
@@ -67,7 +67,7 @@ class EmbeddedMediaNode(ABC):
         self._tasks: set[asyncio.Task[None]] = set()
         self._forwarded = 0
         self._closed = False
-        self.limitations: list[MediaIssue] = []
+        self.limitations: list[MediaHealthIssue] = []
         """Fallbacks that were necessary at startup, such as another port or engine, for the health report."""
 
     @abstractmethod
@@ -256,7 +256,7 @@ class EmbeddedMediaNode(ABC):
             for label in () if connection is None else connection.data_channels:
                 asyncio.get_running_loop().call_soon(self._events.data_channel, handle, label, True)
 
-    def issues(self) -> Sequence[MediaIssue]:
+    def issues(self) -> Sequence[MediaHealthIssue]:
         """Return the current problems of this media node."""
         return self.limitations
 

@@ -10,10 +10,10 @@ from typing import TYPE_CHECKING, Final
 from msgspec.structs import replace
 
 from palaver.errors import StartError
-from palaver.media.embedded import EmbeddedMediaNode, MediaIssue
+from palaver.media.embedded import EmbeddedMediaNode, MediaHealthIssue
 from palaver.settings import MediaSettings, Settings
 from palaver.settings.rules import listen_addresses
-from palaver.signaling.ports import MediaEvents
+from palaver.signaling.ports import MediaEventListener
 
 if TYPE_CHECKING:
     from palaver.media.native import NativeMediaNode
@@ -35,7 +35,7 @@ def with_free_port(settings: Settings) -> MediaSettings:
     return replace(media, port=0) if is_taken else media
 
 
-def media_node(settings: MediaSettings, node: str, events: MediaEvents) -> EmbeddedMediaNode:
+def media_node(settings: MediaSettings, node: str, events: MediaEventListener) -> EmbeddedMediaNode:
     """Return the media node for these settings. Raise StartError if it cannot run."""
     if settings.engine == "aiortc":
         return _aiortc_node(settings, node, events)
@@ -49,14 +49,14 @@ def media_node(settings: MediaSettings, node: str, events: MediaEvents) -> Embed
         return created
 
 
-def _aiortc_node(settings: MediaSettings, node: str, events: MediaEvents) -> EmbeddedMediaNode:
+def _aiortc_node(settings: MediaSettings, node: str, events: MediaEventListener) -> EmbeddedMediaNode:
     """Create a media node with aiortc, imported here because the import takes 0.3 s and 40 MB."""
     from palaver.media.node import AiortcMediaNode
 
     return AiortcMediaNode(node, events, settings.addresses)
 
 
-def _native_node(settings: MediaSettings, node: str, events: MediaEvents) -> EmbeddedMediaNode:
+def _native_node(settings: MediaSettings, node: str, events: MediaEventListener) -> EmbeddedMediaNode:
     """Create a native media node, on a free port if another node uses the default port. Raise StartError."""
     try:
         from palaver.media.native import NativeMediaNode
@@ -79,7 +79,7 @@ def _native_node(settings: MediaSettings, node: str, events: MediaEvents) -> Emb
 
 
 def _add_limitation(created: EmbeddedMediaNode, what: str, cure: str) -> None:
-    created.limitations.append(MediaIssue(what, cure))
+    created.limitations.append(MediaHealthIssue(what, cure))
     log.warning("%s: %s", what, cure)
 
 

@@ -16,10 +16,10 @@ from typing import Any, Final, cast
 from palaver.media._engine import Engine
 from palaver.media.addresses import media_addresses
 from palaver.media.connection import LayerLimits, MediaConnection, is_incoming
-from palaver.media.embedded import EmbeddedMediaNode, MediaIssue, OnLayersChanged, OnState
+from palaver.media.embedded import EmbeddedMediaNode, MediaHealthIssue, OnLayersChanged, OnState
 from palaver.media.transport import Producer
 from palaver.sdp import Codec, Description, NegotiatedSections, Offer, complete_answer
-from palaver.signaling.ports import BadSdp, Candidate, Direction, MediaEvents, MediaUnavailable, TransportHandle
+from palaver.signaling.ports import BadSdp, Candidate, Direction, MediaEventListener, MediaUnavailable, TransportHandle
 
 log = logging.getLogger(__name__)
 
@@ -57,7 +57,7 @@ class NativeMediaNode(EmbeddedMediaNode):
     def __init__(
         self,
         node: str,
-        events: MediaEvents,
+        events: MediaEventListener,
         addresses: Sequence[str] = (),
         *,
         port: int = 0,
@@ -99,7 +99,7 @@ class NativeMediaNode(EmbeddedMediaNode):
         """Port on which the engine receives the media of all clients, by UDP and TCP."""
         return self._engine.engine.port
 
-    def issues(self) -> Sequence[MediaIssue]:
+    def issues(self) -> Sequence[MediaHealthIssue]:
         issues = [*self.limitations]
         datagrams, packets = self._engine.engine.heard
         if not datagrams and packets >= MIN_TCP_PACKETS:
@@ -108,11 +108,13 @@ class NativeMediaNode(EmbeddedMediaNode):
                 "allow that port over UDP, too, in the firewall, and forward it through NAT and containers: over TCP, "
                 "video freezes"
             )
-            issues.append(MediaIssue(what, cure))
+            issues.append(MediaHealthIssue(what, cure))
         crashed_at = self._engine.crashed_at
         if crashed_at is not None and time.monotonic() - crashed_at < FAILURE_REPORT_SECONDS:
             what = "the media engine has crashed within the last hour, and all calls had to reconnect"
-            issues.append(MediaIssue(what, 'report the error from the log, or set media.engine = "aiortc" for now'))
+            issues.append(
+                MediaHealthIssue(what, 'report the error from the log, or set media.engine = "aiortc" for now')
+            )
         return issues
 
     def stats(self) -> dict[str, int]:
@@ -126,7 +128,9 @@ class NativeMediaNode(EmbeddedMediaNode):
 class EngineClient:
     """asyncio wrapper of the native engine, which dispatches replies and events on the loop that creates the first peer."""
 
-    def __init__(self, addresses: Sequence[str], port: int, advertised: Sequence[str], events: MediaEvents) -> None:
+    def __init__(
+        self, addresses: Sequence[str], port: int, advertised: Sequence[str], events: MediaEventListener
+    ) -> None:
         self.engine = Engine(
             [ipaddress.ip_address(address) for address in addresses],
             port=port,

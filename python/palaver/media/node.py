@@ -26,7 +26,14 @@ from palaver.rtc import (
     peer_connection,
 )
 from palaver.sdp import Description, EngineSection, NegotiatedSections, Offer, Section, complete_answer
-from palaver.signaling.ports import BadSdp, Direction, MediaEvents, MediaUnavailable, TransportHandle, TransportState
+from palaver.signaling.ports import (
+    BadSdp,
+    Direction,
+    MediaEventListener,
+    MediaUnavailable,
+    TransportHandle,
+    TransportState,
+)
 
 
 class AiortcMediaNode(EmbeddedMediaNode):
@@ -34,7 +41,7 @@ class AiortcMediaNode(EmbeddedMediaNode):
 
     codecs = CODECS
 
-    def __init__(self, node: str, events: MediaEvents, addresses: Sequence[str] = ()) -> None:
+    def __init__(self, node: str, events: MediaEventListener, addresses: Sequence[str] = ()) -> None:
         super().__init__(node, events)
         self._addresses = tuple(addresses)
         self._timeline = Timeline()

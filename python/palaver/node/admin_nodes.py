@@ -9,7 +9,7 @@ from collections.abc import Callable
 from palaver.admin import AdminResponse, NodeRef, RoomLocation
 from palaver.links.port import NO_OWNER, NodeIncarnation
 from palaver.links.tcp import LINKABLE_STATUSES
-from palaver.node.cluster_rooms import ClusterRooms, resolve_future
+from palaver.node.cluster_rooms import RoomRouterRunner, resolve_future
 from palaver.node.membership import Membership
 from palaver.protocol.errors import ProtocolError
 from palaver.rooms.room import Room
@@ -19,10 +19,10 @@ from palaver.sharing import wire
 from palaver.sharing.clients.remote_clients import RemoteClient
 
 
-class AdminNodes:
+class AdminClusterAccess:
     """Access of the admin API to other nodes. Until the node has joined its cluster, all rooms count as owned by this node."""
 
-    def __init__(self, rooms: ClusterRooms, member: Membership, sessions: SessionManager) -> None:
+    def __init__(self, rooms: RoomRouterRunner, member: Membership, sessions: SessionManager) -> None:
         self._rooms = rooms
         self._member = member
         self._sessions = sessions
@@ -58,7 +58,7 @@ class AdminNodes:
     async def ask_owner(self, room: str, request: bytes, is_wanted: bool = False) -> AdminResponse | None:
         if not self._rooms.has_started or self._rooms.router.owns(room):
             return None
-        future: asyncio.Future[tuple[NodeIncarnation | None, wire.RoomReply | None]] = asyncio.Future()
+        future: asyncio.Future[tuple[NodeIncarnation | None, wire.ForwardedApiReply | None]] = asyncio.Future()
         self._rooms.router.owner_requests.send_to_owner(
             room, request, lambda owner, reply: resolve_future(future, (owner, reply)), is_wanted=is_wanted
         )
@@ -94,7 +94,7 @@ class AdminNodes:
     async def _ask(self, member: NodeIncarnation | None, request: bytes) -> AdminResponse | None:
         if member is None:  # unreachable, or a release without links
             return None
-        future: asyncio.Future[wire.RoomReply | None] = asyncio.Future()
+        future: asyncio.Future[wire.ForwardedApiReply | None] = asyncio.Future()
         self._rooms.router.owner_requests.send(member, request, lambda reply: resolve_future(future, reply))
         reply = await future
         return None if reply is None else AdminResponse(reply.status, reply.body)

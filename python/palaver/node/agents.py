@@ -66,10 +66,10 @@ REMEMBERED_WORKERS: Final = 32
 """Maximum number of workers that a job remembers having been offered to (`JobDispatchState.tried`)."""
 
 AskOwner = Callable[[str, bytes, OwnerReplyCallback], None]
-"""Function that sends an admin request to the owner of a room, such as `OwnerRequests.send_to_owner`."""
+"""Function that sends an admin request to the owner of a room, such as `OwnerRequestForwarder.send_to_owner`."""
 
 
-class OfferJob(Params):
+class JobOfferRequest(Params):
     """Request to offer a job to a worker, sent to the node that owns the workers' registry room."""
 
     offer: JobOffered
@@ -81,7 +81,7 @@ class OfferJob(Params):
     up to this number is stale and ignored."""
 
 
-class OfferResult(Result):
+class JobOfferResult(Result):
     """Outcome of a request to offer a job to an agent worker. Both fields are empty if no worker is available."""
 
     worker: str = ""
@@ -90,7 +90,7 @@ class OfferResult(Result):
     """Progress of an earlier offer that a worker has accepted. If set, the new offer was not sent."""
 
 
-class WorkerCount(Result):
+class AgentWorkerCount(Result):
     workers: int
 
 
@@ -153,9 +153,9 @@ class AgentDispatcher:
         """Number of lost agents whose job was offered to other workers."""
         self.operations = (
             Operation("POST", "/v1/registries/{room}/offers", "offerJob", "Offer a job to a worker.",
-                      self._answer_offer, OfferResult, body=OfferJob, body_required=True),
+                      self._answer_offer, JobOfferResult, body=JobOfferRequest, body_required=True),
             Operation("GET", "/v1/registries/{room}/workers", "countWorkers", "Count the connected workers.",
-                      self._answer_count, WorkerCount),
+                      self._answer_count, AgentWorkerCount),
         )  # fmt: skip
         """Internal admin operations that other nodes of the cluster call on this node."""
         if settings.tree.doors.livekit:
@@ -249,10 +249,10 @@ class AgentDispatcher:
             messages=list_conversation(room, job),
             participant=job.participant,
         )
-        request = OfferJob(offer, dispatch.tried, dispatch.void_number)
+        request = JobOfferRequest(offer, dispatch.tried, dispatch.void_number)
         registry = REGISTRY + job.agent
 
-        def record(result: OfferResult | None) -> None:
+        def record(result: JobOfferResult | None) -> None:
             now = self._clock()
             if request.void_number != dispatch.void_number:  # the attempt has ended in the meantime
                 return
@@ -270,7 +270,7 @@ class AgentDispatcher:
             dispatch.status = result.status
 
         admin_request = AdminRequest("offerJob", {"room": registry}, {}, msgspec.json.encode(request))
-        self._ask_registry(admin_request, OfferResult, lambda: self.offer(registry, request), record)
+        self._ask_registry(admin_request, JobOfferResult, lambda: self.offer(registry, request), record)
 
     def _ask_registry(
         self, request: AdminRequest, kind: type[R], answer: Callable[[], R], on_result: Callable[[R | None], None]
@@ -280,7 +280,7 @@ class AgentDispatcher:
         `on_result` gets None if the registry does not exist or its owner does not reply.
         """
 
-        def handle_reply(owner: NodeIncarnation | None, reply: wire.RoomReply | None) -> None:
+        def handle_reply(owner: NodeIncarnation | None, reply: wire.ForwardedApiReply | None) -> None:
             if reply is not None:
                 on_result(decode_response(AdminResponse(reply.status, reply.body), kind))
             else:
@@ -316,9 +316,9 @@ class AgentDispatcher:
             registry = REGISTRY + agent
             request = AdminRequest("countWorkers", {"room": registry}, {}, b"")
             add_jobs = partial(self._add_automatic_jobs, agent, [*targets])
-            self._ask_registry(request, WorkerCount, partial(self.count_workers, registry), add_jobs)
+            self._ask_registry(request, AgentWorkerCount, partial(self.count_workers, registry), add_jobs)
 
-    def _add_automatic_jobs(self, agent: str, targets: list[tuple[str, str]], count: WorkerCount | None) -> None:
+    def _add_automatic_jobs(self, agent: str, targets: list[tuple[str, str]], count: AgentWorkerCount | None) -> None:
         if count is None or not count.workers:
             return
         for name, identity in targets:
@@ -330,31 +330,31 @@ class AgentDispatcher:
 
     # --- at the owner of a registry ---
 
-    def offer(self, registry: str, request: OfferJob) -> OfferResult:
+    def offer(self, registry: str, request: JobOfferRequest) -> JobOfferResult:
         """Offer a job to the best worker in a registry room of this node, unless a worker has accepted an earlier offer."""
         room, now = self._sessions.rooms.get(registry), self._clock()
         if room is None:
-            return OfferResult()
+            return JobOfferResult()
         if (status := find_offer_status(room, now, request.offer.job, request.void_number)) is not None:
-            return OfferResult(status=status)
+            return JobOfferResult(status=status)
         worker = choose_worker(room, now, request.tried)
         if worker is None or worker.report is None:
-            return OfferResult()
+            return JobOfferResult()
         worker.report.offered += 1
         room.notify(request.offer, to=worker.peer)
         self._sessions.deliver_all()
-        return OfferResult(worker.identity)
+        return JobOfferResult(worker.identity)
 
-    def count_workers(self, registry: str) -> WorkerCount:
+    def count_workers(self, registry: str) -> AgentWorkerCount:
         """Count the connected workers in a registry room of this node, including full and stalled workers."""
         room = self._sessions.rooms.get(registry)
         workers = () if room is None else room.participants.values()
-        return WorkerCount(sum(worker.grants.agent and worker.session.sink is not None for worker in workers))
+        return AgentWorkerCount(sum(worker.grants.agent and worker.session.sink is not None for worker in workers))
 
-    async def _answer_offer(self, call: OperationCall) -> OfferResult:
+    async def _answer_offer(self, call: OperationCall) -> JobOfferResult:
         return self.offer(call.path["room"], call.body)
 
-    async def _answer_count(self, call: OperationCall) -> WorkerCount:
+    async def _answer_count(self, call: OperationCall) -> AgentWorkerCount:
         return self.count_workers(call.path["room"])
 
 

@@ -12,14 +12,14 @@ from typing import Final, TypeVar
 from palaver.core import events
 from palaver.gateway import ClientGateway
 from palaver.links.port import NO_OWNER, NodeIncarnation
-from palaver.node.membership import Membership, RoomLinks, links_of
+from palaver.node.membership import InterNodeLinks, Membership, links_of
 from palaver.node.worker_handoff import WorkerHandoff
 from palaver.observe import IdleCpu
 from palaver.settings import GatewaySettings
 from palaver.settings.addresses import url_host
-from palaver.sharing.media.hosted_media import EngineFactory, HostedMedia
+from palaver.sharing.media.hosted_media import EngineFactory, MediaRpcServer
 from palaver.sharing.owner_requests import RequestHandler
-from palaver.sharing.router import ClusterForwarding, RoomRouter
+from palaver.sharing.router import RoomRouter, RoomRouterFacade
 from palaver.signaling.plane import SignalingPlane
 from palaver.signaling.ports import MediaNode
 
@@ -29,16 +29,16 @@ RETRY_SECONDS: Final = 1.0
 """Delay before a failed search for a room's owner is repeated, in seconds."""
 
 
-class ClusterRooms:
+class RoomRouterRunner:
     """Adapter that runs the RoomRouter in a real node: provides its links and timers, and passes on changes of the membership."""
 
     def __init__(self, engine: EngineFactory, worker_handoff: WorkerHandoff | None, weight: int) -> None:
         """Create the adapter. `weight` is this node's share of new rooms, relative to the other nodes."""
-        self.forwarding = ClusterForwarding()
+        self.forwarding = RoomRouterFacade()
         self.media_nodes: dict[str, MediaNode] = {}
         """Reachable media nodes by node id, which the router updates."""
-        self.hosted_media = HostedMedia(_call_later, _call_soon, self.forwarding.owns, engine)
-        self.links: RoomLinks | None = None
+        self.hosted_media = MediaRpcServer(_call_later, _call_soon, self.forwarding.owns, engine)
+        self.links: InterNodeLinks | None = None
         self._worker_handoff = worker_handoff
         self._weight = weight
         self._is_draining = False

@@ -8,7 +8,7 @@ from pathlib import Path
 from palaver.admin import EventsApi
 from palaver.doors.livekit.webhooks import livekit_event
 from palaver.errors import StartError
-from palaver.node.cluster_rooms import ClusterRooms
+from palaver.node.cluster_rooms import RoomRouterRunner
 from palaver.node.state_lock import StateLock
 from palaver.rooms.observer import RoomIncarnation
 from palaver.settings import LiveSettings, Settings, Worker
@@ -39,7 +39,7 @@ def create_webhooks(live: LiveSettings, name: str, worker: Worker | None) -> Web
     )
 
 
-async def start_event_delivery(webhooks: Webhooks, events: EventsApi, rooms: ClusterRooms | None) -> None:
+async def start_event_delivery(webhooks: Webhooks, events: EventsApi, rooms: RoomRouterRunner | None) -> None:
     """Start sending events. Events from before a crash are skipped if the node that took over their room has sent them."""
     if rooms is None:
         await webhooks.start()

@@ -23,7 +23,7 @@ at this point the renewal has probably failed."""
 RENEWAL_ADVICE: Final = "renew it; the node reloads the file automatically"
 
 
-class Expiry(NamedTuple):
+class CredentialExpiry(NamedTuple):
     """Expiry date of a certificate, NATS credential or cluster admission ticket, with advice for the operator."""
 
     timestamp: float
@@ -33,22 +33,22 @@ class Expiry(NamedTuple):
 
 def find_expiries(
     settings: Settings, gateway_certificate: str, http_certificate: str, ticket: Credentials | None
-) -> Iterator[tuple[str, Expiry]]:
+) -> Iterator[tuple[str, CredentialExpiry]]:
     """Yield (setting name, expiry) for certificates and credentials. The loaded certificates count, not their current files."""
     in_use = {"gateway.tls_certificate": gateway_certificate, "http.tls_certificate": http_certificate}
     for setting, certificate in in_use.items():
         if certificate and (timestamp := certificate_expiry(certificate)) is not None:
-            yield setting, Expiry(timestamp)
+            yield setting, CredentialExpiry(timestamp)
     if ticket is not None:
         advice = "give the node a new ticket (palaver cluster invite)"
-        yield "cluster.invitation", Expiry(ticket.not_after, advice)
+        yield "cluster.invitation", CredentialExpiry(ticket.not_after, advice)
     for group, access in (("cluster", settings.cluster), ("events", settings.events)):
         for name, file, read in (
             ("nats_credentials", access.nats_credentials, _nats_user_expiry),
             ("nats_ca", access.nats_ca, certificate_expiry),
         ):
             if file and (timestamp := _expiry_in_file(file, read)) is not None:
-                yield f"{group}.{name}", Expiry(timestamp)
+                yield f"{group}.{name}", CredentialExpiry(timestamp)
 
 
 def _expiry_in_file(file: str, read: Callable[[str], float | None]) -> float | None:

@@ -22,7 +22,7 @@ CHECK_SECONDS: Final = 5.0
 """Interval between health checks in the background, in seconds. Determines the accuracy of an issue's start time."""
 
 
-class IssueRules(NamedTuple):
+class HealthIssuePolicy(NamedTuple):
     """Effects of one kind of health issue, and the delays before it is reported and logged."""
 
     refuses_clients: bool = False
@@ -33,29 +33,29 @@ class IssueRules(NamedTuple):
     """Duration after which an issue is logged, in seconds. Most are already logged by their cause when they begin."""
 
 
-ISSUE_RULES: Final[dict[str, IssueRules]] = {
-    "draining": IssueRules(refuses_clients=True, log_after_seconds=3_600),
-    "descriptors": IssueRules(refuses_clients=True),
-    "disk": IssueRules(refuses_clients=True),
-    "busy": IssueRules(report_after_seconds=60),
-    "certificate": IssueRules(log_after_seconds=0),
-    "settings": IssueRules(),
-    "keys": IssueRules(),
-    "tokens": IssueRules(),
-    "clock": IssueRules(),
-    "banned": IssueRules(),
-    "alone": IssueRules(),
-    "parted": IssueRules(refuses_clients=True),
-    "name": IssueRules(report_after_seconds=30),
-    "links": IssueRules(report_after_seconds=60),
-    "members": IssueRules(report_after_seconds=600),
-    "media": IssueRules(),
-    "joins": IssueRules(),
-    "webhooks": IssueRules(),
-    "nats": IssueRules(),
-    "tracing": IssueRules(),
-    "refusals": IssueRules(log_after_seconds=DAY),
-    "recording": IssueRules(),
+ISSUE_RULES: Final[dict[str, HealthIssuePolicy]] = {
+    "draining": HealthIssuePolicy(refuses_clients=True, log_after_seconds=3_600),
+    "descriptors": HealthIssuePolicy(refuses_clients=True),
+    "disk": HealthIssuePolicy(refuses_clients=True),
+    "busy": HealthIssuePolicy(report_after_seconds=60),
+    "certificate": HealthIssuePolicy(log_after_seconds=0),
+    "settings": HealthIssuePolicy(),
+    "keys": HealthIssuePolicy(),
+    "tokens": HealthIssuePolicy(),
+    "clock": HealthIssuePolicy(),
+    "banned": HealthIssuePolicy(),
+    "alone": HealthIssuePolicy(),
+    "parted": HealthIssuePolicy(refuses_clients=True),
+    "name": HealthIssuePolicy(report_after_seconds=30),
+    "links": HealthIssuePolicy(report_after_seconds=60),
+    "members": HealthIssuePolicy(report_after_seconds=600),
+    "media": HealthIssuePolicy(),
+    "joins": HealthIssuePolicy(),
+    "webhooks": HealthIssuePolicy(),
+    "nats": HealthIssuePolicy(),
+    "tracing": HealthIssuePolicy(),
+    "refusals": HealthIssuePolicy(log_after_seconds=DAY),
+    "recording": HealthIssuePolicy(),
 }
 """Rules for each kind of health issue. Programs and alerts use the keys, so they must not change. docs/watching.md explains
 them."""

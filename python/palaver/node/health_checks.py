@@ -7,7 +7,7 @@ from collections.abc import Iterable, Iterator
 from datetime import UTC, datetime
 from typing import TYPE_CHECKING, Final
 
-from palaver.node.expiry import WARNING_SECONDS, Expiry
+from palaver.node.expiry import WARNING_SECONDS, CredentialExpiry
 from palaver.node.health import HealthIssue
 from palaver.settings.addresses import redacted_source
 
@@ -15,7 +15,7 @@ if TYPE_CHECKING:
     from palaver.core.events import Member
     from palaver.http import KeySets
     from palaver.media import EmbeddedMediaNode
-    from palaver.node.cluster_rooms import ClusterRooms
+    from palaver.node.cluster_rooms import RoomRouterRunner
     from palaver.node.membership import Membership
     from palaver.observe import SpanExport
     from palaver.webhooks import Webhooks
@@ -71,7 +71,7 @@ def check_settings(reload_problem: str, key_sets: KeySets, why_tokens_refused: s
         yield HealthIssue("tokens", "more tokens are refused than accepted", advice)
 
 
-def check_expiries(expiries: Iterable[tuple[str, Expiry]]) -> Iterator[HealthIssue]:
+def check_expiries(expiries: Iterable[tuple[str, CredentialExpiry]]) -> Iterator[HealthIssue]:
     now = time.time()
     for setting, expiry in expiries:
         if expiry.timestamp - now < WARNING_SECONDS:
@@ -80,7 +80,7 @@ def check_expiries(expiries: Iterable[tuple[str, Expiry]]) -> Iterator[HealthIss
             yield HealthIssue("certificate", summary, expiry.advice, subject=setting, may_wait=expiry.timestamp > now)
 
 
-def check_cluster(cluster: Membership, rooms: ClusterRooms) -> Iterator[HealthIssue]:
+def check_cluster(cluster: Membership, rooms: RoomRouterRunner) -> Iterator[HealthIssue]:
     why = cluster.why_alone()
     if cluster.is_banned:
         advice = "stop the node; to bring it back, start it with a new identity and invitation (palaver cluster invite)"

@@ -9,7 +9,7 @@ from typing import Protocol
 from palaver.cluster import ClusterMember, Vitals
 from palaver.core import events
 from palaver.gossip.credential_keeper import CredentialKeeper
-from palaver.links.port import Links, LinkTraffic
+from palaver.links.port import Links, LinkTrafficStats
 from palaver.links.tcp import ClusterLinks
 from palaver.nats_client import require_client
 from palaver.settings import ClusterSettings, Settings
@@ -17,7 +17,7 @@ from palaver.settings.addresses import ANY_ADDRESS, url_host
 
 
 class Membership(Protocol):
-    """Common interface of a node's membership by gossip (ClusterMember) and over NATS (NatsMember)."""
+    """Common interface of a node's membership by gossip (ClusterMember) and over NATS (NatsMembership)."""
 
     node_id: str
     name: str
@@ -56,10 +56,10 @@ class Membership(Protocol):
     def reconfigure(self, settings: ClusterSettings) -> None: ...
 
 
-class RoomLinks(Links, Protocol):
+class InterNodeLinks(Links, Protocol):
     """Links to other nodes, over TCP or NATS, that carry messages about rooms and report traffic statistics."""
 
-    def figures(self) -> Sequence[LinkTraffic]: ...
+    def figures(self) -> Sequence[LinkTrafficStats]: ...
     def totals(self) -> dict[str, int]: ...
     async def stop(self) -> None: ...
 
@@ -77,18 +77,18 @@ def create_membership(
         region = settings.node.region
         return ClusterMember(cluster, name=name, region=region, directory=directory, vitals=vitals)
     require_client("cluster", cluster)
-    from palaver.links.nats.member import NatsMember
+    from palaver.links.nats.member import NatsMembership
 
     host = settings.gateway.host
     reached_at = cluster.advertise or ("" if host in ANY_ADDRESS else f"{url_host(host)}:0")
-    return NatsMember(cluster, name=name, directory=directory, reached_at=reached_at)
+    return NatsMembership(cluster, name=name, directory=directory, reached_at=reached_at)
 
 
-def links_of(membership: Membership) -> RoomLinks:
+def links_of(membership: Membership) -> InterNodeLinks:
     """Return the TCP or NATS links that belong to a started membership."""
     if isinstance(membership, ClusterMember):
         return ClusterLinks(membership)
-    from palaver.links.nats.member import NatsMember
+    from palaver.links.nats.member import NatsMembership
 
-    assert isinstance(membership, NatsMember), "a membership uses either gossip or NATS"
+    assert isinstance(membership, NatsMembership), "a membership uses either gossip or NATS"
     return membership.open_links()

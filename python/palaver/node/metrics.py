@@ -10,8 +10,8 @@ from typing import TYPE_CHECKING, Any
 from palaver.cluster import ClusterMember
 from palaver.gateway import ClientGateway
 from palaver.node.agents import AgentDispatcher
-from palaver.node.cluster_rooms import ClusterRooms
-from palaver.node.expiry import Expiry
+from palaver.node.cluster_rooms import RoomRouterRunner
+from palaver.node.expiry import CredentialExpiry
 from palaver.node.gossip_cluster_admin import cluster_metrics
 from palaver.node.membership import Membership
 from palaver.node.nats_cluster_admin import nats_metrics
@@ -26,7 +26,7 @@ if TYPE_CHECKING:
 
 
 def optional_sources(
-    *, spans: SpanExport | None, cluster: Membership | None, rooms: ClusterRooms | None, webhooks: Webhooks | None
+    *, spans: SpanExport | None, cluster: Membership | None, rooms: RoomRouterRunner | None, webhooks: Webhooks | None
 ) -> dict[str, MetricSource]:
     """Return the metric sources of optional parts (tracing, cluster, shared rooms, webhooks) that this node has, by name."""
     sources: dict[str, MetricSource] = {}
@@ -150,7 +150,7 @@ def agent_metrics(agents: AgentDispatcher) -> list[Metric]:
     return [*gauges("agent", levels), *counters("agent", {"takeovers": (agents.takeovers, lost)})]
 
 
-def room_metrics(rooms: ClusterRooms) -> list[Metric]:
+def room_metrics(rooms: RoomRouterRunner) -> list[Metric]:
     if rooms.links is None:
         return []
     links, router = rooms.links, rooms.router
@@ -216,7 +216,7 @@ def build_info() -> Metric:
     return Metric("build_info", "gauge", help, {labels: 1.0}, ("version", "build", "python"))
 
 
-def certificate_expiries(expiries: Iterable[tuple[str, Expiry]]) -> Metric:
+def certificate_expiries(expiries: Iterable[tuple[str, CredentialExpiry]]) -> Metric:
     samples: dict[tuple[str, ...], float] = {(setting,): expiry.timestamp for setting, expiry in expiries}
     help = "Expiry of a certificate or ticket of the node, in seconds since the Unix epoch."
     return Metric("certificate_end_timestamp_seconds", "gauge", help, samples, ("setting",))

@@ -24,10 +24,10 @@ from palaver.ledger import MemoryLedger, SqliteLedger
 from palaver.node import health_checks, metrics
 from palaver.node.admin import create_admin
 from palaver.node.agents import AgentDispatcher
-from palaver.node.cluster_rooms import ClusterRooms
+from palaver.node.cluster_rooms import RoomRouterRunner
 from palaver.node.drain import NodeDrain
 from palaver.node.event_delivery import create_webhooks
-from palaver.node.expiry import Expiry, find_expiries
+from palaver.node.expiry import CredentialExpiry, find_expiries
 from palaver.node.health import HealthIssue, HealthReport
 from palaver.node.membership import Membership, create_membership
 from palaver.node.page_config import page_config
@@ -39,10 +39,10 @@ from palaver.node.worker_handoff import WorkerHandoff
 from palaver.observe import LoopLag, MetricsExporter, MetricSource, SpanExport
 from palaver.rooms.session_manager import RandomBytePool
 from palaver.settings import LiveSettings, Settings, Worker, rulings_file
-from palaver.sharing.router import ClusterForwarding
-from palaver.signaling.media import T, TimeLimit
+from palaver.sharing.router import RoomRouterFacade
+from palaver.signaling.media import T, TimeoutAwaiter
 from palaver.signaling.plane import SignalingPlane
-from palaver.signaling.ports import MediaEvents, MediaNode
+from palaver.signaling.ports import MediaEventListener, MediaNode
 from palaver.signaling.tokens import mint_for_room
 from palaver.version import VERSION
 from palaver.webhooks.join_authorizer import JoinAuthorizer
@@ -67,7 +67,7 @@ def _shuffled_urls(urls: tuple[str, ...], host: str, _order: int) -> list[str]:
     return [url.replace("{host}", host) for url in random.sample(urls, len(urls))]
 
 
-class SingleNodeDirectory:
+class SingleNodeRoomDirectory:
     """RoomDirectory of a node without a cluster, which owns all rooms.
 
     The epoch of a room is the Unix time of its creation in microseconds. Epochs therefore increase across restarts and between
@@ -95,10 +95,10 @@ class SingleNodeDirectory:
         return ()
 
 
-class ClusterDirectory(SingleNodeDirectory):
+class ClusterRoomDirectory(SingleNodeRoomDirectory):
     """RoomDirectory of a node in a cluster. The router determines the owner of a room."""
 
-    def __init__(self, node: str, wall: Callable[[], float], forwarding: ClusterForwarding) -> None:
+    def __init__(self, node: str, wall: Callable[[], float], forwarding: RoomRouterFacade) -> None:
         super().__init__(node, wall)
         self._forwarding = forwarding
 
@@ -136,7 +136,7 @@ class MediaRequestTasks:
         task.add_done_callback(self._done)
 
     @staticmethod
-    def within(seconds: Callable[[], float]) -> TimeLimit:
+    def within(seconds: Callable[[], float]) -> TimeoutAwaiter:
         """Return a function that awaits an answer of a media node and raises TimeoutError after `seconds()`."""
 
         async def within(answer: Awaitable[T]) -> T:
@@ -187,7 +187,7 @@ class NodeParts:
             expects_media = is_at_first_worker(settings.media)
             hosts_media = not expects_media
 
-        def create_engine(events: MediaEvents) -> EmbeddedMediaNode | None:
+        def create_engine(events: MediaEventListener) -> EmbeddedMediaNode | None:
             if not hosts_media:
                 return None
             from palaver.media import (  # only needed for media, and the import takes a second
@@ -197,14 +197,14 @@ class NodeParts:
 
             return media_node(with_free_port(settings), name, events)
 
-        rooms: ClusterRooms | None = None
+        rooms: RoomRouterRunner | None = None
         media_nodes: dict[str, MediaNode] = {}
-        directory = SingleNodeDirectory(name, time.time)
+        directory = SingleNodeRoomDirectory(name, time.time)
         if settings.cluster.enabled:
             handoff = WorkerHandoff(worker, settings.gateway) if worker and worker.inboxes else None
-            rooms = ClusterRooms(create_engine, handoff, settings.cluster.weight)
+            rooms = RoomRouterRunner(create_engine, handoff, settings.cluster.weight)
             media_nodes = rooms.media_nodes
-            directory = ClusterDirectory(name, time.time, rooms.forwarding)
+            directory = ClusterRoomDirectory(name, time.time, rooms.forwarding)
         plane = self.plane = SignalingPlane(
             settings,
             node=name,
@@ -273,7 +273,7 @@ class NodeParts:
             cluster = create_membership(settings, name, vitals, is_new=bool(worker and worker.invitation))
         self.cluster = cluster
 
-        def expiries() -> Iterator[tuple[str, Expiry]]:
+        def expiries() -> Iterator[tuple[str, CredentialExpiry]]:
             ticket = None if cluster is None else cluster.keeper.credentials
             return find_expiries(live.tree, gateway.certificate, side_port.certificate, ticket)
 

@@ -29,7 +29,7 @@ from palaver.protocol.request import (
     InvalidRequestId,
     RefusedRequest,
     Request,
-    WideEnvelope,
+    UnboundedIdEnvelope,
     is_id,
 )
 from palaver.protocol.text import find_invalid_text, is_clean, normalize_fields
@@ -313,7 +313,7 @@ class Codec(ABC):
     def _envelope_with_large_id(self, message: bytes) -> Envelope | None:
         """Decode an envelope whose id needs all 64 bits, which msgspec cannot validate. Return None if the id is invalid."""
         try:
-            envelope: Envelope = self._decode(message, WideEnvelope)
+            envelope: Envelope = self._decode(message, UnboundedIdEnvelope)
         # ValueError: an integer with more digits than Python converts.
         except (msgspec.DecodeError, RecursionError, ValueError):
             return None

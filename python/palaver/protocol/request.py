@@ -14,7 +14,7 @@ MAX_ID: Final = 2**64 - 1
 """Largest numeric request id, which both JSON and MessagePack can represent. Clients in JavaScript are limited to 2**53."""
 MAX_ID_LENGTH: Final = 64
 Id = Annotated[int, Meta(ge=0, le=2**63 - 1)] | Annotated[str, Meta(max_length=MAX_ID_LENGTH)]
-"""JSON-RPC request id. msgspec only checks bounds of up to 63 bits, so larger ids are decoded as WideEnvelope."""
+"""JSON-RPC request id. msgspec only checks bounds of up to 63 bits, so larger ids are decoded as UnboundedIdEnvelope."""
 TraceParent = Annotated[str, Meta(max_length=64)]
 
 
@@ -67,7 +67,7 @@ def is_id(id: int | str | UnsetType) -> bool:
     return isinstance(id, str) and len(id) <= MAX_ID_LENGTH
 
 
-class WideEnvelope(Envelope, frozen=True):
+class UnboundedIdEnvelope(Envelope, frozen=True):
     """JSON-RPC envelope whose id has no bounds, for ids above 63 bits. `is_id` validates the id afterwards."""
 
     id: int | str | UnsetType = UNSET

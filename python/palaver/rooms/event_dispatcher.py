@@ -257,7 +257,7 @@ MessageListener = Callable[["Room", Message, Recipients], None]
 """Callback for each chat message in a room, by which protocol adapters (LiveKit) forward messages to their clients."""
 
 
-class RoomMessages:
+class RoomChat:
     """Chat messages of one room: sending, and the history for participants who join or resume later."""
 
     def __init__(self, room: Room, listeners: Sequence[MessageListener]) -> None:

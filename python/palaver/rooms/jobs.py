@@ -76,7 +76,7 @@ class Job(Struct):
     """Identity of the participant whom the job serves. The job ends when that participant leaves. Empty: the whole room."""
 
 
-class AgentReport(Struct):
+class AgentHeartbeat(Struct):
     """Latest `reportAgent` heartbeat of an agent or an agent worker, with the worker's load."""
 
     at: float
@@ -165,7 +165,7 @@ def _limit_size(messages: Iterable[Message]) -> list[Message]:
     return newest[::-1]
 
 
-def list_live_workers(registry: Room, now: float) -> list[tuple[Participant, AgentReport]]:
+def list_live_workers(registry: Room, now: float) -> list[tuple[Participant, AgentHeartbeat]]:
     """Return the connected agent workers that have reported recently, each with its last report.
 
     `registry` is the room that these workers join to receive job offers.

@@ -18,7 +18,7 @@ from palaver.protocol.methods.producer import CreateProducerResult, PauseBits, P
 from palaver.protocol.methods.session import PeerInfo
 from palaver.protocol.methods.transport import SdpOfferResult
 from palaver.protocol.types import Candidate, Encoding, Kind, Params, Resolution, Role, Source, layer_sizes
-from palaver.rooms.jobs import AgentReport
+from palaver.rooms.jobs import AgentHeartbeat
 from palaver.rooms.rights import RANK, Grants, MediaRights, is_moderator
 from palaver.rooms.timers import Timer, TimerQueue
 
@@ -104,7 +104,7 @@ class TransportHandle(Struct, frozen=True):
     transport: str
 
 
-class MediaCommands(Protocol):
+class SfuControl(Protocol):
     """Control interface of the SFU, as a room uses it. The methods only queue a command, and ignore unknown ids."""
 
     def pause_producer(self, room: str, producer: str, paused: bool) -> None: ...
@@ -619,7 +619,7 @@ class Participant(Struct, eq=False):
     """Number of changes to name and attributes whose webhook event the throttle still delays."""
     peer_connections: dict[tuple[str, str, str], None] = {}
     """Keys of the participant's peer-to-peer connections."""
-    report: AgentReport | None = None
+    report: AgentHeartbeat | None = None
     """Last liveness and load report if the participant is an agent or agent worker; otherwise None."""
     peer_connections_opened: int = 0
     """Number of peer-to-peer connections that this participant initiated. Only these count against the participant's limit, so

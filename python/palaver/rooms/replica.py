@@ -36,9 +36,9 @@ from palaver.rooms.room import (
     KnockThrottle,
     LeaseTable,
     LeaveReason,
+    PreparedRoomSettings,
     Room,
     RoomLock,
-    RoomPreset,
     RoomTimer,
     add_takeover,
 )
@@ -207,7 +207,7 @@ class RoomRecord(Record, frozen=True):
     term_history: dict[str, int] = {}
     call: CallKind = "node"
     leases: LeaseTable = field(default_factory=LeaseTable)
-    plan: RoomPreset | None = None
+    plan: PreparedRoomSettings | None = None
     recording: str = ""
     media_at: str = ""
     jobs: dict[str, Job] = {}

@@ -178,7 +178,7 @@ class Grants(Struct, frozen=True, rename="camel"):
         return self.can_publish and (not self.can_publish_sources or source in self.can_publish_sources)
 
 
-class RoomAgent(Struct, frozen=True, rename="camel", omit_defaults=True):
+class AgentDispatchClaim(Struct, frozen=True, rename="camel", omit_defaults=True):
     """Agent that a token's `roomConfig` claim dispatches to the room."""
 
     agent_name: Annotated[str, Meta(max_length=128)] = ""
@@ -187,7 +187,7 @@ class RoomAgent(Struct, frozen=True, rename="camel", omit_defaults=True):
     """LiveKit's restart policy. With "JRP_NEVER", a lost agent is not replaced."""
 
 
-class RoomConfig(Struct, frozen=True, rename="camel", omit_defaults=True):
+class RoomConfigClaim(Struct, frozen=True, rename="camel", omit_defaults=True):
     """Initial settings of a room that a token's holder creates by joining: some fields of LiveKit's claim `roomConfig`."""
 
     max_participants: Annotated[int, Meta(ge=0)] = 0
@@ -195,7 +195,7 @@ class RoomConfig(Struct, frozen=True, rename="camel", omit_defaults=True):
     departure_timeout: Annotated[int, Meta(ge=0)] = 0
     """Time that the room stays open after the last participant has left, in seconds; 0: the node's default."""
     metadata: Annotated[str, Meta(max_length=MAX_ATTRIBUTES)] = ""
-    agents: tuple[RoomAgent, ...] = ()
+    agents: tuple[AgentDispatchClaim, ...] = ()
     """Agents that the room requests when the holder joins, unless the room has them already."""
 
 
@@ -218,7 +218,7 @@ class Claims(Struct, frozen=True):
     """Topology of the call (SFU or peer to peer) if this participant creates the room."""
     invitation: str = ""
     """Id of the invitation that admitted a guest without a token; empty for others."""
-    room_config: RoomConfig | None = None
+    room_config: RoomConfigClaim | None = None
     """Settings that a room gets if this participant creates it."""
     job: int = 0
     """Serial number of the job offer that an agent accepts by joining with this token; 0 for all other participants."""

@@ -18,7 +18,7 @@ from palaver.protocol.methods.room_admin import MAX_ADMITTED, LockRoom
 from palaver.protocol.methods.session import PeerInfo, RoomHead
 from palaver.protocol.types import CallKind, Role
 from palaver.protocol.webhooks import WebhookActor, WebhookLock
-from palaver.rooms.event_dispatcher import EventDispatcher, MessageListener, RoomMessages
+from palaver.rooms.event_dispatcher import EventDispatcher, MessageListener, RoomChat
 from palaver.rooms.fault_injection import FaultInjector
 from palaver.rooms.jobs import Job, keep_messages
 from palaver.rooms.observer import (
@@ -38,7 +38,7 @@ from palaver.rooms.rights import Claims, Grants, ModeratorMutes, RoleDemotions
 from palaver.rooms.room_media import RoomMedia
 from palaver.rooms.session import RoomLog
 from palaver.rooms.speakers import SpeakerTracker
-from palaver.rooms.timers import RoomThrottle, Timer, TimerQueue
+from palaver.rooms.timers import RoomUpdateTokenBucket, Timer, TimerQueue
 
 
 class RecordingState:
@@ -267,7 +267,7 @@ def merge_locks(one: RoomLock | None, other: RoomLock | None) -> RoomLock | None
     return replace(stricter, admit=one.admit & other.admit)
 
 
-class RoomPreset(Struct, frozen=True, omit_defaults=True):
+class PreparedRoomSettings(Struct, frozen=True, omit_defaults=True):
     """Settings of a room, configured before its first join. Times are seconds since the Unix epoch; None means the default."""
 
     attributes: dict[str, str] = {}
@@ -357,7 +357,7 @@ class Room:
         self.media = RoomMedia(self, timers)
         self.negotiation = PeerNegotiation(self, timers)
         """Offer/answer state of the peer-to-peer connections between participants."""
-        self.messages = RoomMessages(self, message_listeners)
+        self.messages = RoomChat(self, message_listeners)
         self.recording = RecordingState(self)
         self.jobs: dict[str, Job] = {}
         """Jobs of the agents that were dispatched to the room, by job id."""
@@ -369,7 +369,7 @@ class Room:
         self.max_peers: int | None = None
         """Maximum number of participants, if lower than the node's limit."""
         self.call: CallKind = "node"
-        self.plan: RoomPreset | None = None
+        self.plan: PreparedRoomSettings | None = None
         """Settings that were configured for the room before its first join, if any."""
         self.speakers = SpeakerTracker()
 
@@ -394,7 +394,7 @@ class Room:
         self.dirty_records: DirtyRecords | None = None
         """Changes since the last replication; None while the room is not replicated. See `track_changes`."""
         self.incarnation = RoomIncarnation("", id, log.epoch)
-        self.throttle = RoomThrottle()
+        self.throttle = RoomUpdateTokenBucket()
         self.undelivered_events = UndeliveredEvents(lambda: None if self.dirty_records is None else log.stir())
         self._observer = observer
 

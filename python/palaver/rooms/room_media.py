@@ -12,10 +12,10 @@ from palaver.rooms.participant import (
     LOSSY_CHANNEL,
     Consumer,
     EarlyCandidates,
-    MediaCommands,
     Participant,
     Producer,
     ProducerRegistry,
+    SfuControl,
     TransportHandle,
     WebRtcTransport,
 )
@@ -33,7 +33,7 @@ class RoomMedia:
         self._room = room
         self._timers = timers
         self.producers = ProducerRegistry()
-        self.commands: MediaCommands | None = None
+        self.commands: SfuControl | None = None
         self.media_node = ""
         self.media_at = ""
         """Cluster-wide id of the media node (SFU) that serves the room; empty until one is assigned."""

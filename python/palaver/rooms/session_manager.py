@@ -20,10 +20,17 @@ from palaver.rooms.fault_injection import FaultInjector
 from palaver.rooms.jobs import MAX_JOBS, REGISTRY, ROOM_AGENT, Job, has_callers, keep_messages
 from palaver.rooms.observer import ObservedEvent, Observer, RemovalCause
 from palaver.rooms.participant import Participant
-from palaver.rooms.rights import ClaimOverrides, Claims, RoomAgent, RoomConfig
-from palaver.rooms.room import DISCONNECTED_LEASE_SECONDS, LeaveReason, Room, RoomPreset, RoomTimer, is_unreplicated
+from palaver.rooms.rights import AgentDispatchClaim, ClaimOverrides, Claims, RoomConfigClaim
+from palaver.rooms.room import (
+    DISCONNECTED_LEASE_SECONDS,
+    LeaveReason,
+    PreparedRoomSettings,
+    Room,
+    RoomTimer,
+    is_unreplicated,
+)
 from palaver.rooms.session import MessageSink, RoomLog, SignalingSession
-from palaver.rooms.timers import TimerQueue, UpdateThrottle
+from palaver.rooms.timers import ParticipantUpdateThrottle, TimerQueue
 from palaver.settings import LimitSettings, RoomSettings
 
 RANDOM_BLOCK_BYTES: Final = 4096
@@ -103,11 +110,13 @@ class SortedKeys(Generic[K]):
         return chain(islice(first, bisect_right(first, key), None), rest)
 
 
-def _preset_of(config: RoomConfig | None) -> RoomPreset | None:
+def _preset_of(config: RoomConfigClaim | None) -> PreparedRoomSettings | None:
     if config is None:
         return None
     attributes = {LIVEKIT_METADATA: config.metadata} if config.metadata else {}
-    return RoomPreset(attributes, config.max_participants or None, empty_seconds=config.departure_timeout or None)
+    return PreparedRoomSettings(
+        attributes, config.max_participants or None, empty_seconds=config.departure_timeout or None
+    )
 
 
 RoomOrder = Literal["name", "people", "newest", "oldest"]
@@ -282,7 +291,7 @@ class SessionManager:
         """Event dispatchers of the rooms that have queued events for `deliver_all`."""
         self.timers = TimerQueue()
         self.faults = FaultInjector(self.timers, clock, entropy)
-        self.updates = UpdateThrottle(self.timers, clock, lambda room: self.rooms.get(room.id) is room)
+        self.updates = ParticipantUpdateThrottle(self.timers, clock, lambda room: self.rooms.get(room.id) is room)
         self._has_successor = has_successor
         self._apply_plan = apply_plan
         self._failure_detection_seconds = failure_detection_seconds
@@ -342,7 +351,7 @@ class SessionManager:
         if len(self.rooms) >= self.limits.rooms:
             raise ProtocolError("limit", f"this node holds at most {self.limits.rooms} rooms")
 
-    def open_room(self, id: str, call: CallKind, plan: RoomPreset | None, wait_seconds: float) -> Room:
+    def open_room(self, id: str, call: CallKind, plan: PreparedRoomSettings | None, wait_seconds: float) -> Room:
         """Open a room without participants, which closes unless somebody joins within `wait_seconds`.
 
         Raise ProtocolError node_draining or limit.
@@ -525,7 +534,7 @@ class SessionManager:
         room.mark_changed("")
         return job
 
-    def _request_agents(self, room: Room, agents: Iterable[RoomAgent]) -> None:
+    def _request_agents(self, room: Room, agents: Iterable[AgentDispatchClaim]) -> None:
         """Dispatch the agents that a token's `roomConfig` names, except those that the room already has."""
         requested = {job.agent for job in room.jobs.values()}
         for agent in agents:
@@ -583,7 +592,7 @@ class SessionManager:
             if sink is not None:
                 sink.close(CloseCode.STATE_GAP, "the room continues on another node: resume")
 
-    def _open(self, id: str, call: CallKind, plan: RoomPreset | None = None) -> Room:
+    def _open(self, id: str, call: CallKind, plan: PreparedRoomSettings | None = None) -> Room:
         """Open a new room with the initial settings `plan`, unless the operator has configured the room in advance."""
         _, epoch = self._owner(id)
         epoch = self._epoch = max(epoch, self._epoch + 1)

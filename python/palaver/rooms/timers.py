@@ -76,7 +76,7 @@ UPDATES_AT_ONCE: Final = 100
 """Maximum burst of `participant_updated` webhook events per room."""
 
 
-class RoomThrottle:
+class RoomUpdateTokenBucket:
     """Token bucket for the `participant_updated` webhook events of one room, with the participants whose events are delayed."""
 
     def __init__(self) -> None:
@@ -100,7 +100,7 @@ class RoomThrottle:
         return True
 
 
-class UpdateThrottle:
+class ParticipantUpdateThrottle:
     """Rate limiter that coalesces `participant_updated` webhook events.
 
     `is_open(room)` returns whether a room is still open on this node.

@@ -22,7 +22,7 @@ URL_RULE: Final = (
 )
 
 
-class NatsAccess(Protocol):
+class NatsConnectionSettings(Protocol):
     """NATS settings that the groups `cluster` and `events` have in common."""
 
     @property
@@ -100,7 +100,7 @@ def _is_subject(text: str) -> bool:
     return text.isascii() and text.isprintable() and not set(text) & set(" *>") and all(text.split("."))
 
 
-def _broken_access_rules(group: str, access: NatsAccess, files: bool) -> Iterator[InvalidSetting]:
+def _broken_access_rules(group: str, access: NatsConnectionSettings, files: bool) -> Iterator[InvalidSetting]:
     configured_files = {name: file for name in _FILES if (file := getattr(access, name))}
     if not access.nats:
         for name in configured_files:

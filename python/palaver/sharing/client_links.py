@@ -13,7 +13,7 @@ from palaver.links.port import Links, NodeIncarnation
 from palaver.native import ClientLink
 
 
-class ClientLinks(dict[NodeIncarnation, ClientLink]):
+class ClientTrafficLinks(dict[NodeIncarnation, ClientLink]):
     """Native handlers of the links to other nodes, by member, which pass on client traffic without running Python code.
 
     The handlers append replicated SDP and ICE candidates directly to `replicas`.

@@ -21,14 +21,14 @@ MISDIRECTED: Final = 421
 RequestHandler = Callable[[bytes, Callable[[int, bytes], None]], None]
 """Function that answers another member's request. Gets the request, and a callback for the HTTP status and the body, which
 must fit into one message of a link."""
-ReplyCallback = Callable[[wire.RoomReply | None], None]
+ReplyCallback = Callable[[wire.ForwardedApiReply | None], None]
 """Callback for another member's reply to an admin request or client query. Gets None after a timeout."""
-OwnerReplyCallback = Callable[[NodeIncarnation | None, wire.RoomReply | None], None]
+OwnerReplyCallback = Callable[[NodeIncarnation | None, wire.ForwardedApiReply | None], None]
 """Callback for a room's owner and its answer. The owner is None if it could not be found, and
 NO_OWNER if the room does not exist."""
 
 
-class OwnerRequests:
+class OwnerRequestForwarder:
     def __init__(
         self,
         links: Links,
@@ -52,7 +52,7 @@ class OwnerRequests:
         """Send a request to one member, about one room that the member owns, or about all of its rooms if `room` is empty."""
         number = next(self._numbers)
         self._pending[number] = member, on_reply
-        if self._links.send(member, wire.encode(wire.RoomRequest(number, room, request, by_client))):
+        if self._links.send(member, wire.encode(wire.ForwardedApiRequest(number, room, request, by_client))):
             self._later(ANSWER_SECONDS, lambda: self._complete(number, None))
         else:
             self._complete(number, None)
@@ -77,7 +77,7 @@ class OwnerRequests:
             else:
                 self.send(owner, request, partial(handle_reply, owner), room, by_client)
 
-        def handle_reply(owner: NodeIncarnation, reply: wire.RoomReply | None) -> None:
+        def handle_reply(owner: NodeIncarnation, reply: wire.ForwardedApiReply | None) -> None:
             if reply is None or reply.status != MISDIRECTED:
                 on_reply(owner, reply)
             elif attempts == 1:
@@ -90,9 +90,9 @@ class OwnerRequests:
 
     # --- messages from members ---
 
-    def handle_request(self, member: NodeIncarnation, message: wire.RoomRequest) -> None:
+    def handle_request(self, member: NodeIncarnation, message: wire.ForwardedApiRequest) -> None:
         def reply(status: int, body: bytes) -> None:
-            self._links.send(member, wire.encode(wire.RoomReply(message.number, status, body)))
+            self._links.send(member, wire.encode(wire.ForwardedApiReply(message.number, status, body)))
 
         if message.room and not self._ownership.owns(message.room):
             reply(MISDIRECTED, b"")
@@ -101,7 +101,7 @@ class OwnerRequests:
         else:
             self._answer(message.body, reply)
 
-    def handle_reply(self, member: NodeIncarnation, message: wire.RoomReply) -> None:
+    def handle_reply(self, member: NodeIncarnation, message: wire.ForwardedApiReply) -> None:
         if member == self._pending.get(message.number, (None,))[0]:
             self._complete(message.number, message)
 
@@ -110,7 +110,7 @@ class OwnerRequests:
         for number in [number for number, (receiver, _) in self._pending.items() if receiver == member]:
             self._complete(number, None)
 
-    def _complete(self, number: int, reply: wire.RoomReply | None) -> None:
+    def _complete(self, number: int, reply: wire.ForwardedApiReply | None) -> None:
         _, on_reply = self._pending.pop(number, (None, None))
         if on_reply is not None:
             on_reply(reply)

@@ -29,7 +29,7 @@ MAX_CACHED_OWNERS: Final = 100_000
 """Maximum number of cached owners. The oldest are dropped first."""
 
 
-class LocalRooms(Protocol):
+class LocalRoomControl(Protocol):
     """Interface through which Ownership opens, merges and gives up the rooms of this node."""
 
     @property
@@ -87,7 +87,12 @@ class Ownership:
     """
 
     def __init__(
-        self, links: Links, rooms: LocalRooms, replicas: ReplicaStore, later: CallLater, clock: Callable[[], float]
+        self,
+        links: Links,
+        rooms: LocalRoomControl,
+        replicas: ReplicaStore,
+        later: CallLater,
+        clock: Callable[[], float],
     ) -> None:
         self._me = links.me
         self._links = links
@@ -266,20 +271,20 @@ class Ownership:
         known = {room: self._answer_claim(member, room) for room in rooms}
         self._links.send(member, wire.encode(wire.ClaimReply(known, self._rooms.epoch)))
 
-    def _answer_claim(self, claimant: NodeIncarnation, room: str) -> wire.KnownOwner:
+    def _answer_claim(self, claimant: NodeIncarnation, room: str) -> wire.KnownRoomOwnership:
         if room in self._owned_terms:
-            return wire.KnownOwner(self._me, self._owned_terms[room])
+            return wire.KnownRoomOwnership(self._me, self._owned_terms[room])
         if room in self._claims:  # Both members consider themselves first. The greater id wins.
             if self._me > claimant:
-                return wire.KnownOwner(self._me, 0)
+                return wire.KnownRoomOwnership(self._me, 0)
             del self._claims[room]
             self._search_again_later(room)
         replica = self._replicas.get(room)
         if replica is None:
-            return wire.KnownOwner(self._cached_owners.get(room), 0)
+            return wire.KnownRoomOwnership(self._cached_owners.get(room), 0)
         # The replica of a room that this node has suspended names this node, which is no longer the owner.
         has_owner = replica.owner != self._me and self._is_reachable(replica.owner)
-        return wire.KnownOwner(replica.owner if has_owner else None, replica.term, replica.seq)
+        return wire.KnownRoomOwnership(replica.owner if has_owner else None, replica.term, replica.seq)
 
     def handle_claim_reply(self, member: NodeIncarnation, reply: wire.ClaimReply) -> None:
         """Process a member's answer to this node's ownership claim.
@@ -306,7 +311,7 @@ class Ownership:
         replica = self._replicas.pop(room, None)
         if replica is not None:
             wire.send_change(self._links, member, [*replica.transfer_messages(room, self._clock())])
-        self._links.send(member, wire.encode(wire.ReplicaSent(room)))
+        self._links.send(member, wire.encode(wire.ReplicaTransferEnd(room)))
 
     def replica_received(self, member: NodeIncarnation, room: str) -> None:
         claim = self._claims.get(room)

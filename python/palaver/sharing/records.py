@@ -16,7 +16,7 @@ import msgspec
 
 from palaver.links.port import Links, NodeIncarnation
 from palaver.sharing import wire
-from palaver.signaling.administration import Administration
+from palaver.signaling.administration import ModerationService
 from palaver.signaling.bans import BanRecord, BanStore
 from palaver.signaling.invitations import ReplicatedEntryStore, VersionedEntry
 
@@ -89,7 +89,7 @@ PIECE_BYTES: Final = 64 * 1024
 """Approximate size of the records in one message, in bytes. Applying and writing them takes about 10 ms of CPU time."""
 
 
-class SyncMessages(NamedTuple):
+class SyncMessageConstructors(NamedTuple):
     """Constructors of the three anti-entropy messages for one kind of records: checksums, request, and records."""
 
     sums: Callable[[dict[int, int]], wire.Message]
@@ -104,7 +104,7 @@ class RecordSync(Generic[R]):
     """
 
     def __init__(
-        self, links: Links, digests: RecordDigests[R], messages: SyncMessages, clock: Callable[[], float]
+        self, links: Links, digests: RecordDigests[R], messages: SyncMessageConstructors, clock: Callable[[], float]
     ) -> None:
         self._links = links
         self._digests = digests
@@ -224,7 +224,7 @@ class BanReplication:
     """Replication of bans and revocations between this node and all others. Also detects clock skew between nodes."""
 
     def __init__(
-        self, links: Links, administration: Administration, rulings: BanStore, clock: Callable[[], float]
+        self, links: Links, administration: ModerationService, rulings: BanStore, clock: Callable[[], float]
     ) -> None:
         self._administration = administration
         self._rulings = rulings
@@ -233,7 +233,7 @@ class BanReplication:
         self._unconfirmed_skews: set[NodeIncarnation] = set()
         """Members whose clock seemed wrong in one message only. A stall of this node may have delayed that message."""
         digests = RecordDigests(rulings.records())
-        messages = SyncMessages(
+        messages = SyncMessageConstructors(
             sums=lambda sums: wire.BanDigestSums(sums, administration.wall()),
             request=wire.BanRecordsRequest,
             records=lambda records, is_last: wire.BanRecords(administration.wall(), records, is_last),
@@ -285,13 +285,15 @@ class BanReplication:
 _decode_entry = msgspec.msgpack.Decoder(VersionedEntry).decode
 
 
-class EntryReplication:
+class RoomSetupReplication:
     """Replication of pre-configured rooms and guest invitations between this node and all others."""
 
     def __init__(self, links: Links, register: ReplicatedEntryStore, clock: Callable[[], float]) -> None:
         self._register = register
         digests = RecordDigests(register.records())
-        messages = SyncMessages(wire.EntryDigestSums, wire.EntryRecordsRequest, wire.EntryRecords)
+        messages = SyncMessageConstructors(
+            wire.RoomSetupDigestSums, wire.RoomSetupRecordsRequest, wire.RoomSetupRecords
+        )
         self.sync = RecordSync(links, digests, messages, clock)
         register.connect_replication(digests.toggle, self.sync.broadcast)
 
@@ -301,14 +303,16 @@ class EntryReplication:
             self._register.sweep()
 
     def handle_message(
-        self, member: NodeIncarnation, message: wire.EntryDigestSums | wire.EntryRecordsRequest | wire.EntryRecords
+        self,
+        member: NodeIncarnation,
+        message: wire.RoomSetupDigestSums | wire.RoomSetupRecordsRequest | wire.RoomSetupRecords,
     ) -> None:
         match message:
-            case wire.EntryDigestSums(sums=sums):
+            case wire.RoomSetupDigestSums(sums=sums):
                 self.sync.compare_sums(member, sums)
-            case wire.EntryRecordsRequest(digests=digests):
+            case wire.RoomSetupRecordsRequest(digests=digests):
                 self.sync.send_missing(member, digests)
-            case wire.EntryRecords(entries=entries):
+            case wire.RoomSetupRecords(entries=entries):
                 self._register.apply_replicated(decode_known(entries, _decode_entry))
                 if message.is_last:
                     self.sync.request_next(member)

@@ -17,7 +17,7 @@ STALL_SECONDS: Final = SILENCE_SECONDS - HEARTBEAT_SECONDS
 """Length of a process stall after which other members may have closed their links and taken over this node's rooms, in
 seconds."""
 PROBE_NUMBER: Final = 0
-"""Reserved `ConfirmationRequest.number` for requests that only check whether a member answers."""
+"""Reserved `ReplicationAckRequest.number` for requests that only check whether a member answers."""
 
 MembershipCallback = Callable[[frozenset[NodeIncarnation], dict[str, int], bool], None]
 """Callback for a membership change. Arguments: the linked members, the weights of the nodes that may own rooms, and whether
@@ -113,7 +113,7 @@ class Roster:
 
     def _probe(self, member: NodeIncarnation) -> None:
         self._unconfirmed.add(member)
-        self._links.send(member, wire.encode(wire.ConfirmationRequest(PROBE_NUMBER)))
+        self._links.send(member, wire.encode(wire.ReplicationAckRequest(PROBE_NUMBER)))
 
     def probe_answered(self, member: NodeIncarnation) -> None:
         self._unconfirmed.discard(member)

@@ -2,7 +2,7 @@
 
 Also selects successors for replicas, and hands rooms over when this node drains.
 
-    forwarding = ClusterForwarding()                   # for the SignalingPlane; clients wait until `start`
+    forwarding = RoomRouterFacade()                   # for the SignalingPlane; clients wait until `start`
     router = RoomRouter(plane=plane, links=links, …)   # once the node has links
     forwarding.start(router, plane.messages)
     router.roster.expect(nodes)                        # after every change of the membership
@@ -28,7 +28,7 @@ from palaver.links.port import NO_OWNER, CallLater, CallSoon, Links, NodeIncarna
 from palaver.native import HeartbeatCaches
 from palaver.rooms.replica import Snapshot, take_snapshot
 from palaver.sharing import wire
-from palaver.sharing.client_links import ClientLinks
+from palaver.sharing.client_links import ClientTrafficLinks
 from palaver.sharing.clients.proxies import (
     HEARTBEAT_FORWARD_SECONDS,
     MIN_HEARTBEAT_SECONDS,
@@ -37,12 +37,12 @@ from palaver.sharing.clients.proxies import (
     ProcessHandoff,
 )
 from palaver.sharing.clients.remote_clients import RemoteClients
-from palaver.sharing.media.hosted_media import HostedMedia
+from palaver.sharing.media.hosted_media import MediaRpcServer
 from palaver.sharing.media.media_nodes import MediaNodes
 from palaver.sharing.media.remote_media_node import FutureLike
-from palaver.sharing.owner_requests import OwnerReplyCallback, OwnerRequests, RequestHandler
+from palaver.sharing.owner_requests import OwnerReplyCallback, OwnerRequestForwarder, RequestHandler
 from palaver.sharing.ownership import Ownership
-from palaver.sharing.records import BanReplication, EntryReplication
+from palaver.sharing.records import BanReplication, RoomSetupReplication
 from palaver.sharing.replica.replica_sender import ReplicaSender
 from palaver.sharing.replica.replica_store import Replica, ReplicaStore
 from palaver.sharing.roster import PROBE_NUMBER, Roster, StallDetector
@@ -56,11 +56,11 @@ log = logging.getLogger(__name__)
 REPLICATION_DELAY_SECONDS: Final = 0.25
 """Delay before a room that was taken over is replicated, in seconds, so that its participants get their replies first."""
 CLIENT_MESSAGES: Final = (
-    wire.ClientMessages,
+    wire.MessagesFromClient,
     wire.ClientAttached,
     wire.ClientDetached,
     wire.ClientBackpressure,
-    wire.RoomRequest,
+    wire.ForwardedApiRequest,
 )
 """Messages that other nodes send on behalf of clients and operators. They are buffered after a stall, until the owners are
 known."""
@@ -75,7 +75,7 @@ class RoomRouter:
         plane: SignalingPlane,
         links: Links,
         media_nodes: dict[str, MediaNode],
-        hosted_media: HostedMedia,
+        hosted_media: MediaRpcServer,
         later: CallLater,
         soon: CallSoon,
         clock: Callable[[], float],
@@ -88,7 +88,7 @@ class RoomRouter:
         client_url: str = "",
         name: str = "",
     ) -> None:
-        """Create a router, which `ClusterForwarding.start` connects to the links.
+        """Create a router, which `RoomRouterFacade.start` connects to the links.
 
         The router keeps `media_nodes` up to date for signaling. `next_id` numbers connections. `read` handles client messages
         that waited while `may_read` returned False, and `write` sends data that waited while `may_write` did. `answer` handles
@@ -112,7 +112,7 @@ class RoomRouter:
         links = self.links = IndirectLinks(links, later, clock)
         self.replicas = ReplicaStore(links, lambda: plane.sessions.limits, clock)
         self.ownership = Ownership(links, self, self.replicas, later, clock)
-        self.client_links = ClientLinks(links, self.replicas)
+        self.client_links = ClientTrafficLinks(links, self.replicas)
         self.replica_sender = ReplicaSender(
             links=links,
             client_links=self.client_links,
@@ -155,12 +155,12 @@ class RoomRouter:
             caches=caches,
             hand_off=hand_off,
         )
-        self.owner_requests = OwnerRequests(links, self.ownership, later, answer, self._answer_client)
+        self.owner_requests = OwnerRequestForwarder(links, self.ownership, later, answer, self._answer_client)
         self.orphans = OrphanedReplicas(links.me, self.replicas, self.owner_requests, later, self.return_suspended)
         self.partition_merger = PartitionMerger(links, self.ownership, self._merge, clock)
         self.takeovers = TakeoverLog(later)
         self.rulings = BanReplication(links, plane.administration, plane.rulings, clock)
-        self.register = EntryReplication(links, plane.register, clock)
+        self.register = RoomSetupReplication(links, plane.register, clock)
         self.hosted_media = hosted_media
         hosted_media.begin(links, plane)
         self.media = MediaNodes(
@@ -218,7 +218,7 @@ class RoomRouter:
         self._local_nodes = frozenset(node for node, machine in machines.items() if machine == own)
 
     def ask_owner(self, room: str, request: bytes, on_reply: OwnerReplyCallback) -> None:
-        """Send an admin request to the owner of a room; see `OwnerRequests.send_to_owner`."""
+        """Send an admin request to the owner of a room; see `OwnerRequestForwarder.send_to_owner`."""
         self.owner_requests.send_to_owner(room, request, on_reply)
 
     def owns(self, room: str) -> bool:
@@ -400,7 +400,7 @@ class RoomRouter:
     def ask(self, room: str, question: bytes, on_reply: Callable[[bytes | None], None]) -> None:
         """Send a client's query to the owner of a room. `on_reply` receives the answer, or None after a timeout."""
 
-        def handle_reply(owner: NodeIncarnation | None, reply: wire.RoomReply | None) -> None:
+        def handle_reply(owner: NodeIncarnation | None, reply: wire.ForwardedApiReply | None) -> None:
             if owner in (NO_OWNER, self.links.me):
                 on_reply(self._answer_client(question))
             else:
@@ -476,10 +476,10 @@ class RoomRouter:
         remote_clients, proxies, ownership = self.remote_clients, self.proxies, self.ownership
         return {
             wire.MessageFragment: self._handle_piece,
-            wire.ClientMessages: lambda member, message: remote_clients.received(
+            wire.MessagesFromClient: lambda member, message: remote_clients.received(
                 member, message.client, message.messages
             ),
-            wire.ClientFrames: lambda member, message: proxies.send_frames(member, message.client, message.frames),
+            wire.FramesToClient: lambda member, message: proxies.send_frames(member, message.client, message.frames),
             wire.ClientAttached: self._attach_client,
             wire.ClientDetached: lambda member, message: remote_clients.detach(member, message.client, message.code),
             wire.ClientBackpressure: remote_clients.set_slow,
@@ -492,23 +492,25 @@ class RoomRouter:
             wire.NotOwner: lambda member, message: ownership.forget_owner(message.room, member),
             wire.OwnedRooms: lambda member, message: ownership.resolve_conflicts(member, message.rooms, message.vacant),
             wire.ReplicaRequest: lambda member, message: ownership.send_replica(member, message.room),
-            wire.ReplicaSent: lambda member, message: ownership.replica_received(member, message.room),
+            wire.ReplicaTransferEnd: lambda member, message: ownership.replica_received(member, message.room),
             wire.Handover: lambda member, message: ownership.accept_handover(message.room, member),
             wire.MergeOffer: self.partition_merger.receive,
             wire.MergeDone: lambda member, message: self.partition_merger.confirmed(member, message.room),
             wire.ReplicaConflict: lambda member, message: self.replica_sender.mark_rejected(member, message.room),
-            wire.ConfirmationRequest: lambda member, message: self._reply(member, wire.Confirmation(message.number)),
-            wire.Confirmation: self._handle_confirmation,
+            wire.ReplicationAckRequest: lambda member, message: self._reply(
+                member, wire.ReplicationAck(message.number)
+            ),
+            wire.ReplicationAck: self._handle_confirmation,
             wire.NodeStatus: self._update_status,
-            wire.MediaCall: self.hosted_media.handle_call,
-            wire.MediaResult: self.media.handle_result,
+            wire.MediaRpcRequest: self.hosted_media.handle_call,
+            wire.MediaRpcReply: self.media.handle_result,
             wire.MediaEvent: self.media.handle_event,
             wire.MediaReleased: lambda member, message: self.hosted_media.owner_left(member, message.room),
-            wire.RoomRequest: self.owner_requests.handle_request,
-            wire.RoomReply: self.owner_requests.handle_reply,
+            wire.ForwardedApiRequest: self.owner_requests.handle_request,
+            wire.ForwardedApiReply: self.owner_requests.handle_reply,
             **dict.fromkeys((wire.BanDigestSums, wire.BanRecordsRequest, wire.BanRecords), self.rulings.handle_message),
             **dict.fromkeys(
-                (wire.EntryDigestSums, wire.EntryRecordsRequest, wire.EntryRecords),
+                (wire.RoomSetupDigestSums, wire.RoomSetupRecordsRequest, wire.RoomSetupRecords),
                 self.register.handle_message,
             ),
             **dict.fromkeys(wire.REPLICA_MESSAGES, self.replicas.apply),
@@ -527,7 +529,7 @@ class RoomRouter:
         self.media.update_status(member, status)
         self.roster.update_status(member, status)
 
-    def _handle_confirmation(self, member: NodeIncarnation, message: wire.Confirmation) -> None:
+    def _handle_confirmation(self, member: NodeIncarnation, message: wire.ReplicationAck) -> None:
         if message.number == PROBE_NUMBER:
             self.roster.probe_answered(member)
         else:
@@ -537,7 +539,7 @@ class RoomRouter:
         self.links.send(member, wire.encode(message))
 
 
-class ClusterForwarding:
+class RoomRouterFacade:
     """Facade through which signaling and the gateway use the RoomRouter, which exists only once the node has joined its cluster.
 
     Until `start`, this node owns no rooms, and clients that ask for one wait in a queue.

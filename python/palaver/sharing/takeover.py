@@ -12,7 +12,7 @@ import msgspec
 from palaver.links.port import NO_OWNER, CallLater, Links, NodeIncarnation
 from palaver.rooms.replica import Snapshot
 from palaver.sharing import wire
-from palaver.sharing.owner_requests import OwnerRequests
+from palaver.sharing.owner_requests import OwnerRequestForwarder
 from palaver.sharing.ownership import Ownership
 from palaver.sharing.replica.replica_store import Replica, ReplicaStore
 
@@ -33,7 +33,7 @@ class OrphanedReplicas:
         self,
         me: NodeIncarnation,
         replicas: ReplicaStore,
-        owner_requests: OwnerRequests,
+        owner_requests: OwnerRequestForwarder,
         later: CallLater,
         return_suspended: Callable[[str, NodeIncarnation], None],
     ) -> None:
@@ -58,7 +58,7 @@ class OrphanedReplicas:
                 self._owner_requests.send_to_owner(room, b"", partial(self._owner_found, room, replica), by_client=True)
 
     def _owner_found(
-        self, room: str, replica: Replica, owner: NodeIncarnation | None, reply: wire.RoomReply | None
+        self, room: str, replica: Replica, owner: NodeIncarnation | None, reply: wire.ForwardedApiReply | None
     ) -> None:
         if self._searches.get(room) is replica:
             del self._searches[room]

@@ -36,7 +36,7 @@ class MessageFragment(Message, frozen=True, tag="Piece"):
     is_last: bool
 
 
-class ClientMessages(Message, frozen=True, tag="Said"):
+class MessagesFromClient(Message, frozen=True, tag="Said"):
     """Batch of messages from one client, forwarded by the node that has the client's socket to the owner of its room."""
 
     route = "home", "owner"
@@ -45,7 +45,7 @@ class ClientMessages(Message, frozen=True, tag="Said"):
     messages: list[bytes]
 
 
-class ClientFrames(Message, frozen=True, tag="Told"):
+class FramesToClient(Message, frozen=True, tag="Told"):
     """WebSocket frames that the receiver writes to a client's socket."""
 
     route = "owner", "home"
@@ -120,7 +120,7 @@ class NodeStatus(Message, frozen=True, tag="Standing"):
     releases need a complete `ReplicatedParticipant` instead."""
 
 
-class MediaCall(Message, frozen=True, tag="MediaOrder"):
+class MediaRpcRequest(Message, frozen=True, tag="MediaOrder"):
     """Remote call of a media node's method."""
 
     route = "owner", "media node"
@@ -130,11 +130,11 @@ class MediaCall(Message, frozen=True, tag="MediaOrder"):
     method: str
     arguments: bytes
     number: int = 0
-    """Request id that the MediaResult repeats; 0 if no result is expected."""
+    """Request id that the MediaRpcReply repeats; 0 if no result is expected."""
 
 
-class MediaResult(Message, frozen=True, tag="MediaAnswer"):
-    """Result of the MediaCall with the same number."""
+class MediaRpcReply(Message, frozen=True, tag="MediaAnswer"):
+    """Result of the MediaRpcRequest with the same number."""
 
     route = "media node", "owner"
     number: int
@@ -148,7 +148,7 @@ class MediaResult(Message, frozen=True, tag="MediaAnswer"):
 
 
 class MediaEvent(Message, frozen=True):
-    """Event of the media engine, as a remote call of a MediaEvents method."""
+    """Event of the media engine, as a remote call of a MediaEventListener method."""
 
     route = "media node", "owner"
     event: str
@@ -194,7 +194,7 @@ class OwnershipClaim(Message, frozen=True, tag="Claim"):
     rooms: list[str]
 
 
-class KnownOwner(Struct, frozen=True, array_like=True):
+class KnownRoomOwnership(Struct, frozen=True, array_like=True):
     """One member's knowledge about the owner and the replica of a room that another member claims."""
 
     owner: NodeIncarnation | None
@@ -215,19 +215,19 @@ class ClaimReply(Message, frozen=True, tag="Answer"):
     """Answer to an `OwnershipClaim`: what the sender knows about the owner and the replica of each claimed room."""
 
     route = "member", "first member"
-    rooms: dict[str, KnownOwner]
+    rooms: dict[str, KnownRoomOwnership]
     epoch: int
     """Highest epoch that the sender has assigned to a room. The epoch tells a room from earlier rooms with the same name."""
 
 
 class ReplicaRequest(Message, frozen=True, tag="Give"):
-    """Request for the latest replica of a room that the sender takes over. The replica follows, and then `ReplicaSent`."""
+    """Request for the latest replica of a room that the sender takes over. The replica follows, and then `ReplicaTransferEnd`."""
 
     route = "new owner", "member"
     room: str
 
 
-class ReplicaSent(Message, frozen=True, tag="Given"):
+class ReplicaTransferEnd(Message, frozen=True, tag="Given"):
     """End marker after the replica that a room's new owner has asked for with a `ReplicaRequest`."""
 
     route = "member", "new owner"
@@ -333,8 +333,8 @@ class ReplicatedEvents(Message, frozen=True, tag="EventsCopy"):
     """Peer id, message id and time of each recent `sendMessage`, by which a new owner recognizes repeated requests."""
 
 
-class ConfirmationRequest(Message, frozen=True, tag="Mark"):
-    """Request that the receiver acknowledge, with a `Confirmation`, once it has applied all previous replica changes.
+class ReplicationAckRequest(Message, frozen=True, tag="Mark"):
+    """Request that the receiver acknowledge, with a `ReplicationAck`, once it has applied all previous replica changes.
 
     After a stall, a node also sends this request to every member, to find out which links still work.
     """
@@ -343,8 +343,8 @@ class ConfirmationRequest(Message, frozen=True, tag="Mark"):
     number: int
 
 
-class Confirmation(Message, frozen=True, tag="Marked"):
-    """Acknowledgement that the sender has applied all replica changes before the `ConfirmationRequest` with this number."""
+class ReplicationAck(Message, frozen=True, tag="Marked"):
+    """Acknowledgement that the sender has applied all replica changes before the `ReplicationAckRequest` with this number."""
 
     route = "successor", "owner"
     number: int
@@ -371,7 +371,7 @@ class ReplicaConflict(Message, frozen=True, tag="Unkept"):
     room: str
 
 
-class RoomRequest(Message, frozen=True, tag="Request"):
+class ForwardedApiRequest(Message, frozen=True, tag="Request"):
     """Admin API request or client query that the sender forwards to the owner of a room."""
 
     route = "member", "owner"
@@ -383,8 +383,8 @@ class RoomRequest(Message, frozen=True, tag="Request"):
     """Whether the body is a client's query (see signaling/router.py) rather than an admin API request."""
 
 
-class RoomReply(Message, frozen=True, tag="Reply"):
-    """Answer of a room's owner to the admin request or client query (`RoomRequest`) with the same number."""
+class ForwardedApiReply(Message, frozen=True, tag="Reply"):
+    """Answer of a room's owner to the admin request or client query (`ForwardedApiRequest`) with the same number."""
 
     route = "owner", "member"
     number: int
@@ -420,14 +420,14 @@ class BanRecords(Message, frozen=True, tag="Ruled"):
     """Whether this message is the last part of the answer to a `BanRecordsRequest`."""
 
 
-class EntryDigestSums(Message, frozen=True, tag="EntrySums"):
+class RoomSetupDigestSums(Message, frozen=True, tag="EntrySums"):
     """Checksums of the sender's pre-configured rooms and guest invitations by hash bucket, for anti-entropy."""
 
     route = "member", "member"
     sums: dict[int, int]
 
 
-class EntryRecordsRequest(Message, frozen=True, tag="EntriesWanted"):
+class RoomSetupRecordsRequest(Message, frozen=True, tag="EntriesWanted"):
     """Request for the pre-configured rooms and guest invitations that the sender lacks.
 
     Contains the digests of the sender's own records, by hash bucket.
@@ -437,8 +437,8 @@ class EntryRecordsRequest(Message, frozen=True, tag="EntriesWanted"):
     digests: dict[int, list[int]]
 
 
-class EntryRecords(Message, frozen=True, tag="Entries"):
-    """Pre-configured rooms and guest invitations: new ones, or those that an `EntryRecordsRequest` has asked for."""
+class RoomSetupRecords(Message, frozen=True, tag="Entries"):
+    """Pre-configured rooms and guest invitations: new ones, or those that an `RoomSetupRecordsRequest` has asked for."""
 
     route = "member", "member"
     entries: list[bytes]

@@ -88,7 +88,7 @@ def caller_as_moderator(message: Message) -> tuple[Room, Principal]:
     return room, participant_as_principal(participant)
 
 
-class Administration:
+class ModerationService:
     """Operations of moderators and operators: locks, roles, kicks, bans, invitations.
 
     Bans and invitations are written to disk before they take effect, so that an acknowledged change survives a restart. `wall()`
@@ -461,7 +461,7 @@ def _excludes(ruling: BanRecord, room: Room, participant: Participant) -> bool:
 class RecordingController:
     """Start and stop of server-side recordings, for moderators and the admin API."""
 
-    administration: Administration
+    administration: ModerationService
     settings: LiveSettings
     wall: Callable[[], float]
     sessions: SessionManager

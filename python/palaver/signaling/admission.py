@@ -25,7 +25,7 @@ from palaver.rooms.rights import ClaimOverrides, Claims, Grants, RequiredGrant, 
 from palaver.rooms.session import SignalingSession, State
 from palaver.rooms.session_manager import JoinRequest
 from palaver.settings import LimitSettings, LiveSettings
-from palaver.signaling.message import Caller, Message, RateLimitState, RateLimitStates
+from palaver.signaling.message import ClientConnectionState, Message, RateLimitState, RateLimitStates
 from palaver.signaling.ports import Connection, JoinPolicy
 
 
@@ -144,7 +144,7 @@ LARGE_BYTES: Final = 4096
 """Size in bytes above which a message also counts against the byte rate limit, not only against the request rate limit."""
 
 
-class LoadShedding(ProtocolError):
+class LoadSheddingError(ProtocolError):
     """Error for a low-priority request that an overloaded node refuses. Such refusals do not count as errors of the client."""
 
     def __init__(self) -> None:
@@ -181,7 +181,7 @@ assert all(_RULES[name] == _AdmissionRule(_RULES[name].rate, _IN_ROOM, None, 0, 
 
 
 def _rate_limit(limits: LimitSettings, rate: float, burst: float) -> RateLimit:
-    """Return the rate limits for a connection, its address and its identity, in the order of `Caller.meters`."""
+    """Return the rate limits for a connection, its address and its identity, in the order of `ClientConnectionState.meters`."""
     factors = (1, limits.address_factor, limits.identity_factor)
     return RateLimit(*((rate * factor, burst * factor) for factor in factors))
 
@@ -220,8 +220,10 @@ class AdmissionController:
         self._received = RateLimit((limits.received_bytes_per_second, limits.received_burst_bytes))
         self._addresses.idle = self._identities.idle = limits.remembered_callers
 
-    def new_caller(self, connection: Connection, session: SignalingSession) -> Caller:
-        return Caller(connection, session, RateLimitState(len(RATE_CLASSES)), self._addresses.of(connection.address))
+    def new_caller(self, connection: Connection, session: SignalingSession) -> ClientConnectionState:
+        return ClientConnectionState(
+            connection, session, RateLimitState(len(RATE_CLASSES)), self._addresses.of(connection.address)
+        )
 
     def update_overload(self, seconds: float) -> None:
         """Set the overload level from the average lag of the event loop."""
@@ -246,13 +248,13 @@ class AdmissionController:
             raise ProtocolError("wrong_state", f"{message.method} is not possible in state {state}")
         if rule.shed_at and self.shedding >= rule.shed_at:
             self._count(RATE_CLASSES[rule.rate], "shed")
-            raise LoadShedding
+            raise LoadSheddingError
         if rule.need is not None:
             require_grant(message.session.claims, rule.need)
         if rule.is_broadcast and caller.identity is not None:
             self._charge_bytes(caller.identity.times, message.size, message.now)
 
-    def admits_large(self, caller: Caller, size: int, now: float) -> bool:
+    def admits_large(self, caller: ClientConnectionState, size: int, now: float) -> bool:
         """Charge the size of a message above LARGE_BYTES to the byte rate limit of the sender's identity.
 
         Return False if the identity is over the limit. Must be called before parsing, which is the expensive part.
@@ -273,7 +275,7 @@ class AdmissionController:
         """Byte rate limit for messages above LARGE_BYTES, and its index in the RateLimitState of an identity."""
         return self._received, _RECEIVED_BYTES
 
-    def meters_of(self, caller: Caller) -> list[RateLimitState]:
+    def meters_of(self, caller: ClientConnectionState) -> list[RateLimitState]:
         """Return the rate-limit states that a caller is charged to: connection, address and, once authenticated, identity."""
         self._identity_meter(caller)
         return list(caller.meters.values())
@@ -307,7 +309,7 @@ class AdmissionController:
             after_ms=math.ceil(wait * 1000 - 1e-6),
         )
 
-    def admits(self, caller: Caller, rate: int, now: float) -> bool:
+    def admits(self, caller: ClientConnectionState, rate: int, now: float) -> bool:
         """Count a request against the rate limits of its connection, IP address and identity. `rate` is the rate-limit class.
 
         Return False, with nothing counted, if one of the limits is reached.
@@ -318,7 +320,7 @@ class AdmissionController:
             return limit.admit(now, 1, rate, own, address)
         return limit.admit(now, 1, rate, own, address, identity.times)
 
-    def _refuse_request(self, caller: Caller, rate: int, now: float) -> NoReturn:
+    def _refuse_request(self, caller: ClientConnectionState, rate: int, now: float) -> NoReturn:
         """Raise ProtocolError rate_limited for the first exhausted rate limit: of the connection, its address or its identity."""
         tolerances = self._rate_limits[rate].tolerances
         waits = [
@@ -333,7 +335,7 @@ class AdmissionController:
         for meter, interval in zip(self.meters_of(message.caller), self._rate_limits[rate].intervals, strict=False):
             meter.times[rate] += extra_requests * interval
 
-    def _identity_meter(self, caller: Caller) -> RateLimitState | None:
+    def _identity_meter(self, caller: ClientConnectionState) -> RateLimitState | None:
         identity = caller.session.client_id
         if identity is not None:
             caller.identity = self._identities.of(identity)
@@ -401,10 +403,10 @@ class ErrorLimiter:
         """Number of error replies by reason."""
         self._settings = settings
 
-    def count(self, caller: Caller, error: ProtocolError, now: float) -> None:
+    def count(self, caller: ClientConnectionState, error: ProtocolError, now: float) -> None:
         self.by_reason[error.reason] = self.by_reason.get(error.reason, 0) + 1
         if error.reason == "rate_limited":
-            if not isinstance(error, LoadShedding):
+            if not isinstance(error, LoadSheddingError):
                 caller.refusals += 1
                 # The fast path would not reset `refusals`. A successful request in Python enables it again.
                 caller.connection.fast_path = None
@@ -412,7 +414,7 @@ class ErrorLimiter:
             begin = now - self._settings.limits.error_window_seconds
             caller.errors = [*(when for when in caller.errors if when > begin), now]
 
-    def close_if_excessive(self, caller: Caller) -> None:
+    def close_if_excessive(self, caller: ClientConnectionState) -> None:
         """Close the connection of a client with too many errors. Must be called after the error reply has been sent."""
         if len(caller.errors) >= self._settings.limits.errors_per_window:
             caller.connection.close(CloseCode.TOO_MANY_ERRORS, "too many errors")
@@ -493,7 +495,9 @@ class RefusedJoins:
             return  # The client was disconnected for too long and will join again by itself.
         self.record_with_token(message.caller, getattr(params, "token", None), error, getattr(params, "room", ""))
 
-    def record_with_token(self, caller: Caller, token: str | None, error: ProtocolError, room: str = "") -> None:
+    def record_with_token(
+        self, caller: ClientConnectionState, token: str | None, error: ProtocolError, room: str = ""
+    ) -> None:
         """Record a refused join under the identity in `token` or, if that is None, in the caller's earlier token."""
         claims = self._claims_of(token or caller.token or "") or caller.session.claims
         if claims is not None:

@@ -21,7 +21,7 @@ from palaver.protocol.types import Role
 from palaver.rooms.rights import RANK, Claims, Grants, is_moderator
 from palaver.rooms.session_manager import SortedKeys
 from palaver.settings import LiveSettings
-from palaver.signaling.ports import EntryStore
+from palaver.signaling.ports import RoomSetupStore
 
 SWEEP_SECONDS: Final = 60.0
 """Minimum interval between sweeps that purge expired and deleted entries, in seconds."""
@@ -76,7 +76,7 @@ class ReplicatedEntryStore:
     `limits.prepared` entries.
     """
 
-    def __init__(self, store: EntryStore | None, settings: LiveSettings, wall: Callable[[], float]) -> None:
+    def __init__(self, store: RoomSetupStore | None, settings: LiveSettings, wall: Callable[[], float]) -> None:
         """Load the entries from `store`. Without a store, `put` fails. `wall()` returns seconds since the Unix epoch."""
         self._store = store
         self._settings = settings

@@ -248,7 +248,7 @@ def require_media(sdp: str, rights: MediaRights) -> None:
 T = TypeVar("T")
 
 
-class TimeLimit(Protocol):
+class TimeoutAwaiter(Protocol):
     """Function that awaits a media node's reply, and cancels the request and raises TimeoutError after a time limit."""
 
     def __call__(self, request: Awaitable[T], /) -> Awaitable[T]: ...
@@ -257,7 +257,7 @@ class TimeLimit(Protocol):
 class MediaNegotiator:
     """Validation of SDP, and offer/answer requests to media nodes, with a timeout and errors in the protocol's form."""
 
-    def __init__(self, streams: StreamRouter, settings: LiveSettings, with_timeout: TimeLimit) -> None:
+    def __init__(self, streams: StreamRouter, settings: LiveSettings, with_timeout: TimeoutAwaiter) -> None:
         self._with_timeout = with_timeout
         self._streams = streams
         self._settings = settings
@@ -424,7 +424,7 @@ def check_source(grants: Grants, role: Role, kind: Kind, source: Source) -> None
 
 
 class MediaEventHandler:
-    """Receiver of events from all media nodes (MediaEvents).
+    """Receiver of events from all media nodes (MediaEventListener).
 
     `on_lossy_message` handles messages from data channels with the label `lossy`.
     """

@@ -90,10 +90,13 @@ class RateLimitStates:
 
 _NONE: Final = Raw(b"")
 NO_NODES: Final[frozenset[str]] = frozenset()
-"""Shared empty default of `Caller.nodes`, the failover URLs sent to a client. A separate set per caller would take 216 bytes."""
+"""Shared empty default of `ClientConnectionState.nodes`, the failover URLs sent to a client.
+
+A separate set per caller would take 216 bytes.
+"""
 
 
-class Caller:
+class ClientConnectionState:
     """Connection of one client with its session, rate-limit state and recent errors."""
 
     __slots__ = (
@@ -140,7 +143,7 @@ class Caller:
         """Token with which the client last authenticated before joining. Passed on if the connection is forwarded."""
         self.is_forwarded = False
         """Whether another node has accepted the client's token and forwarded the connection to this node."""
-        self.pending: dict[Message, Batch | None] = {}
+        self.pending: dict[Message, BatchReplies | None] = {}
         """Requests that wait for a media node or another node, with their batches."""
 
     def has_outdated_nodes(self, nodes: Sequence[str]) -> bool:
@@ -157,7 +160,7 @@ class Caller:
 class Message(Struct, eq=False, gc=False):
     """Client request with its sender and context, as passed to a handler."""
 
-    caller: Caller
+    caller: ClientConnectionState
     codec: Codec
     method: str
     id: int | str | UnsetType
@@ -197,7 +200,7 @@ class Message(Struct, eq=False, gc=False):
         return session.room, session.participant
 
 
-class Batch:
+class BatchReplies:
     """Replies of a JSON-RPC batch, which are sent together (JSON-RPC 2.0 § 6). Events follow the whole batch."""
 
     __slots__ = ("_waiting", "codec", "joins", "messages", "replies")

@@ -29,7 +29,7 @@ from palaver.rooms.session_manager import SessionManager
 from palaver.settings import LiveSettings
 from palaver.signaling.admission import LARGE_BYTES, RELAYED, AdmissionController, ErrorLimiter, RefusedJoins
 from palaver.signaling.handlers.auth import AuthHandler
-from palaver.signaling.message import Batch, Caller, Message
+from palaver.signaling.message import BatchReplies, ClientConnectionState, Message
 from palaver.signaling.ports import (
     GOING_AWAY,
     GOING_AWAY_SECONDS,
@@ -38,7 +38,7 @@ from palaver.signaling.ports import (
     Connection,
     ForwardedClient,
     KeyRefreshPending,
-    RemoteRoomQuery,
+    QueryNeedsOwnerError,
     RoomDirectory,
     RoomOwnedByOtherNode,
     Tracer,
@@ -90,7 +90,7 @@ class SignalingMessageHandler:
         self._spawn = spawn
         self._tracer = tracer
         self._forwarding = forwarding
-        self._callers: dict[int, Caller] = {}
+        self._callers: dict[int, ClientConnectionState] = {}
         self.relays = FastPathFactory(
             admission=admission,
             sessions=sessions,
@@ -119,7 +119,7 @@ class SignalingMessageHandler:
         elif connection.bearer is not None:
             self._auth.authenticate_handshake(caller, connection.bearer, self._spawn)
 
-    def caller(self, connection: Connection) -> Caller:
+    def caller(self, connection: Connection) -> ClientConnectionState:
         """Return the signaling state of an open connection. Raise KeyError if the connection was forwarded to another node."""
         return self._callers[connection.id]
 
@@ -199,10 +199,10 @@ class SignalingMessageHandler:
         else:
             self._sessions.end(session, "left")
 
-    def _caller_of(self, session: SignalingSession) -> Caller | None:
+    def _caller_of(self, session: SignalingSession) -> ClientConnectionState | None:
         return None if session.sink is None else self._callers.get(cast("Connection", session.sink).id)
 
-    def _attach_to_moved_session(self, caller: Caller, last_seq: int) -> None:
+    def _attach_to_moved_session(self, caller: ClientConnectionState, last_seq: int) -> None:
         """Attach a connection to its session in a room that this node has taken over from another node.
 
         Close the connection with STATE_GAP if the client has to resume: its session is unknown, already has another socket, or
@@ -219,7 +219,7 @@ class SignalingMessageHandler:
             room.media.announce_failed_transports(participant)
         self._sessions.deliver_all()
 
-    def _forward(self, caller: Caller, elsewhere: RoomOwnedByOtherNode, messages: list[bytes]) -> None:
+    def _forward(self, caller: ClientConnectionState, elsewhere: RoomOwnedByOtherNode, messages: list[bytes]) -> None:
         """Forward a connection to the node that owns the room, together with the message that asks to join."""
         assert self._forwarding is not None, "a single node owns every room"
         connection, session = caller.connection, caller.session
@@ -235,24 +235,24 @@ class SignalingMessageHandler:
 
     # --- typed entry points without encoding ---
 
-    def handle_join(self, caller: Caller, join: Join) -> Outcome:
+    def handle_join(self, caller: ClientConnectionState, join: Join) -> Outcome:
         return self._route_typed(caller, "join", join)
 
-    def handle_offer(self, caller: Caller, offer: SdpOffer) -> Outcome:
+    def handle_offer(self, caller: ClientConnectionState, offer: SdpOffer) -> Outcome:
         return self._route_typed(caller, "sdpOffer", offer)
 
-    def handle_answer(self, caller: Caller, answer: SdpAnswer) -> Outcome:
+    def handle_answer(self, caller: ClientConnectionState, answer: SdpAnswer) -> Outcome:
         return self._route_typed(caller, "sdpAnswer", answer)
 
-    def handle_ice(self, caller: Caller, candidates: IceCandidate) -> Outcome:
+    def handle_ice(self, caller: ClientConnectionState, candidates: IceCandidate) -> Outcome:
         return self._route_typed(caller, "iceCandidate", candidates)
 
-    def _route_typed(self, caller: Caller, method: str, params: Params) -> Outcome:
+    def _route_typed(self, caller: ClientConnectionState, method: str, params: Params) -> Outcome:
         return self._router.route(Message(caller, JSON, method, UNSET, self._clock(), 0, params))
 
     # --- request processing ---
 
-    def _decode(self, caller: Caller, codec: Codec, message: bytes) -> None:
+    def _decode(self, caller: ClientConnectionState, codec: Codec, message: bytes) -> None:
         request = codec.request(message)
         if request is not None:
             self._handle_request(caller, codec, request, len(message), None)
@@ -268,7 +268,12 @@ class SignalingMessageHandler:
                 self._handle_request(caller, codec, entry, len(memoryview(entry.params)), batch)
 
     def _handle_request(
-        self, caller: Caller, codec: Codec, request: Request | Envelope, size: int, batch: Batch | None
+        self,
+        caller: ClientConnectionState,
+        codec: Codec,
+        request: Request | Envelope,
+        size: int,
+        batch: BatchReplies | None,
     ) -> None:
         now = self._clock()
         caller.session.confirm_ticket()
@@ -284,7 +289,7 @@ class SignalingMessageHandler:
             with trace_context(request.traceparent):
                 self._route(message, batch)
 
-    def _route(self, message: Message, batch: Batch | None) -> None:
+    def _route(self, message: Message, batch: BatchReplies | None) -> None:
         if batch is not None:
             batch.joins += message.method == "join"
         try:
@@ -299,7 +304,7 @@ class SignalingMessageHandler:
                 return
             elsewhere.span, elsewhere.token = message.span, message.params.token
             raise  # `received_together` forwards the connection with the whole message.
-        except RemoteRoomQuery as query:
+        except QueryNeedsOwnerError as query:
             message.caller.pending[message] = batch
             self._ask_owner(query.room, message, batch)
             return
@@ -320,10 +325,12 @@ class SignalingMessageHandler:
         outcome = self._router.route(message)
         return await outcome if isinstance(outcome, Coroutine) else outcome
 
-    async def _await_outcome(self, message: Message, outcome: Coroutine[Any, Any, Any], batch: Batch | None) -> None:
+    async def _await_outcome(
+        self, message: Message, outcome: Coroutine[Any, Any, Any], batch: BatchReplies | None
+    ) -> None:
         try:
             result = await outcome
-        except RemoteRoomQuery as query:
+        except QueryNeedsOwnerError as query:
             self._ask_owner(query.room, message, batch)
         except (RoomOwnedByOtherNode, KeyRefreshPending):
             # The original message is no longer available to forward, or the issuer has not answered.
@@ -336,12 +343,12 @@ class SignalingMessageHandler:
             else:
                 self._complete(message, result, batch)
 
-    def _ask_owner(self, room: str, message: Message, batch: Batch | None) -> None:
+    def _ask_owner(self, room: str, message: Message, batch: BatchReplies | None) -> None:
         """Forward a request to the owner of the room and reply with the owner's answer."""
         query_owner(self._forwarding, room, message, lambda result: self._complete(message, result, batch))
 
     def _reply_after_replication(
-        self, message: Message, result: Any, batch: Batch | None, forwarding: ClientForwarder
+        self, message: Message, result: Any, batch: BatchReplies | None, forwarding: ClientForwarder
     ) -> None:
         """Delay the reply until the change is replicated to the room's standby node, if the room has one."""
         room, participant = message.session.room, message.session.participant
@@ -352,7 +359,7 @@ class SignalingMessageHandler:
             room.mark_changed(participant.peer)
             forwarding.confirm(room.id, partial(self._complete, message, result, batch))
 
-    def _complete(self, message: Message, result: Any, batch: Batch | None) -> None:
+    def _complete(self, message: Message, result: Any, batch: BatchReplies | None) -> None:
         """Reply to a waiting request with a result or an exception, unless it has been answered already."""
         if message not in message.caller.pending:
             return
@@ -362,7 +369,7 @@ class SignalingMessageHandler:
         else:
             self._succeed(message, result, batch)
 
-    def _answer_pending(self, caller: Caller) -> None:
+    def _answer_pending(self, caller: ClientConnectionState) -> None:
         """Answer all waiting requests before the socket closes. Requests whose change has been made succeed, the others fail."""
         waiting, caller.pending = caller.pending, {}
         for message, batch in waiting.items():
@@ -375,7 +382,7 @@ class SignalingMessageHandler:
                 error = ProtocolError("unavailable", "the socket is closing; repeat the request on the next one")
             self._fail(message, error, batch)
 
-    def _succeed(self, message: Message, result: Any, batch: Batch | None) -> None:
+    def _succeed(self, message: Message, result: Any, batch: BatchReplies | None) -> None:
         caller = message.caller
         self.seconds[message.method].observe(self._clock() - message.now)
         caller.refusals = 0
@@ -389,7 +396,7 @@ class SignalingMessageHandler:
         reply = None if message.id is UNSET else message.codec.reply(message.id, result)
         self._respond(caller, reply, message, batch)
 
-    def _fail(self, message: Message, error: Exception, batch: Batch | None) -> None:
+    def _fail(self, message: Message, error: Exception, batch: BatchReplies | None) -> None:
         if not isinstance(error, ProtocolError):
             reference = self._sessions.new_id("e")
             log.exception("handler failed", extra={"method": message.method, "ref": reference})
@@ -401,7 +408,9 @@ class SignalingMessageHandler:
         reply = None if message.id is UNSET else message.codec.failure(message.id, error)
         self._respond(message.caller, reply, message, batch)
 
-    def _respond(self, caller: Caller, reply: bytes | None, message: Message | None, batch: Batch | None) -> None:
+    def _respond(
+        self, caller: ClientConnectionState, reply: bytes | None, message: Message | None, batch: BatchReplies | None
+    ) -> None:
         """Send a reply (None for a notification), or all replies of a batch once it is complete.
 
         Then send the events that the requests caused.
@@ -423,15 +432,15 @@ class SignalingMessageHandler:
         if caller.errors or caller.refusals:
             self._error_limiter.close_if_excessive(caller)
 
-    def _begin_batch(self, caller: Caller, codec: Codec, count: int) -> Batch:
+    def _begin_batch(self, caller: ClientConnectionState, codec: Codec, count: int) -> BatchReplies:
         """Create a batch. The session's events wait until the whole batch is answered."""
         caller.batches += 1
         if caller.session.room is not None and not caller.session.corked:
             caller.session.room.deliver()
             caller.session.cork()
-        return Batch(codec, count)
+        return BatchReplies(codec, count)
 
-    def _uncork(self, caller: Caller) -> None:
+    def _uncork(self, caller: ClientConnectionState) -> None:
         """Resume event delivery to the session, unless a batch or join is still unanswered."""
         is_waiting = caller.batches or any(message.reply_precedes_events for message in caller.pending)
         if not is_waiting and caller.session.sink is caller.connection:

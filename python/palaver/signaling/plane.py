@@ -13,7 +13,7 @@ from palaver.rooms.replica import ParticipantRecord, Snapshot, restore_room
 from palaver.rooms.session_manager import SessionManager
 from palaver.settings import GatewaySettings, LiveSettings, Settings
 from palaver.settings.groups import SILENT_PINGS
-from palaver.signaling.administration import Administration, RecordingController
+from palaver.signaling.administration import ModerationService, RecordingController
 from palaver.signaling.admission import AdmissionController, RefusedJoins
 from palaver.signaling.bans import BanStore
 from palaver.signaling.handlers.agent import AgentHandler
@@ -37,14 +37,14 @@ from palaver.signaling.media import (
     ProducerManager,
     StreamRouter,
     T,
-    TimeLimit,
+    TimeoutAwaiter,
     mark_transports_failed,
 )
 from palaver.signaling.message_handler import SignalingMessageHandler
 from palaver.signaling.ports import (
+    BanLedger,
     ClientForwarder,
     JoinPolicy,
-    Ledger,
     MediaNode,
     RoomDirectory,
     Tracer,
@@ -79,7 +79,7 @@ class SignalingPlane:
         version: str,
         directory: RoomDirectory,
         media: Mapping[str, MediaNode],
-        ledger: Ledger,
+        ledger: BanLedger,
         clock: Callable[[], float],
         wall: Callable[[], float],
         entropy: Callable[[int], bytes],
@@ -88,7 +88,7 @@ class SignalingPlane:
         observer: Observer | None = None,
         tracer: Tracer | None = None,
         forwarding: ClientForwarder | None = None,
-        within: TimeLimit = _without_timeout,
+        within: TimeoutAwaiter = _without_timeout,
         join_policy: JoinPolicy | None = None,
         expects_media: bool = False,
         refetch_keys: RefetchKeys = lambda: None,
@@ -125,7 +125,9 @@ class SignalingPlane:
         self.rulings = BanStore(ledger, live)
         self.register = ReplicatedEntryStore(getattr(ledger, "entries", None), live, wall)
         self.invitations = Invitations(self.register, node, wall, entropy)
-        self.administration = Administration(self.sessions, self.rulings, wall, self.invitations, lambda: self.prepared)
+        self.administration = ModerationService(
+            self.sessions, self.rulings, wall, self.invitations, lambda: self.prepared
+        )
         self.prepared = PreparedRooms(self.register, self.sessions, self.streams, self.administration, wall)
         self.recordings = RecordingController(self.administration, live, wall, self.sessions, why_no_recording)
 

@@ -18,7 +18,7 @@ from palaver.protocol.types import Candidate as Candidate
 from palaver.protocol.types import Kind as Kind
 from palaver.protocol.types import LayerReason as LayerReason
 from palaver.protocol.types import Restart as Restart
-from palaver.rooms.participant import MediaCommands
+from palaver.rooms.participant import SfuControl
 from palaver.rooms.participant import TransportHandle as TransportHandle
 
 if TYPE_CHECKING:
@@ -131,7 +131,7 @@ class MediaNodeSdp(Struct, frozen=True):
     """MediaStream id (a=msid) of each section on which the client receives, by mid."""
 
 
-class MediaEvents(Protocol):
+class MediaEventListener(Protocol):
     """Receiver of a media node's reports. Called on the event loop, in order, never from within a call of MediaNode."""
 
     def transport_state(self, handle: TransportHandle, state: TransportState) -> None: ...
@@ -172,7 +172,7 @@ class DataChannelHandler(Protocol):
         """
 
 
-class MediaNode(MediaCommands, Protocol):
+class MediaNode(SfuControl, Protocol):
     """SFU that signaling controls.
 
     The synchronous methods only queue a command and ignore unknown ids. Commands for one transport are executed in order.
@@ -251,7 +251,7 @@ class JoinPolicy(Protocol):
         ...
 
 
-class Ledger(Protocol):
+class BanLedger(Protocol):
     """Durable storage of bans and token revocations."""
 
     def load(self) -> Iterable[BanRecord]:
@@ -286,8 +286,8 @@ class Ledger(Protocol):
         """
 
 
-class EntryStore(Protocol):
-    """Durable storage of invitations and prepared rooms, which a Ledger offers as its attribute `entries`."""
+class RoomSetupStore(Protocol):
+    """Durable storage of invitations and prepared rooms, which a BanLedger offers as its attribute `entries`."""
 
     def load(self) -> Iterable[VersionedEntry]: ...
 
@@ -390,7 +390,7 @@ class RoomOwnedByOtherNode(PalaverError):
         """Access token in the params of the join request, if any, which is passed on with the forwarded connection."""
 
 
-class RemoteRoomQuery(PalaverError):
+class QueryNeedsOwnerError(PalaverError):
     """Raised for a request about a room that another node owns, from a client outside the room. The owner must answer it."""
 
     def __init__(self, room: str) -> None:

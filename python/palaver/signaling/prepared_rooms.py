@@ -20,10 +20,10 @@ from palaver.protocol.errors import ProtocolError
 from palaver.protocol.methods.conversation import UpdateRoom
 from palaver.protocol.methods.prepared import ChangeRoom, PrepareRoom
 from palaver.protocol.methods.room_admin import VersionResult
-from palaver.rooms.room import Room, RoomPreset, new_lock
+from palaver.rooms.room import PreparedRoomSettings, Room, new_lock
 from palaver.rooms.session_manager import SessionManager
 from palaver.rooms.timers import Timer
-from palaver.signaling.administration import OPERATOR, Administration
+from palaver.signaling.administration import OPERATOR, ModerationService
 from palaver.signaling.admission import changed_attributes, check_attributes
 from palaver.signaling.invitations import ReplicatedEntryStore, VersionedEntry
 from palaver.signaling.media import StreamRouter
@@ -32,7 +32,7 @@ ENTRY_KIND: Final = "room"
 ROOM_EXPIRED: Final = "the room has expired"
 
 _encode: Final = msgspec.msgpack.Encoder().encode
-_decoder: Final = msgspec.msgpack.Decoder(RoomPreset)
+_decoder: Final = msgspec.msgpack.Decoder(PreparedRoomSettings)
 
 
 class PreparedRoom(NamedTuple):
@@ -40,7 +40,7 @@ class PreparedRoom(NamedTuple):
 
     id: str
     version: int
-    plan: RoomPreset
+    plan: PreparedRoomSettings
 
 
 class PreparedRooms:
@@ -51,7 +51,7 @@ class PreparedRooms:
         register: ReplicatedEntryStore,
         sessions: SessionManager,
         streams: StreamRouter,
-        administration: Administration,
+        administration: ModerationService,
         wall: Callable[[], float],
     ) -> None:
         self._register = register
@@ -81,7 +81,7 @@ class PreparedRooms:
             raise ProtocolError("conflict", "this room is prepared already: change it, or close it first")
         check_attributes(request.attributes)
         lock = None if request.lock is None else new_lock(request.lock, None)
-        plan = RoomPreset(
+        plan = PreparedRoomSettings(
             request.attributes,
             request.max_peers or None,
             lock,
@@ -136,7 +136,7 @@ class PreparedRooms:
             self._register.drop(ENTRY_KIND, id)
         return 0 if room is None else self._administration.close_room(room, OPERATOR, reason)
 
-    def open(self, id: str, plan: RoomPreset, wait_seconds: float) -> Room:
+    def open(self, id: str, plan: PreparedRoomSettings, wait_seconds: float) -> Room:
         """Open a room with the settings `plan`, and close it again unless somebody joins within `wait_seconds`.
 
         If the room is already open or was configured in advance, only the attributes and maximum size of `plan` apply. Raise
@@ -152,7 +152,7 @@ class PreparedRooms:
         self._administration.update_room(room, UpdateRoom({**plan.attributes}, plan.max_peers), OPERATOR)
         return room
 
-    def _put(self, id: str, plan: RoomPreset) -> PreparedRoom:
+    def _put(self, id: str, plan: PreparedRoomSettings) -> PreparedRoom:
         opens, ends = plan.opens_at, plan.ends_at
         if ends is not None and ends <= max(self._wall(), opens or 0.0):
             rule = "a room must close after it opens, and in the future"
@@ -161,7 +161,7 @@ class PreparedRooms:
 
     # --- interface for joins ---
 
-    def admit(self, id: str) -> RoomPreset | None:
+    def admit(self, id: str) -> PreparedRoomSettings | None:
         """Check the opening hours of a room for a join. Return the room's prepared settings, or None if it has none.
 
         Raise ProtocolError room_not_open or room_over.
@@ -194,7 +194,7 @@ class PreparedRooms:
     def apply_to_open_room(self, room: Room) -> None:
         """Apply changes of a room's prepared settings while the room is open. Unrelated changes by moderators remain."""
         prepared = self.get(room.id)
-        before, plan = room.plan or RoomPreset(), None if prepared is None else prepared.plan
+        before, plan = room.plan or PreparedRoomSettings(), None if prepared is None else prepared.plan
         if plan is not None and plan != room.plan:
             room.plan = plan
             room.mark_changed(OPERATOR.peer)
@@ -233,19 +233,19 @@ class PreparedRooms:
                 self._schedule_end(room)
 
 
-def _decode_plan(entry: VersionedEntry) -> RoomPreset:
+def _decode_plan(entry: VersionedEntry) -> PreparedRoomSettings:
     """Decode the prepared settings in a stored entry. Return default settings if a newer release wrote an unknown format."""
     try:
         return _decoder.decode(entry.body)
     except msgspec.DecodeError:
-        return RoomPreset(ends_at=entry.until)
+        return PreparedRoomSettings(ends_at=entry.until)
 
 
 def _prepared(entry: VersionedEntry) -> PreparedRoom:
     return PreparedRoom(entry.id, entry.version, _decode_plan(entry))
 
 
-def _apply_changes(plan: RoomPreset, request: ChangeRoom) -> RoomPreset:
+def _apply_changes(plan: PreparedRoomSettings, request: ChangeRoom) -> PreparedRoomSettings:
     lock = request.lock
     requested = {
         "max_peers": UNSET if request.max_peers is None else request.max_peers or None,

@@ -18,7 +18,7 @@ from palaver.rooms.rights import Claims
 from palaver.rooms.session_manager import SessionManager
 from palaver.settings import LiveSettings
 from palaver.signaling.admission import LARGE_BYTES, WORK_PER_REQUEST, AdmissionController
-from palaver.signaling.message import Caller, Message
+from palaver.signaling.message import ClientConnectionState, Message
 from palaver.signaling.ports import ClientForwarder, Connection, FastPathHandler, KeyRefreshPending, RoomDirectory
 
 Outcome = Struct | Coroutine[Any, Any, Struct]
@@ -112,7 +112,7 @@ class FastPathFactory:
             rate=rate_of("heartbeat"), wall=self._wall, seconds=self._heartbeats, has_news=self._has_news
         )
 
-    def enable(self, caller: Caller) -> None:
+    def enable(self, caller: ClientConnectionState) -> None:
         """Let native code handle a connection's SDP, ICE candidates and heartbeats, if it is open and its client is in a room."""
         connection, session = caller.connection, caller.session
         room, participant = session.room, session.participant
@@ -129,7 +129,7 @@ ANSWER_BYTES: Final = 3 << 20
 """Maximum size of the reply to a query from another node, in bytes. The reply must fit into one message between nodes."""
 
 
-class RoomQuery(Struct, frozen=True, array_like=True):
+class ForwardedRoomQuery(Struct, frozen=True, array_like=True):
     """Read-only request, such as roomInfo, that a node forwards to a room's owner for a client outside the room."""
 
     method: str
@@ -138,8 +138,8 @@ class RoomQuery(Struct, frozen=True, array_like=True):
     params: Raw
 
 
-class RoomReply(Struct, frozen=True, array_like=True):
-    """Answer to a RoomQuery: the result for the client, or a ProtocolError as reason, text, retry delay (ms) and extra fields."""
+class RoomQueryReply(Struct, frozen=True, array_like=True):
+    """Answer to a ForwardedRoomQuery: the result, or a ProtocolError as reason, text, retry delay (ms) and extra fields."""
 
     result: Any = None
     error: tuple[str, str, int | None, dict[str, Any]] | None = None
@@ -154,15 +154,15 @@ def query_owner(
     """Forward a request to the owner of a room. `on_reply` is called with the result or with a ProtocolError."""
     assert forwarding is not None, "a single node owns every room"
     params = Raw(_encode(message.params))
-    query = _encode(RoomQuery(message.method, room, message.session.claims, params))
+    query = _encode(ForwardedRoomQuery(message.method, room, message.session.claims, params))
     forwarding.ask(room, query, lambda answer: on_reply(_decode_reply(answer)))
 
 
 def _decode_reply(answer: bytes | None) -> Any:
     try:
-        reply = RoomReply() if answer is None else msgspec.msgpack.decode(answer, type=RoomReply)
+        reply = RoomQueryReply() if answer is None else msgspec.msgpack.decode(answer, type=RoomQueryReply)
     except msgspec.MsgspecError:  # from a node with another release
-        reply = RoomReply()
+        reply = RoomQueryReply()
     if reply.result is not None:
         return reply.result
     if reply.error is None:
@@ -195,18 +195,18 @@ class RoomQueryHandler:
     def answer(self, query: bytes, now: float) -> bytes:
         """Execute an encoded query from another node, and return the encoded result or error. Never raise."""
         try:
-            answer = _encode(RoomReply(self._execute(query, now)))
+            answer = _encode(RoomQueryReply(self._execute(query, now)))
         except ProtocolError as error:
             return _encode_error(error)
         except (msgspec.MsgspecError, KeyError, KeyRefreshPending):
             # The query is from another release, or its client must repeat it.
-            return _encode(RoomReply())
+            return _encode(RoomQueryReply())
         if len(answer) > ANSWER_BYTES:
             return _encode_error(ProtocolError("too_large", "the reply is too large: request fewer fields"))
         return answer
 
     def _execute(self, query: bytes, now: float) -> Any:
-        decoded = msgspec.msgpack.decode(query, type=RoomQuery)
+        decoded = msgspec.msgpack.decode(query, type=ForwardedRoomQuery)
         params = MSGPACK.decode_params(decoded.params, METHODS[decoded.method].params)
         connection = _ForwardedQueryConnection()
         session = self._sessions.new_session(connection)
@@ -220,7 +220,7 @@ class RoomQueryHandler:
 
 
 def _encode_error(error: ProtocolError) -> bytes:
-    return _encode(RoomReply(error=(error.reason, str(error), error.after_ms, error.extra)))
+    return _encode(RoomQueryReply(error=(error.reason, str(error), error.after_ms, error.extra)))
 
 
 class _ForwardedQueryConnection:

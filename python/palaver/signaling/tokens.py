@@ -38,7 +38,7 @@ from palaver.protocol.types import (
     Source,
     Text,
 )
-from palaver.rooms.rights import RANK, Claims, Grants, RoomConfig, viewer_claims
+from palaver.rooms.rights import RANK, Claims, Grants, RoomConfigClaim, viewer_claims
 from palaver.rooms.session import SignalingSession
 from palaver.rooms.session_manager import SessionManager
 from palaver.server import make_token
@@ -205,7 +205,7 @@ _NULL: Final = Raw(b"null")
 _TRUE: Final = Raw(b"true")
 
 
-class BasePayload(Struct, kw_only=True):
+class BaseJwtPayload(Struct, kw_only=True):
     """JWT claims as decoded from JSON. `sub` is optional, because tokens of an application's server have no identity.
 
     Optional claims stay raw JSON, so that unusable values do not invalidate the token.
@@ -237,14 +237,14 @@ class BasePayload(Struct, kw_only=True):
         return [audiences] if isinstance(audiences, str) else audiences
 
 
-class Payload(BasePayload, kw_only=True):
+class ParticipantJwtPayload(BaseJwtPayload, kw_only=True):
     """JWT claims of a participant's token, in which the identity (`sub`) is mandatory."""
 
     sub: Name
 
 
-_decoders: Final[dict[type[BasePayload], Callable[[bytes], BasePayload]]] = {
-    kind: msgspec.json.Decoder(kind).decode for kind in (Payload, BasePayload)
+_decoders: Final[dict[type[BaseJwtPayload], Callable[[bytes], BaseJwtPayload]]] = {
+    kind: msgspec.json.Decoder(kind).decode for kind in (ParticipantJwtPayload, BaseJwtPayload)
 }
 _seconds: Final = msgspec.json.Decoder(Seconds).decode
 _token_id: Final = msgspec.json.Decoder(Annotated[str, Meta(min_length=1, max_length=128)]).decode
@@ -253,11 +253,11 @@ _call_kind: Final[Callable[[Raw], CallKind]] = msgspec.json.Decoder(CallKind).de
 _job_number: Final = msgspec.json.Decoder(Count).decode
 _text: Final = msgspec.json.Decoder(str).decode
 _entries: Final = msgspec.json.Decoder(dict[str, Raw]).decode
-_room_config: Final = msgspec.json.Decoder(RoomConfig).decode
+_room_config: Final = msgspec.json.Decoder(RoomConfigClaim).decode
 _audiences: Final = msgspec.json.Decoder(str | list[str]).decode
 
 
-def read_payload(text: bytes, kind: type[BasePayload] = Payload) -> BasePayload:
+def read_payload(text: bytes, kind: type[BaseJwtPayload] = ParticipantJwtPayload) -> BaseJwtPayload:
     """Decode the claims. Raise ProtocolError token_invalid with the path of an invalid claim."""
     try:
         payload = _decoders[kind](text)
@@ -279,7 +279,7 @@ def _invalid_claims(rule: str, path: str) -> ProtocolError:
     return ProtocolError("token_invalid", f"the token has invalid claims: {rule} - at `{path}`")
 
 
-def claims_of(payload: BasePayload, key_id: str, max_lifetime: float) -> Claims:
+def claims_of(payload: BaseJwtPayload, key_id: str, max_lifetime: float) -> Claims:
     """Convert a decoded payload to Claims. `max_lifetime` is the maximum lifetime of a token, in seconds."""
     video = payload.video if isinstance(payload.video, VideoGrants) else VideoGrants()
     can_publish = video.can_publish is not False
@@ -331,7 +331,7 @@ def _decode_optional(claim: Raw, read: Callable[[Raw], T]) -> T | None:
         return None
 
 
-def _issued_at(payload: BasePayload, max_lifetime: float) -> float | None:
+def _issued_at(payload: BaseJwtPayload, max_lifetime: float) -> float | None:
     """Return the issue time of a token: `iat`, or else `nbf`, or None.
 
     Some issuers set `nbf` to a date long ago. Such a value is ignored if the token would exceed `max_lifetime` with it.
@@ -366,7 +366,7 @@ def _attributes(claim: Raw) -> dict[str, str]:
     return valid
 
 
-def _livekit_attributes(payload: BasePayload, video: VideoGrants) -> dict[str, str]:
+def _livekit_attributes(payload: BaseJwtPayload, video: VideoGrants) -> dict[str, str]:
     """Convert LiveKit's claims `metadata` and `kind` to participant attributes."""
     kind = "agent" if video.agent else _decode_optional(payload.kind, _text) or "standard"
     attributes = {LIVEKIT_METADATA: in_nfc(_decode_optional(payload.metadata, _text) or "")}
@@ -438,7 +438,7 @@ class TokenVerifier:
         digest = _digest(text)
         cached = self._verified.get(digest)
         if cached is None:
-            cached = self._verified[digest] = self._verify_uncached(text, Payload)
+            cached = self._verified[digest] = self._verify_uncached(text, ParticipantJwtPayload)
             if len(self._verified) > CACHED_TOKENS:
                 self._verified.popitem(last=False)
         claims = self._check_time(*cached)
@@ -446,7 +446,7 @@ class TokenVerifier:
 
     def verify_server(self, token: str) -> Claims:
         """Return the claims of a valid token of an application's server, which may lack an identity. Raise like `verify`."""
-        return self._check_time(*self._verify_uncached(_strip_bounded(token).encode(), BasePayload))
+        return self._check_time(*self._verify_uncached(_strip_bounded(token).encode(), BaseJwtPayload))
 
     def _check_time(self, claims: Claims, not_before: float) -> Claims:
         now, leeway = self._wall(), self._settings.leeway_seconds
@@ -511,7 +511,7 @@ class TokenVerifier:
         }
         return jwt.encode(payload, key.material, algorithm="HS256")
 
-    def _verify_uncached(self, token: bytes, kind: type[BasePayload]) -> tuple[Claims, float]:
+    def _verify_uncached(self, token: bytes, kind: type[BaseJwtPayload]) -> tuple[Claims, float]:
         """Verify a token that is not cached. Return its claims and `nbf`. Raise ProtocolError token_invalid."""
         text, key_id = self._verify_signature(token)
         payload = read_payload(text, kind)
@@ -679,7 +679,7 @@ RENEWAL_SECONDS: Final = 1.0
 
 
 @dataclass(eq=False, repr=False, kw_only=True)
-class TokenExpiry:
+class TokenExpiryManager:
     """Token expiry for all sessions.
 
     Renews a token at half of its lifetime if its holder may stay, and closes the connection when it expires.

@@ -37,7 +37,7 @@ class ReceiverUnavailable(PalaverError):
     """Error for an unreachable receiver. Events do not expire because of this error."""
 
 
-class Delivery(ABC):
+class EventSender(ABC):
     """Base class that delivers queued events to one receiver, with retries. `run` must run in a task.
 
     Only the newest `queue_events` events are kept.

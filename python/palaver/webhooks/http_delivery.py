@@ -10,7 +10,7 @@ from typing import TYPE_CHECKING, Final
 
 from palaver.settings import WebhookSettings
 from palaver.webhooks.delivery import MAX_CONCURRENT_REQUESTS as MAX_CONCURRENT_REQUESTS
-from palaver.webhooks.delivery import Delivery, MarkDone, ReadEvent
+from palaver.webhooks.delivery import EventSender, MarkDone, ReadEvent
 from palaver.webhooks.delivery import log as log
 
 if TYPE_CHECKING:
@@ -32,7 +32,7 @@ MAX_RETRY_AFTER_SECONDS: Final = 3_600.0
 """Upper limit for Retry-After, in seconds. A longer value is probably a mistake, and events have a deadline."""
 
 
-class HttpDelivery(Delivery):
+class HttpEventSender(EventSender):
     """Webhook delivery. A status of 2xx means success. Redirects are not followed."""
 
     event_description = "a webhook"

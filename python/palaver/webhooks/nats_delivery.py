@@ -15,7 +15,7 @@ from palaver.nats_client import ConnectionEnd, require_client, stay_connected
 from palaver.observe import Metric, counters, gauges
 from palaver.settings import EventSettings, WebhookSettings
 from palaver.settings.nats import NatsServer
-from palaver.webhooks.delivery import DISCARDED_HELP, Delivery, MarkDone, ReadEvent, ReceiverUnavailable
+from palaver.webhooks.delivery import DISCARDED_HELP, EventSender, MarkDone, ReadEvent, ReceiverUnavailable
 
 if TYPE_CHECKING:
     from nats.aio.client import Client
@@ -46,7 +46,7 @@ class _RoomId(Struct):
     sid: str
 
 
-class NatsDelivery(Delivery):
+class NatsEventSender(EventSender):
     """Delivery to NATS JetStream. Events do not expire while the server cannot be reached."""
 
     event_description = "an event"

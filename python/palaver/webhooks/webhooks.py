@@ -21,12 +21,12 @@ from palaver.rooms.observer import ObservedEvent, UndeliveredEvents
 from palaver.settings import EventSettings, WebhookSettings
 from palaver.settings.groups import receiver_names
 from palaver.shared_secrets import secret_variants
-from palaver.webhooks.delivery import DISCARDED_HELP, Delivery, MarkDone, ReadEvent
+from palaver.webhooks.delivery import DISCARDED_HELP, EventSender, MarkDone, ReadEvent
 from palaver.webhooks.event_encoder import EventEncoder, JournalRecord, RoomIncarnation
-from palaver.webhooks.http_delivery import EventConverter, HttpDelivery
+from palaver.webhooks.http_delivery import EventConverter, HttpEventSender
 from palaver.webhooks.journal import DeliveredEvent, Journal
 from palaver.webhooks.journal_writer import JournalWriter
-from palaver.webhooks.nats_delivery import NATS_RECEIVER, NatsDelivery
+from palaver.webhooks.nats_delivery import NATS_RECEIVER, NatsEventSender
 from palaver.webhooks.signature import sign
 
 MAX_UNCONFIRMED_SECONDS: Final = 10.0
@@ -62,7 +62,7 @@ class _EventId(Struct):
 _id_of: Final = msgspec.json.Decoder(_EventId).decode
 
 
-class UnconfirmedEvents:
+class CrashRecoveredEvents:
     """Events that this node had not sent before it crashed.
 
     They are held back, because the node that took over their room may have sent them since.
@@ -71,10 +71,10 @@ class UnconfirmedEvents:
     def __init__(self, body: ReadEvent, settle: MarkDone) -> None:
         self._body = body
         self._settle = settle
-        self._waiting: dict[str, list[tuple[Delivery, int, float]]] = {}
+        self._waiting: dict[str, list[tuple[EventSender, int, float]]] = {}
         """Unsent events from before the crash, by the `sid` of their room incarnation, oldest first for each receiver."""
 
-    def add(self, delivery: Delivery, number: int, sid: str, created: float) -> None:
+    def add(self, delivery: EventSender, number: int, sid: str, created: float) -> None:
         self._waiting.setdefault(sid, []).append((delivery, number, created))
 
     async def drop_sent(self, sid: str, sent: Collection[str]) -> None:
@@ -109,7 +109,7 @@ class _RetainedEvent(Struct):
     """Number of destinations (receivers, and the local disk) that do not have the event yet."""
 
 
-class EventRetention:
+class UndeliveredEventRetainer:
     """Retention of events in their room's replicated state until they are on disk and at every receiver.
 
     If this node fails, the room's next owner sends the retained events.
@@ -187,7 +187,7 @@ class Webhooks:
         self._encoder = EventEncoder(node, self.newest, time.time, os.urandom)
         self._events_stored = asyncio.Event()
         self._http_deliveries = [
-            HttpDelivery(
+            HttpEventSender(
                 url=url,
                 name=name,
                 settings=settings,
@@ -198,18 +198,20 @@ class Webhooks:
             )
             for url, name in receiver_names(settings.urls).items()
         ]
-        self._nats_delivery = NatsDelivery(events, node, settings, self._body, self._mark_done) if events.nats else None
-        self._deliveries: list[Delivery] = [*self._http_deliveries]
+        self._nats_delivery = (
+            NatsEventSender(events, node, settings, self._body, self._mark_done) if events.nats else None
+        )
+        self._deliveries: list[EventSender] = [*self._http_deliveries]
         if self._nats_delivery is not None:
             self._deliveries.append(self._nats_delivery)
         self._interrupted = {incarnation.room: incarnation for incarnation in journal.unfinished()}
         """Room incarnations that were open when the node crashed, by room. Kept until it is known whether another node
         continues them."""
-        self._unconfirmed = UnconfirmedEvents(self._body, self._mark_done)
+        self._unconfirmed = CrashRecoveredEvents(self._body, self._mark_done)
         for delivery in self._deliveries:
             for number, sid, created in journal.pending(delivery.receiver):
                 self._unconfirmed.add(delivery, number, sid, created)
-        self._retention = EventRetention(len(self._deliveries))
+        self._retention = UndeliveredEventRetainer(len(self._deliveries))
         self._tasks: list[asyncio.Task[None]] = []
         self._former_workers = [
             Webhooks(settings=settings, state_dir=directory, node=node, secret=secret, events=events, convert=convert)
@@ -264,7 +266,7 @@ class Webhooks:
             f"{delivery.receiver_name}: {delivery.failure}" for delivery in self._http_deliveries if delivery.failure
         )
 
-    def _all_http_deliveries(self) -> list[HttpDelivery]:
+    def _all_http_deliveries(self) -> list[HttpEventSender]:
         """Return the HTTP deliveries, including those for events of former worker processes."""
         return [delivery for webhooks in (self, *self._former_workers) for delivery in webhooks._http_deliveries]
 

@@ -7,7 +7,7 @@ import asyncio
 from harness import skipping_event_loop
 from palaver.admin.event_feed import EventFeed
 from palaver.admin.event_log import read_new_events
-from palaver.admin.event_schemas import NewEvents, StreamQuery
+from palaver.admin.event_schemas import EventPollReply, StreamQuery
 from palaver.admin.schemas import NodeRef
 from unit.admin.test_event_log import Log
 
@@ -25,7 +25,7 @@ def test_what_a_node_told_while_it_left_and_came_back_follows() -> None:
     """It ends its rooms when it stops, and is no member of the cluster until it has started again."""
     there, is_member = Log(1), True
 
-    async def ask_others(query: StreamQuery) -> list[tuple[NodeRef, NewEvents | None]]:
+    async def ask_others(query: StreamQuery) -> list[tuple[NodeRef, EventPollReply | None]]:
         return [(THERE, await read_new_events(query, there, THERE.id))] if is_member else []
 
     async def scene() -> None:

@@ -9,7 +9,7 @@ import pytest
 
 from palaver.admin import event_log
 from palaver.admin.event_log import read_new_events
-from palaver.admin.event_schemas import NewEvents, StreamQuery
+from palaver.admin.event_schemas import EventPollReply, StreamQuery
 from palaver.admin.stream_position import SINGLE_NODE, EventCursor, decode_header, format_position, parse_position
 from palaver.protocol.errors import ProtocolError
 from palaver.rooms.observer import ObservedEvent
@@ -103,4 +103,4 @@ def test_what_is_no_position_is_refused(text: str) -> None:
 
 
 def test_nodes_tell_each_other_of_events_as_the_last_release_does() -> None:
-    assert msgspec.json.encode(NewEvents([], EventCursor(3, "aaaaaa"))) == b'{"events":[],"mark":[3,"aaaaaa"]}'
+    assert msgspec.json.encode(EventPollReply([], EventCursor(3, "aaaaaa"))) == b'{"events":[],"mark":[3,"aaaaaa"]}'

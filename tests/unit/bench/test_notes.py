@@ -7,7 +7,7 @@ from typing import Any, get_origin
 import msgspec
 import pytest
 
-from palaver.bench.load_test import GeneratorReport, RunMeasurement, StageReport
+from palaver.bench.load_test import LoadGeneratorReport, RunMeasurement, StageReport
 from palaver.bench.results import LoadTestResults, results_of
 from palaver.bench.scenario import Scenario, load_preset, with_options
 
@@ -26,7 +26,9 @@ def figures(scenario: Scenario, stage: dict[str, Any] | None = None, **report: A
     arrived = {"sent": 100, "arrived": 100, "in_time": 100, "latency": [(MS, 100)], "limited": None}
     relay = StageReport(**nothing(StageReport) | {"name": "relay"} | arrived | (stage or {}))
     found = {"stages": [relay], "ready": 2, "measured": 2 * SECOND, "entry": SECOND}
-    measured = RunMeasurement(GeneratorReport(**nothing(GeneratorReport) | found | report), None, None, None, None, 0)
+    measured = RunMeasurement(
+        LoadGeneratorReport(**nothing(LoadGeneratorReport) | found | report), None, None, None, None, 0
+    )
     return results_of("relay", "ws://node", scenario, measured, [])
 
 

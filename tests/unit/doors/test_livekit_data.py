@@ -17,7 +17,7 @@ from livekit.protocol.models import DataPacket, DataStream, UserPacket
 from harness.plane import Client, Stage
 from harness.slow_media import QuietMedia
 from palaver.doors.livekit.agent_sessions import MAX_STREAMS, TOPIC
-from palaver.doors.livekit.data_packets import LOSSY, RELIABLE, DataPackets, data_of, payload_of
+from palaver.doors.livekit.data_packets import LOSSY, RELIABLE, DataPacketRouter, data_of, payload_of
 from palaver.rooms.participant import TransportHandle
 
 
@@ -48,7 +48,7 @@ class Packets:
     def __init__(self) -> None:
         self.media = PacketMedia()
         self.stage = Stage(media={"media": self.media})
-        packets = DataPackets(self.stage.plane.messages.send_message)
+        packets = DataPacketRouter(self.stage.plane.messages.send_message)
         self.stage.plane.media_reports.data_handlers |= dict.fromkeys(packets.LABELS, packets)
         self.stage.plane.sessions.message_listeners.append(packets.send)
         self.alice, self.bob, self.carol = map(self.stage.enter, ("alice", "bob", "carol"))

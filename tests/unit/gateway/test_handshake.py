@@ -9,9 +9,9 @@ import pytest
 
 from palaver.gateway.handshake import (
     MAX_HEADERS,
+    AcceptedUpgrade,
     HealthProbe,
-    Refusal,
-    Upgrade,
+    HttpRefusal,
     answer_request,
     answer_request_slow_path,
     cannot_be_http,
@@ -23,7 +23,9 @@ from unit.gateway.raw_websocket import KEY, request
 POLICY = HandshakePolicy("/v1", ["https://app.example"], ["10.0.0.0/8"])
 
 
-def judge(raw: bytes, policy: HandshakePolicy = POLICY, peer: str = "192.0.2.7") -> Upgrade | HealthProbe | Refusal:
+def judge(
+    raw: bytes, policy: HandshakePolicy = POLICY, peer: str = "192.0.2.7"
+) -> AcceptedUpgrade | HealthProbe | HttpRefusal:
     assert raw.endswith(b"\r\n\r\n")
     answer = answer_request(raw[:-4], peer, policy)
     assert answer == answer_request_slow_path(raw[:-4], peer, policy)
@@ -32,7 +34,7 @@ def judge(raw: bytes, policy: HandshakePolicy = POLICY, peer: str = "192.0.2.7")
 
 def status(raw: bytes, policy: HandshakePolicy = POLICY) -> int:
     answer = judge(raw, policy)
-    return answer.status if isinstance(answer, Refusal) else 101
+    return answer.status if isinstance(answer, HttpRefusal) else 101
 
 
 def protocols(*offered: str) -> list[tuple[str, str]]:
@@ -41,7 +43,7 @@ def protocols(*offered: str) -> list[tuple[str, str]]:
 
 def test_a_good_request_is_upgraded_with_the_accept_value_of_the_rfc() -> None:
     answer = judge(request())
-    assert isinstance(answer, Upgrade)
+    assert isinstance(answer, AcceptedUpgrade)
     assert b"Sec-WebSocket-Accept: s3pPLMBiTxaQ9kYGzzhZRbK+xOo=\r\n" in answer.response()
     assert answer.response().endswith(b"\r\n\r\n")
 
@@ -107,14 +109,14 @@ def test_a_request_that_breaks_a_rule_is_refused(raw: bytes, expected: int) -> N
 def test_cookies_and_what_proxies_add_may_hold_more_than_ascii(encoding: str) -> None:
     more = "\r\nCookie: name=José; theme=dark\r\nCF-IPCity: São Paulo\r\n\r\n".encode(encoding)
     answer = judge(request(extra=[("X-Forwarded-For", "203.0.113.9")])[:-4] + more, peer="10.0.0.1")
-    assert isinstance(answer, Upgrade)
+    assert isinstance(answer, AcceptedUpgrade)
     assert answer.address == "203.0.113.9"
 
 
 @pytest.mark.parametrize("version", ["8", "12", "14", "13, 8", "", "013"])
 def test_another_version_is_told_which_one_is_spoken(version: str) -> None:
     answer = judge(request(replace={"Sec-WebSocket-Version": version}))
-    assert isinstance(answer, Refusal)
+    assert isinstance(answer, HttpRefusal)
     assert answer.status == HTTPStatus.UPGRADE_REQUIRED
     assert b"\r\nSec-WebSocket-Version: 13\r\n" in answer.response()
 
@@ -146,7 +148,7 @@ def test_the_subprotocol_is_echoed_and_a_bearer_entry_is_none(
     offered: str | None, echoed: list[str], bearer: str | None
 ) -> None:
     answer = judge(request(extra=protocols(offered) if offered else []))
-    assert isinstance(answer, Upgrade)
+    assert isinstance(answer, AcceptedUpgrade)
     assert answer.bearer == bearer
     assert re.findall("Protocol: (.*)\r", answer.response().decode()) == echoed
 
@@ -154,7 +156,7 @@ def test_the_subprotocol_is_echoed_and_a_bearer_entry_is_none(
 def test_a_token_in_the_query_counts_only_where_the_operator_allows_it() -> None:
     for allowed, bearer in ((False, None), (True, "aaa")):
         answer = judge(request("/v1?token=aaa"), HandshakePolicy("/v1", token_in_query=allowed))
-        assert isinstance(answer, Upgrade)
+        assert isinstance(answer, AcceptedUpgrade)
         assert answer.bearer == bearer
 
 
@@ -214,7 +216,7 @@ def test_the_nodes_own_page_always_gets_in(origin: str, host: str, more: dict[st
 
 def forwarded(peer: str, *values: str) -> str:
     answer = judge(request(extra=[("X-Forwarded-For", value) for value in values]), peer=peer)
-    assert isinstance(answer, Upgrade)
+    assert isinstance(answer, AcceptedUpgrade)
     return answer.address
 
 

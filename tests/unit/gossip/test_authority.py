@@ -16,7 +16,7 @@ from palaver.core import KeyManager, node_id_of
 from palaver.errors import SettingsError
 from palaver.gossip import authority as module
 from palaver.gossip.credential_keeper import CredentialKeeper
-from palaver.gossip.notice import AuthoritySet, NoticeError, sign_notice
+from palaver.gossip.notice import AuthorityKeysUpdate, NoticeError, sign_notice
 from palaver.settings.groups import ClusterSettings
 
 YEAR = 31_536_000
@@ -185,7 +185,7 @@ def test_a_revoked_key_counts_no_more(authority: Authority, tmp_path: Path) -> N
     for notice in authority.revoke_key(old.id):
         keeper.take(notice)
     assert keeper.authorities == (bytes.fromhex(authority.ledger.keys[0].public_key),)
-    forged = sign_notice(AuthoritySet(99, (stolen.public_key,)), stolen, "test")
+    forged = sign_notice(AuthorityKeysUpdate(99, (stolen.public_key,)), stolen, "test")
     with pytest.raises(NoticeError, match="not signed by a known authority"):
         keeper.take(forged)
     with pytest.raises(SettingsError, match="is the active signing key"):
@@ -211,7 +211,7 @@ def test_a_notice_counts_by_its_signature_and_for_its_cluster(authority: Authori
         with pytest.raises(NoticeError):
             keeper.take(bad)
     signer = KeyManager(bytes.fromhex(next(authority.directory.glob("*.key")).read_text().strip()))
-    foreign = sign_notice(AuthoritySet(9, authority.trusted), signer, "another")
+    foreign = sign_notice(AuthorityKeysUpdate(9, authority.trusted), signer, "another")
     with pytest.raises(NoticeError, match="signature"):
         keeper.take(foreign)
 

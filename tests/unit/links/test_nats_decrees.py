@@ -9,7 +9,7 @@ import pytest
 from palaver.core import KeyManager, sign_ban
 from palaver.errors import SettingsError, StartError
 from palaver.gossip.credential_keeper import CredentialKeeper
-from palaver.links.nats.member import BANS, NatsAuthorityNotices, NatsMember
+from palaver.links.nats.member import BANS, AuthorityNoticeReceiver, NatsMembership
 from palaver.settings import ClusterSettings
 
 ADMINISTRATOR = KeyManager()
@@ -20,8 +20,8 @@ def settings(cluster: str) -> ClusterSettings:
     return ClusterSettings(nats="nats://127.0.0.1:1", name=cluster, authorities=authorities)
 
 
-def decrees(directory: Path, cluster: str) -> NatsAuthorityNotices:
-    return NatsAuthorityNotices(CredentialKeeper(settings(cluster), directory), directory)
+def decrees(directory: Path, cluster: str) -> AuthorityNoticeReceiver:
+    return AuthorityNoticeReceiver(CredentialKeeper(settings(cluster), directory), directory)
 
 
 def test_bans_hold_in_the_cluster_that_they_are_from(tmp_path: Path) -> None:
@@ -48,4 +48,4 @@ async def test_a_damaged_reservation_is_a_reason_not_to_start(tmp_path: Path) ->
     (tmp_path / "view").mkdir()
     (tmp_path / "view" / "incarnation").write_bytes(b"what a broken disk gives")
     with pytest.raises(StartError, match="incarnation is damaged; remove it"):
-        await NatsMember(settings("garden"), name="a", directory=tmp_path).start()
+        await NatsMembership(settings("garden"), name="a", directory=tmp_path).start()

@@ -34,12 +34,12 @@ def test_messages_are_written_as_the_long_way_writes_them(client: int, size: int
     link = ClientLink("there", sent.append, None, {})
     message = REQUEST + b" " * (size - len(REQUEST))
     assert proxy(link, client, Sink(), ResumePoint("s", False)).pass_on(message)
-    assert sent.pop() == wire.encode(wire.ClientMessages(client, [message]))
+    assert sent.pop() == wire.encode(wire.MessagesFromClient(client, [message]))
     box, frames = Sink(), [data_frame(TEXT, message), data_frame(TEXT, b"{}")]
     for frame in frames:
         box.send_frame(frame)
     link.tell(client, box)
-    assert sent == [wire.encode(wire.ClientFrames(client, b"".join(frames)))]
+    assert sent == [wire.encode(wire.FramesToClient(client, b"".join(frames)))]
     assert box.waiting_bytes == 0
 
 
@@ -55,19 +55,19 @@ def test_what_is_not_plain_is_left_with_nothing_changed() -> None:
     join = data_frame(TEXT, b'{"jsonrpc":"2.0","id":8,"result":{"session":{"id":"s"}}}')
     bookmark.record_request(REQUEST)
     for left in (
-        wire.ClientFrames(5, reply + join),
-        wire.ClientFrames(5, reply + reply[:-1]),
-        wire.ClientFrames(5, data_frame(BINARY, b"\x80")),
-        wire.ClientFrames(6, reply),
-        wire.ClientMessages(5, [REQUEST]),
+        wire.FramesToClient(5, reply + join),
+        wire.FramesToClient(5, reply + reply[:-1]),
+        wire.FramesToClient(5, data_frame(BINARY, b"\x80")),
+        wire.FramesToClient(6, reply),
+        wire.MessagesFromClient(5, [REQUEST]),
         wire.ClientDetached(5, 1000),
     ):
         assert not link.take(wire.encode(left))
     assert (bookmark.unanswered, sink.waiting_bytes) == ({7: REQUEST}, 0)
-    assert link.take(wire.encode(wire.ClientFrames(5, reply)))
+    assert link.take(wire.encode(wire.FramesToClient(5, reply)))
     assert (bookmark.unanswered, sink.take_frames()) == ({}, reply)
     sink.is_slow = True
-    assert not link.take(wire.encode(wire.ClientFrames(5, reply)))
+    assert not link.take(wire.encode(wire.FramesToClient(5, reply)))
 
 
 def test_a_relay_to_a_room_elsewhere_is_no_matter_of_python(monkeypatch: pytest.MonkeyPatch) -> None:

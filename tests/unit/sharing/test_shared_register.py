@@ -77,7 +77,7 @@ def test_two_sides_of_a_partition_agree_on_the_later_change_however_their_clocks
 
 def test_an_entry_of_a_kind_that_only_a_later_release_has_is_kept_for_it(cluster: Cluster) -> None:
     register(cluster, "a").put("pipeline", "x", b"?")
-    message = wire.EntryRecords([b"\xc1", wire.encode({"kind": "room", "id": "y", "version": 1, "colour": "red"})])
+    message = wire.RoomSetupRecords([b"\xc1", wire.encode({"kind": "room", "id": "y", "version": 1, "colour": "red"})])
     cluster.nodes["b"].router.received(cluster.nodes["a"].member, [wire.encode(message)])
     cluster.advance(0.1)
     assert {register(cluster, name).get("pipeline", "x").body for name in NODES} == {b"?"}

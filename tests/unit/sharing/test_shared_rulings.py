@@ -14,7 +14,7 @@ from palaver.protocol.close_codes import CloseCode
 from palaver.protocol.errors import ProtocolError
 from palaver.sharing import wire
 from palaver.sharing.records import SYNC_SECONDS
-from palaver.signaling.administration import OPERATOR, Administration
+from palaver.signaling.administration import OPERATOR, ModerationService
 from palaver.signaling.bans import BanRecord
 
 NODES = "abcde"
@@ -25,7 +25,7 @@ def cluster() -> Cluster:
     return Cluster(*NODES)
 
 
-def operator(cluster: Cluster, node: str) -> Administration:
+def operator(cluster: Cluster, node: str) -> ModerationService:
     return cluster.nodes[node].plane.administration
 
 

@@ -13,7 +13,7 @@ from harness.takeover import FAULTS, KNOWN, Takeover, drain
 from palaver.protocol.methods.media_control import MuteTarget
 from palaver.rooms.room import RoomLock
 from palaver.signaling.administration import OPERATOR, mute_as
-from palaver.signaling.ports import MediaEvents
+from palaver.signaling.ports import MediaEventListener
 
 TRACK = {"transport": "t", "kind": "audio", "source": "microphone"}
 
@@ -239,7 +239,7 @@ def test_nodes_that_drain_one_after_the_other_close_no_socket_of_others(millisec
 
 
 class Slow(Cluster):
-    def engine_at(self, name: str, events: MediaEvents) -> Any:
+    def engine_at(self, name: str, events: MediaEventListener) -> Any:
         return SlowMedia()
 
 

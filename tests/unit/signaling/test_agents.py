@@ -11,7 +11,7 @@ from harness.plane import Client, Refusal, Stage
 from harness.settings import KEY_ID, SECRET, node_settings
 from palaver.node.agents import AgentDispatcher
 from palaver.rooms.jobs import JOIN_SECONDS, MAX_MESSAGE_BYTES, PARTICIPANT_AGENT, PUBLISHER_AGENT, ROOM_AGENT, Job
-from palaver.rooms.room import RoomPreset
+from palaver.rooms.room import PreparedRoomSettings
 from palaver.server import make_token
 from palaver.settings import LiveSettings, Settings
 
@@ -205,7 +205,7 @@ def test_an_agent_that_fails_again_and_again_is_started_less_often(office: Offic
 
 
 def test_an_agent_alone_does_not_keep_a_room_open(office: Office) -> None:
-    room = office.plane.prepared.open("later", RoomPreset(), 5.0)
+    room = office.plane.prepared.open("later", PreparedRoomSettings(), 5.0)
     office.plane.sessions.request_agent(room, "helper")
     ann = office.worker("ann")
     office.run(0.1)
@@ -219,7 +219,7 @@ def test_an_agent_alone_does_not_keep_a_room_open(office: Office) -> None:
 
 def test_a_caller_stays_in_a_room_that_has_opened_for_a_dismissed_agent(office: Office) -> None:
     sessions = office.plane.sessions
-    room = office.plane.prepared.open("later", RoomPreset(empty_seconds=9.0), 5.0)
+    room = office.plane.prepared.open("later", PreparedRoomSettings(empty_seconds=9.0), 5.0)
     sessions.end_job(room, sessions.request_agent(room, "helper").id, "dismissed")
     caller = office.connect()
     caller.join("later", token=office.token("caller"))

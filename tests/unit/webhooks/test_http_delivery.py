@@ -11,7 +11,7 @@ from hypothesis import strategies as st
 
 from palaver.settings import WebhookSettings
 from palaver.webhooks import delivery
-from palaver.webhooks.http_delivery import MAX_RETRY_AFTER_SECONDS, HttpDelivery, parse_retry_after
+from palaver.webhooks.http_delivery import MAX_RETRY_AFTER_SECONDS, HttpEventSender, parse_retry_after
 
 NOW = 1_800_000_000.0
 
@@ -55,7 +55,7 @@ async def test_each_answer_decides_which_signature_comes_next(answers: list[int]
     async def body(number: int) -> bytes:
         return b"{}"
 
-    deliverer = HttpDelivery(
+    deliverer = HttpEventSender(
         url="http://a",
         name="a",
         settings=WebhookSettings(),
@@ -88,7 +88,7 @@ async def test_a_rest_that_ends_while_the_process_waits_for_a_processor_ends(mon
         arrived.set()
         return 200, ""
 
-    deliverer = HttpDelivery(
+    deliverer = HttpEventSender(
         url="http://a", name="a", settings=WebhookSettings(), body=body, settle=lambda _: None, sign=lambda _: ["bare"]
     )
     deliverer._post = post  # type: ignore[method-assign]

@@ -88,11 +88,11 @@ CreateToken = Callable[..., str]
 """Function that returns an agent's token for an identity, a room and further grants, or raises LookupError."""
 
 
-class Conversation(Result):
+class ChatHistoryResult(Result):
     messages: list[ChatMessage]
 
 
-class AcceptedOffer(Result):
+class AcceptedJobOffer(Result):
     number: int = 0
     """Serial number of the job offer that the job's current agent accepted, or 0 if no agent of the job is in the room.
 
@@ -113,24 +113,24 @@ class AgentWorkerDoor:
         self._create_token = create_token
         self.operations = (
             Operation("GET", "/v1/rooms/{room}/agents/{job}/chat", "getAgentChat",
-                      "Get the conversation of an agent.", self._show_chat, Conversation),
+                      "Get the conversation of an agent.", self._show_chat, ChatHistoryResult),
             Operation("GET", "/v1/rooms/{room}/agents/{job}/seat", "getAgentSeat",
-                      "Get the offer whose agent has the seat of a job.", self._show_seat, AcceptedOffer),
+                      "Get the offer whose agent has the seat of a job.", self._show_seat, AcceptedJobOffer),
         )  # fmt: skip
         """Internal admin operations with which other nodes ask a room's owner for a job's conversation and its current agent."""
 
     def routes(self) -> list[web.RouteDef]:
         return [web.get("/agent", self._serve)]
 
-    def _show_chat(self, call: OperationCall) -> Conversation:
+    def _show_chat(self, call: OperationCall) -> ChatHistoryResult:
         room = self._rooms.get(call.path["room"])
         job = None if room is None else room.jobs.get(call.path["job"])
-        return Conversation([] if job is None else job.chat)
+        return ChatHistoryResult([] if job is None else job.chat)
 
-    def _show_seat(self, call: OperationCall) -> AcceptedOffer:
+    def _show_seat(self, call: OperationCall) -> AcceptedJobOffer:
         room = self._rooms.get(call.path["room"])
         seat = None if room is None else room.participants.get(room.peer_of.get(call.path["job"], ""))
-        return AcceptedOffer(0 if seat is None or seat.session.claims is None else seat.session.claims.job)
+        return AcceptedJobOffer(0 if seat is None or seat.session.claims is None else seat.session.claims.job)
 
     async def _serve(self, request: web.Request) -> web.StreamResponse:
         refusal = self._gateway.capacity_refusal(address_of(self._gateway, request))
@@ -389,14 +389,14 @@ class AgentWorker:
     async def _find_holder(self, room: str, job: str) -> int:
         """Ask the room's owner for the serial number of the offer that the job's current agent accepted. Return 0 if unknown."""
         try:
-            return (await self._admin("getAgentSeat", AcceptedOffer, room=room, job=job)).number
+            return (await self._admin("getAgentSeat", AcceptedJobOffer, room=room, job=job)).number
         except TwirpError:
             return 0
 
     async def _find_chat(self, room: str, job: str) -> list[ChatMessage]:
         """Fetch the conversation of a job's previous agents from the node that owns the room. Return [] on failure."""
         try:
-            return (await self._admin("getAgentChat", Conversation, room=room, job=job)).messages
+            return (await self._admin("getAgentChat", ChatHistoryResult, room=room, job=job)).messages
         except TwirpError as error:
             log.warning("an agent starts without the conversation so far: %s", error, extra={"job": job})
             return []

@@ -33,7 +33,7 @@ ATTEMPT_STEP: Final = 1_000_000
 agent's packets as duplicates."""
 
 
-class DataPackets:
+class DataPacketRouter:
     """Router of LiveKit's data packets between the clients' data channels, in rooms that this node owns (DataChannelHandler)."""
 
     LABELS: Final = (RELIABLE, LOSSY)

@@ -11,7 +11,7 @@ from aiohttp import web
 
 from palaver.doors.client import InProcessClient, RequestRefused
 from palaver.doors.livekit.agent_worker import report_agent
-from palaver.doors.livekit.data_packets import DataPackets
+from palaver.doors.livekit.data_packets import DataPacketRouter
 from palaver.doors.livekit.join_request import BadJoinRequest, read_join_request
 from palaver.doors.livekit.participant import LiveKitParticipant
 from palaver.doors.livekit.seat import split_seat
@@ -36,7 +36,7 @@ class LiveKitDoor:
 
     def __init__(self, gateway: ClientGateway, plane: SignalingPlane) -> None:
         self._gateway = gateway
-        packets = DataPackets(plane.messages.send_message)
+        packets = DataPacketRouter(plane.messages.send_message)
         plane.media_reports.data_handlers |= dict.fromkeys(packets.LABELS, packets)
         plane.sessions.message_listeners.append(packets.send)
 

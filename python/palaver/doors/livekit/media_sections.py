@@ -49,7 +49,7 @@ class SubscribedTrack(NamedTuple):
         return f"{participant_sid(self.peer)}|{self.sync_group or self.sid}"
 
 
-class NeededSections(NamedTuple):
+class MissingSectionCounts(NamedTuple):
     """Numbers of audio and video sections that the client's next SDP offer must add in order to receive more tracks."""
 
     audio: int
@@ -127,7 +127,7 @@ def name_tracks(sdp: str, tracks: Mapping[str, SubscribedTrack]) -> str:
     return "".join(named)
 
 
-class ReceivingSections:
+class SubscriberSectionMap:
     """Assignment of received producers to a client's media sections. Detects when the client's SDP is out of date.
 
     Call `assign` and `release` when a consumer is created or closed, `answer` for each negotiation, and `needed` afterwards.
@@ -179,7 +179,7 @@ class ReceivingSections:
         self._may_request = True
         return self._shown
 
-    def needed(self, kind_of: Callable[[str], str]) -> NeededSections | None:
+    def needed(self, kind_of: Callable[[str], str]) -> MissingSectionCounts | None:
         """Return the sections that the next offer must add, or None if no offer is needed or one is already requested."""
         if not self._may_request:
             return None
@@ -189,7 +189,7 @@ class ReceivingSections:
             return None
         self._requested += missing
         self._may_request = False
-        return NeededSections(missing["audio"], missing["video"])
+        return MissingSectionCounts(missing["audio"], missing["video"])
 
     def _current(self) -> dict[str, str]:
         return {mid: producer for producer, mid in self.assigned.items() if mid is not None}

@@ -21,8 +21,8 @@ from palaver.doors.client import InProcessClient, RequestRefused
 from palaver.doors.livekit.ids import participant_sid, producer_of, track_sid
 from palaver.doors.livekit.media_sections import (
     PublishedTrack,
-    ReceivingSections,
     SubscribedTrack,
+    SubscriberSectionMap,
     first_tracks,
     name_tracks,
     receiving_sections,
@@ -115,7 +115,7 @@ class LiveKitParticipant:
     def __init__(self, gateway: ClientGateway, socket: SignalSocket, request: web.Request) -> None:
         self.client = InProcessClient(gateway, self, request)
         self._socket = socket
-        self._sections = ReceivingSections()
+        self._sections = SubscriberSectionMap()
         self._subscriber: SubscriberConnection | None = None
         """Subscriber peer connection, or None if the client publishes and receives on one peer connection."""
         if request.path == "/rtc":  # clients of /rtc/v1 use one peer connection

@@ -11,7 +11,7 @@ from typing import Final
 from livekit.protocol.rtc import SessionDescription, SignalResponse
 
 from palaver.doors.client import InProcessClient, RequestRefused
-from palaver.doors.livekit.media_sections import ReceivingSections, SubscribedTrack, name_tracks
+from palaver.doors.livekit.media_sections import SubscribedTrack, SubscriberSectionMap, name_tracks
 from palaver.protocol.methods.session import Empty
 from palaver.protocol.methods.transport import RequestOffer, RequestOfferResult, SdpAnswer
 from palaver.protocol.types import Restart
@@ -35,7 +35,7 @@ class SubscriberConnection:
     def __init__(
         self,
         client: InProcessClient,
-        sections: ReceivingSections,
+        sections: SubscriberSectionMap,
         tracks_of: Callable[[Mapping[str, str]], dict[str, SubscribedTrack]],
         send: Callable[[SignalResponse], None],
     ) -> None:

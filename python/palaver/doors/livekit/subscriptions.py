@@ -12,7 +12,7 @@ from livekit.protocol.models import VideoQuality
 
 from palaver.doors.client import InProcessClient, RequestRefused
 from palaver.doors.livekit.ids import producer_of
-from palaver.doors.livekit.media_sections import ReceivingSections
+from palaver.doors.livekit.media_sections import SubscriberSectionMap
 from palaver.doors.livekit.room_view import RoomView
 from palaver.protocol.methods.consumer import (
     MAX_CONSUMERS_PER_REQUEST,
@@ -45,7 +45,7 @@ class Subscriptions:
         self,
         client: InProcessClient,
         view: RoomView,
-        sections: ReceivingSections,
+        sections: SubscriberSectionMap,
         *,
         transport: str,
         auto_subscribe: bool,

@@ -14,7 +14,7 @@ from typing import Final, Literal
 
 from palaver.core import CoreError
 from palaver.links.nats.handshake import Greeting
-from palaver.links.port import MAX_MESSAGE_BYTES, MAX_SILENT_HEARTBEATS, LinkTraffic, NodeIncarnation
+from palaver.links.port import MAX_MESSAGE_BYTES, MAX_SILENT_HEARTBEATS, LinkTrafficStats, NodeIncarnation
 
 HEADER: Final = Struct("<QQQ")
 """Packet header: link id, packet number, and number of bytes received in the other direction."""
@@ -86,8 +86,8 @@ class NatsLink:
         self._since = time.time()
         self._messages_in = self._messages_out = 0
 
-    def figures(self) -> LinkTraffic:
-        return LinkTraffic(
+    def figures(self) -> LinkTrafficStats:
+        return LinkTrafficStats(
             self.member, self._since, self._received, self._sent, self._messages_in, self._messages_out, self.waiting
         )
 

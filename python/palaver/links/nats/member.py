@@ -29,7 +29,7 @@ MAX_BANS: Final = 65_536
 """Maximum number of bans, equal to the maximum number of members in the gossip engine."""
 
 
-class NatsAuthorityNotices:
+class AuthorityNoticeReceiver:
     """Receiver of the authority's signed updates (keys, admission tickets, bans) in a cluster over NATS.
 
     Verifies the updates, and stores the bans on disk.
@@ -87,7 +87,7 @@ class NatsAuthorityNotices:
 log = logging.getLogger(__name__)
 
 
-class NatsMember:
+class NatsMembership:
     """Membership of a node in a cluster over NATS. Takes the place of ClusterMember, which uses gossip."""
 
     may_know_others = True
@@ -108,7 +108,7 @@ class NatsMember:
         self._directory = directory
         self._watchers: list[Callable[[events.Event], None]] = []
         self._roster = NatsRoster(self._notify_watchers)
-        self._notices = NatsAuthorityNotices(self.keeper, directory)
+        self._notices = AuthorityNoticeReceiver(self.keeper, directory)
         self._links: NatsLinks | None = None
 
     @property

@@ -11,7 +11,7 @@ from palaver.protocol.types import Count, Kind, Name, Params, Result
 MAX_CONSUMERS_PER_REQUEST: Final = 200
 
 
-class NewConsumer(Params):
+class ConsumerOptions(Params):
     producer: Name | None = None
     transport: Name | None = None
     id: Name | None = None
@@ -24,11 +24,11 @@ class NewConsumer(Params):
     ] = True
 
 
-class ConsumerItem(NewConsumer):
+class ConsumerItem(ConsumerOptions):
     producer: Name
 
 
-class CreateConsumer(NewConsumer):
+class CreateConsumer(ConsumerOptions):
     items: Annotated[list[ConsumerItem], Meta(min_length=1, max_length=MAX_CONSUMERS_PER_REQUEST)] | None = None
 
 

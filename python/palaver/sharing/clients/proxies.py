@@ -18,7 +18,7 @@ from palaver.protocol.close_codes import CloseCode
 from palaver.protocol.codec import JSON, MSGPACK, split_frames
 from palaver.protocol.errors import ProtocolError, Retry
 from palaver.sharing import wire
-from palaver.sharing.client_links import ClientLinks
+from palaver.sharing.client_links import ClientTrafficLinks
 from palaver.sharing.clients.resume_point import ResumePoint
 from palaver.sharing.ownership import Ownership
 from palaver.signaling.message_handler import SignalingMessageHandler
@@ -102,7 +102,7 @@ class ClientProxies:
         self,
         *,
         links: Links,
-        client_links: ClientLinks,
+        client_links: ClientTrafficLinks,
         ownership: Ownership,
         signaling: SignalingMessageHandler,
         soon: CallSoon,
@@ -203,7 +203,7 @@ class ClientProxies:
             return
         for message in messages:
             proxy.resume_point.record_request(message)
-        wire.send(self._links, proxy.owner, wire.ClientMessages(connection.id, messages))
+        wire.send(self._links, proxy.owner, wire.MessagesFromClient(connection.id, messages))
 
     def disconnected(self, connection: Connection, code: int) -> None:
         proxy = self._proxies.get(connection.id)

@@ -12,7 +12,7 @@ from palaver.protocol.close_codes import CloseCode
 from palaver.protocol.codec import BINARY, TEXT, data_frame
 from palaver.rooms.room import Room
 from palaver.sharing import wire
-from palaver.sharing.client_links import ClientLinks
+from palaver.sharing.client_links import ClientTrafficLinks
 from palaver.signaling.message_handler import SignalingMessageHandler
 from palaver.signaling.ports import FastPathHandler
 
@@ -87,7 +87,7 @@ class RemoteClient(Outbox):
         if self.waiting_bytes <= wire.PIECE_BYTES:
             self._link.tell(self.number, self)
         while self.waiting_bytes:
-            wire.send(self._links, self.home, wire.ClientFrames(self.number, self.take_frames()))
+            wire.send(self._links, self.home, wire.FramesToClient(self.number, self.take_frames()))
         if self._final_message is not None:
             self._links.send(self.home, wire.encode(self._final_message))
             self._final_message = None
@@ -129,7 +129,7 @@ class RemoteClients:
         self,
         *,
         links: Links,
-        client_links: ClientLinks,
+        client_links: ClientTrafficLinks,
         signaling: SignalingMessageHandler,
         soon: CallSoon,
         next_id: Callable[[], int],

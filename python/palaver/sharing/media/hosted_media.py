@@ -15,7 +15,7 @@ from palaver.rooms.participant import LOSSY_CHANNEL
 from palaver.sharing import wire
 from palaver.sharing.media.rpc import COMMANDS, EVENTS, room_of
 from palaver.signaling.plane import SignalingPlane
-from palaver.signaling.ports import BadSdp, MediaEvents, MediaNode, MediaUnavailable, TransportHandle
+from palaver.signaling.ports import BadSdp, MediaEventListener, MediaNode, MediaUnavailable, TransportHandle
 
 log = logging.getLogger(__name__)
 
@@ -28,8 +28,8 @@ client sends at the maximum rate."""
 MESSAGE_OVERHEAD_BYTES: Final = 100
 """Size that is counted for each buffered message in addition to its payload, in bytes. Bounds the memory for tiny messages."""
 
-EngineFactory = Callable[[MediaEvents], MediaNode | None]
-"""Function that creates this node's media engine, or returns None if there is none. The engine reports to the MediaEvents."""
+EngineFactory = Callable[[MediaEventListener], MediaNode | None]
+"""Function that creates this node's media engine, or returns None if there is none. The engine reports to the given listener."""
 
 
 class _HostedRoom(Struct):
@@ -50,14 +50,14 @@ class _BufferedData(Struct):
     size: int = 0
 
 
-class HostedMedia:
+class MediaRpcServer:
     """Server side of RemoteMediaNode: runs the commands of other nodes on this node's media engine, and sends them its events.
 
     `begin` must be called once there are links. Events about rooms that this node `owns` go to its own signaling.
     """
 
     def __init__(self, later: CallLater, soon: CallSoon, owns: Callable[[str], bool], engine: EngineFactory) -> None:
-        self.engine = engine(cast("MediaEvents", self))
+        self.engine = engine(cast("MediaEventListener", self))
         self._later = later
         self._soon = soon
         self._owns = owns
@@ -75,7 +75,7 @@ class HostedMedia:
 
     # --- from a room's owner ---
 
-    def handle_call(self, member: NodeIncarnation, message: wire.MediaCall) -> None:
+    def handle_call(self, member: NodeIncarnation, message: wire.MediaRpcRequest) -> None:
         signature = COMMANDS.get(message.method)
         call = None if signature is None else signature.decode(message.arguments)
         hosted = None if call is None else self._room_for(member, message)
@@ -92,7 +92,7 @@ class HostedMedia:
             if message.method == "keep_only":
                 self._deliver_soon(message.room)
 
-    def _room_for(self, member: NodeIncarnation, message: wire.MediaCall) -> _HostedRoom | None:
+    def _room_for(self, member: NodeIncarnation, message: wire.MediaRpcRequest) -> _HostedRoom | None:
         """Return the hosted room that a command is for, or None if the sender must not control the room's media.
 
         A new owner continues existing media by sending the resynchronization command `keep_only` first. Any other first command
@@ -127,10 +127,10 @@ class HostedMedia:
         except MediaUnavailable as error:
             log.info("the media node did not carry out a command: %s", error, extra={"verb": method})
 
-    async def _call_and_reply(self, member: NodeIncarnation, message: wire.MediaCall, call: Struct) -> None:
+    async def _call_and_reply(self, member: NodeIncarnation, message: wire.MediaRpcRequest, call: Struct) -> None:
         try:
             value = await self._plane.within(getattr(self.engine, message.method)(*astuple(call)))
-            result = wire.MediaResult(message.number, wire.encode(value))
+            result = wire.MediaRpcReply(message.number, wire.encode(value))
         except (BadSdp, MediaUnavailable) as error:
             result = _error_result(message, error)
         except TimeoutError:
@@ -232,5 +232,5 @@ class HostedMedia:
         self._soon(partial(self._soon, deliver))
 
 
-def _error_result(call: wire.MediaCall, error: Exception) -> wire.MediaResult:
-    return wire.MediaResult(call.number, b"", type(error).__name__, str(error), getattr(error, "line", None))
+def _error_result(call: wire.MediaRpcRequest, error: Exception) -> wire.MediaRpcReply:
+    return wire.MediaRpcReply(call.number, b"", type(error).__name__, str(error), getattr(error, "line", None))

@@ -10,7 +10,7 @@ from msgspec.structs import astuple
 from palaver.links.port import CallLater, Links, NodeIncarnation
 from palaver.sharing import wire
 from palaver.sharing.clients.remote_clients import RemoteClient
-from palaver.sharing.media.hosted_media import HostedMedia
+from palaver.sharing.media.hosted_media import MediaRpcServer
 from palaver.sharing.media.remote_media_node import FutureLike, RemoteMediaNode
 from palaver.sharing.media.rpc import EVENTS, room_of
 from palaver.sharing.ownership import Ownership
@@ -37,7 +37,7 @@ class MediaNodes:
         links: Links,
         ownership: Ownership,
         plane: SignalingPlane,
-        hosted_media: HostedMedia,
+        hosted_media: MediaRpcServer,
         later: CallLater,
         promise: Callable[[], FutureLike],
     ) -> None:
@@ -162,7 +162,7 @@ class MediaNodes:
 
     # --- messages from media nodes ---
 
-    def handle_result(self, member: NodeIncarnation, message: wire.MediaResult) -> None:
+    def handle_result(self, member: NodeIncarnation, message: wire.MediaRpcReply) -> None:
         if member in self._remote_nodes:
             self._remote_nodes[member].handle_result(message)
 

@@ -1,4 +1,4 @@
-"""Media node in another process: the interface MediaNode over a link. HostedMedia is the other end."""
+"""Media node in another process: the interface MediaNode over a link. MediaRpcServer is the other end."""
 
 from __future__ import annotations
 
@@ -14,7 +14,7 @@ from msgspec import Struct
 from palaver.links.port import Links, NodeIncarnation
 from palaver.sharing import wire
 from palaver.sharing.media.rpc import COMMANDS, room_of
-from palaver.sharing.media.sections import RoomSections
+from palaver.sharing.media.sections import RoomSectionAllocator
 from palaver.signaling.ports import (
     BadSdp,
     CodecUnsupported,
@@ -64,7 +64,7 @@ class RemoteMediaNode:
         self._numbers = count(1)
         self._pending: dict[int, tuple[FutureLike, str, Struct]] = {}
         """Commands without an answer so far, by number."""
-        self._sections: defaultdict[str, RoomSections] = defaultdict(RoomSections)
+        self._sections: defaultdict[str, RoomSectionAllocator] = defaultdict(RoomSectionAllocator)
         """Predicted assignment of consumers to SDP media sections, by room."""
 
     def __getattr__(self, method: str) -> Callable[..., Any]:
@@ -139,12 +139,12 @@ class RemoteMediaNode:
         if answer is not None:
             number = next(self._numbers)
             self._pending[number] = answer, method, call
-        message = wire.MediaCall(room, self._term_of(room), method, wire.encode(call), number)
+        message = wire.MediaRpcRequest(room, self._term_of(room), method, wire.encode(call), number)
         wire.send(self._links, self.member, message)
 
     # --- answers ---
 
-    def handle_result(self, message: wire.MediaResult) -> None:
+    def handle_result(self, message: wire.MediaRpcReply) -> None:
         promise, method, _ = self._pending.pop(message.number, (None, "", None))
         if promise is None or promise.done():
             return
@@ -168,6 +168,6 @@ class RemoteMediaNode:
                 promise.set_exception(MediaUnavailable("the connection to the media node was lost"))
 
 
-def _error(message: wire.MediaResult) -> Exception:
+def _error(message: wire.MediaRpcReply) -> Exception:
     kind = ERROR_CLASSES.get(message.error, MediaUnavailable)
     return kind(message.error_message, message.line) if issubclass(kind, BadSdp) else kind(message.error_message)

@@ -1,4 +1,4 @@
-"""Remote procedure calls for the interfaces MediaNode and MediaEvents.
+"""Remote procedure calls for the interfaces MediaNode and MediaEventListener.
 
 The type annotations of the interfaces define the encoding, so new methods need no code here. Nodes of earlier releases
 ignore methods that they do not know.
@@ -12,7 +12,7 @@ from typing import Any, Final, get_type_hints
 import msgspec
 from msgspec import Struct
 
-from palaver.signaling.ports import MediaEvents, MediaNode, TransportHandle
+from palaver.signaling.ports import MediaEventListener, MediaNode, TransportHandle
 
 
 class MethodSignature(Struct, frozen=True):
@@ -48,7 +48,7 @@ def method_signatures(interface: type) -> dict[str, MethodSignature]:
 
 
 COMMANDS: Final = method_signatures(MediaNode)
-EVENTS: Final = method_signatures(MediaEvents)
+EVENTS: Final = method_signatures(MediaEventListener)
 
 
 def room_of(call: Struct) -> str:

@@ -59,7 +59,7 @@ class TransportSections:
         return find_section(kind, sync_group, self._sections, self._streams, groups_by_mid)
 
 
-class RoomSections:
+class RoomSectionAllocator:
     """Assignment of consumers to SDP media sections, for all transports of one room."""
 
     def __init__(self) -> None:

@@ -22,7 +22,7 @@ from palaver.rooms import replica
 from palaver.rooms.room import Room
 from palaver.rooms.session_manager import SessionManager
 from palaver.sharing import wire
-from palaver.sharing.client_links import ClientLinks
+from palaver.sharing.client_links import ClientTrafficLinks
 from palaver.signaling.message import RateLimiter
 
 log = logging.getLogger(__name__)
@@ -65,7 +65,7 @@ class PendingConfirmations:
         for successor, callbacks in by_successor.items():
             self._last_number += 1
             self._sent.setdefault(successor, {})[self._last_number] = callbacks
-            self._links.send(successor, wire.encode(wire.ConfirmationRequest(self._last_number)))
+            self._links.send(successor, wire.encode(wire.ReplicationAckRequest(self._last_number)))
 
     def handle_confirmation(self, successor: NodeIncarnation, number: int) -> None:
         for _, confirmed in self._sent.get(successor, {}).pop(number, ()):
@@ -110,7 +110,7 @@ class ReplicaSender:
         self,
         *,
         links: Links,
-        client_links: ClientLinks,
+        client_links: ClientTrafficLinks,
         sessions: SessionManager,
         clock: Callable[[], float],
         soon: CallSoon,

@@ -7,7 +7,7 @@ from collections.abc import Mapping
 from palaver.protocol.errors import ProtocolError
 from palaver.protocol.methods.agent import ReportAgent
 from palaver.protocol.methods.session import EMPTY, Empty
-from palaver.rooms.jobs import AgentReport
+from palaver.rooms.jobs import AgentHeartbeat
 from palaver.rooms.session_manager import SessionManager
 from palaver.signaling.message import Message
 from palaver.signaling.router import HandlerMethod
@@ -37,5 +37,5 @@ class AgentHandler:
             self._sessions.acknowledge(message.session, params.seq_seen)
         message.work = len(params.offers)
         offers = {offer.job: offer for offer in params.offers}
-        participant.report = AgentReport(message.now, params.jobs, params.free, offers=offers)
+        participant.report = AgentHeartbeat(message.now, params.jobs, params.free, offers=offers)
         return EMPTY

@@ -26,10 +26,17 @@ from palaver.signaling.admission import RefusedJoins, require_grant, require_mod
 from palaver.signaling.bans import BanStore
 from palaver.signaling.invitations import Invitations
 from palaver.signaling.media import StreamRouter
-from palaver.signaling.message import Caller, Message
-from palaver.signaling.ports import KeyRefreshPending, RemoteRoomQuery
+from palaver.signaling.message import ClientConnectionState, Message
+from palaver.signaling.ports import KeyRefreshPending, QueryNeedsOwnerError
 from palaver.signaling.router import HandlerMethod
-from palaver.signaling.tokens import ACCEPTED, TokenExpiry, TokenStatistics, TokenTimeError, TokenVerifier, UnknownKey
+from palaver.signaling.tokens import (
+    ACCEPTED,
+    TokenExpiryManager,
+    TokenStatistics,
+    TokenTimeError,
+    TokenVerifier,
+    UnknownKey,
+)
 
 log = logging.getLogger(__name__)
 
@@ -80,7 +87,7 @@ class AuthHandler:
         self._clock = clock
         self._wall = wall
         self._is_here = is_here
-        self.token_expiry = TokenExpiry(
+        self.token_expiry = TokenExpiryManager(
             verifier=verifier,
             sessions=sessions,
             settings=settings,
@@ -103,7 +110,7 @@ class AuthHandler:
     # --- shared with SessionHandler ---
 
     def authenticate_handshake(
-        self, caller: Caller, bearer: str, spawn: Callable[[Coroutine[Any, Any, None]], None]
+        self, caller: ClientConnectionState, bearer: str, spawn: Callable[[Coroutine[Any, Any, None]], None]
     ) -> None:
         """Authenticate a client by the token from the handshake. Close the connection if the token is invalid."""
         try:
@@ -116,7 +123,7 @@ class AuthHandler:
 
     async def _authenticate_later(
         self,
-        caller: Caller,
+        caller: ClientConnectionState,
         bearer: str,
         spawn: Callable[[Coroutine[Any, Any, None]], None],
         pending: KeyRefreshPending,
@@ -150,7 +157,9 @@ class AuthHandler:
             raise ProtocolError("forbidden", "a new token must have the same identity as the session")
         return claims
 
-    def assign_claims(self, caller: Caller, claims: Claims, decision: ClaimOverrides | None = None) -> None:
+    def assign_claims(
+        self, caller: ClientConnectionState, claims: Claims, decision: ClaimOverrides | None = None
+    ) -> None:
         """Assign verified claims to the caller's session. `decision` contains overrides by the application's server."""
         session = caller.session
         caller.is_forwarded = False
@@ -249,7 +258,7 @@ class AuthHandler:
         if participant is not None and session.room_id == room and participant.identity == claims.identity:
             return participant.role
         if room and not self._is_here(room):
-            raise RemoteRoomQuery(room)
+            raise QueryNeedsOwnerError(room)
         return self._sessions.role_at(room, claims)
 
     def refresh(self, message: Message, params: RefreshToken) -> RefreshTokenResult:
@@ -280,7 +289,7 @@ class AuthHandler:
 
     # --- verification ---
 
-    def _verify(self, token: str, caller: Caller | None = None) -> Claims:
+    def _verify(self, token: str, caller: ClientConnectionState | None = None) -> Claims:
         """Return the claims of a valid token or invitation code.
 
         Raise ProtocolError, or KeyRefreshPending if the token's key is unknown and the issuers' key sets are being fetched again.

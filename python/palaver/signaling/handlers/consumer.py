@@ -11,11 +11,11 @@ from palaver.protocol.errors import ProtocolError
 from palaver.protocol.methods.consumer import (
     ByIds,
     ConsumerItem,
+    ConsumerOptions,
     CreateConsumer,
     CreateConsumerResult,
     CreateConsumersResult,
     Layers,
-    NewConsumer,
     PreferredLayers,
     PreferredLayersResult,
 )
@@ -68,7 +68,7 @@ class ConsumerHandler:
         except ProtocolError as error:
             return {"error": error.body()}
 
-    def _create(self, room: Room, participant: Participant, item: NewConsumer) -> CreateConsumerResult:
+    def _create(self, room: Room, participant: Participant, item: ConsumerOptions) -> CreateConsumerResult:
         if item.producer is None:
             raise ProtocolError("invalid_params", "specify a producer, or several in items", path="$.producer")
         if item.transport is None:

@@ -23,7 +23,7 @@ from palaver.rooms.participant import Participant
 from palaver.rooms.room import Room
 from palaver.rooms.session_manager import SessionManager
 from palaver.settings import LiveSettings
-from palaver.signaling.administration import Administration, caller_as_moderator, participant_as_principal
+from palaver.signaling.administration import ModerationService, caller_as_moderator, participant_as_principal
 from palaver.signaling.admission import (
     check_data,
     check_retention,
@@ -40,7 +40,7 @@ class ConversationHandler:
     """Handler of `sendMessage`, `updatePeer` and `updateRoom`."""
 
     sessions: SessionManager
-    administration: Administration
+    administration: ModerationService
     wall: Callable[[], float]
     settings: LiveSettings
 

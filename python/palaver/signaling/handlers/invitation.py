@@ -14,13 +14,13 @@ from palaver.protocol.methods.invitation import (
     ListInvitations,
     RevokeInvitation,
 )
-from palaver.signaling.administration import Administration, caller_as_moderator
+from palaver.signaling.administration import ModerationService, caller_as_moderator
 from palaver.signaling.message import Message
 from palaver.signaling.router import HandlerMethod
 
 
 class InvitationHandler:
-    def __init__(self, administration: Administration) -> None:
+    def __init__(self, administration: ModerationService) -> None:
         self._administration = administration
         self._invitations = administration.invitations
 

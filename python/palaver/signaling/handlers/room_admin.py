@@ -15,13 +15,13 @@ from palaver.protocol.methods.room_admin import (
 )
 from palaver.rooms.participant import request_key
 from palaver.rooms.room import Room, RoomLock, new_lock
-from palaver.signaling.administration import Administration, caller_as_moderator
+from palaver.signaling.administration import ModerationService, caller_as_moderator
 from palaver.signaling.message import Message, apply_idempotently
 from palaver.signaling.router import HandlerMethod
 
 
 class RoomAdminHandler:
-    def __init__(self, administration: Administration) -> None:
+    def __init__(self, administration: ModerationService) -> None:
         self._administration = administration
 
     @property

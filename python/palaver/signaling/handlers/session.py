@@ -34,7 +34,7 @@ from palaver.protocol.methods.session import (
 from palaver.rooms.jobs import find_agent, has_agent, list_missed_messages
 from palaver.rooms.participant import Participant, Producer
 from palaver.rooms.rights import ClaimOverrides, Claims, is_moderator
-from palaver.rooms.room import Room, RoomLock, RoomPreset
+from palaver.rooms.room import PreparedRoomSettings, Room, RoomLock
 from palaver.rooms.session_manager import JoinRequest, SessionManager
 from palaver.settings import LiveSettings
 from palaver.signaling.admission import (
@@ -47,11 +47,11 @@ from palaver.signaling.admission import (
 from palaver.signaling.bans import BanStore
 from palaver.signaling.invitations import Invitations
 from palaver.signaling.media import MediaNegotiator, ProducerManager, StreamRouter
-from palaver.signaling.message import NO_NODES, Caller, Message
+from palaver.signaling.message import NO_NODES, ClientConnectionState, Message
 from palaver.signaling.ports import (
     JoinPolicy,
     MediaNode,
-    RemoteRoomQuery,
+    QueryNeedsOwnerError,
     RoomDirectory,
     RoomOwnedByOtherNode,
     TransportHandle,
@@ -74,7 +74,9 @@ class JoinAuthenticator(Protocol):
 
     def claims_of(self, message: Message, token: str | None) -> Claims: ...
 
-    def assign_claims(self, caller: Caller, claims: Claims, decision: ClaimOverrides | None = None) -> None: ...
+    def assign_claims(
+        self, caller: ClientConnectionState, claims: Claims, decision: ClaimOverrides | None = None
+    ) -> None: ...
 
     def check_rulings(self, claims: Claims, room: str | None) -> None: ...
 
@@ -100,7 +102,7 @@ class SessionHandler:
     is_here: Callable[[str], bool]
     join_policy: JoinPolicy | None
     node: str
-    plan_of: Callable[[str], RoomPreset | None]
+    plan_of: Callable[[str], PreparedRoomSettings | None]
     """Function that raises ProtocolError room_not_open or room_over for a prepared room outside its opening hours."""
     _joining: Counter[str] = field(default_factory=Counter, init=False)
     """Number of pending joins by identity, which wait for a media node or for the application's authorization."""
@@ -479,7 +481,7 @@ class SessionHandler:
         return result
 
     def _find_other_room(self, message: Message, id: str | None) -> Room:
-        """Return a room that the caller is not in. Raise ProtocolError, or RemoteRoomQuery if another node owns the room."""
+        """Return a room that the caller is not in. Raise ProtocolError, or QueryNeedsOwnerError if another node owns the room."""
         if id is None:
             raise ProtocolError("wrong_state", "join a room, or specify one")
         claims = message.session.claims
@@ -489,7 +491,7 @@ class SessionHandler:
         if id in self.sessions.rooms:
             return self.sessions.rooms[id]
         if not self.is_here(id):
-            raise RemoteRoomQuery(id)
+            raise QueryNeedsOwnerError(id)
         raise ProtocolError("not_found", "there is no such room")
 
 
