@@ -18,9 +18,9 @@ const MAX_SEGMENTS: usize = 64;
 const MAX_MESSAGE_BYTES: usize = 65_507;
 
 /// Datagrams to send, grouped into messages for the kernel.
-pub(crate) struct Batch<'a> {
+pub(crate) struct SendmmsgBatch<'a> {
     payloads: Vec<IoSlice<'a>>,
-    messages: Vec<Message>,
+    messages: Vec<SegmentedMessage>,
     is_ipv6: bool,
     /// Whether a message may contain several datagrams. `send` clears the flag if a network device cannot segment messages.
     pub(crate) can_segment: bool,
@@ -28,14 +28,14 @@ pub(crate) struct Batch<'a> {
 
 /// One `sendmmsg` message: consecutive datagrams with the same addresses. All have the same size, but the last one may be smaller.
 #[derive(Clone)]
-struct Message {
+struct SegmentedMessage {
     from: Option<IpAddr>,
     to: SocketAddr,
-    /// Positions of the datagrams in `Batch::payloads`.
+    /// Positions of the datagrams in `SendmmsgBatch::payloads`.
     payloads: Range<usize>,
 }
 
-impl<'a> Batch<'a> {
+impl<'a> SendmmsgBatch<'a> {
     pub(crate) fn new(capacity: usize, is_ipv6: bool, can_segment: bool) -> Self {
         Self { payloads: Vec::with_capacity(capacity), messages: Vec::with_capacity(capacity), is_ipv6, can_segment }
     }
@@ -50,7 +50,7 @@ impl<'a> Batch<'a> {
             {
                 last.payloads.end += 1;
             }
-            _ => self.messages.push(Message { from, to, payloads: index..index + 1 }),
+            _ => self.messages.push(SegmentedMessage { from, to, payloads: index..index + 1 }),
         }
         self.payloads.push(IoSlice::new(bytes));
     }
@@ -61,7 +61,7 @@ impl<'a> Batch<'a> {
         self.send_messages(socket, &messages)
     }
 
-    fn send_messages(&mut self, socket: RawFd, messages: &[Message]) -> usize {
+    fn send_messages(&mut self, socket: RawFd, messages: &[SegmentedMessage]) -> usize {
         let mut extras: Vec<(SockAddr, ControlMessages)> =
             messages.iter().map(|message| (message.to.into(), self.control_for(message))).collect();
         let mut headers: Vec<mmsghdr> = (messages.iter().zip(&mut extras))
@@ -92,21 +92,21 @@ impl<'a> Batch<'a> {
     }
 
     /// Resend a refused message without GSO, or else without its source address. Return how many datagrams the kernel still refused.
-    fn retry(&mut self, socket: RawFd, message: &Message, error: &io::Error) -> usize {
+    fn retry(&mut self, socket: RawFd, message: &SegmentedMessage, error: &io::Error) -> usize {
         if message.payloads.len() > 1 {
             // EIO means that the device has no checksum offload. Other errors, such as a small MTU, concern one route only.
             self.can_segment &= error.raw_os_error() != Some(libc::EIO);
-            let single = |index| Message { payloads: index..index + 1, ..*message };
+            let single = |index| SegmentedMessage { payloads: index..index + 1, ..*message };
             self.send_messages(socket, &message.payloads.clone().map(single).collect::<Vec<_>>())
         } else if message.from.is_some() {
             // The host may have lost the local address.
-            self.send_messages(socket, &[Message { from: None, ..message.clone() }])
+            self.send_messages(socket, &[SegmentedMessage { from: None, ..message.clone() }])
         } else {
             1
         }
     }
 
-    fn control_for(&self, message: &Message) -> ControlMessages {
+    fn control_for(&self, message: &SegmentedMessage) -> ControlMessages {
         let mut control = ControlMessages::EMPTY;
         if let Some(from) = message.from {
             control.add_source(from, self.is_ipv6);

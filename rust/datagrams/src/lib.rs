@@ -19,7 +19,7 @@ use std::os::fd::AsRawFd;
 use mio::net::UdpSocket;
 use socket2::SockRef;
 
-use crate::batch::Batch;
+use crate::batch::SendmmsgBatch;
 pub use crate::inbox::{Inbox, ReceivedDatagram};
 
 /// Datagram to send.
@@ -82,7 +82,7 @@ impl DatagramSocket {
     pub fn send<'a>(&self, datagrams: impl IntoIterator<Item = OutgoingDatagram<'a>>) -> usize {
         let datagrams = datagrams.into_iter();
         let capacity = datagrams.size_hint().1.unwrap_or(0);
-        let mut batch = Batch::new(capacity, self.bound.is_ipv6(), self.can_segment.get());
+        let mut batch = SendmmsgBatch::new(capacity, self.bound.is_ipv6(), self.can_segment.get());
         for OutgoingDatagram { from, to, bytes } in datagrams {
             let from = from.filter(|from| self.bound.ip().is_unspecified() && !from.is_unspecified());
             batch.push(OutgoingDatagram { from, to, bytes });

@@ -35,7 +35,7 @@ pub(crate) struct RestoredState {
 #[derive(Debug)]
 pub(crate) struct MembershipStorage {
     store: Arc<Mutex<StateDirectory>>,
-    queue: Arc<QueueState>,
+    queue: Arc<DiskQueueCounters>,
     /// Sending end of the writer thread's queue. Set to None to end the thread.
     tasks: Option<Sender<DiskTask>>,
     writer: Option<JoinHandle<()>>,
@@ -43,7 +43,7 @@ pub(crate) struct MembershipStorage {
 
 /// Backlog and loss counters, shared between the node's thread and the disk writer thread.
 #[derive(Debug, Default)]
-struct QueueState {
+struct DiskQueueCounters {
     /// Number of bytes waiting for the disk writer thread. A queued snapshot counts as one byte.
     queued_bytes: AtomicUsize,
     needs_snapshot: AtomicBool,
@@ -85,7 +85,7 @@ impl MembershipStorage {
         }
         let restored = RestoredState { ceiling: store.ceiling(), records };
         let store = Arc::new(Mutex::new(store));
-        let queue = Arc::new(QueueState::default());
+        let queue = Arc::new(DiskQueueCounters::default());
         let writer = DiskWriter {
             log,
             salt,
@@ -163,7 +163,7 @@ struct DiskWriter {
     log: Log,
     salt: u64,
     store: Arc<Mutex<StateDirectory>>,
-    queue: Arc<QueueState>,
+    queue: Arc<DiskQueueCounters>,
     events: Arc<EventQueue>,
     snapshot_bytes: u64,
     failed: bool,

@@ -10,7 +10,7 @@ use std::sync::{Arc, Mutex, PoisonError};
 use std::thread::JoinHandle;
 
 use mio::{Poll, Waker};
-use palaver_gossip::engine::{Admission, Command, Engine, Identity, Member};
+use palaver_gossip::engine::{AdmissionPolicy, Command, Engine, Identity, Member};
 use palaver_gossip::{AdmissionTicket, Error, NodeId, Status, Vitals, first_incarnation};
 
 use crate::clock;
@@ -210,7 +210,7 @@ impl Driver {
     /// Replace the admission rules. Fails if they would let anybody join at an address that other machines can reach.
     pub fn set_admission(
         &self,
-        admission: Admission,
+        admission: AdmissionPolicy,
         ticket: Option<AdmissionTicket>,
     ) -> Result<Result<(), StartError>, NodeStopped> {
         self.call(move |reactor| {

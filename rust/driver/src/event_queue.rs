@@ -62,12 +62,12 @@ pub enum DriverEvent {
 /// Bounded queue of events for the application, with an eventfd that is readable while the queue is not empty.
 #[derive(Debug)]
 pub(crate) struct EventQueue {
-    queued: Mutex<QueuedEvents>,
+    queued: Mutex<EventQueueState>,
     signal: OwnedFd,
 }
 
 #[derive(Debug, Default)]
-struct QueuedEvents {
+struct EventQueueState {
     slots: VecDeque<QueueEntry>,
     changes: BTreeMap<NodeId, MemberChange>,
     suspicions: BTreeMap<NodeId, bool>,
@@ -91,7 +91,7 @@ impl EventQueue {
     /// Create a queue for at most `bound` broadcasts.
     pub(crate) fn new(bound: usize) -> io::Result<Self> {
         let signal = eventfd(0, EventfdFlags::NONBLOCK | EventfdFlags::CLOEXEC)?;
-        Ok(Self { queued: Mutex::new(QueuedEvents { bound, ..QueuedEvents::default() }), signal })
+        Ok(Self { queued: Mutex::new(EventQueueState { bound, ..EventQueueState::default() }), signal })
     }
 
     /// Return the file descriptor that is readable while events are queued. It is closed with the queue.
@@ -103,7 +103,7 @@ impl EventQueue {
         self.lock().total_lost
     }
 
-    fn lock(&self) -> MutexGuard<'_, QueuedEvents> {
+    fn lock(&self) -> MutexGuard<'_, EventQueueState> {
         // No code panics while the lock is held.
         self.queued.lock().unwrap_or_else(PoisonError::into_inner)
     }
@@ -126,7 +126,7 @@ impl EventQueue {
     }
 }
 
-impl QueuedEvents {
+impl EventQueueState {
     fn put(&mut self, event: DriverEvent) {
         match event {
             DriverEvent::Engine(Event::View(changes)) => {

@@ -6,7 +6,7 @@ use std::net::SocketAddr;
 use std::path::PathBuf;
 
 use palaver_durable::StorageError;
-use palaver_gossip::engine::{Admission, EngineConfig};
+use palaver_gossip::engine::{AdmissionPolicy, EngineConfig};
 use palaver_gossip::{AdmissionTicket, Error, KeyManager, NodeMetadata};
 
 /// Identity, addresses and behaviour of a node.
@@ -109,8 +109,8 @@ impl Settings {
     /// Maximum value of `queue`. A full queue of maximum-size broadcasts then takes 55 MiB.
     pub const MAX_QUEUE: usize = 1 << 16;
 
-    pub(crate) fn check_exposure(admission: &Admission, bind: SocketAddr) -> Result<(), StartError> {
-        let open = matches!(admission, Admission::Open { .. });
+    pub(crate) fn check_exposure(admission: &AdmissionPolicy, bind: SocketAddr) -> Result<(), StartError> {
+        let open = matches!(admission, AdmissionPolicy::Open { .. });
         if open && !bind.ip().is_loopback() { Err(StartError::Exposed(bind)) } else { Ok(()) }
     }
 }

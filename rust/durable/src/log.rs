@@ -7,7 +7,7 @@ use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
-use palaver_gossip::{Error, LogEnd, LogWriter, replay};
+use palaver_gossip::{Error, LogEndState, LogWriter, replay};
 
 use crate::files::{self, FileError, StorageError, with_path};
 
@@ -80,9 +80,9 @@ impl Log {
                 }
                 Ok(read) => {
                     match read.end {
-                        LogEnd::Clean => {}
-                        LogEnd::Torn => damage.torn_bytes = bytes.len() - read.valid_bytes,
-                        LogEnd::Corrupt => damage.quarantine(path)?,
+                        LogEndState::Clean => {}
+                        LogEndState::Torn => damage.torn_bytes = bytes.len() - read.valid_bytes,
+                        LogEndState::Corrupt => damage.quarantine(path)?,
                     }
                     if read.writer.next_seq() < first_seq {
                         Self::fresh(salt, first_seq) // a saved state includes everything in this log

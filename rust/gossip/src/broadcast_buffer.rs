@@ -91,13 +91,13 @@ struct QueuedChange {
 
 /// First and last slab index of a linked list of changes with equal priority and transmission count.
 #[derive(Debug, Clone, Copy)]
-struct ChangeList {
+struct ChangeLinkedList {
     first: u32,
     last: u32,
 }
 
 const NONE: u32 = u32::MAX;
-const EMPTY: ChangeList = ChangeList { first: NONE, last: NONE };
+const EMPTY: ChangeLinkedList = ChangeLinkedList { first: NONE, last: NONE };
 
 /// Upper bound on a change's transmission count. Each priority has one linked list per count. Enough for clusters of 10^15 members.
 const MAX_SENDS: usize = 64;
@@ -116,7 +116,7 @@ pub struct BroadcastBuffer {
     index: HashMap<ChangeKey, u32, IdHashBuilder>,
     slab: Vec<QueuedChange>,
     free: Vec<u32>,
-    lists: [[ChangeList; MAX_SENDS]; 5],
+    lists: [[ChangeLinkedList; MAX_SENDS]; 5],
     occupied: [u64; 5],
     packet_slots: Vec<u32>,
 }

@@ -5,7 +5,7 @@ use std::sync::Arc;
 
 use ed25519_dalek::{Signer, SigningKey};
 
-use crate::trusted_key::{KeyTableQuota, TrustedKey};
+use crate::trusted_key::{PrecomputedTableQuota, TrustedKey};
 use crate::{Error, NodeId, PublicKey, SignedMessage, verify, verify_batch};
 
 /// Signature to verify, with its data and public key, as received from an untrusted source. Not even the lengths have been checked.
@@ -26,7 +26,7 @@ pub struct KeyManager {
     public: PublicKey,
     retired: Vec<PublicKey>,
     trusted: HashMap<[u8; 32], Arc<TrustedKey>>,
-    tables: KeyTableQuota,
+    tables: PrecomputedTableQuota,
     revoked: HashSet<[u8; 32]>,
 }
 
@@ -52,7 +52,7 @@ impl KeyManager {
             public,
             retired: Vec::new(),
             trusted: HashMap::new(),
-            tables: KeyTableQuota::default(),
+            tables: PrecomputedTableQuota::default(),
             revoked: HashSet::new(),
         }
     }

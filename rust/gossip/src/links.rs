@@ -15,7 +15,7 @@ use zeroize::Zeroizing;
 
 use crate::dropped_links::{DroppedLink, DroppedLinks};
 use crate::envelope::{HEAD, PAIRWISE};
-use crate::link_runs::EpochLinks;
+use crate::link_runs::PeerLinksByEpoch;
 use crate::packet_key::{PacketKey, TAG};
 use crate::replay::ReplayWindow;
 use crate::{ClusterTag, Error, GossipEnvelope, Hello, IdHashBuilder, KeyManager, NodeId, PacketHeader};
@@ -51,7 +51,7 @@ pub struct PairwiseLinks {
     cluster: ClusterTag,
     next_seq: u64,
     max_peers: usize,
-    links: HashMap<NodeId, EpochLinks<Link>, IdHashBuilder>,
+    links: HashMap<NodeId, PeerLinksByEpoch<Link>, IdHashBuilder>,
     dropped: DroppedLinks,
 }
 
@@ -145,7 +145,7 @@ impl PairwiseLinks {
         let link = Link { hello: theirs.clone(), send_key, receive_key, received, forged };
         let epochs = match self.links.remove(&node_id).filter(|_| keep_previous) {
             Some(epochs) => epochs.add_later(link),
-            None => EpochLinks::of(link),
+            None => PeerLinksByEpoch::of(link),
         };
         self.links.insert(node_id, epochs);
         Ok(())

@@ -8,7 +8,7 @@ use std::sync::Arc;
 use hashbrown::HashTable;
 
 use crate::digest::TableDigest;
-use crate::{Error, IdHashBuilder, NodeId, NodeRecord, RecordOrder, SignedVitals, Status, Time, VersionedStatus};
+use crate::{Error, IdHashBuilder, NodeId, NodeRecord, RecordSortKey, SignedVitals, Status, Time, VersionedStatus};
 
 /// Default maximum number of members: 2^20.
 pub const DEFAULT_MAX_MEMBERS: usize = 1 << 20;
@@ -42,7 +42,7 @@ pub struct MembershipTable {
 /// Current signed record of a node. Shared, because many views in one process may contain it.
 #[derive(Debug)]
 pub(crate) struct StoredRecord {
-    pub(crate) order: RecordOrder,
+    pub(crate) order: RecordSortKey,
     pub(crate) bytes: Box<[u8]>,
 }
 

@@ -11,7 +11,7 @@ use crate::membership::StoredRecord;
 use crate::record;
 use crate::signed_body::SignedBody;
 use crate::{
-    Error, MemberEntry, MembershipTable, NodeId, NodeRecord, RecordOrder, SignedVitals, Status, Time, VersionedStatus,
+    Error, MemberEntry, MembershipTable, NodeId, NodeRecord, RecordSortKey, SignedVitals, Status, Time, VersionedStatus,
 };
 
 /// Result of merging encoded records.
@@ -26,9 +26,9 @@ pub struct MergeResult {
 }
 
 #[derive(Debug)]
-struct NewRecord {
+struct IncomingNodeRecord {
     id: NodeId,
-    order: RecordOrder,
+    order: RecordSortKey,
     record: Box<NodeRecord>,
 }
 
@@ -36,7 +36,7 @@ struct NewRecord {
 #[derive(Debug)]
 pub struct UnverifiedRecords {
     entries: Vec<MemberEntry>,
-    fresh: Vec<NewRecord>,
+    fresh: Vec<IncomingNodeRecord>,
     vitals: Vec<(NodeId, Box<SignedVitals>)>,
 }
 
@@ -92,7 +92,7 @@ impl MembershipTable {
                         || self.is_news(&id, precedence)
                     {
                         entries.push(MemberEntry { id, precedence, last_heartbeat: Time::ZERO });
-                        fresh.push(NewRecord { id, order, record });
+                        fresh.push(IncomingNodeRecord { id, order, record });
                     }
                 }
                 record::KIND_VITALS => {
@@ -120,7 +120,7 @@ impl MembershipTable {
         risen.dedup();
         merged.news.reserve(risen.len() * record::STATUS_RECORD_LENGTH);
         let mut recorded = BTreeSet::new();
-        for NewRecord { id, order, record } in &fresh {
+        for IncomingNodeRecord { id, order, record } in &fresh {
             if self.stored_record(id).is_some_and(|stored| stored.order.equivocates(order)) {
                 let stored = self.record(id).expect("its order was just compared");
                 merged.equivocations.push((stored, (**record).clone()));

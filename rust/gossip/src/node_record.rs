@@ -6,7 +6,7 @@
 //! | 32–39 | incarnation |
 //! | 40–47 | signing time, milliseconds of Unix time by the node's own clock |
 //! | 48 | 0 alive, 4 left |
-//! | 49–… | fields: tag, length, value (UTF-8 text, [`HandshakeInfo`] or [`AdmissionTicket`]); ascending tags; unknown ones are kept |
+//! | 49–… | fields: tag, length, value (UTF-8 text, [`KeyExchangeParams`] or [`AdmissionTicket`]); ascending tags; unknown ones are kept |
 //! | last 64 | Ed25519 signature over a context string and all before |
 
 use crate::id::half_hash;
@@ -28,7 +28,7 @@ const TAG_LINKS: u8 = 7;
 
 /// Fields of a node record from which peers derive link keys without a handshake round trip. They change with every restart.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub struct HandshakeInfo {
+pub struct KeyExchangeParams {
     /// Epoch, which increases with every start of the node.
     pub epoch: u64,
     /// X25519 public key, random for this epoch.
@@ -39,7 +39,7 @@ pub struct HandshakeInfo {
     pub takes_links: bool,
 }
 
-/// Authority's signed, expiring permission for one node key to join the cluster. See [`crate::engine::Admission`].
+/// Authority's signed, expiring permission for one node key to join the cluster. See [`crate::engine::AdmissionPolicy`].
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct AdmissionTicket {
     /// Expiry in seconds of Unix time.
@@ -79,13 +79,13 @@ pub struct NodeRecord {
     name: String,
     address: String,
     metadata: NodeMetadata,
-    handshake_info: Option<HandshakeInfo>,
+    handshake_info: Option<KeyExchangeParams>,
     admission: Option<AdmissionTicket>,
 }
 
 /// Sort key of a node's records: the greatest one is current.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
-pub struct RecordOrder {
+pub struct RecordSortKey {
     incarnation: u64,
     issued_at: u64,
     digest: [u8; 16],
@@ -118,7 +118,7 @@ impl NodeRecord {
         name: &str,
         address: &str,
         metadata: &NodeMetadata,
-        handshake_info: Option<&HandshakeInfo>,
+        handshake_info: Option<&KeyExchangeParams>,
         admission: Option<&AdmissionTicket>,
     ) -> Result<Self, Error> {
         if !matches!(precedence.status(), Status::Alive | Status::Left) {
@@ -278,7 +278,7 @@ impl NodeRecord {
     }
 
     /// Return the node's epoch, X25519 key and protocol versions, if the record has them.
-    pub fn handshake_info(&self) -> Option<&HandshakeInfo> {
+    pub fn handshake_info(&self) -> Option<&KeyExchangeParams> {
         self.handshake_info.as_ref()
     }
 
@@ -293,13 +293,13 @@ impl NodeRecord {
     }
 
     /// Return the sort key: incarnation, signing time, and a digest so that all nodes choose the same record.
-    pub fn order(&self) -> RecordOrder {
+    pub fn order(&self) -> RecordSortKey {
         let (incarnation, digest) = (self.precedence.incarnation(), half_hash(self.as_bytes()));
-        RecordOrder { incarnation, issued_at: self.issued_at, digest }
+        RecordSortKey { incarnation, issued_at: self.issued_at, digest }
     }
 }
 
-impl RecordOrder {
+impl RecordSortKey {
     /// Return the digest that identifies the record.
     pub fn digest(&self) -> &[u8; 16] {
         &self.digest
@@ -311,7 +311,7 @@ impl RecordOrder {
     }
 }
 
-fn parse_handshake_info(value: &[u8]) -> Result<HandshakeInfo, Error> {
+fn parse_handshake_info(value: &[u8]) -> Result<KeyExchangeParams, Error> {
     let value: &[u8; HANDSHAKE_BYTES] =
         value.try_into().map_err(|_| Error::Decode("the handshake field of a node record must have 42 bytes"))?;
     let (low, high) = (value[0], value[1]);
@@ -319,7 +319,7 @@ fn parse_handshake_info(value: &[u8]) -> Result<HandshakeInfo, Error> {
         return Err(Error::Decode("a node's minimum version must not exceed its maximum"));
     }
     let exchange = *value.last_chunk().expect("42 is more than 32");
-    Ok(HandshakeInfo { epoch: word(value, 2), exchange, versions: (low, high), takes_links: false })
+    Ok(KeyExchangeParams { epoch: word(value, 2), exchange, versions: (low, high), takes_links: false })
 }
 
 #[cfg(test)]
@@ -349,7 +349,7 @@ mod tests {
         let keys = KeyManager::from_seed(&[1; 32]);
         let alive = VersionedStatus::new(5, Status::Alive).unwrap();
         let takes_links = |takes_links| {
-            let handshake_info = HandshakeInfo { epoch: 1, exchange: [2; 32], versions: (1, 1), takes_links };
+            let handshake_info = KeyExchangeParams { epoch: 1, exchange: [2; 32], versions: (1, 1), takes_links };
             let place = NodeMetadata::default();
             let record = NodeRecord::sign_full(&keys, alive, 0, "", "", &place, Some(&handshake_info), None).unwrap();
             (record.as_bytes().len(), record.handshake_info().unwrap().takes_links)

@@ -41,7 +41,7 @@ pub const STATUS_RECORD_LENGTH: usize = HEAD + STATUS;
 
 /// Parsed record.
 #[derive(Debug, Clone, PartialEq)]
-pub enum Record {
+pub enum TlvRecord {
     /// Id of a member, with its incarnation and status.
     Status(NodeId, VersionedStatus),
     /// Record of a node about itself. The signature is not checked.
@@ -79,20 +79,20 @@ pub fn write_status(out: &mut Vec<u8>, id: &NodeId, precedence: VersionedStatus)
 }
 
 /// Parse all records. Fails if one is invalid.
-pub fn read(bytes: &[u8]) -> Result<Vec<Record>, Error> {
+pub fn read(bytes: &[u8]) -> Result<Vec<TlvRecord>, Error> {
     split(bytes).map(|part| part?.parse()).collect()
 }
 
 /// Record that has not been parsed yet.
 #[derive(Debug, Clone, Copy)]
-pub struct RawRecord<'a> {
+pub struct RawTlvRecord<'a> {
     /// Record type, which may be unknown to this release.
     pub kind: u8,
     /// Header and body, for forwarding.
     pub whole: &'a [u8],
 }
 
-impl RawRecord<'_> {
+impl RawTlvRecord<'_> {
     pub(crate) fn body(&self) -> &[u8] {
         &self.whole[HEAD..]
     }
@@ -111,13 +111,13 @@ impl RawRecord<'_> {
     }
 
     /// Parse the body.
-    pub fn parse(&self) -> Result<Record, Error> {
+    pub fn parse(&self) -> Result<TlvRecord, Error> {
         match self.kind {
-            KIND_STATUS => self.status().map(|(id, precedence)| Record::Status(id, precedence)),
-            KIND_NODE => Ok(Record::Node(Box::new(NodeRecord::decode(self.body())?))),
-            KIND_VITALS => Ok(Record::SignedVitals(Box::new(SignedVitals::decode(self.body())?))),
+            KIND_STATUS => self.status().map(|(id, precedence)| TlvRecord::Status(id, precedence)),
+            KIND_NODE => Ok(TlvRecord::Node(Box::new(NodeRecord::decode(self.body())?))),
+            KIND_VITALS => Ok(TlvRecord::SignedVitals(Box::new(SignedVitals::decode(self.body())?))),
             unknown if unknown & CRITICAL != 0 => Err(Error::Decode("a critical record has an unknown type")),
-            _ => Ok(Record::Unknown),
+            _ => Ok(TlvRecord::Unknown),
         }
     }
 }
@@ -139,7 +139,7 @@ pub(crate) fn damaged(bytes: &[u8]) -> impl Iterator<Item = Vec<u8>> {
 }
 
 /// Split bytes into records. The last item is an error if they end within a record.
-pub fn split(bytes: &[u8]) -> impl Iterator<Item = Result<RawRecord<'_>, Error>> {
+pub fn split(bytes: &[u8]) -> impl Iterator<Item = Result<RawTlvRecord<'_>, Error>> {
     let mut rest = bytes;
     std::iter::from_fn(move || {
         let (kind, length) = match rest {
@@ -150,6 +150,6 @@ pub fn split(bytes: &[u8]) -> impl Iterator<Item = Result<RawRecord<'_>, Error>>
         let cut = rest.split_at_checked(HEAD + length);
         let (whole, tail) = cut.unwrap_or((rest, &[]));
         rest = tail;
-        Some(cut.map(|_| RawRecord { kind, whole }).ok_or(Error::Decode("the bytes end within a record")))
+        Some(cut.map(|_| RawTlvRecord { kind, whole }).ok_or(Error::Decode("the bytes end within a record")))
     })
 }

@@ -17,18 +17,18 @@ const PRECOMPUTE_AFTER: u32 = 100;
 
 /// Shared count of the precomputed tables that speed up Ed25519 verification, which limits them to [`MAX_TABLES`].
 #[derive(Debug, Clone, Default)]
-pub(crate) struct KeyTableQuota(Arc<AtomicUsize>);
+pub(crate) struct PrecomputedTableQuota(Arc<AtomicUsize>);
 
 /// Trusted public key, which gets a precomputed table for faster verification once it is used often.
 pub(crate) struct TrustedKey {
     pub(crate) key: PublicKey,
     checks: AtomicU32,
     multiples: OnceLock<PrecomputedKey>,
-    tables: KeyTableQuota,
+    tables: PrecomputedTableQuota,
 }
 
 impl TrustedKey {
-    pub(crate) fn new(key: PublicKey, tables: KeyTableQuota) -> Self {
+    pub(crate) fn new(key: PublicKey, tables: PrecomputedTableQuota) -> Self {
         Self { key, checks: AtomicU32::new(0), multiples: OnceLock::new(), tables }
     }
 
@@ -47,7 +47,7 @@ impl TrustedKey {
     }
 }
 
-impl KeyTableQuota {
+impl PrecomputedTableQuota {
     /// Count one more precomputed table. Return false if the limit is reached.
     fn try_reserve(&self) -> bool {
         let more = |count| (count < MAX_TABLES).then_some(count + 1);
@@ -70,7 +70,7 @@ mod tests {
 
     #[test]
     fn a_busy_key_gets_a_table_and_gives_it_back() {
-        let (signer, tables) = (KeyManager::from_seed(&[1; 32]), KeyTableQuota::default());
+        let (signer, tables) = (KeyManager::from_seed(&[1; 32]), PrecomputedTableQuota::default());
         let key = TrustedKey::new(signer.public_key().clone(), tables.clone());
         let signature = signer.sign(b"x");
         for _ in 0..=PRECOMPUTE_AFTER {
@@ -85,7 +85,7 @@ mod tests {
 
     #[test]
     fn tables_are_bounded() {
-        let tables = KeyTableQuota::default();
+        let tables = PrecomputedTableQuota::default();
         assert_eq!((0..2 * MAX_TABLES).filter(|_| tables.try_reserve()).count(), MAX_TABLES);
     }
 }

@@ -26,7 +26,7 @@ pub struct LogFrame<'a> {
 
 /// How a write-ahead log ends after its last valid frame: cleanly, with an incomplete write, or with corruption.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub enum LogEnd {
+pub enum LogEndState {
     /// The file ends with the last valid frame.
     Clean,
     /// An incomplete frame from a crash. It was never acknowledged, and can be cut off.
@@ -43,7 +43,7 @@ pub struct LogContents<'a> {
     /// Size of the header and the valid frames in bytes.
     pub valid_bytes: usize,
     /// Whether the log ends cleanly after the valid frames, or with an incomplete write or corruption.
-    pub end: LogEnd,
+    pub end: LogEndState,
     /// Encoder for appending further frames to this log, with its salt and next sequence number.
     pub writer: LogWriter,
 }
@@ -117,11 +117,11 @@ pub fn replay(log: &[u8]) -> Result<LogContents<'_>, Error> {
         frames.push(frame);
     }
     let end = if valid_bytes == log.len() {
-        LogEnd::Clean
+        LogEndState::Clean
     } else if later_frame(salt, &log[valid_bytes..], writer.next_seq) {
-        LogEnd::Corrupt
+        LogEndState::Corrupt
     } else {
-        LogEnd::Torn
+        LogEndState::Torn
     };
     Ok(LogContents { frames, valid_bytes, end, writer })
 }

@@ -9,7 +9,7 @@ use std::panic::{AssertUnwindSafe, catch_unwind};
 use std::path::Path;
 
 use palaver_gossip::engine::{
-    Accusation, Admission, Ban, ClockReading, Command, Engine, EngineConfig, FailureCertificate, Identity, Input,
+    Accusation, AdmissionPolicy, Ban, ClockReading, Command, Engine, EngineConfig, FailureCertificate, Identity, Input,
     Output,
 };
 use palaver_gossip::{
@@ -150,7 +150,7 @@ fn moment() -> ClockReading {
 
 fn engine(node: u8) -> Engine {
     let administrators = [*KeyManager::from_seed(&[8; 32]).public_key().as_bytes()].into_iter().collect();
-    let mut config = EngineConfig::new("fuzz", Admission::Open { administrators });
+    let mut config = EngineConfig::new("fuzz", AdmissionPolicy::Open { administrators });
     (config.max_members, config.cache_capacity) = (50, 100);
     let identity = Identity {
         keys: KeyManager::from_seed(&[node; 32]),

@@ -2,7 +2,7 @@
 #![allow(clippy::unwrap_used)]
 
 use palaver_gossip::engine::{
-    Admission, ClockReading, Command, Engine, EngineConfig, Identity, Input, Output, sign_ticket,
+    AdmissionPolicy, ClockReading, Command, Engine, EngineConfig, Identity, Input, Output, sign_ticket,
 };
 use palaver_gossip::{ClusterTag, Error, KeyManager, NodeMetadata, Time};
 
@@ -24,7 +24,7 @@ fn identity(seed: u8) -> Identity {
 }
 
 fn engine(seed: u8, now: ClockReading) -> Engine {
-    Engine::new(EngineConfig::new("c", Admission::open()), identity(seed), 7, now).unwrap()
+    Engine::new(EngineConfig::new("c", AdmissionPolicy::open()), identity(seed), 7, now).unwrap()
 }
 
 #[test]
@@ -51,7 +51,7 @@ fn newcomers_believe_a_node_that_has_slept() {
 #[test]
 fn a_new_ticket_is_shown_from_the_moment_it_is_given() {
     let authority = KeyManager::from_seed(&[1; 32]);
-    let admission = Admission::Authorities(vec![*authority.public_key().as_bytes()]);
+    let admission = AdmissionPolicy::Authorities(vec![*authority.public_key().as_bytes()]);
     let own = identity(2);
     let key = *own.keys.public_key().as_bytes();
     let ticket = |not_after| sign_ticket(&authority, ClusterTag::of("c"), &key, not_after);
@@ -70,10 +70,10 @@ fn a_new_ticket_is_shown_from_the_moment_it_is_given() {
 fn authorities_decide_alone_and_there_is_one() {
     let key = [1; 32];
     let of = |authorities, members: Option<[_; 1]>, administrators| {
-        Admission::of(authorities, members.map(Into::into), administrators)
+        AdmissionPolicy::of(authorities, members.map(Into::into), administrators)
     };
-    assert_eq!(of(None, None, vec![]), Ok(Admission::open()));
-    assert_eq!(of(Some(vec![key]), None, vec![]), Ok(Admission::Authorities(vec![key])));
+    assert_eq!(of(None, None, vec![]), Ok(AdmissionPolicy::open()));
+    assert_eq!(of(Some(vec![key]), None, vec![]), Ok(AdmissionPolicy::Authorities(vec![key])));
     assert_eq!(of(Some(vec![]), None, vec![]), Err(Error::NoAuthority));
     assert_eq!(of(Some(vec![key]), None, vec![key]), Err(Error::AuthoritiesAlone));
     assert_eq!(of(Some(vec![key]), Some([key]), vec![]), Err(Error::AuthoritiesAlone));
@@ -81,7 +81,7 @@ fn authorities_decide_alone_and_there_is_one() {
 
 #[test]
 fn a_minimum_probe_timeout_above_the_maximum_is_rejected() {
-    let mut config = EngineConfig::new("c", Admission::open());
+    let mut config = EngineConfig::new("c", AdmissionPolicy::open());
     config.probe_timeout_min = config.probe_timeout_max;
     assert!(config.check().is_ok());
     config.probe_timeout_min *= 2.0;

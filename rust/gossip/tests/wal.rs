@@ -1,7 +1,7 @@
 //! The log with every possible truncation and every flipped bit.
 #![allow(clippy::unwrap_used)]
 
-use palaver_gossip::{Error, LOG_HEAD, LogEnd, LogWriter, replay};
+use palaver_gossip::{Error, LOG_HEAD, LogEndState, LogWriter, replay};
 use proptest::prelude::*;
 
 fn log(first_seq: u64, changes: &[Vec<u8>]) -> (Vec<u8>, Vec<usize>) {
@@ -31,7 +31,7 @@ fn a_log_cut_anywhere_keeps_every_whole_frame_and_says_what_is_torn() {
         let whole = ends.iter().filter(|&&end| end <= length).count() - 1;
         assert_eq!(found.frames.len(), whole, "cut at {length}");
         assert_eq!(found.valid_bytes, ends[whole]);
-        let expected = if found.valid_bytes == length { LogEnd::Clean } else { LogEnd::Torn };
+        let expected = if found.valid_bytes == length { LogEndState::Clean } else { LogEndState::Torn };
         assert_eq!(found.end, expected, "cut at {length}");
     }
 }
@@ -52,7 +52,7 @@ fn no_flipped_bit_gives_a_wrong_change_and_one_before_the_last_frame_is_corrupti
         for (frame, change) in found.frames.iter().zip(changes()) {
             assert_eq!(frame.change, change);
         }
-        let expected = if before + 1 < changes().len() { LogEnd::Corrupt } else { LogEnd::Torn };
+        let expected = if before + 1 < changes().len() { LogEndState::Corrupt } else { LogEndState::Torn };
         assert_eq!(found.end, expected, "bit {bit}");
     }
 }
@@ -62,7 +62,7 @@ fn a_tail_of_zeros_is_torn_and_not_a_frame() {
     let (mut bytes, _) = log(0, &changes());
     bytes.extend_from_slice(&[0; 4096]);
     let found = replay(&bytes).unwrap();
-    assert_eq!((found.frames.len(), found.end), (4, LogEnd::Torn));
+    assert_eq!((found.frames.len(), found.end), (4, LogEndState::Torn));
 }
 
 #[test]
@@ -71,7 +71,7 @@ fn a_frame_of_another_log_is_not_taken_for_a_later_one() {
     LogWriter::new(1, 1).frame(&mut inner, 0, b"planted").unwrap();
     let (bytes, ends) = log(0, &[inner]);
     let torn = &bytes[..ends[1] - 1];
-    assert_eq!(replay(torn).unwrap().end, LogEnd::Torn);
+    assert_eq!(replay(torn).unwrap().end, LogEndState::Torn);
 }
 
 #[test]
@@ -99,7 +99,7 @@ proptest! {
         bytes.extend_from_slice(&tail);
         let found = replay(&bytes).unwrap();
         prop_assert_eq!(found.frames.len(), 4);
-        prop_assert_eq!(found.end == LogEnd::Clean, tail.is_empty());
+        prop_assert_eq!(found.end == LogEndState::Clean, tail.is_empty());
     }
 
     #[test]
@@ -108,6 +108,6 @@ proptest! {
         let found = replay(&bytes).unwrap();
         prop_assert!(found.frames.iter().map(|frame| frame.seq).eq(3..found.writer.next_seq()));
         prop_assert_eq!(found.frames.iter().map(|frame| frame.change.to_vec()).collect::<Vec<_>>(), changes);
-        prop_assert_eq!(found.end, LogEnd::Clean);
+        prop_assert_eq!(found.end, LogEndState::Clean);
     }
 }

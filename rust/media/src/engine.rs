@@ -10,8 +10,8 @@ use std::time::Instant;
 
 use mio::{Poll, Waker};
 use palaver_sfu::{
-    DataMessage, Event, LayerPreference, LayerReason, LayerStatus, MediaKind, Mid, NegotiationError, PeerId, Section,
-    Sfu, State,
+    DataMessage, Event, LayerPreference, LayerSelectionReason, LayerStatus, MediaKind, Mid, NegotiationError, PeerId,
+    Section, Sfu, State,
 };
 use pyo3::IntoPyObjectExt;
 use pyo3::exceptions::{PyOSError, PyValueError};
@@ -166,10 +166,10 @@ fn event_to_python(python: Python<'_>, event: Event) -> PyResult<Py<PyAny>> {
         }
         Event::Layer(Section { peer, mid }, LayerStatus { spatial, temporal, reason }) => {
             let why = match reason {
-                LayerReason::Requested => "asked",
-                LayerReason::Publisher => "publisher",
-                LayerReason::Bandwidth => "line",
-                LayerReason::Codec => "codec",
+                LayerSelectionReason::Requested => "asked",
+                LayerSelectionReason::Publisher => "publisher",
+                LayerSelectionReason::Bandwidth => "line",
+                LayerSelectionReason::Codec => "codec",
             };
             ("share", peer, (mid.to_string(), spatial, temporal, why)).into_py_any(python)
         }

@@ -16,14 +16,14 @@ pub(crate) enum EngineEvent {
 }
 
 #[derive(Default)]
-struct Queue {
+struct EventQueueState {
     events: Vec<EngineEvent>,
     /// Total size of the queued data channel messages in bytes.
     bytes: usize,
 }
 
 pub(crate) struct EventQueue {
-    waiting: Mutex<Queue>,
+    waiting: Mutex<EventQueueState>,
     descriptor: OwnedFd,
 }
 

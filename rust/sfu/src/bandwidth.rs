@@ -91,7 +91,7 @@ pub(crate) struct BandwidthEstimator {
     bad_reports: u32,
     /// Time at which the bandwidth estimate was last reduced, in microseconds since `start`.
     lowered: i64,
-    suspicion: Option<SuspectedQueue>,
+    suspicion: Option<SuspectedCongestion>,
     probe: Option<Probe>,
     /// Burst allowance of the pacer while there is neither a probe nor congestion.
     burst: Duration,
@@ -122,7 +122,7 @@ struct Estimate {
 /// If the delay does not shrink, the cause was no queue but a longer route (another network, a handover between cells), and the earlier
 /// estimate is restored.
 #[derive(Clone, Copy)]
-struct SuspectedQueue {
+struct SuspectedCongestion {
     /// Maximum queueing delay since the congestion was first suspected, in microseconds.
     peak: f64,
     /// Value at which the queueing delay has levelled off, in microseconds. `level_at` is the send time of the first packet at that level.
@@ -144,7 +144,7 @@ struct Probe {
 
 /// Sequence number and departure time that a packet carries to its receiver.
 #[derive(Clone, Copy)]
-pub(crate) struct SendStamp {
+pub(crate) struct TransportSequenceStamp {
     /// Transport-wide sequence number.
     pub(crate) count: u16,
     /// Time in seconds as a fixed-point number with 18 fractional bits, of which the lower 24 bits are sent (abs-send-time).
@@ -195,9 +195,9 @@ impl BandwidthEstimator {
     // --- sending ---
 
     /// Return the transport-wide sequence number and abs-send-time for a packet that is sent now.
-    pub(crate) fn stamp(&self, now: Instant) -> SendStamp {
+    pub(crate) fn stamp(&self, now: Instant) -> TransportSequenceStamp {
         let time = (self.micros(now) << 18) / SECOND;
-        SendStamp { count: self.next() as u16, time: time as u32 & 0xff_ffff }
+        TransportSequenceStamp { count: self.next() as u16, time: time as u32 & 0xff_ffff }
     }
 
     /// Return the transport-wide sequence number of the next packet.
@@ -339,19 +339,19 @@ impl BandwidthEstimator {
     }
 
     /// Handle a drained queue: restore the previous estimate if only a probe had caused the queue, and otherwise keep the lower rate.
-    fn end_suspicion(&mut self, suspicion: SuspectedQueue) {
+    fn end_suspicion(&mut self, suspicion: SuspectedCongestion) {
         if suspicion.is_urgent {
             self.suspicion = None;
         } else if suspicion.is_from_probe {
             self.estimate.rate = suspicion.before.rate;
             self.suspicion = None;
         } else {
-            self.suspicion = Some(SuspectedQueue { is_urgent: true, ..suspicion }); // until the streams have been reduced
+            self.suspicion = Some(SuspectedCongestion { is_urgent: true, ..suspicion }); // until the streams have been reduced
         }
     }
 
     /// Adopt the present delay as the base delay, because it does not shrink while less is sent.
-    fn accept_route(&mut self, suspicion: SuspectedQueue, now: i64) {
+    fn accept_route(&mut self, suspicion: SuspectedCongestion, now: i64) {
         if self.delay > DRAINING * suspicion.peak {
             self.estimate = suspicion.before; // there was no queue at all
         }
@@ -389,7 +389,7 @@ impl BandwidthEstimator {
         Some((bytes, last - self.arrived[from].0, gaps.max_by_key(|&(_, gap)| gap)?))
     }
 
-    /// Reduce the estimate to the arrival rate, or in proportion to the loss, and record a `SuspectedQueue`.
+    /// Reduce the estimate to the arrival rate, or in proportion to the loss, and record a `SuspectedCongestion`.
     fn lower(&mut self, loss: f64, is_urgent: bool, now: i64) {
         let before = self.suspicion.map_or(self.estimate, |suspicion| suspicion.before);
         let is_from_probe = self.probe.take().is_some();
@@ -405,7 +405,7 @@ impl BandwidthEstimator {
         (self.estimate.rate, self.estimate.floor) = (rate.max(MIN_ESTIMATE), MIN_ESTIMATE);
         self.estimate.next_probe = self.estimate.next_probe.max(now + PAUSE);
         self.lowered = now;
-        self.suspicion = Some(SuspectedQueue {
+        self.suspicion = Some(SuspectedCongestion {
             peak: self.delay,
             level: self.delay,
             level_at: now,
@@ -471,7 +471,7 @@ impl BandwidthEstimator {
     }
 }
 
-impl SuspectedQueue {
+impl SuspectedCongestion {
     /// Record the queueing delay of a report, and return whether the delay exceeds its previous peak. `newest` is the send time of the
     /// latest packet that has arrived. Packets sent before `lowered`, the time of the rate reduction, cannot show a stable delay.
     fn note(&mut self, delay: f64, newest: i64, lowered: i64) -> bool {

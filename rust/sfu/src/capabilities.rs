@@ -6,7 +6,7 @@
 //! | feature | handling |
 //! |---|---|
 //! | Opus, VP8 | forwarded; every receiver has them (RFC 7742 § 5, RFC 7874 § 3) |
-//! | VP9, AV1, H.265, G.711, G.722 | forwarded; last in answers, so clients choose them only on purpose. `LayerReason::Codec` for others |
+//! | VP9, AV1, H.265, G.711, G.722 | forwarded; last in answers, so clients choose them only on purpose. `LayerSelectionReason::Codec` for others |
 //! | profiles of VP9, AV1, H.265 | only the one that every decoder has |
 //! | Opus with two channels | only if the offer asks for it; every decoder mixes down |
 //! | H.264 | forwarded; `sdp/codecs.py` chooses Baseline with packetization mode 1, which every decoder has, if it is offered |

@@ -100,13 +100,13 @@ struct Channel {
 }
 
 #[derive(Default)]
-struct Channels {
+struct PeerDataChannels {
     open: Vec<Channel>,
     /// State of the peer's leaky bucket: the time at which all bytes charged so far will have drained at `RATE`.
     paid_until: Option<Instant>,
 }
 
-impl Channels {
+impl PeerDataChannels {
     fn is_too_fast(&self, now: Instant) -> bool {
         self.paid_until.is_some_and(|until| until > now + BURST)
     }
@@ -120,7 +120,7 @@ impl Channels {
 
 #[derive(Default)]
 pub(crate) struct DataChannels {
-    by_peer: HashMap<PeerId, Channels>,
+    by_peer: HashMap<PeerId, PeerDataChannels>,
     /// Total size of the messages that the application has not handled yet, in bytes.
     pub(crate) unhandled: usize,
 }

@@ -22,7 +22,7 @@ const VP9_SPATIAL_LAYER: u8 = 0x0e;
 
 /// Content of a payload descriptor.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-pub(crate) struct Descriptor {
+pub(crate) struct PayloadDescriptor {
     /// Picture id, with 7 or 15 bits.
     pub(crate) picture: Option<u16>,
     is_long: bool,
@@ -48,7 +48,7 @@ pub(crate) struct PayloadPatch {
     count: u8,
 }
 
-impl Descriptor {
+impl PayloadDescriptor {
     /// Parse the descriptor of a VP8 packet. Return None if it is malformed.
     pub(crate) fn vp8(payload: &[u8]) -> Option<Self> {
         let mut bytes = payload.iter().copied();
@@ -151,38 +151,38 @@ mod tests {
 
     fn renumbered(payload: &[u8], picture: u16, base: u8) -> Vec<u8> {
         let mut copy = payload.to_vec();
-        Descriptor::vp8(payload).unwrap_or_default().renumber(picture, base).apply(&mut copy);
+        PayloadDescriptor::vp8(payload).unwrap_or_default().renumber(picture, base).apply(&mut copy);
         copy
     }
 
     #[test]
     fn key_frames_and_temporal_layers_of_vp9_are_found_and_renumbered() {
         let key = [0xaa, 0x81, 0x02, 0x10, 7, 0x18, 0]; // non-flexible, with a scalability structure
-        let vp9 = Descriptor::vp9(&key).unwrap_or_default();
+        let vp9 = PayloadDescriptor::vp9(&key).unwrap_or_default();
         assert_eq!((vp9.picture, vp9.base, vp9.temporal, vp9.syncs), (Some(0x102), Some(7), 0, true));
         assert!(vp9.begins_picture && vp9.begins_keyframe);
         let mut copy = key;
         vp9.renumber(0x7fff, 9).apply(&mut copy);
         assert_eq!(copy, [0xaa, 0xff, 0xff, 0x10, 9, 0x18, 0]);
 
-        let upper = Descriptor::vp9(&[0xa8, 0x11, 0x12, 7, 0]).unwrap_or_default(); // the second spatial layer of a key frame
+        let upper = PayloadDescriptor::vp9(&[0xa8, 0x11, 0x12, 7, 0]).unwrap_or_default(); // the second spatial layer of a key frame
         assert!(!upper.begins_picture && !upper.begins_keyframe);
-        let inter = Descriptor::vp9(&[0xe8, 0x11, 0x50, 7, 0]).unwrap_or_default();
+        let inter = PayloadDescriptor::vp9(&[0xe8, 0x11, 0x50, 7, 0]).unwrap_or_default();
         assert_eq!((inter.begins_keyframe, inter.temporal, inter.syncs), (false, 2, true));
-        let flexible = Descriptor::vp9(&[0xf8, 0x11, 0x20, 0x02, 0]).unwrap_or_default();
+        let flexible = PayloadDescriptor::vp9(&[0xf8, 0x11, 0x20, 0x02, 0]).unwrap_or_default();
         assert_eq!((flexible.picture, flexible.base, flexible.temporal), (Some(0x11), None, 1));
-        assert!((0..5).all(|length| Descriptor::vp9(&key[..length]).is_none()));
+        assert!((0..5).all(|length| PayloadDescriptor::vp9(&key[..length]).is_none()));
     }
 
     #[test]
     fn both_forms_of_a_picture_id_are_read_and_rewritten() {
         let long = [0x90, 0xe0, 0x81, 0x02, 7, 0x60, 0];
-        let vp8 = Descriptor::vp8(&long).unwrap_or_default();
+        let vp8 = PayloadDescriptor::vp8(&long).unwrap_or_default();
         assert_eq!((vp8.picture, vp8.base, vp8.temporal, vp8.syncs), (Some(0x102), Some(7), 1, true));
         assert!(vp8.begins_picture && vp8.begins_keyframe);
         assert_eq!(renumbered(&long, 0x7fff, 9), [0x90, 0xe0, 0xff, 0xff, 9, 0x60, 0]);
         let short = [0x90, 0xc0, 0x11, 7, 1];
-        let vp8 = Descriptor::vp8(&short).unwrap_or_default();
+        let vp8 = PayloadDescriptor::vp8(&short).unwrap_or_default();
         assert_eq!((vp8.picture, vp8.base, vp8.begins_keyframe), (Some(0x11), Some(7), false));
         assert_eq!(renumbered(&short, 0x181, 8), [0x90, 0xc0, 0x01, 8, 1]);
         assert_eq!(renumbered(&[0x90, 0x40, 7, 1], 5, 9), [0x90, 0x40, 9, 1]);
@@ -192,7 +192,7 @@ mod tests {
     #[test]
     fn what_is_cut_off_is_no_packet() {
         let whole = [0x90, 0xf0, 0x81, 0x02, 7, 0x60, 0];
-        assert!(Descriptor::vp8(&whole).is_some());
-        assert!((0..whole.len()).all(|length| Descriptor::vp8(&whole[..length]).is_none()));
+        assert!(PayloadDescriptor::vp8(&whole).is_some());
+        assert!((0..whole.len()).all(|length| PayloadDescriptor::vp8(&whole[..length]).is_none()));
     }
 }

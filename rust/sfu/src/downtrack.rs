@@ -16,7 +16,7 @@ pub struct LayerPreference {
 
 /// Reason why a subscriber receives its present layer.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum LayerReason {
+pub enum LayerSelectionReason {
     /// The layer is the best one that the subscriber wants or the source has.
     Requested,
     /// The publisher does not send a higher layer at present.
@@ -35,7 +35,7 @@ pub struct LayerStatus {
     /// Highest temporal layer that is forwarded.
     pub temporal: u8,
     /// Reason for the choice of the layer.
-    pub reason: LayerReason,
+    pub reason: LayerSelectionReason,
 }
 
 /// Treatment of a packet when it leaves the subscriber's send queue.
@@ -106,9 +106,9 @@ impl Downtrack {
         self.lacks_codec = !is_known;
         (self.is_started, self.reported) = (false, None);
         if is_known {
-            return Some(LayerStatus { spatial: 0, temporal: self.temporal, reason: LayerReason::Requested });
+            return Some(LayerStatus { spatial: 0, temporal: self.temporal, reason: LayerSelectionReason::Requested });
         }
-        Some(LayerStatus { spatial: -1, temporal: 0, reason: LayerReason::Codec })
+        Some(LayerStatus { spatial: -1, temporal: 0, reason: LayerSelectionReason::Codec })
     }
 
     /// Return whether the downtrack has a source whose codec the subscriber has negotiated.

@@ -16,13 +16,13 @@ use crate::bandwidth::BandwidthEstimator;
 use crate::bitrate_allocator::{self, VideoDemand};
 use crate::downtrack::ForwardingAction;
 use crate::keys::KeySlot;
-use crate::loss_control::LossControl;
-use crate::outbox::{Outbox, Route};
+use crate::loss_control::LossBasedRateController;
+use crate::outbox::{Outbox, TransportTuple};
 use crate::pacer::Pacer;
 use crate::packet::Packet;
-use crate::rtcp::{self, Report};
+use crate::rtcp::{self, RtcpFeedbackItem};
 use crate::srtp::{SrtcpDecryptor, SrtpEncryptor, ciphers};
-use crate::stream::{Stream, WrittenPacket};
+use crate::stream::{OutgoingRtpStream, WrittenPacket};
 
 /// Maximum number of pending retransmissions. A receiver that has lost more is better off with a key frame.
 const MAX_RETRANSMISSIONS: usize = 256;
@@ -37,8 +37,8 @@ const KEYFRAME_TRANSIT: Duration = Duration::from_millis(300);
 
 pub(crate) struct Egress {
     /// Route to the peer, or None until ICE has found one.
-    pub(crate) route: Option<Route>,
-    pub(crate) streams: HashMap<Mid, Stream>,
+    pub(crate) route: Option<TransportTuple>,
+    pub(crate) streams: HashMap<Mid, OutgoingRtpStream>,
     keys: KeySlot,
     ciphers: Option<(SrtpEncryptor, SrtcpDecryptor)>,
     audio_queue: VecDeque<QueuedPacket>,
@@ -47,7 +47,7 @@ pub(crate) struct Egress {
     estimator: BandwidthEstimator,
     pacer: Pacer,
     /// Congestion control for a receiver that sends no transport-wide feedback.
-    loss_control: LossControl,
+    loss_control: LossBasedRateController,
     /// Large recent packet that is repeated as padding for bandwidth probes.
     probe_padding: Option<ProbePadding>,
 }
@@ -61,14 +61,14 @@ struct QueuedPacket {
 /// Video packets that wait for the pacer. Media sections are served round-robin, so a screen's large key frame does not delay a camera.
 #[derive(Default)]
 struct VideoQueue {
-    sections: Vec<SectionQueue>,
+    sections: Vec<SectionPacketQueue>,
     /// Index of the section that was served last.
     turn: usize,
     /// Number of packets in all sections.
     len: usize,
 }
 
-struct SectionQueue {
+struct SectionPacketQueue {
     mid: Mid,
     packets: VecDeque<QueuedPacket>,
     /// RTP timestamp of the latest key frame. `keyframe_sent` is the time at which a packet of that frame was last sent.
@@ -85,7 +85,7 @@ struct ProbePadding {
 
 /// Actions that an RTCP packet of the peer calls for.
 #[derive(Default)]
-pub(crate) struct Feedback {
+pub(crate) struct RtcpFeedbackActions {
     /// Sections that need a key frame.
     pub(crate) keyframes: Vec<Mid>,
     /// Whether packets are pending for retransmission.
@@ -108,7 +108,7 @@ impl Egress {
             retransmissions: VecDeque::new(),
             estimator: BandwidthEstimator::new(now),
             pacer: Pacer::new(now),
-            loss_control: LossControl::new(),
+            loss_control: LossBasedRateController::new(),
             probe_padding: None,
         }
     }
@@ -133,7 +133,7 @@ impl Egress {
             // The rest of the previous layer is useless now, and so are its retransmissions.
             self.video_queue.clear(mid);
             self.retransmissions.retain(|&(other, _)| other != mid);
-            self.streams.get_mut(&mid).into_iter().for_each(Stream::forget);
+            self.streams.get_mut(&mid).into_iter().for_each(OutgoingRtpStream::forget);
         }
         self.video_queue.push(QueuedPacket { mid, packet, action });
     }
@@ -182,7 +182,7 @@ impl Egress {
         self.video_queue.len > 0 || !self.retransmissions.is_empty() || self.estimator.is_probing(now)
     }
 
-    fn send(&mut self, queued: QueuedPacket, route: Route, now: Instant, outbox: &mut Outbox) -> Option<()> {
+    fn send(&mut self, queued: QueuedPacket, route: TransportTuple, now: Instant, outbox: &mut Outbox) -> Option<()> {
         let QueuedPacket { mid, packet, action } = queued;
         let (encryptor, _) = self.ciphers.as_mut()?;
         let stream = self.streams.get_mut(&mid)?;
@@ -199,7 +199,14 @@ impl Egress {
         Some(())
     }
 
-    fn resend(&mut self, mid: Mid, number: u64, route: Route, now: Instant, outbox: &mut Outbox) -> Option<()> {
+    fn resend(
+        &mut self,
+        mid: Mid,
+        number: u64,
+        route: TransportTuple,
+        now: Instant,
+        outbox: &mut Outbox,
+    ) -> Option<()> {
         let (encryptor, _) = self.ciphers.as_mut()?;
         let stream = self.streams.get_mut(&mid)?;
         let stamp = self.estimator.stamp(now);
@@ -219,7 +226,7 @@ impl Egress {
     /// Keep a large recent packet as padding for bandwidth probes, which then need fewer packets.
     fn keep_for_probes(&mut self, mid: Mid, written: &WrittenPacket) {
         let Some(number) = written.kept else { return };
-        let is_old = |padding: ProbePadding| padding.mid == mid && padding.number + Stream::FRESH < number;
+        let is_old = |padding: ProbePadding| padding.mid == mid && padding.number + OutgoingRtpStream::FRESH < number;
         if self.probe_padding.is_none_or(|padding| written.size >= padding.size || is_old(padding)) {
             self.probe_padding = Some(ProbePadding { mid, number, size: written.size });
         }
@@ -228,7 +235,7 @@ impl Egress {
     /// Choose the quality of each video, as a position in `VideoDemand::steps` from 1, or 0 for no video. `audio` and `needed` are the
     /// current bitrates of all audio and of all video, in bits per second.
     pub(crate) fn allocate(&mut self, audio: f64, needed: f64, demands: &[VideoDemand], now: Instant) -> Vec<usize> {
-        if !self.streams.values().any(Stream::has_transport_feedback) {
+        if !self.streams.values().any(OutgoingRtpStream::has_transport_feedback) {
             let mut budget = self.loss_control.budget(audio + needed, now);
             self.estimator.set_fixed_pace(audio + needed, self.loss_control.pace());
             budget.rate -= audio;
@@ -252,22 +259,22 @@ impl Egress {
     // --- feedback ---
 
     /// Decrypt and process an SRTCP packet. Return None if authentication fails, or while there are no keys.
-    pub(crate) fn receive_rtcp(&mut self, encrypted: &[u8], now: Instant) -> Option<Feedback> {
+    pub(crate) fn receive_rtcp(&mut self, encrypted: &[u8], now: Instant) -> Option<RtcpFeedbackActions> {
         let (_, decryptor) = self.ciphers.as_mut()?;
         let bytes = decryptor.report(encrypted)?;
-        let mut feedback = Feedback::default();
+        let mut feedback = RtcpFeedbackActions::default();
         let streams = &mut self.streams;
         rtcp::read(&bytes, |report| match report {
-            Report::Lost(ssrc, numbers) => {
+            RtcpFeedbackItem::Lost(ssrc, numbers) => {
                 let Some((mid, stream)) = by_ssrc(streams, ssrc) else { return };
                 for number in numbers.into_iter().take(MAX_RETRANSMISSIONS.saturating_sub(self.retransmissions.len())) {
                     self.retransmissions.extend(stream.find_lost(number, now).map(|number| (mid, number)));
                 }
             }
-            Report::NeedsKeyframe(ssrc) => {
+            RtcpFeedbackItem::NeedsKeyframe(ssrc) => {
                 feedback.keyframes.extend(by_ssrc(streams, ssrc).map(|(mid, _)| mid));
             }
-            Report::Received(reception) => {
+            RtcpFeedbackItem::Received(reception) => {
                 if let Some((_, stream)) = by_ssrc(streams, reception.ssrc) {
                     stream.is_known = true;
                     if !stream.has_transport_feedback() {
@@ -276,12 +283,12 @@ impl Egress {
                     }
                 }
             }
-            Report::Estimate(rate) => {
+            RtcpFeedbackItem::Estimate(rate) => {
                 self.loss_control.note_estimate(rate, now);
                 feedback.has_new_estimate = true;
             }
-            Report::Sends => feedback.has_sender_report = true,
-            Report::Arrivals(first, arrivals) => {
+            RtcpFeedbackItem::Sends => feedback.has_sender_report = true,
+            RtcpFeedbackItem::Arrivals(first, arrivals) => {
                 self.estimator.record_feedback(first, &arrivals, now);
                 feedback.has_new_estimate |= self.estimator.has_new_budget(now);
             }
@@ -297,7 +304,7 @@ impl VideoQueue {
         let place = self.sections.iter().position(|section| section.mid == queued.mid);
         let place = place.unwrap_or_else(|| {
             let (mid, packets) = (queued.mid, VecDeque::new());
-            self.sections.push(SectionQueue { mid, packets, keyframe: None, keyframe_sent: None });
+            self.sections.push(SectionPacketQueue { mid, packets, keyframe: None, keyframe_sent: None });
             self.sections.len() - 1
         });
         let section = &mut self.sections[place];
@@ -333,7 +340,7 @@ impl VideoQueue {
     }
 }
 
-impl SectionQueue {
+impl SectionPacketQueue {
     /// Return whether the oldest packet has been queued for too long. The limit is higher while the queue catches up after a key frame.
     fn is_late(&self, now: Instant) -> bool {
         let Some(oldest) = self.packets.front().map(|queued| queued.packet.arrived) else { return false };
@@ -348,6 +355,6 @@ impl SectionQueue {
     }
 }
 
-fn by_ssrc(streams: &mut HashMap<Mid, Stream>, ssrc: u32) -> Option<(Mid, &mut Stream)> {
+fn by_ssrc(streams: &mut HashMap<Mid, OutgoingRtpStream>, ssrc: u32) -> Option<(Mid, &mut OutgoingRtpStream)> {
     streams.iter_mut().find(|(_, stream)| stream.ssrcs.ssrc == ssrc).map(|(mid, stream)| (*mid, stream))
 }

@@ -47,8 +47,8 @@ mod stream;
 mod tracks;
 
 pub use data::DataMessage;
-pub use downtrack::{LayerPreference, LayerReason, LayerStatus};
-pub use outbox::{Outbox, Route};
+pub use downtrack::{LayerPreference, LayerSelectionReason, LayerStatus};
+pub use outbox::{Outbox, TransportTuple};
 pub use peer::{PeerId, State};
 pub use send_batch::SendBatch;
 pub use sfu::{Datagram, Event, NegotiationError, Sfu};

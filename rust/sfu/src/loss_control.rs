@@ -27,7 +27,7 @@ const TRIED: Duration = Duration::from_secs(10);
 const FIRST_PAUSE: Duration = Duration::from_secs(4);
 const LONGEST_PAUSE: Duration = Duration::from_secs(64);
 
-pub(crate) struct LossControl {
+pub(crate) struct LossBasedRateController {
     /// Allowed rate in bits per second.
     rate: f64,
     /// Bitrate of the streams that are sent at present, in bits per second.
@@ -44,7 +44,7 @@ pub(crate) struct LossControl {
     pause: Duration,
 }
 
-impl LossControl {
+impl LossBasedRateController {
     pub(crate) fn new() -> Self {
         Self {
             rate: HIGHEST,

@@ -6,7 +6,7 @@ use str0m::net::{Protocol, Transmit};
 
 /// A transport address of a peer with the local address that reaches it.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub struct Route {
+pub struct TransportTuple {
     /// Transport protocol.
     pub protocol: Protocol,
     /// Local candidate that the datagrams are sent from.
@@ -20,14 +20,14 @@ pub struct Route {
 pub struct Outbox {
     bytes: Vec<u8>,
     /// Route of each datagram and the end of its bytes in `bytes`.
-    datagrams: Vec<(Route, usize)>,
+    datagrams: Vec<(TransportTuple, usize)>,
     /// Space for one payload before its encryption. All receivers share the space, so that it stays in the processor's cache.
     scratch: Vec<u8>,
 }
 
 impl Outbox {
     /// Iterate over all datagrams with their routes.
-    pub fn iter(&self) -> impl Iterator<Item = (Route, &[u8])> {
+    pub fn iter(&self) -> impl Iterator<Item = (TransportTuple, &[u8])> {
         let mut start = 0;
         self.datagrams.iter().map(move |&(route, end)| (route, &self.bytes[std::mem::replace(&mut start, end)..end]))
     }
@@ -49,7 +49,7 @@ impl Outbox {
     }
 
     pub(crate) fn push(&mut self, transmit: &Transmit) {
-        let route = Route { protocol: transmit.proto, from: transmit.source, to: transmit.destination };
+        let route = TransportTuple { protocol: transmit.proto, from: transmit.source, to: transmit.destination };
         self.bytes.extend_from_slice(&transmit.contents);
         self.datagrams.push((route, self.bytes.len()));
     }
@@ -58,7 +58,7 @@ impl Outbox {
     /// unencrypted payload. The callback returns None if it has appended nothing.
     pub(crate) fn write<T>(
         &mut self,
-        route: Route,
+        route: TransportTuple,
         write: impl FnOnce(&mut Vec<u8>, &mut Vec<u8>) -> Option<T>,
     ) -> Option<T> {
         let written = write(&mut self.scratch, &mut self.bytes)?;

@@ -6,7 +6,7 @@ use std::time::Instant;
 use str0m::format::{Codec, PayloadParams};
 use str0m::rtp::{ExtensionValues, RtpPacket};
 
-use crate::descriptor::Descriptor;
+use crate::descriptor::PayloadDescriptor;
 use crate::tracks::Section;
 use crate::{h264, h265, red};
 
@@ -31,7 +31,7 @@ pub(crate) struct Packet {
     /// Whether the packet starts a key frame. True for all audio packets.
     pub(crate) starts_keyframe: bool,
     /// VP8 or VP9 payload descriptor. None for other codecs.
-    pub(crate) descriptor: Option<Descriptor>,
+    pub(crate) descriptor: Option<PayloadDescriptor>,
     pub(crate) extensions: ExtensionValues,
     /// Offset of the primary payload behind redundant copies (RED), or None for packets without RED.
     pub(crate) primary_offset: Option<usize>,
@@ -53,8 +53,8 @@ impl Packet {
             None
         };
         let descriptor = match codec {
-            Codec::Vp8 => Descriptor::vp8(&packet.payload),
-            Codec::Vp9 => Descriptor::vp9(&packet.payload),
+            Codec::Vp8 => PayloadDescriptor::vp8(&packet.payload),
+            Codec::Vp9 => PayloadDescriptor::vp9(&packet.payload),
             _ => None,
         };
         Some(Self {

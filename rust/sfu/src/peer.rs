@@ -21,7 +21,7 @@ use crate::egress::Egress;
 use crate::keys::{CRYPTO, with_key_slot};
 use crate::local_addresses::LocalAddresses;
 use crate::packet::Packet;
-use crate::stream::{Ssrcs, Stream};
+use crate::stream::{OutgoingRtpStream, Ssrcs};
 
 /// Dummy SSRC for a PLI that is sent only to learn the nominated ICE address pair from the datagram that str0m produces.
 const UNUSED_SSRC: u32 = 0;
@@ -208,7 +208,7 @@ impl Peer {
                 continue;
             };
             let ssrcs = Ssrcs { ssrc: *ssrc, rtx: rtx.map(|ssrc| *ssrc) };
-            let stream = self.egress.streams.entry(mid).or_insert_with(|| Stream::new(mid, ssrcs));
+            let stream = self.egress.streams.entry(mid).or_insert_with(|| OutgoingRtpStream::new(mid, ssrcs));
             stream.apply_negotiation(media);
             self.rtc.direct_api().remove_stream_tx(ssrc);
         }

@@ -35,7 +35,7 @@ const SENDER_INFO: usize = 20;
 
 /// One item of feedback from a peer.
 #[derive(Debug, PartialEq)]
-pub(crate) enum Report {
+pub(crate) enum RtcpFeedbackItem {
     /// SSRC and sequence numbers of lost packets (NACK).
     Lost(u32, Vec<u16>),
     /// SSRC of a stream that its receiver cannot decode without a key frame (PLI or FIR).
@@ -62,17 +62,17 @@ pub(crate) struct ReceptionReport {
 }
 
 /// Parse a compound RTCP packet, and call `take` for each item. Stop at the first malformed part.
-pub(crate) fn read(mut bytes: &[u8], mut take: impl FnMut(Report)) {
+pub(crate) fn read(mut bytes: &[u8], mut take: impl FnMut(RtcpFeedbackItem)) {
     while let Some(&[first, kind, high, low]) = bytes.first_chunk::<HEAD>() {
         let length = HEAD * (1 + usize::from(u16::from_be_bytes([high, low])));
         let Some(report) = bytes.split_off(..length) else { return };
         let count = first & 0x1f;
         match (kind, count) {
             (SENDER_REPORT, _) => {
-                take(Report::Sends);
+                take(RtcpFeedbackItem::Sends);
                 receptions(report, 2 * HEAD + SENDER_INFO, count, &mut take);
             }
-            (GOODBYE, _) => take(Report::Sends),
+            (GOODBYE, _) => take(RtcpFeedbackItem::Sends),
             (RECEIVER_REPORT, _) => receptions(report, 2 * HEAD, count, &mut take),
             (TRANSPORT_FEEDBACK, NACK) => {
                 let Some(ssrc) = word(report, 8) else { continue };
@@ -83,28 +83,28 @@ pub(crate) fn read(mut bytes: &[u8], mut take: impl FnMut(Report)) {
                     lost.push(number);
                     lost.extend((0..16).filter(|bit| mask >> bit & 1 == 1).map(|bit| number.wrapping_add(bit + 1)));
                 }
-                take(Report::Lost(ssrc, lost));
+                take(RtcpFeedbackItem::Lost(ssrc, lost));
             }
             (TRANSPORT_FEEDBACK, ARRIVALS) => {
                 if let Some((first, arrivals)) = arrivals(report) {
-                    take(Report::Arrivals(first, arrivals));
+                    take(RtcpFeedbackItem::Arrivals(first, arrivals));
                 }
             }
             (PAYLOAD_FEEDBACK, PICTURE_LOSS) => {
                 if let Some(ssrc) = word(report, 8) {
-                    take(Report::NeedsKeyframe(ssrc));
+                    take(RtcpFeedbackItem::NeedsKeyframe(ssrc));
                 }
             }
             (PAYLOAD_FEEDBACK, FULL_INTRA) => {
                 for entry in report.get(FEEDBACK..).unwrap_or_default().chunks_exact(8) {
-                    word(entry, 0).into_iter().for_each(|ssrc| take(Report::NeedsKeyframe(ssrc)));
+                    word(entry, 0).into_iter().for_each(|ssrc| take(RtcpFeedbackItem::NeedsKeyframe(ssrc)));
                 }
             }
             // draft-alvestrand-rmcat-remb-03 § 2.2
             (PAYLOAD_FEEDBACK, APPLICATION) => {
                 if let Some([b'R', b'E', b'M', b'B', _, high, middle, low]) = report.get(FEEDBACK..FEEDBACK + 8) {
                     let mantissa = u32::from_be_bytes([0, high & 3, *middle, *low]);
-                    take(Report::Estimate(f64::from(mantissa) * f64::from(high >> 2).exp2()));
+                    take(RtcpFeedbackItem::Estimate(f64::from(mantissa) * f64::from(high >> 2).exp2()));
                 }
             }
             _ => {}
@@ -113,10 +113,10 @@ pub(crate) fn read(mut bytes: &[u8], mut take: impl FnMut(Report)) {
 }
 
 /// Parse the report blocks that start at offset `at`.
-fn receptions(report: &[u8], at: usize, count: u8, take: &mut impl FnMut(Report)) {
+fn receptions(report: &[u8], at: usize, count: u8, take: &mut impl FnMut(RtcpFeedbackItem)) {
     for block in report.get(at..).unwrap_or_default().chunks_exact(BLOCK).take(usize::from(count)) {
         if let (Some(ssrc), Some(highest)) = (word(block, 0), word(block, 8)) {
-            take(Report::Received(ReceptionReport { ssrc, lost: f64::from(block[4]) / 256.0, highest }));
+            take(RtcpFeedbackItem::Received(ReceptionReport { ssrc, lost: f64::from(block[4]) / 256.0, highest }));
         }
     }
 }
@@ -196,7 +196,7 @@ pub(crate) fn sender_report(ssrc: u32, time: u32, now: Instant, packets: u32, oc
 mod tests {
     use super::*;
 
-    fn reports(bytes: &[u8]) -> Vec<Report> {
+    fn reports(bytes: &[u8]) -> Vec<RtcpFeedbackItem> {
         let mut reports = Vec::new();
         read(bytes, |report| reports.push(report));
         reports
@@ -209,16 +209,19 @@ mod tests {
         bytes.extend([0x81, 205, 0, 3, 0, 0, 0, 9, 0, 0, 0, 7, 0xff, 0xff, 0, 5]);
         bytes.extend([0x81, 206, 0, 2, 0, 0, 0, 9, 0, 0, 0, 7]);
         bytes.extend([0x84, 206, 0, 4, 0, 0, 0, 9, 0, 0, 0, 0, 0, 0, 0, 8, 1, 0, 0, 0]);
-        let received = Report::Received(ReceptionReport { ssrc: 7, lost: 0.25, highest: 0x1_0002 });
-        let lost = Report::Lost(7, vec![0xffff, 0, 2]);
-        assert_eq!(reports(&bytes), [received, lost, Report::NeedsKeyframe(7), Report::NeedsKeyframe(8)]);
+        let received = RtcpFeedbackItem::Received(ReceptionReport { ssrc: 7, lost: 0.25, highest: 0x1_0002 });
+        let lost = RtcpFeedbackItem::Lost(7, vec![0xffff, 0, 2]);
+        assert_eq!(
+            reports(&bytes),
+            [received, lost, RtcpFeedbackItem::NeedsKeyframe(7), RtcpFeedbackItem::NeedsKeyframe(8)]
+        );
     }
 
     #[test]
     fn the_estimate_of_a_receiver_is_read() {
         let mut bytes = vec![0x8f, 206, 0, 5, 0, 0, 0, 9, 0, 0, 0, 0];
         bytes.extend([b'R', b'E', b'M', b'B', 1, 3 << 2 | 1, 0x86, 0xa0, 0, 0, 0, 7]);
-        assert_eq!(reports(&bytes), [Report::Estimate(800_000.0)]);
+        assert_eq!(reports(&bytes), [RtcpFeedbackItem::Estimate(800_000.0)]);
     }
 
     #[test]
@@ -229,10 +232,10 @@ mod tests {
         let mut bytes = head(7, 6, 1);
         bytes.extend([0x20, 2, 0xc9, 0, 4, 4, 0xff, 0xfc, 8, 0, 0, 0]); // a run of two, then two-bit symbols with a negative difference
         let expected = vec![Some(65_000), Some(66_000), None, Some(65_000), Some(67_000), None];
-        assert_eq!(reports(&bytes), [Report::Arrivals(250, expected)]);
+        assert_eq!(reports(&bytes), [RtcpFeedbackItem::Arrivals(250, expected)]);
         let mut bytes = head(5, 2, 0);
         bytes.extend([0x90, 0, 4, 0]); // one-bit symbols
-        assert_eq!(reports(&bytes), [Report::Arrivals(250, vec![None, Some(1_000)])]);
+        assert_eq!(reports(&bytes), [RtcpFeedbackItem::Arrivals(250, vec![None, Some(1_000)])]);
     }
 
     #[test]

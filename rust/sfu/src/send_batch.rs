@@ -15,10 +15,10 @@ pub(crate) const BATCH_RECEIVERS: usize = 16;
 /// Receivers with queued packets, taken out of the SFU. The caller must `run` the batch and return it with `Sfu::return_batch` before it
 /// calls any other method of the SFU.
 pub struct SendBatch {
-    pub(crate) receivers: Vec<Receiver>,
+    pub(crate) receivers: Vec<BatchedSubscriber>,
 }
 
-pub(crate) struct Receiver {
+pub(crate) struct BatchedSubscriber {
     pub(crate) id: PeerId,
     pub(crate) peer: Box<Peer>,
     /// Whether packets remain queued because the pacer does not allow more yet.

@@ -14,12 +14,12 @@ use str0m::{Candidate, Event as RtcEvent, IceConnectionState, Input, Output, Rtc
 
 use crate::data::{DataChannels, DataMessage};
 use crate::downtrack::{LayerPreference, LayerStatus};
-use crate::outbox::{Outbox, Route};
+use crate::outbox::{Outbox, TransportTuple};
 use crate::peer::{Peer, PeerId, State, guarded};
 use crate::peers::Peers;
 use crate::routes::PeerDemux;
-use crate::send_batch::{BATCH_RECEIVERS, OUTBOX_CAPACITY, Receiver, SendBatch};
-use crate::speakers::{AudioDecision, Speakers};
+use crate::send_batch::{BATCH_RECEIVERS, BatchedSubscriber, OUTBOX_CAPACITY, SendBatch};
+use crate::speakers::{ActiveSpeakerDetector, AudioForwardingDecision};
 use crate::tracks::{Section, Tracks};
 
 /// A datagram that arrived at a socket.
@@ -81,7 +81,7 @@ pub struct Sfu {
     peers: Peers,
     routes: PeerDemux,
     tracks: Tracks,
-    speakers: Speakers,
+    speakers: ActiveSpeakerDetector,
     channels: DataChannels,
 }
 
@@ -96,7 +96,7 @@ impl Sfu {
             peers: Peers::default(),
             routes: PeerDemux::default(),
             tracks: Tracks::default(),
-            speakers: Speakers::default(),
+            speakers: ActiveSpeakerDetector::default(),
             channels: DataChannels::default(),
         })
     }
@@ -318,7 +318,7 @@ impl Sfu {
         while let Some(id) = self.peers.next_scheduled() {
             let Some(peer) = self.peers.remove(id) else { continue };
             if peer.egress.route.is_some_and(|route| route.protocol == Protocol::Udp) {
-                receivers.push(Receiver { id, peer, is_busy: false, interrupted: Vec::new() });
+                receivers.push(BatchedSubscriber { id, peer, is_busy: false, interrupted: Vec::new() });
             } else {
                 self.peers.insert(id, peer);
                 others.push(id);
@@ -337,7 +337,7 @@ impl Sfu {
 
     /// Give the receivers of a batch from `split_for_threads` back to the SFU, after a thread has sent their packets.
     pub fn return_batch(&mut self, batch: SendBatch, now: Instant) {
-        for Receiver { id, peer, is_busy, interrupted } in batch.receivers {
+        for BatchedSubscriber { id, peer, is_busy, interrupted } in batch.receivers {
             self.peers.insert(id, peer);
             if is_busy {
                 self.peers.retry_at_tick(id, now);
@@ -376,7 +376,7 @@ impl Sfu {
                 Ok(Output::Transmit(transmit)) => {
                     if !is_stun(&transmit.contents) {
                         let (from, to) = (transmit.source, transmit.destination);
-                        peer.egress.route = Some(Route { protocol: transmit.proto, from, to });
+                        peer.egress.route = Some(TransportTuple { protocol: transmit.proto, from, to });
                     } else if peer.is_full_agent {
                         self.routes.expect(transmit.proto, transmit.destination, id);
                     }
@@ -433,14 +433,14 @@ impl Sfu {
         let Some(packet) = self.tracks.read(from, packet, &mut self.peers) else { return };
         let source = packet.source;
         match self.speakers.record_level(source, packet.extensions.audio_level, now) {
-            AudioDecision::Buffer => return self.speakers.buffer(source, packet),
-            AudioDecision::Activate => {
+            AudioForwardingDecision::Buffer => return self.speakers.buffer(source, packet),
+            AudioForwardingDecision::Activate => {
                 self.tracks.resume(source);
                 for buffered in self.speakers.take_buffered(source, now) {
                     self.tracks.forward(buffered, &mut self.peers, now);
                 }
             }
-            AudioDecision::Forward => {}
+            AudioForwardingDecision::Forward => {}
         }
         self.tracks.forward(packet, &mut self.peers, now);
     }
@@ -490,7 +490,7 @@ impl Sfu {
         self.peers = Peers::default();
         self.routes = PeerDemux::default();
         self.tracks = Tracks::default();
-        self.speakers = Speakers::default();
+        self.speakers = ActiveSpeakerDetector::default();
         self.channels = DataChannels::default();
     }
 

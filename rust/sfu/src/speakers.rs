@@ -20,7 +20,7 @@ const SPEECH: i8 = -40;
 /// Number of loud slots among the last eight (`RECENT_SLOTS`) with which a participant starts to speak.
 const MIN_LOUD_SLOTS: u32 = 4;
 const RECENT_SLOTS: u32 = 0xff;
-/// Bit mask that selects the 20 time slots of the last second in `Microphone::slots`.
+/// Bit mask that selects the 20 time slots of the last second in `AudioTrackActivity::slots`.
 const SECOND: u32 = (1 << 20) - 1;
 /// Decrease of a track's loudness per second since its latest packet, in dB.
 const FADING: f32 = 10.0;
@@ -38,16 +38,16 @@ const REPORT_INTERVAL: Duration = Duration::from_millis(200);
 
 /// Decision about an audio packet.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) enum AudioDecision {
+pub(crate) enum AudioForwardingDecision {
     /// Forward the packet.
     Forward,
     /// Forward the packet after the track's earlier packets, which `take_buffered` returns.
     Activate,
-    /// Hold the packet back with `Speakers::buffer`. The packet is only forwarded if its track becomes one of the loudest within a moment.
+    /// Hold the packet back with `ActiveSpeakerDetector::buffer`. The packet is only forwarded if its track becomes one of the loudest within a moment.
     Buffer,
 }
 
-struct Microphone {
+struct AudioTrackActivity {
     room: Arc<str>,
     speaker: Arc<str>,
     /// Bit map of recent 50 ms time slots, with a bit set for each slot at speech level. The lowest bit is the newest slot.
@@ -61,7 +61,7 @@ struct Microphone {
 }
 
 #[derive(Default)]
-struct Room {
+struct RoomSpeakerState {
     microphones: usize,
     forwarded: Vec<Section>,
     /// Tracks that were loud within the last second. The tracks of active speakers are in the order in which the speakers are reported.
@@ -71,14 +71,14 @@ struct Room {
 }
 
 #[derive(Default)]
-pub(crate) struct Speakers {
-    microphones: HashMap<Section, Microphone>,
-    rooms: HashMap<Arc<str>, Room>,
+pub(crate) struct ActiveSpeakerDetector {
+    microphones: HashMap<Section, AudioTrackActivity>,
+    rooms: HashMap<Arc<str>, RoomSpeakerState>,
     /// Latest time for the next call of `update`. None while nobody is loud or reported as a speaker.
     pub(crate) next_update: Option<Instant>,
 }
 
-impl Speakers {
+impl ActiveSpeakerDetector {
     /// Register a section as the microphone of a speaker in a room.
     pub(crate) fn add_microphone(&mut self, section: Section, room: &str, speaker: &str, now: Instant) {
         if self
@@ -91,7 +91,7 @@ impl Speakers {
         self.remove_microphone(section);
         let room: Arc<str> = room.into();
         self.rooms.entry(room.clone()).or_default().microphones += 1;
-        let microphone = Microphone {
+        let microphone = AudioTrackActivity {
             room,
             speaker: speaker.into(),
             slots: 0,
@@ -126,10 +126,15 @@ impl Speakers {
 
     /// Process the level of an audio packet, and decide whether to forward it. Packets without a level are always forwarded, and their
     /// sender is never reported as a speaker.
-    pub(crate) fn record_level(&mut self, section: Section, level: Option<i8>, now: Instant) -> AudioDecision {
-        let Some(level) = level else { return AudioDecision::Forward };
-        let Some(microphone) = self.microphones.get_mut(&section) else { return AudioDecision::Forward };
-        let Some(room) = self.rooms.get_mut(&microphone.room) else { return AudioDecision::Forward };
+    pub(crate) fn record_level(
+        &mut self,
+        section: Section,
+        level: Option<i8>,
+        now: Instant,
+    ) -> AudioForwardingDecision {
+        let Some(level) = level else { return AudioForwardingDecision::Forward };
+        let Some(microphone) = self.microphones.get_mut(&section) else { return AudioForwardingDecision::Forward };
+        let Some(room) = self.rooms.get_mut(&microphone.room) else { return AudioForwardingDecision::Forward };
         if level >= SPEECH {
             microphone.advance(now);
             microphone.slots |= 1;
@@ -142,20 +147,20 @@ impl Speakers {
         microphone.peaked = now;
         let loudness = microphone.peak;
         if room.forwarded.contains(&section) {
-            return AudioDecision::Forward;
+            return AudioForwardingDecision::Forward;
         }
         if room.forwarded.len() < MAX_FORWARDED {
             room.forwarded.push(section);
-            return AudioDecision::Activate;
+            return AudioForwardingDecision::Activate;
         }
         let loudness_of = |section: &Section| self.microphones[section].loudness(now);
         let softest = room.forwarded.iter_mut().min_by(|a, b| loudness_of(a).total_cmp(&loudness_of(b)));
         match softest {
             Some(place) if loudness > loudness_of(place) + LOUDER => {
                 *place = section;
-                AudioDecision::Activate
+                AudioForwardingDecision::Activate
             }
-            _ => AudioDecision::Buffer,
+            _ => AudioForwardingDecision::Buffer,
         }
     }
 
@@ -202,8 +207,8 @@ impl Speakers {
     }
 }
 
-impl Room {
-    fn update_speakers(&mut self, microphones: &mut HashMap<Section, Microphone>, now: Instant) {
+impl RoomSpeakerState {
+    fn update_speakers(&mut self, microphones: &mut HashMap<Section, AudioTrackActivity>, now: Instant) {
         self.recently_loud.retain(|section| {
             let Some(microphone) = microphones.get_mut(section) else { return false };
             microphone.advance(now);
@@ -221,7 +226,7 @@ impl Room {
         }
     }
 
-    fn speakers(&self, microphones: &HashMap<Section, Microphone>) -> Vec<Arc<str>> {
+    fn speakers(&self, microphones: &HashMap<Section, AudioTrackActivity>) -> Vec<Arc<str>> {
         let mut speakers: Vec<Arc<str>> = Vec::new();
         for microphone in
             self.recently_loud.iter().map(|section| &microphones[section]).filter(|microphone| microphone.speaks)
@@ -234,7 +239,7 @@ impl Room {
     }
 }
 
-impl Microphone {
+impl AudioTrackActivity {
     fn advance(&mut self, now: Instant) {
         let passed_slots = now.saturating_duration_since(self.newest).as_millis() / SLOT.as_millis();
         let passed_slots = u32::try_from(passed_slots).unwrap_or(u32::MAX);
@@ -256,18 +261,19 @@ mod tests {
     const SILENCE: i8 = -90;
 
     struct Talk {
-        speakers: Speakers,
+        speakers: ActiveSpeakerDetector,
         now: Instant,
         reported: Vec<Vec<String>>,
         /// Decisions about the packets of each track.
-        places: HashMap<u64, Vec<AudioDecision>>,
+        places: HashMap<u64, Vec<AudioForwardingDecision>>,
     }
 
     impl Talk {
         /// Create a room with this number of microphones.
         fn new(people: u64) -> Self {
             let now = Instant::now();
-            let mut talk = Self { speakers: Speakers::default(), now, reported: Vec::new(), places: HashMap::new() };
+            let mut talk =
+                Self { speakers: ActiveSpeakerDetector::default(), now, reported: Vec::new(), places: HashMap::new() };
             for other in 0..people {
                 talk.speakers.add_microphone(section(other), "garden", &other.to_string(), now);
             }
@@ -298,7 +304,7 @@ mod tests {
             }
         }
 
-        fn places(&mut self, of: u64) -> Vec<AudioDecision> {
+        fn places(&mut self, of: u64) -> Vec<AudioForwardingDecision> {
             self.places.remove(&of).unwrap_or_default()
         }
     }
@@ -359,7 +365,7 @@ mod tests {
         let mut talk = Talk::new(MAX_FORWARDED as u64);
         talk.go_on(1000, &[(0, -30)]);
         for other in 0..MAX_FORWARDED as u64 {
-            assert!(!talk.places(other).contains(&AudioDecision::Buffer));
+            assert!(!talk.places(other).contains(&AudioForwardingDecision::Buffer));
         }
     }
 
@@ -372,10 +378,12 @@ mod tests {
         talk.go_on(40, &[(9, -50), (0, -20)]); // a soft consonant
         talk.go_on(500, &[(9, -22), (0, -20)]);
         let places = talk.places(9);
-        let starts_keyframe = places.iter().position(|place| *place == AudioDecision::Activate);
+        let starts_keyframe = places.iter().position(|place| *place == AudioForwardingDecision::Activate);
         assert!(starts_keyframe.is_some_and(|at| at <= 2), "{places:?}");
-        assert!(places[starts_keyframe.unwrap_or(0) + 1..].iter().all(|place| *place == AudioDecision::Forward));
-        assert!(!talk.places(0).contains(&AudioDecision::Buffer));
+        assert!(
+            places[starts_keyframe.unwrap_or(0) + 1..].iter().all(|place| *place == AudioForwardingDecision::Forward)
+        );
+        assert!(!talk.places(0).contains(&AudioForwardingDecision::Buffer));
     }
 
     #[test]
@@ -387,7 +395,8 @@ mod tests {
             let noise: Vec<(u64, i8)> = (0..30).map(|id| (id, -55 + ((step + id) % 5) as i8)).collect();
             talk.go_on(20, &noise);
         }
-        let changes: usize = talk.places.values().flatten().filter(|place| **place == AudioDecision::Activate).count();
+        let changes: usize =
+            talk.places.values().flatten().filter(|place| **place == AudioForwardingDecision::Activate).count();
         assert!(changes <= MAX_FORWARDED, "{changes}");
         assert!(talk.reported.is_empty());
     }

@@ -7,7 +7,7 @@ use str0m::format::PayloadParams;
 use str0m::media::{Media, Mid, Pt};
 use str0m::rtp::{Extension, ExtensionMap};
 
-use crate::bandwidth::SendStamp;
+use crate::bandwidth::TransportSequenceStamp;
 use crate::descriptor::PayloadPatch;
 use crate::downtrack::ForwardingAction;
 use crate::packet::Packet;
@@ -42,12 +42,12 @@ pub(crate) struct Ssrcs {
     pub(crate) rtx: Option<u32>,
 }
 
-pub(crate) struct Stream {
+pub(crate) struct OutgoingRtpStream {
     pub(crate) ssrcs: Ssrcs,
     mid: Mid,
-    extensions: Extensions,
+    extensions: HeaderExtensionIds,
     /// Cached mapping from a source and its payload type to the subscriber's payload types (None if the codec is not negotiated).
-    format: Option<(Section, Pt, Option<Format>)>,
+    format: Option<(Section, Pt, Option<PayloadTypes>)>,
     rewriter: RtpRewriter,
     /// Ring buffer of sent packets for retransmission, indexed by sequence number modulo `HISTORY`. Empty for audio.
     sent: Vec<Option<RetransmittablePacket>>,
@@ -61,7 +61,7 @@ pub(crate) struct Stream {
 }
 
 #[derive(Clone, Copy)]
-struct Format {
+struct PayloadTypes {
     pt: u8,
     rtx: Option<u8>,
     /// Payload type of packets with redundant copies (RED).
@@ -70,7 +70,7 @@ struct Format {
 
 /// Extension ids that the receiver has negotiated; 0 stands for none.
 #[derive(Clone, Copy, Default)]
-struct Extensions {
+struct HeaderExtensionIds {
     level: u8,
     count: u8,
     time: u8,
@@ -93,7 +93,7 @@ pub(crate) struct WrittenPacket {
     pub(crate) kept: Option<u64>,
 }
 
-impl Stream {
+impl OutgoingRtpStream {
     /// Age, in packets, up to which a sent packet is certain to be in the retransmission history.
     pub(crate) const FRESH: u64 = HISTORY as u64 / 2;
 
@@ -101,7 +101,7 @@ impl Stream {
         Self {
             ssrcs,
             mid,
-            extensions: Extensions::default(),
+            extensions: HeaderExtensionIds::default(),
             format: None,
             rewriter: RtpRewriter::default(),
             sent: Vec::new(),
@@ -117,7 +117,7 @@ impl Stream {
     pub(crate) fn apply_negotiation(&mut self, media: &Media) {
         let map: &ExtensionMap = media.remote_extmap();
         let id = |extension| map.id_of(extension).filter(|&id| id <= LAST_ID).unwrap_or(0);
-        self.extensions = Extensions {
+        self.extensions = HeaderExtensionIds {
             level: id(Extension::AudioLevel),
             count: id(Extension::TransportSequenceNumber),
             time: id(Extension::AbsoluteSendTime),
@@ -135,7 +135,7 @@ impl Stream {
     pub(crate) fn has_format(&mut self, packet: &Packet, find: impl FnOnce() -> Option<PayloadParams>) -> bool {
         let sent = packet.format.pt();
         if !matches!(self.format, Some((source, pt, _)) if source == packet.source && pt == sent) {
-            let format = find().map(|found| Format {
+            let format = find().map(|found| PayloadTypes {
                 pt: *found.pt(),
                 rtx: found.resend().map(|pt| *pt),
                 // Redundant copies contain the payload type of their format, so it must be the same on both sides.
@@ -151,7 +151,7 @@ impl Stream {
         &mut self,
         packet: Arc<Packet>,
         action: ForwardingAction,
-        stamp: SendStamp,
+        stamp: TransportSequenceStamp,
         encryptor: &mut SrtpEncryptor,
         scratch: &mut Vec<u8>,
         out: &mut Vec<u8>,
@@ -221,7 +221,7 @@ impl Stream {
     pub(crate) fn resend(
         &mut self,
         number: u64,
-        stamp: SendStamp,
+        stamp: TransportSequenceStamp,
         encryptor: &mut SrtpEncryptor,
         scratch: &mut Vec<u8>,
         out: &mut Vec<u8>,
@@ -251,7 +251,13 @@ impl Stream {
         Some(rtcp::sender_report(self.ssrcs.ssrc, time, now, self.packets, self.octets))
     }
 
-    fn header(&self, fixed: &FixedHeader, packet: &Packet, stamp: SendStamp, with_mid: bool) -> ([u8; HEADER], usize) {
+    fn header(
+        &self,
+        fixed: &FixedHeader,
+        packet: &Packet,
+        stamp: TransportSequenceStamp,
+        with_mid: bool,
+    ) -> ([u8; HEADER], usize) {
         let mut header = [0; HEADER];
         header[0] = 0x90; // version 2, with extensions
         header[1] = fixed.pt | u8::from(packet.marker) << 7;

@@ -12,7 +12,7 @@ use str0m::rtp::{RtpPacket, Ssrc};
 use crate::bitrate_allocator::VideoDemand;
 use crate::bitrate_meter::BitrateMeter;
 use crate::clock::PublisherClock;
-use crate::downtrack::{Downtrack, ForwardingAction, LayerPreference, LayerReason, LayerStatus};
+use crate::downtrack::{Downtrack, ForwardingAction, LayerPreference, LayerSelectionReason, LayerStatus};
 use crate::frames::PendingFrames;
 use crate::packet::Packet;
 use crate::peer::PeerId;
@@ -95,7 +95,7 @@ struct Layer {
 
 /// A quality that a subscriber can receive: a simulcast layer with its temporal layers up to `temporal`.
 #[derive(Clone, Copy)]
-struct VideoStep {
+struct VideoQualityLevel {
     layer: u8,
     temporal: u8,
     /// Bitrate in bits per second.
@@ -241,13 +241,13 @@ impl Tracks {
             downtrack.temporal_limit = step.map_or(u8::MAX, |step| step.temporal);
             let wanted = downtrack.preference.spatial.min(top as u8);
             let reason = match target {
-                _ if count < steps.len() => LayerReason::Bandwidth,
-                Some(layer) if layer == wanted => LayerReason::Requested,
-                _ => LayerReason::Publisher,
+                _ if count < steps.len() => LayerSelectionReason::Bandwidth,
+                Some(layer) if layer == wanted => LayerSelectionReason::Requested,
+                _ => LayerSelectionReason::Publisher,
             };
             if downtrack.waits() {
                 self.may_need_keyframes.insert(downtrack.source);
-            } else if top > 0 || downtrack.reported.is_some() || reason == LayerReason::Bandwidth {
+            } else if top > 0 || downtrack.reported.is_some() || reason == LayerSelectionReason::Bandwidth {
                 let spatial = target.map_or(-1, |layer| layer as i8);
                 let status = LayerStatus { spatial, temporal: downtrack.highest_temporal(), reason };
                 if downtrack.reported.replace(status) != Some(status) {
@@ -512,23 +512,23 @@ impl Track {
 
     /// Return the qualities that a subscriber can receive now, in ascending order: the lowest simulcast layer at rising frame rates, then
     /// the higher layers. The lowest active layer is included even if it exceeds the subscriber's preference.
-    fn steps(&self, preference: LayerPreference, now: Instant) -> Vec<VideoStep> {
+    fn steps(&self, preference: LayerPreference, now: Instant) -> Vec<VideoQualityLevel> {
         let active: Vec<usize> =
             (0..self.layers.len()).filter(|&index| self.is_active(&self.layers[index], now)).collect();
         let below = active.iter().take_while(|&&index| index <= usize::from(preference.spatial)).count().max(1);
-        let (mut steps, mut most): (Vec<VideoStep>, f64) = (Vec::new(), 0.0);
+        let (mut steps, mut most): (Vec<VideoQualityLevel>, f64) = (Vec::new(), 0.0);
         for &index in active.iter().take(below) {
             let meter = &self.layers[index].meter;
             let temporal: Vec<u8> = meter.temporal_layers(now).collect();
             if let (true, Some((_, lower))) = (steps.is_empty(), temporal.split_last()) {
                 let wanted = lower.iter().filter(|&&temporal| temporal < preference.temporal);
                 steps.extend(wanted.filter_map(|&temporal| {
-                    Some(VideoStep { layer: index as u8, temporal, rate: meter.rate(temporal)? })
+                    Some(VideoQualityLevel { layer: index as u8, temporal, rate: meter.rate(temporal)? })
                 }));
             }
             most =
                 most.max(meter.rate(preference.temporal).unwrap_or(ASSUMED_BITRATE * LAYER_FACTOR.powi(index as i32)));
-            steps.push(VideoStep { layer: index as u8, temporal: u8::MAX, rate: most });
+            steps.push(VideoQualityLevel { layer: index as u8, temporal: u8::MAX, rate: most });
         }
         steps
     }

@@ -6,8 +6,8 @@ use std::net::SocketAddr;
 use std::time::{Duration, Instant};
 
 use palaver_sfu::{
-    Candidate, DataMessage, Datagram, Event, LayerReason, LayerStatus, Mid, NegotiationError, Outbox, PeerId, Protocol,
-    Section, Sfu, State,
+    Candidate, DataMessage, Datagram, Event, LayerSelectionReason, LayerStatus, Mid, NegotiationError, Outbox, PeerId,
+    Protocol, Section, Sfu, State,
 };
 use str0m::change::{SdpAnswer, SdpOffer};
 use str0m::channel::{ChannelConfig, ChannelId, Reliability};
@@ -318,7 +318,7 @@ fn a_receiver_without_the_codec_is_told_so_and_the_others_get_it() {
     world.go_on(Duration::from_secs(2));
     assert!(world.heard(0).is_empty() && world.heard(3).len() > 40);
     let section = world.section(0);
-    let nothing = Event::Layer(section, LayerStatus { spatial: -1, temporal: 0, reason: LayerReason::Codec });
+    let nothing = Event::Layer(section, LayerStatus { spatial: -1, temporal: 0, reason: LayerSelectionReason::Codec });
     let shares: Vec<&Event> = world.seen.iter().filter(|event| matches!(event, Event::Layer(..))).collect();
     assert_eq!(shares, [&nothing]);
 

@@ -5,7 +5,7 @@ mod studio;
 
 use std::time::Duration;
 
-use palaver_sfu::LayerReason;
+use palaver_sfu::LayerSelectionReason;
 use studio::{Picture, Studio, layers};
 
 /// Bytes of a frame, the same for each layer.
@@ -60,8 +60,8 @@ fn a_layer_that_its_publisher_ends_is_replaced_by_the_next_and_comes_back() {
     for pair in seen.windows(2) {
         assert!(pair[1].time.wrapping_sub(pair[0].time) < 80_000, "it stands still for less than a second");
     }
-    let reasons: Vec<LayerReason> = studio.shares().iter().map(|share| share.reason).collect();
-    assert_eq!(reasons, [LayerReason::Publisher, LayerReason::Requested]);
+    let reasons: Vec<LayerSelectionReason> = studio.shares().iter().map(|share| share.reason).collect();
+    assert_eq!(reasons, [LayerSelectionReason::Publisher, LayerSelectionReason::Requested]);
 }
 
 #[test]

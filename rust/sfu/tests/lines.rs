@@ -5,7 +5,7 @@ mod studio;
 
 use std::time::Duration;
 
-use palaver_sfu::LayerReason;
+use palaver_sfu::LayerSelectionReason;
 use studio::{Studio, layers, longest_freeze};
 
 /// Bytes of a frame for layers of 150, 500 and 1,700 kbit/s.
@@ -31,8 +31,11 @@ fn a_line_that_falls_and_comes_back_costs_one_short_freeze() {
     assert!(longest_freeze(&seen) < millis(500), "{:?}", longest_freeze(&seen));
     let best = seen.iter().find(|picture| picture.layer == 2).unwrap();
     assert!(best.at - back < Duration::from_secs(10), "{:?}", best.at - back);
-    let reasons: Vec<LayerReason> = studio.shares().iter().map(|share| share.reason).collect();
-    assert!(reasons.contains(&LayerReason::Bandwidth) && reasons.ends_with(&[LayerReason::Requested]), "{reasons:?}");
+    let reasons: Vec<LayerSelectionReason> = studio.shares().iter().map(|share| share.reason).collect();
+    assert!(
+        reasons.contains(&LayerSelectionReason::Bandwidth) && reasons.ends_with(&[LayerSelectionReason::Requested]),
+        "{reasons:?}"
+    );
 }
 
 #[test]
@@ -217,7 +220,10 @@ fn a_camera_on_a_line_below_its_smallest_encoding_shows_fewer_frames() {
         assert!(longest_freeze(&seen) < millis(600), "{rate} bit/s: {:?}", longest_freeze(&seen));
         assert!((350..900).contains(&seen.len()), "{rate} bit/s: {} of 1,000 frames", seen.len());
         let shares = studio.shares();
-        assert!(shares.iter().all(|share| (share.spatial, share.reason) == (0, LayerReason::Bandwidth)), "{shares:?}");
+        assert!(
+            shares.iter().all(|share| (share.spatial, share.reason) == (0, LayerSelectionReason::Bandwidth)),
+            "{shares:?}"
+        );
     }
 }
 

@@ -41,7 +41,7 @@ pub fn is_plain(opcode: u8, payload: &[u8]) -> bool {
 
 /// Totals of the WebSocket frames that [`process_frames`] has consumed.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-pub struct ProcessedFrames {
+pub struct ProcessedFrameTotals {
     /// Total size of the frames in bytes.
     pub bytes: usize,
     /// Number of messages.
@@ -59,8 +59,8 @@ pub fn process_frames<E>(
     opcode: u8,
     max_payload: usize,
     mut take: impl FnMut(ClientFrame<'_>) -> Result<FastPathOutcome, E>,
-) -> Result<ProcessedFrames, E> {
-    let mut taken = ProcessedFrames::default();
+) -> Result<ProcessedFrameTotals, E> {
+    let mut taken = ProcessedFrameTotals::default();
     while let Some((frame, length)) = ClientFrame::read(&bytes[taken.bytes..], opcode, max_payload) {
         let step = take(frame)?;
         if step != FastPathOutcome::SlowPath {
@@ -81,7 +81,7 @@ mod tests {
 
     use proptest::prelude::*;
 
-    use super::{ClientFrame, FastPathOutcome, ProcessedFrames, process_frames};
+    use super::{ClientFrame, FastPathOutcome, ProcessedFrameTotals, process_frames};
     use crate::frame_parser::tests::masked as frame;
 
     proptest! {
@@ -114,12 +114,12 @@ mod tests {
             let mut steps = steps.into_iter();
             process_frames(&bytes, 1, 9, |_| Ok::<_, Infallible>(steps.next().unwrap())).unwrap()
         };
-        let both = ProcessedFrames { bytes: 16, messages: 2, payload: 4 };
+        let both = ProcessedFrameTotals { bytes: 16, messages: 2, payload: 4 };
         assert_eq!(take([FastPathOutcome::Handled, FastPathOutcome::Handled, FastPathOutcome::SlowPath]), both);
         assert_eq!(take([FastPathOutcome::Handled, FastPathOutcome::Close, FastPathOutcome::Handled]), both);
         assert_eq!(
             take([FastPathOutcome::Handled; 3]),
-            ProcessedFrames { bytes: bytes.len(), messages: 3, payload: 5 }
+            ProcessedFrameTotals { bytes: bytes.len(), messages: 3, payload: 5 }
         );
     }
 

@@ -3,7 +3,7 @@
 //!
 //! `rust/bindings/src/signaling/fast_path.rs` applies these decisions to the objects of the room.
 
-use crate::{AnswerVerdict, OfferAnswer, OfferVerdict, RelayMethod, Side};
+use crate::{GlareRole, OfferAnswer, RelayMethod, SdpAnswerOutcome, SdpOfferOutcome};
 
 /// Result of the fast path for a message.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -18,7 +18,7 @@ pub enum FastPathOutcome {
 
 /// Offer/answer state of two peers, with the flags that force their messages onto the slow path.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-pub struct Negotiation {
+pub struct PeerNegotiationState {
     /// Offer/answer state of the two peers: whose offer is pending, and the numbers (generations) of their latest offers.
     pub progress: OfferAnswer,
     /// Whether ICE candidates have arrived before their offer, and are buffered until it arrives.
@@ -27,14 +27,14 @@ pub struct Negotiation {
     pub is_guarded: bool,
 }
 
-impl Negotiation {
+impl PeerNegotiationState {
     /// Return the offer/answer state after a message from the side `by`. Return None for a repetition, glare or an error (slow path).
-    pub fn after(&self, method: RelayMethod, by: Side, generation: u32) -> Option<OfferAnswer> {
+    pub fn after(&self, method: RelayMethod, by: GlareRole, generation: u32) -> Option<OfferAnswer> {
         let mut progress = self.progress;
         let is_next = match method {
             RelayMethod::Offer | RelayMethod::Answer if self.is_guarded => false,
-            RelayMethod::Offer => !self.has_early && progress.offer(by, generation) == OfferVerdict::New,
-            RelayMethod::Answer => progress.answer(by, generation) == AnswerVerdict::New,
+            RelayMethod::Offer => !self.has_early && progress.offer(by, generation) == SdpOfferOutcome::New,
+            RelayMethod::Answer => progress.answer(by, generation) == SdpAnswerOutcome::New,
             RelayMethod::Candidates => progress.generation == Some(generation),
         };
         is_next.then_some(progress)
@@ -43,8 +43,9 @@ impl Negotiation {
 
 /// Return the side that `from` has in its negotiation with `to`, and the key under which replicas store that negotiation. The key is the
 /// transport and both peer ids in ascending order, joined by line breaks, which none of the three can contain.
-pub fn negotiation_key(transport: &str, from: &str, to: &str) -> (Side, String) {
-    let (side, smaller, larger) = if from > to { (Side::Larger, to, from) } else { (Side::Smaller, from, to) };
+pub fn negotiation_key(transport: &str, from: &str, to: &str) -> (GlareRole, String) {
+    let (side, smaller, larger) =
+        if from > to { (GlareRole::Larger, to, from) } else { (GlareRole::Smaller, from, to) };
     (side, [transport, smaller, larger].join("\n"))
 }
 
@@ -68,23 +69,23 @@ impl AcknowledgedPosition {
 
 #[cfg(test)]
 mod tests {
-    use super::{AcknowledgedPosition, Negotiation, negotiation_key};
-    use crate::{RelayMethod, Side};
+    use super::{AcknowledgedPosition, PeerNegotiationState, negotiation_key};
+    use crate::{GlareRole, RelayMethod};
 
     #[test]
     fn the_next_message_of_an_exchange_is_taken_and_no_other() {
-        let mut exchange = Negotiation::default();
+        let mut exchange = PeerNegotiationState::default();
         for (method, by, generation, is_taken) in [
-            (RelayMethod::Candidates, Side::Smaller, 1, false), // before any offer
-            (RelayMethod::Offer, Side::Smaller, 1, true),
-            (RelayMethod::Offer, Side::Smaller, 1, false),  // a repetition
-            (RelayMethod::Offer, Side::Larger, 1, false),   // glare
-            (RelayMethod::Answer, Side::Smaller, 1, false), // its own offer
-            (RelayMethod::Candidates, Side::Larger, 1, true),
-            (RelayMethod::Candidates, Side::Larger, 2, false),
-            (RelayMethod::Answer, Side::Larger, 1, true),
-            (RelayMethod::Answer, Side::Larger, 1, false),
-            (RelayMethod::Offer, Side::Larger, 2, true),
+            (RelayMethod::Candidates, GlareRole::Smaller, 1, false), // before any offer
+            (RelayMethod::Offer, GlareRole::Smaller, 1, true),
+            (RelayMethod::Offer, GlareRole::Smaller, 1, false), // a repetition
+            (RelayMethod::Offer, GlareRole::Larger, 1, false),  // glare
+            (RelayMethod::Answer, GlareRole::Smaller, 1, false), // its own offer
+            (RelayMethod::Candidates, GlareRole::Larger, 1, true),
+            (RelayMethod::Candidates, GlareRole::Larger, 2, false),
+            (RelayMethod::Answer, GlareRole::Larger, 1, true),
+            (RelayMethod::Answer, GlareRole::Larger, 1, false),
+            (RelayMethod::Offer, GlareRole::Larger, 2, true),
         ] {
             let after = exchange.after(method, by, generation);
             assert_eq!(after.is_some(), is_taken, "{method:?} {by:?} {generation}");
@@ -94,19 +95,19 @@ mod tests {
 
     #[test]
     fn descriptions_that_somebody_looks_at_are_left_and_candidates_are_not() {
-        let mut exchange = Negotiation::default();
-        exchange.progress = exchange.after(RelayMethod::Offer, Side::Smaller, 1).unwrap();
-        let guarded = Negotiation { is_guarded: true, ..exchange };
-        assert_eq!(guarded.after(RelayMethod::Answer, Side::Larger, 1), None);
-        assert!(guarded.after(RelayMethod::Candidates, Side::Larger, 1).is_some());
-        let early = Negotiation { has_early: true, ..Negotiation::default() };
-        assert_eq!(early.after(RelayMethod::Offer, Side::Smaller, 1), None);
+        let mut exchange = PeerNegotiationState::default();
+        exchange.progress = exchange.after(RelayMethod::Offer, GlareRole::Smaller, 1).unwrap();
+        let guarded = PeerNegotiationState { is_guarded: true, ..exchange };
+        assert_eq!(guarded.after(RelayMethod::Answer, GlareRole::Larger, 1), None);
+        assert!(guarded.after(RelayMethod::Candidates, GlareRole::Larger, 1).is_some());
+        let early = PeerNegotiationState { has_early: true, ..PeerNegotiationState::default() };
+        assert_eq!(early.after(RelayMethod::Offer, GlareRole::Smaller, 1), None);
     }
 
     #[test]
     fn both_peers_name_their_exchange_alike() {
-        assert_eq!(negotiation_key("t", "a", "b"), (Side::Smaller, "t\na\nb".to_owned()));
-        assert_eq!(negotiation_key("t", "b", "a"), (Side::Larger, "t\na\nb".to_owned()));
+        assert_eq!(negotiation_key("t", "a", "b"), (GlareRole::Smaller, "t\na\nb".to_owned()));
+        assert_eq!(negotiation_key("t", "b", "a"), (GlareRole::Larger, "t\na\nb".to_owned()));
     }
 
     #[test]

@@ -7,7 +7,7 @@ use crate::frame_writer::reply;
 use crate::json::JsonCursor;
 use crate::msgpack::MsgpackCursor;
 use crate::plain::{Encoding, FastPathParser};
-use crate::request::{CommonFields, RequestId, at_most, set};
+use crate::request::{JsonRpcEnvelopeFields, RequestId, at_most, set};
 
 const MAX_CLOCK: u64 = 1 << 53;
 const MAX_COUNT: u64 = (1 << 53) - 1;
@@ -50,7 +50,7 @@ impl<'a> Heartbeat<'a> {
 }
 
 fn read<'a, P: FastPathParser<'a>>(mut cursor: P) -> Option<Heartbeat<'a>> {
-    let mut head = CommonFields::default();
+    let mut head = JsonRpcEnvelopeFields::default();
     let [mut method, mut rtt] = [None; 2];
     let [mut t, mut seq_seen] = [None; 2];
     cursor.object(|cursor, key| match key {

@@ -10,7 +10,7 @@ use crate::frame_tail::FrameRingBuffer;
 pub struct LogTail<R, E> {
     epoch: u64,
     seq: u64,
-    entries: VecDeque<Entry<R, E>>,
+    entries: VecDeque<StoredLogEntry<R, E>>,
     frames: FrameRingBuffer,
     bytes: usize,
     max_entries: usize,
@@ -19,7 +19,7 @@ pub struct LogTail<R, E> {
 }
 
 #[derive(Debug)]
-enum Entry<R, E> {
+enum StoredLogEntry<R, E> {
     /// Event that is stored as an encoded WebSocket frame in `LogTail::frames`. The value is the event's only recipient.
     Frame(R),
     /// Event that is stored as an object instead of a WebSocket frame, with the bytes that it counts towards the log's size limit.
@@ -28,7 +28,7 @@ enum Entry<R, E> {
 
 /// Borrowed view of one event in a room's log, as [`LogTail::newest`] returns it.
 #[derive(Debug, PartialEq, Eq)]
-pub enum LogEntry<'a, R, E> {
+pub enum LogEntryView<'a, R, E> {
     /// Recipient of an encoded event, and its WebSocket frame as two slices of the ring buffer.
     Frame(&'a R, (&'a [u8], &'a [u8])),
     /// Event that was appended as an object with [`LogTail::push`], instead of as a WebSocket frame.
@@ -72,7 +72,7 @@ impl<R, E> LogTail<R, E> {
         let Some(bytes) = self.bytes.checked_add(size) else { return false };
         self.bytes = bytes;
         self.seq += 1;
-        self.entries.push_back(Entry::Other(entry, size));
+        self.entries.push_back(StoredLogEntry::Other(entry, size));
         self.shorten(self.max_entries);
         true
     }
@@ -82,7 +82,7 @@ impl<R, E> LogTail<R, E> {
         let before = self.seq;
         self.seq += 1;
         self.frames.push(frame);
-        self.entries.push_back(Entry::Frame(receiver));
+        self.entries.push_back(StoredLogEntry::Frame(receiver));
         self.bytes += frame.len();
         self.shorten(self.max_entries);
         let is_replicated = self.replicated_seq == Some(before);
@@ -103,8 +103,8 @@ impl<R, E> LogTail<R, E> {
         while self.entries.len() > entries || self.bytes > self.max_bytes {
             let Some(oldest) = self.entries.pop_front() else { return };
             self.bytes -= match oldest {
-                Entry::Frame(_) => self.frames.pop(),
-                Entry::Other(_, size) => size,
+                StoredLogEntry::Frame(_) => self.frames.pop(),
+                StoredLogEntry::Other(_, size) => size,
             };
         }
         if self.entries.is_empty() {
@@ -113,28 +113,28 @@ impl<R, E> LogTail<R, E> {
     }
 
     /// Iterate over the newest `count` entries or all of them, oldest first. Takes O(count) time in total.
-    pub fn newest(&self, count: usize) -> impl Iterator<Item = LogEntry<'_, R, E>> {
+    pub fn newest(&self, count: usize) -> impl Iterator<Item = LogEntryView<'_, R, E>> {
         let entries = self.entries.range(self.entries.len().saturating_sub(count)..);
-        let framed = entries.clone().filter(|entry| matches!(entry, Entry::Frame(_))).count();
+        let framed = entries.clone().filter(|entry| matches!(entry, StoredLogEntry::Frame(_))).count();
         let mut frames = self.frames.newest(framed);
         entries.map(move |entry| match entry {
-            Entry::Frame(receiver) => LogEntry::Frame(receiver, frames.next().unwrap_or_default()),
-            Entry::Other(entry, _) => LogEntry::Other(entry),
+            StoredLogEntry::Frame(receiver) => LogEntryView::Frame(receiver, frames.next().unwrap_or_default()),
+            StoredLogEntry::Other(entry, _) => LogEntryView::Other(entry),
         })
     }
 }
 
 #[cfg(test)]
 mod tests {
-    use super::{LogEntry, LogTail};
+    use super::{LogEntryView, LogTail};
 
     fn shown(log: &LogTail<&str, char>, count: usize) -> Vec<String> {
         log.newest(count)
             .map(|kept| match kept {
-                LogEntry::Frame(receiver, (front, rest)) => {
+                LogEntryView::Frame(receiver, (front, rest)) => {
                     format!("{receiver}:{}", String::from_utf8([front, rest].concat()).unwrap())
                 }
-                LogEntry::Other(entry) => entry.to_string(),
+                LogEntryView::Other(entry) => entry.to_string(),
             })
             .collect()
     }

@@ -9,14 +9,14 @@ const BEGIN: &[u8] = br#"{"jsonrpc":"2.0","#;
 
 /// Kind of a client's message.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum ClientMessage {
+pub enum ClientMessageKind {
     /// Request with this id.
     Request(u64),
     /// Notification, which gets no reply.
     Notification,
 }
 
-impl ClientMessage {
+impl ClientMessageKind {
     /// Classify a message. Return None if it needs the slow path.
     pub fn read(message: &[u8]) -> Option<Self> {
         if let Some(rest) = message.strip_prefix(BEGIN).and_then(|rest| rest.strip_prefix(br#""id":"#)) {
@@ -30,14 +30,14 @@ impl ClientMessage {
 
 /// Kind of a server's message.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum ServerMessage {
+pub enum ServerMessageKind {
     /// Event with this sequence number.
     Event(u64),
     /// Reply to the request with this id. The reply to a successful `join` needs the slow path instead.
     Reply(u64),
 }
 
-impl ServerMessage {
+impl ServerMessageKind {
     /// Classify a message. Return None if it needs the slow path.
     pub fn read(message: &[u8]) -> Option<Self> {
         let rest = message.strip_prefix(BEGIN)?;
@@ -56,11 +56,11 @@ impl ServerMessage {
 }
 
 /// Split complete server frames, and classify each message. Return None if one of them needs the slow path.
-pub fn classify_frames(mut frames: &[u8]) -> Option<Vec<(&[u8], ServerMessage)>> {
+pub fn classify_frames(mut frames: &[u8]) -> Option<Vec<(&[u8], ServerMessageKind)>> {
     let mut all = Vec::new();
     while !frames.is_empty() {
         let (frame, head) = next_frame(&mut frames)?;
-        all.push((frame, ServerMessage::read(&frame[head..])?));
+        all.push((frame, ServerMessageKind::read(&frame[head..])?));
     }
     Some(all)
 }
@@ -91,13 +91,13 @@ pub fn next_frame<'a>(frames: &mut &'a [u8]) -> Option<(&'a [u8], usize)> {
 mod tests {
     use proptest::prelude::*;
 
-    use super::{ClientMessage, ServerMessage, classify_frames, next_frame};
+    use super::{ClientMessageKind, ServerMessageKind, classify_frames, next_frame};
 
     #[test]
     fn requests_and_what_they_get() {
         let request = br#"{"jsonrpc":"2.0","id":17,"method":"sdpOffer"}"#;
-        assert_eq!(ClientMessage::read(request), Some(ClientMessage::Request(17)));
-        assert_eq!(ClientMessage::read(br#"{"method":"heartbeat"}"#), Some(ClientMessage::Notification));
+        assert_eq!(ClientMessageKind::read(request), Some(ClientMessageKind::Request(17)));
+        assert_eq!(ClientMessageKind::read(br#"{"method":"heartbeat"}"#), Some(ClientMessageKind::Notification));
         for odd in [
             &br#"{"jsonrpc":"2.0","id":"17","method":"sdpOffer"}"#[..],
             br#"{"jsonrpc":"2.0","id":1234567890123456789,"method":"sdpOffer"}"#,
@@ -107,14 +107,17 @@ mod tests {
             br#"[{"jsonrpc":"2.0"}]"#,
             b"\x82\xa7jsonrpc\xa32.0\xa2id\x05",
         ] {
-            assert_eq!(ClientMessage::read(odd), None, "{odd:?}");
+            assert_eq!(ClientMessageKind::read(odd), None, "{odd:?}");
         }
         let event = br#"{"jsonrpc":"2.0","method":"peerLeft","params":{"epoch":9,"seq":41,"prev":40}}"#;
-        assert_eq!(ServerMessage::read(event), Some(ServerMessage::Event(41)));
-        assert_eq!(ServerMessage::read(br#"{"jsonrpc":"2.0","id":3,"result":{}}"#), Some(ServerMessage::Reply(3)));
+        assert_eq!(ServerMessageKind::read(event), Some(ServerMessageKind::Event(41)));
         assert_eq!(
-            ServerMessage::read(br#"{"jsonrpc":"2.0","id":3,"error":{"code":1}}"#),
-            Some(ServerMessage::Reply(3))
+            ServerMessageKind::read(br#"{"jsonrpc":"2.0","id":3,"result":{}}"#),
+            Some(ServerMessageKind::Reply(3))
+        );
+        assert_eq!(
+            ServerMessageKind::read(br#"{"jsonrpc":"2.0","id":3,"error":{"code":1}}"#),
+            Some(ServerMessageKind::Reply(3))
         );
         for odd in [
             &br#"{"jsonrpc":"2.0","id":3,"result":{"session":{"id":"s"}}}"#[..],
@@ -122,7 +125,7 @@ mod tests {
             br#"[{"jsonrpc":"2.0","id":3,"result":{}}]"#,
             br#"{"jsonrpc":"2.0","method":"","params":{"epoch":9,"seq":41}}"#,
         ] {
-            assert_eq!(ServerMessage::read(odd), None, "{odd:?}");
+            assert_eq!(ServerMessageKind::read(odd), None, "{odd:?}");
         }
     }
 
@@ -133,7 +136,7 @@ mod tests {
             rest in prop::collection::vec(prop_oneof![any::<u8>(), Just(b'"'), Just(b'1'), Just(0x81), Just(127)], 0..40),
         ) {
             let bytes = [head.as_bytes(), &rest].concat();
-            let _ = (ClientMessage::read(&bytes), ServerMessage::read(&bytes));
+            let _ = (ClientMessageKind::read(&bytes), ServerMessageKind::read(&bytes));
             let mut frames = &rest[..];
             while next_frame(&mut frames).is_some() {}
         }
@@ -152,7 +155,7 @@ mod tests {
         let event = br#"{"jsonrpc":"2.0","method":"x","params":{"epoch":1,"seq":5}}"#;
         let event = [&[0x81, event.len() as u8], &event[..]].concat();
         let both = event.repeat(2);
-        assert_eq!(classify_frames(&both), Some(vec![(&event[..], ServerMessage::Event(5)); 2]));
+        assert_eq!(classify_frames(&both), Some(vec![(&event[..], ServerMessageKind::Event(5)); 2]));
         assert_eq!(classify_frames(&both[..both.len() - 1]), None);
         assert_eq!(classify_frames(&[&event, &long[..]].concat()), None);
     }

@@ -1,8 +1,8 @@
 //! Fast-path codec for the most frequent messages between nodes: a client's message for the owner of its room, frames for a client, and
 //! relayed events for a room's replica.
 //!
-//! Messages with relayed events start with a byte that no MessagePack array starts with. The other two are `ClientMessages` and
-//! `ClientFrames` of `palaver/sharing/wire.py` as MessagePack arrays; `tests/unit/sharing/test_client_links.py` compares the codecs.
+//! Messages with relayed events start with a byte that no MessagePack array starts with. The other two are `MessagesFromClient` and
+//! `FramesToClient` of `palaver/sharing/wire.py` as MessagePack arrays; `tests/unit/sharing/test_client_links.py` compares the codecs.
 
 use crate::frame_writer::MessageEncoder;
 use crate::msgpack::MsgpackCursor;
@@ -20,9 +20,9 @@ pub enum NodeMessage<'a> {
     /// Relayed offers, answers and candidates for a room's replica: see [`ReplicatedRelay::read`](crate::ReplicatedRelay::read).
     Relays(&'a [u8]),
     /// Message from a client, with the id that the client's own node has assigned to the client.
-    ClientMessage(u64, &'a [u8]),
+    ClientMessageKind(u64, &'a [u8]),
     /// WebSocket frames for a client, with the id that the client's own node has assigned to the client.
-    ClientFrames(u64, &'a [u8]),
+    FramesToClient(u64, &'a [u8]),
 }
 
 impl<'a> NodeMessage<'a> {
@@ -34,8 +34,8 @@ impl<'a> NodeMessage<'a> {
         let mut rest = MsgpackCursor::new(message.strip_prefix(&[ARRAY_OF_THREE])?);
         let (name, client) = (rest.text()?, rest.number()?);
         let parsed = match name {
-            b"Said" if rest.take(1)? == [ARRAY_OF_ONE] => Self::ClientMessage(client, rest.binary()?),
-            b"Told" => Self::ClientFrames(client, rest.binary()?),
+            b"Said" if rest.take(1)? == [ARRAY_OF_ONE] => Self::ClientMessageKind(client, rest.binary()?),
+            b"Told" => Self::FramesToClient(client, rest.binary()?),
             _ => return None,
         };
         rest.finish().map(|()| parsed)
@@ -78,9 +78,9 @@ mod tests {
         ) {
             let (client, payload) = (client >> bits, vec![7; size]);
             let (expected, head) = if is_client_message {
-                (NodeMessage::ClientMessage(client, &payload), NodeMessage::client_message_header(client, size))
+                (NodeMessage::ClientMessageKind(client, &payload), NodeMessage::client_message_header(client, size))
             } else {
-                (NodeMessage::ClientFrames(client, &payload), NodeMessage::client_frames_header(client, size))
+                (NodeMessage::FramesToClient(client, &payload), NodeMessage::client_frames_header(client, size))
             };
             let written = [head, payload.clone()].concat();
             prop_assert_eq!(NodeMessage::read(&written), Some(expected));

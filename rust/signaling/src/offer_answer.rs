@@ -5,7 +5,7 @@ use crate::Error;
 
 /// Side of a negotiation. When two offers cross (glare), the peer with the smaller id yields.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Side {
+pub enum GlareRole {
     /// Peer with the smaller id.
     Smaller,
     /// Peer with the larger id.
@@ -14,7 +14,7 @@ pub enum Side {
 
 /// Decision about an offer. Only `New` and `Glare` change the negotiation.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum OfferVerdict {
+pub enum SdpOfferOutcome {
     /// Deliver the offer, which is the next one of the negotiation.
     New,
     /// Deliver the offer, which replaces the pending one of the other peer.
@@ -29,7 +29,7 @@ pub enum OfferVerdict {
 
 /// Decision about an answer. Only `New` changes the negotiation.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum AnswerVerdict {
+pub enum SdpAnswerOutcome {
     /// Deliver the answer.
     New,
     /// Ignore the answer, because it has already been delivered.
@@ -48,11 +48,11 @@ pub struct OfferAnswer {
     /// Number (generation) of the latest delivered offer of either peer, or None before the first. The number rises with each new offer.
     pub generation: Option<u32>,
     /// Side whose offer is pending.
-    pub offerer: Option<Side>,
-    /// Number (generation) of each peer's latest offer, indexed by `Side`, for detecting a repeated offer.
+    pub offerer: Option<GlareRole>,
+    /// Number (generation) of each peer's latest offer, indexed by `GlareRole`, for detecting a repeated offer.
     pub offers: [Option<u32>; 2],
     /// Peer that sent the latest answer, and the number (generation) of the offer that it answered, for detecting a repeated answer.
-    pub answered: Option<(Side, u32)>,
+    pub answered: Option<(GlareRole, u32)>,
 }
 
 /// Encoded size of an optional number in bytes: a flag, and the number.
@@ -62,9 +62,9 @@ impl OfferAnswer {
     /// Encoded size in bytes.
     pub const BYTES: usize = 6 * FIELD;
 
-    /// Encode the state for the room's replica on another node, as six optional numbers. A `Side` is encoded as 0 or 1.
+    /// Encode the state for the room's replica on another node, as six optional numbers. A `GlareRole` is encoded as 0 or 1.
     pub fn to_bytes(&self) -> [u8; Self::BYTES] {
-        let side = |side: Side| side as u32;
+        let side = |side: GlareRole| side as u32;
         let fields = [
             self.generation,
             self.offerer.map(side),
@@ -91,7 +91,7 @@ impl OfferAnswer {
             let [is_there, a, b, c, d] = bytes.as_chunks::<FIELD>().0[at];
             (is_there != 0).then_some(u32::from_le_bytes([a, b, c, d]))
         };
-        let side = |side| if side == 0 { Side::Smaller } else { Side::Larger };
+        let side = |side| if side == 0 { GlareRole::Smaller } else { GlareRole::Larger };
         Ok(Self {
             generation: field(0),
             offerer: field(1).map(side),
@@ -101,44 +101,44 @@ impl OfferAnswer {
     }
 
     /// Check an offer from the side `by`, and record it as pending if it is to be delivered.
-    pub fn offer(&mut self, by: Side, generation: u32) -> OfferVerdict {
+    pub fn offer(&mut self, by: GlareRole, generation: u32) -> SdpOfferOutcome {
         let last = self.offers[by as usize];
         if last == Some(generation) {
-            return OfferVerdict::Repeat;
+            return SdpOfferOutcome::Repeat;
         }
         let glare = self.offerer.is_some_and(|offerer| offerer != by);
-        if last.is_none_or(|last| generation > last) && glare && by == Side::Smaller {
-            return OfferVerdict::Yields;
+        if last.is_none_or(|last| generation > last) && glare && by == GlareRole::Smaller {
+            return SdpOfferOutcome::Yields;
         }
         // Crossing offers may have the same generation, because neither peer knew of the other's.
         let is_next = self.generation.is_none_or(|current| generation > current || glare && generation == current);
         if !is_next {
-            return OfferVerdict::Stale;
+            return SdpOfferOutcome::Stale;
         }
         self.offers[by as usize] = Some(generation);
         self.generation = Some(generation);
         self.offerer = Some(by);
         self.answered = None;
-        if glare { OfferVerdict::Glare } else { OfferVerdict::New }
+        if glare { SdpOfferOutcome::Glare } else { SdpOfferOutcome::New }
     }
 
     /// Process an answer to the pending offer.
-    pub fn answer(&mut self, by: Side, generation: u32) -> AnswerVerdict {
+    pub fn answer(&mut self, by: GlareRole, generation: u32) -> SdpAnswerOutcome {
         if self.answered == Some((by, generation)) {
-            return AnswerVerdict::Repeat;
+            return SdpAnswerOutcome::Repeat;
         }
         let (Some(offerer), Some(current)) = (self.offerer, self.generation) else {
-            return AnswerVerdict::Unasked;
+            return SdpAnswerOutcome::Unasked;
         };
         if offerer == by {
-            return AnswerVerdict::Unasked;
+            return SdpAnswerOutcome::Unasked;
         }
         if generation != current {
-            return if generation < current { AnswerVerdict::Stale } else { AnswerVerdict::Ahead };
+            return if generation < current { SdpAnswerOutcome::Stale } else { SdpAnswerOutcome::Ahead };
         }
         self.answered = Some((by, generation));
         self.offerer = None;
-        AnswerVerdict::New
+        SdpAnswerOutcome::New
     }
 }
 
@@ -146,10 +146,10 @@ impl OfferAnswer {
 mod tests {
     use proptest::prelude::*;
 
-    use super::{AnswerVerdict, OfferAnswer, OfferVerdict, Side};
+    use super::{GlareRole, OfferAnswer, SdpAnswerOutcome, SdpOfferOutcome};
 
-    fn side() -> impl Strategy<Value = Side> {
-        prop_oneof![Just(Side::Smaller), Just(Side::Larger)]
+    fn side() -> impl Strategy<Value = GlareRole> {
+        prop_oneof![Just(GlareRole::Smaller), Just(GlareRole::Larger)]
     }
 
     proptest! {
@@ -162,10 +162,10 @@ mod tests {
                 let before = exchange;
                 let taken = if offers {
                     let verdict = exchange.offer(by, generation);
-                    prop_assert!(verdict != OfferVerdict::Repeat || before.generation >= Some(generation));
-                    matches!(verdict, OfferVerdict::New | OfferVerdict::Glare)
+                    prop_assert!(verdict != SdpOfferOutcome::Repeat || before.generation >= Some(generation));
+                    matches!(verdict, SdpOfferOutcome::New | SdpOfferOutcome::Glare)
                 } else {
-                    exchange.answer(by, generation) == AnswerVerdict::New
+                    exchange.answer(by, generation) == SdpAnswerOutcome::New
                 };
                 prop_assert_eq!(taken, exchange != before);
                 prop_assert!(exchange.generation >= before.generation);
@@ -179,24 +179,24 @@ mod tests {
     #[test]
     fn when_offers_cross_the_smaller_id_yields_whoever_came_first() {
         let mut exchange = OfferAnswer::default();
-        assert_eq!(exchange.offer(Side::Larger, 1), OfferVerdict::New);
-        assert_eq!(exchange.offer(Side::Smaller, 1), OfferVerdict::Yields);
-        assert_eq!(exchange.answer(Side::Smaller, 1), AnswerVerdict::New);
-        assert_eq!(exchange.offer(Side::Smaller, 2), OfferVerdict::New);
-        assert_eq!(exchange.offer(Side::Larger, 2), OfferVerdict::Glare);
-        assert_eq!(exchange.answer(Side::Larger, 2), AnswerVerdict::Unasked);
-        assert_eq!(exchange.answer(Side::Smaller, 2), AnswerVerdict::New);
-        assert_eq!(exchange.answer(Side::Smaller, 2), AnswerVerdict::Repeat);
+        assert_eq!(exchange.offer(GlareRole::Larger, 1), SdpOfferOutcome::New);
+        assert_eq!(exchange.offer(GlareRole::Smaller, 1), SdpOfferOutcome::Yields);
+        assert_eq!(exchange.answer(GlareRole::Smaller, 1), SdpAnswerOutcome::New);
+        assert_eq!(exchange.offer(GlareRole::Smaller, 2), SdpOfferOutcome::New);
+        assert_eq!(exchange.offer(GlareRole::Larger, 2), SdpOfferOutcome::Glare);
+        assert_eq!(exchange.answer(GlareRole::Larger, 2), SdpAnswerOutcome::Unasked);
+        assert_eq!(exchange.answer(GlareRole::Smaller, 2), SdpAnswerOutcome::New);
+        assert_eq!(exchange.answer(GlareRole::Smaller, 2), SdpAnswerOutcome::Repeat);
     }
 
     #[test]
     fn an_answer_is_to_the_open_offer() {
         let mut exchange = OfferAnswer::default();
-        assert_eq!(exchange.answer(Side::Larger, 3), AnswerVerdict::Unasked);
-        exchange.offer(Side::Smaller, 3);
-        assert_eq!(exchange.answer(Side::Smaller, 3), AnswerVerdict::Unasked);
-        assert_eq!(exchange.answer(Side::Larger, 2), AnswerVerdict::Stale);
-        assert_eq!(exchange.answer(Side::Larger, 4), AnswerVerdict::Ahead);
-        assert_eq!(exchange.offer(Side::Smaller, 2), OfferVerdict::Stale);
+        assert_eq!(exchange.answer(GlareRole::Larger, 3), SdpAnswerOutcome::Unasked);
+        exchange.offer(GlareRole::Smaller, 3);
+        assert_eq!(exchange.answer(GlareRole::Smaller, 3), SdpAnswerOutcome::Unasked);
+        assert_eq!(exchange.answer(GlareRole::Larger, 2), SdpAnswerOutcome::Stale);
+        assert_eq!(exchange.answer(GlareRole::Larger, 4), SdpAnswerOutcome::Ahead);
+        assert_eq!(exchange.offer(GlareRole::Smaller, 2), SdpOfferOutcome::Stale);
     }
 }

@@ -9,7 +9,7 @@ use std::ops::Range;
 use crate::json::JsonCursor;
 use crate::msgpack::MsgpackCursor;
 use crate::plain::{Encoding, FastPathParser};
-use crate::request::{CommonFields, RequestId, at_most, set};
+use crate::request::{JsonRpcEnvelopeFields, RequestId, at_most, set};
 
 const MAX_NAME: usize = 128;
 const MAX_GENERATION: u64 = i32::MAX as u64;
@@ -71,7 +71,7 @@ pub fn read_relay(message: &[u8], encoding: Encoding, max_sdp: usize) -> Option<
 }
 
 fn read<'a, P: FastPathParser<'a>>(mut cursor: P, max_sdp: usize) -> Option<RelayRequest<'a>> {
-    let mut fields = RelayFields::default();
+    let mut fields = RelayRequestFields::default();
     cursor.object(|cursor, key| match key {
         b"method" => {
             let method = match cursor.string()?.0 {
@@ -90,8 +90,8 @@ fn read<'a, P: FastPathParser<'a>>(mut cursor: P, max_sdp: usize) -> Option<Rela
 }
 
 #[derive(Default)]
-struct RelayFields<'a> {
-    head: CommonFields<'a>,
+struct RelayRequestFields<'a> {
+    head: JsonRpcEnvelopeFields<'a>,
     method: Option<RelayMethod>,
     transport: Option<Range<usize>>,
     to: Option<&'a str>,
@@ -102,7 +102,7 @@ struct RelayFields<'a> {
     end: Option<bool>,
 }
 
-impl<'a> RelayFields<'a> {
+impl<'a> RelayRequestFields<'a> {
     /// Parse the value of the request parameter `key`, and store it. Return None if the message needs the slow path.
     fn param<P: FastPathParser<'a>>(&mut self, cursor: &mut P, key: &[u8], max_sdp: usize) -> Option<()> {
         match key {

@@ -16,12 +16,12 @@ pub enum RequestId<'a> {
 
 /// JSON-RPC fields that all requests have: `jsonrpc` and `id`.
 #[derive(Default)]
-pub(crate) struct CommonFields<'a> {
+pub(crate) struct JsonRpcEnvelopeFields<'a> {
     version: Option<()>,
     id: Option<RequestId<'a>>,
 }
 
-impl<'a> CommonFields<'a> {
+impl<'a> JsonRpcEnvelopeFields<'a> {
     /// Parse the value of the top-level field `key`. Return None if the message needs the slow path.
     pub(crate) fn field<P: FastPathParser<'a>>(&mut self, cursor: &mut P, key: &[u8]) -> Option<()> {
         match key {

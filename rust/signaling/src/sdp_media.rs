@@ -16,7 +16,7 @@ pub const DATA: MediaKind = 4;
 
 /// Media kinds in each direction, from the perspective of the SDP's creator.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-pub struct MediaFlow {
+pub struct MediaKindsByDirection {
     /// Kinds that are sent.
     pub sends: MediaKind,
     /// Kinds that are received.
@@ -36,12 +36,12 @@ const DIRECTIONS: [(&str, Direction); 4] = [
 const DEFAULT: Direction = (true, true);
 
 /// Return the media kinds that the creator of a valid SDP sends and receives. Takes O(bytes) time.
-pub fn media_of(sdp: &str) -> MediaFlow {
+pub fn media_of(sdp: &str) -> MediaKindsByDirection {
     let (session, sections) = read(sdp);
     let inherited = session.direction.unwrap_or(DEFAULT);
-    sections.iter().filter(|section| !section.is_stopped()).fold(MediaFlow::default(), |flow, section| {
+    sections.iter().filter(|section| !section.is_stopped()).fold(MediaKindsByDirection::default(), |flow, section| {
         let (sends, receives) = if section.kind == DATA { DEFAULT } else { section.direction.unwrap_or(inherited) };
-        MediaFlow {
+        MediaKindsByDirection {
             sends: flow.sends | if sends { section.kind } else { 0 },
             receives: flow.receives | if receives { section.kind } else { 0 },
         }
@@ -49,7 +49,7 @@ pub fn media_of(sdp: &str) -> MediaFlow {
 }
 
 /// Return a valid SDP without the media that its creator has no right to, or None if no change is needed. Takes O(bytes) time.
-pub fn narrow(sdp: &str, rights: MediaFlow) -> Option<String> {
+pub fn narrow(sdp: &str, rights: MediaKindsByDirection) -> Option<String> {
     let (session, sections) = read(sdp);
     let inherited = session.direction.unwrap_or(DEFAULT);
     let changes: Vec<_> = sections.iter().map(|section| section.change(inherited, rights)).collect();
@@ -149,7 +149,7 @@ impl<'a> Section<'a> {
         self.port.is_empty() || self.port == "0" && !self.is_bundle_only
     }
 
-    fn change(&self, inherited: Direction, rights: MediaFlow) -> SectionChange {
+    fn change(&self, inherited: Direction, rights: MediaKindsByDirection) -> SectionChange {
         let may = (rights.sends & self.kind != 0, rights.receives & self.kind != 0);
         if may == (true, true) || self.is_stopped() {
             return SectionChange::Nothing;
@@ -209,10 +209,11 @@ mod tests {
 
     use super::*;
 
-    const ALL: MediaFlow = MediaFlow { sends: AUDIO | VIDEO | DATA, receives: AUDIO | VIDEO | DATA };
+    const ALL: MediaKindsByDirection =
+        MediaKindsByDirection { sends: AUDIO | VIDEO | DATA, receives: AUDIO | VIDEO | DATA };
 
-    fn flow(sends: MediaKind, receives: MediaKind) -> MediaFlow {
-        MediaFlow { sends, receives }
+    fn flow(sends: MediaKind, receives: MediaKind) -> MediaKindsByDirection {
+        MediaKindsByDirection { sends, receives }
     }
 
     #[test]

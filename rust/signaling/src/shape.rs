@@ -2,7 +2,7 @@
 
 /// Properties of a JSON message that tell the decoder which checks it can skip.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub struct JsonShape {
+pub struct JsonDecodeHints {
     /// Whether the message contains only printable ASCII and white space, and no escapes. Its texts then need no validation.
     pub is_plain: bool,
     /// Number of opening brackets, including those in strings. This is an upper bound for the nesting depth.
@@ -10,7 +10,7 @@ pub struct JsonShape {
 }
 
 /// Analyse a JSON message in O(bytes) time, about 16 bytes at once.
-pub fn json_shape(message: &[u8]) -> JsonShape {
+pub fn json_shape(message: &[u8]) -> JsonDecodeHints {
     let mut unusual = 0u8;
     let mut openers = 0;
     for block in message.chunks(128) {
@@ -22,12 +22,12 @@ pub fn json_shape(message: &[u8]) -> JsonShape {
         }
         openers += usize::from(opening);
     }
-    JsonShape { is_plain: unusual == 0, openers }
+    JsonDecodeHints { is_plain: unusual == 0, openers }
 }
 
 #[cfg(test)]
 mod tests {
-    use super::{JsonShape, json_shape};
+    use super::{JsonDecodeHints, json_shape};
 
     #[test]
     fn a_message_is_plain_and_shallow_or_not() {
@@ -40,7 +40,7 @@ mod tests {
             (&[b'['; 300], true, 300),
         ];
         for (message, is_plain, openers) in cases {
-            assert_eq!(json_shape(message), JsonShape { is_plain, openers });
+            assert_eq!(json_shape(message), JsonDecodeHints { is_plain, openers });
         }
     }
 }

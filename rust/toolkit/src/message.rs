@@ -1,6 +1,6 @@
 //! A node's view of the cluster as a signed message.
 
-use palaver_gossip::record::{self, Record};
+use palaver_gossip::record::{self, TlvRecord};
 use palaver_gossip::{ClusterTag, Error, GossipEnvelope, KeyManager, MemberEntry, PacketHeader, Time};
 
 /// Type of envelopes that contain a [`GossipMessage`].
@@ -42,8 +42,8 @@ impl GossipMessage {
         let snapshot = record::read(envelope.payload())?
             .into_iter()
             .filter_map(|record| match record {
-                Record::Status(id, precedence) => Some(MemberEntry { id, precedence, last_heartbeat: Time::ZERO }),
-                Record::Node(_) | Record::SignedVitals(_) | Record::Unknown => None,
+                TlvRecord::Status(id, precedence) => Some(MemberEntry { id, precedence, last_heartbeat: Time::ZERO }),
+                TlvRecord::Node(_) | TlvRecord::SignedVitals(_) | TlvRecord::Unknown => None,
             })
             .collect();
         Ok(Self { envelope, snapshot })

@@ -1,6 +1,6 @@
 //! Queueing of membership changes for gossip.
 
-use palaver_gossip::record::{self, Record};
+use palaver_gossip::record::{self, TlvRecord};
 use palaver_gossip::{BroadcastBuffer, ChangeKey, Error, NodeId, Priority, Status};
 
 /// Queue each membership record of `news` for gossip as a separate change. `news` has the encoded records that `merge_bytes` returned for
@@ -10,14 +10,14 @@ pub fn queue_news(buffer: &mut BroadcastBuffer, news: &[u8], own: &NodeId) -> Re
     for part in record::split(news) {
         let part = part?;
         let (subject, status) = match part.parse()? {
-            Record::Status(id, precedence) => (id, precedence.status()),
-            Record::Node(record) => (record.node_id(), record.precedence().status()),
-            Record::SignedVitals(report) => {
+            TlvRecord::Status(id, precedence) => (id, precedence.status()),
+            TlvRecord::Node(record) => (record.node_id(), record.precedence().status()),
+            TlvRecord::SignedVitals(report) => {
                 let key = ChangeKey { kind: part.kind, subject: report.node_id() };
                 changes.push((key, Priority::Application, part.whole));
                 continue;
             }
-            Record::Unknown => continue,
+            TlvRecord::Unknown => continue,
         };
         let refutes = subject == *own && status == Status::Alive;
         let priority = if refutes { Priority::Refutation } else { Priority::of(status) };

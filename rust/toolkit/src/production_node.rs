@@ -262,7 +262,7 @@ fn lock(node: &Mutex<ProductionNode>) -> MutexGuard<'_, ProductionNode> {
 
 #[cfg(test)]
 mod tests {
-    use palaver_gossip::engine::Admission;
+    use palaver_gossip::engine::AdmissionPolicy;
     use palaver_gossip::{KeyManager, NodeMetadata};
 
     use super::*;
@@ -286,7 +286,7 @@ mod tests {
             exchange: ProductionNode::exchange_of(&id, number.into(), UNIX),
             ticket: None,
         };
-        let config = EngineConfig::new(cluster, Admission::Open { administrators: [].into() });
+        let config = EngineConfig::new(cluster, AdmissionPolicy::Open { administrators: [].into() });
         Mutex::new(ProductionNode::new(config, identity, number.into(), at(1.0), UNIX, 7).unwrap())
     }
 

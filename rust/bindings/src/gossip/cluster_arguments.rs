@@ -2,7 +2,7 @@
 
 use std::net::SocketAddr;
 
-use palaver_gossip::engine::{Admission, EngineConfig};
+use palaver_gossip::engine::{AdmissionPolicy, EngineConfig};
 use palaver_gossip::{AdmissionTicket, Error, PublicKey};
 use pyo3::exceptions::PyOverflowError;
 use pyo3::prelude::*;
@@ -25,14 +25,14 @@ fn keys<C: FromIterator<[u8; 32]>>(given: ListArgument<BytesArgument>) -> CoreRe
     given.0.iter().map(key).collect()
 }
 
-/// Build the admission rules from Python's lists of public keys: see [`Admission::of`].
+/// Build the admission rules from Python's lists of public keys: see [`AdmissionPolicy::of`].
 pub(crate) fn admission(
     authorities: PublicKeys,
     allowed: PublicKeys,
     administrators: PublicKeys,
-) -> CoreResult<Admission> {
+) -> CoreResult<AdmissionPolicy> {
     let administrators = administrators.map(keys).transpose()?.unwrap_or_default();
-    Ok(Admission::of(authorities.map(keys).transpose()?, allowed.map(keys).transpose()?, administrators)?)
+    Ok(AdmissionPolicy::of(authorities.map(keys).transpose()?, allowed.map(keys).transpose()?, administrators)?)
 }
 
 pub(crate) fn admission_ticket(given: Option<BorrowedBytesArgument<'_>>) -> Result<Option<AdmissionTicket>, Error> {

@@ -2,7 +2,7 @@
 
 use std::io::Write;
 
-use palaver_signaling::{FastPathOutcome, ProcessedFrames, is_plain, process_frames};
+use palaver_signaling::{FastPathOutcome, ProcessedFrameTotals, is_plain, process_frames};
 use pyo3::buffer::PyBuffer;
 use pyo3::exceptions::PyValueError;
 use pyo3::prelude::*;
@@ -34,7 +34,7 @@ pub(crate) fn process_messages<'py>(
     opcode: u8,
     max_payload: usize,
     mut take: impl FnMut(Bound<'py, PyBytes>) -> PyResult<FastPathOutcome>,
-) -> PyResult<ProcessedFrames> {
+) -> PyResult<ProcessedFrameTotals> {
     process_frames(bytes_of(buffer, size)?, opcode, max_payload, |frame| {
         let message = PyBytes::new_with(py, frame.size(), |into| {
             frame.unmask(into);

@@ -79,8 +79,8 @@ impl ClientLink {
             Some(NodeMessage::Relays(relays)) => {
                 copy_relays(relays, self.copies.bind(py), self.member.bind(py)).map(|()| true)
             }
-            Some(NodeMessage::ClientMessage(client, message)) => self.handle_message(py, client, message),
-            Some(NodeMessage::ClientFrames(client, frames)) => self.deliver_frames(py, client, frames),
+            Some(NodeMessage::ClientMessageKind(client, message)) => self.handle_message(py, client, message),
+            Some(NodeMessage::FramesToClient(client, frames)) => self.deliver_frames(py, client, frames),
             None => Ok(false),
         }
     }

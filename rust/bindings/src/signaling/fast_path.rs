@@ -3,8 +3,8 @@
 use std::cell::Cell;
 
 use palaver_signaling::{
-    BINARY, Encoding, EventPosition, FastPathOutcome, Heartbeat, Negotiation, RelayMethod, RelayRequest, Side, TEXT,
-    is_plain, negotiation_key, process_frames, read_relay,
+    BINARY, Encoding, EventPosition, FastPathOutcome, GlareRole, Heartbeat, PeerNegotiationState, RelayMethod,
+    RelayRequest, TEXT, is_plain, negotiation_key, process_frames, read_relay,
 };
 use pyo3::buffer::PyBuffer;
 use pyo3::gc::PyVisit;
@@ -128,7 +128,7 @@ struct PeerRoute {
     /// Key under which the room's replica stores the offer/answer state of the two peers.
     key: String,
     receiver_id: Py<PyString>,
-    by: Side,
+    by: GlareRole,
     link: Py<OfferAnswer>,
     receiver: Py<Listener>,
 }
@@ -302,7 +302,7 @@ impl FastPath {
         let before = link.exchange;
         let (has_early, is_guarded) = (link.has_early, link.is_guarded);
         drop(link);
-        let exchange = Negotiation { progress: before, has_early, is_guarded };
+        let exchange = PeerNegotiationState { progress: before, has_early, is_guarded };
         let Some(exchange) = exchange.after(content.method, route.by, content.generation) else {
             return SLOW_PATH;
         };

@@ -58,7 +58,7 @@ pub(crate) fn tell_all<'py>(
     droppable: bool,
     frame_after: Option<&Bound<'py, PyAny>>,
 ) -> PyResult<Vec<Bound<'py, Listener>>> {
-    let (mut frames, mut slow_path) = (FrameCache::default(), Vec::new());
+    let (mut frames, mut slow_path) = (BroadcastFrameCache::default(), Vec::new());
     for listener in listeners {
         if but.is_some_and(|but| but.is(&listener)) {
             continue;
@@ -91,12 +91,12 @@ type FrameKey = (bool, u64);
 
 /// Cache of the encoded frames of one event while it is broadcast. Most listeners need the same frame as the previous one.
 #[derive(Default)]
-struct FrameCache<'py> {
+struct BroadcastFrameCache<'py> {
     newest: Option<(FrameKey, Bound<'py, PyBytes>)>,
     all: HashMap<FrameKey, Bound<'py, PyBytes>>,
 }
 
-impl<'py> FrameCache<'py> {
+impl<'py> BroadcastFrameCache<'py> {
     fn get_or_create(
         &mut self,
         seen: FrameKey,

@@ -1,7 +1,7 @@
 //! Python base class for the bounded buffer of a room's newest events.
 
 use palaver_signaling as signaling;
-use palaver_signaling::{LogEntry, OfferAnswer, ReplicatedRelay};
+use palaver_signaling::{LogEntryView, OfferAnswer, ReplicatedRelay};
 use pyo3::IntoPyObjectExt;
 use pyo3::exceptions::PyValueError;
 use pyo3::prelude::*;
@@ -130,8 +130,10 @@ impl LogTail {
         let newest = PyList::empty(py);
         for kept in self.tail.newest(count) {
             newest.append(match kept {
-                LogEntry::Other(entry) => entry.bind(py).clone(),
-                LogEntry::Frame(to, (front, rest)) => (to.bind(py), join(py, &[front, rest])?).into_bound_py_any(py)?,
+                LogEntryView::Other(entry) => entry.bind(py).clone(),
+                LogEntryView::Frame(to, (front, rest)) => {
+                    (to.bind(py), join(py, &[front, rest])?).into_bound_py_any(py)?
+                }
             })?;
         }
         Ok(newest)

@@ -1,6 +1,6 @@
 //! Python base class for the offer/answer state machine of two peers.
 
-use palaver_signaling::{self as signaling, AnswerVerdict, OfferVerdict, Side};
+use palaver_signaling::{self as signaling, GlareRole, SdpAnswerOutcome, SdpOfferOutcome};
 use pyo3::prelude::*;
 use pyo3::types::{PyBytes, PyList, PyTuple};
 
@@ -21,8 +21,8 @@ pub(crate) struct OfferAnswer {
     pub(crate) news: Option<Py<PyList>>,
 }
 
-const fn side(is_larger: bool) -> Side {
-    if is_larger { Side::Larger } else { Side::Smaller }
+const fn side(is_larger: bool) -> GlareRole {
+    if is_larger { GlareRole::Larger } else { GlareRole::Smaller }
 }
 
 #[pymethods]
@@ -57,22 +57,22 @@ impl OfferAnswer {
     #[pyo3(signature = (by_larger, generation, /))]
     fn take_offer(&mut self, by_larger: bool, generation: u32) -> &'static str {
         match self.exchange.offer(side(by_larger), generation) {
-            OfferVerdict::New => "new",
-            OfferVerdict::Glare => "glare",
-            OfferVerdict::Repeat => "repeat",
-            OfferVerdict::Yields => "yields",
-            OfferVerdict::Stale => "stale",
+            SdpOfferOutcome::New => "new",
+            SdpOfferOutcome::Glare => "glare",
+            SdpOfferOutcome::Repeat => "repeat",
+            SdpOfferOutcome::Yields => "yields",
+            SdpOfferOutcome::Stale => "stale",
         }
     }
 
     #[pyo3(signature = (by_larger, generation, /))]
     fn take_answer(&mut self, by_larger: bool, generation: u32) -> &'static str {
         match self.exchange.answer(side(by_larger), generation) {
-            AnswerVerdict::New => "new",
-            AnswerVerdict::Repeat => "repeat",
-            AnswerVerdict::Unasked => "unasked",
-            AnswerVerdict::Stale => "stale",
-            AnswerVerdict::Ahead => "ahead",
+            SdpAnswerOutcome::New => "new",
+            SdpAnswerOutcome::Repeat => "repeat",
+            SdpAnswerOutcome::Unasked => "unasked",
+            SdpAnswerOutcome::Stale => "stale",
+            SdpAnswerOutcome::Ahead => "ahead",
         }
     }
 

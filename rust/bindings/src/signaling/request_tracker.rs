@@ -1,6 +1,6 @@
 //! Python class `Dialogue`, which tracks the pending requests and the last event of a client whose room another node owns.
 
-use palaver_signaling::{ClientMessage, ServerMessage, next_frame};
+use palaver_signaling::{ClientMessageKind, ServerMessageKind, next_frame};
 use pyo3::prelude::*;
 use pyo3::types::{PyBytes, PyDict, PyTuple};
 
@@ -15,10 +15,10 @@ pub(crate) struct RequestTracker {
 
 impl RequestTracker {
     /// Record a message sent to the client: an event advances `last_seq`, and a reply removes its request from `unanswered`.
-    pub(crate) fn record(&mut self, py: Python<'_>, kind: ServerMessage) -> PyResult<()> {
+    pub(crate) fn record(&mut self, py: Python<'_>, kind: ServerMessageKind) -> PyResult<()> {
         match kind {
-            ServerMessage::Event(seq) => self.last_seq = Some(seq),
-            ServerMessage::Reply(id) => {
+            ServerMessageKind::Event(seq) => self.last_seq = Some(seq),
+            ServerMessageKind::Reply(id) => {
                 let unanswered = self.unanswered.bind(py);
                 if unanswered.contains(id)? {
                     unanswered.del_item(id)?;
@@ -54,9 +54,9 @@ impl RequestTracker {
 
     #[pyo3(signature = (message, /))]
     pub(crate) fn keep_plain(&self, message: &Bound<'_, PyBytes>) -> PyResult<bool> {
-        match ClientMessage::read(message.as_bytes()) {
-            Some(ClientMessage::Request(id)) => self.keep(id.into_pyobject(message.py())?.as_any(), message)?,
-            Some(ClientMessage::Notification) => (),
+        match ClientMessageKind::read(message.as_bytes()) {
+            Some(ClientMessageKind::Request(id)) => self.keep(id.into_pyobject(message.py())?.as_any(), message)?,
+            Some(ClientMessageKind::Notification) => (),
             None => return Ok(false),
         }
         Ok(true)
@@ -64,7 +64,7 @@ impl RequestTracker {
 
     #[pyo3(signature = (frame, /))]
     fn hear_plain(&mut self, frame: &Bound<'_, PyBytes>) -> PyResult<bool> {
-        let kind = next_frame(&mut frame.as_bytes()).and_then(|(frame, head)| ServerMessage::read(&frame[head..]));
+        let kind = next_frame(&mut frame.as_bytes()).and_then(|(frame, head)| ServerMessageKind::read(&frame[head..]));
         kind.map_or(Ok(false), |kind| self.record(frame.py(), kind).map(|()| true))
     }
 }

@@ -2,7 +2,7 @@
 
 use std::collections::HashSet;
 
-use palaver_signaling::{self as signaling, Encoding, MediaFlow, MediaKind};
+use palaver_signaling::{self as signaling, Encoding, MediaKind, MediaKindsByDirection};
 use pyo3::prelude::*;
 use pyo3::types::PyBytes;
 
@@ -21,7 +21,7 @@ const KINDS: [(&str, MediaKind); 3] =
 #[pyo3(signature = (sdp, /))]
 pub(crate) fn media_of_sdp(sdp: &str) -> (HashSet<&'static str>, HashSet<&'static str>) {
     let names = |kinds: MediaKind| KINDS.iter().filter(|(_, kind)| kinds & kind != 0).map(|(name, _)| *name).collect();
-    let MediaFlow { sends, receives } = signaling::media_of(sdp);
+    let MediaKindsByDirection { sends, receives } = signaling::media_of(sdp);
     (names(sends), names(receives))
 }
 
@@ -32,7 +32,7 @@ pub(crate) fn narrow_sdp(sdp: &str, sends: HashSet<String>, receives: HashSet<St
     let kinds = |names: &HashSet<String>| {
         KINDS.iter().filter(|(name, _)| names.contains(*name)).fold(0, |kinds, (_, kind)| kinds | kind)
     };
-    signaling::narrow(sdp, MediaFlow { sends: kinds(&sends), receives: kinds(&receives) })
+    signaling::narrow(sdp, MediaKindsByDirection { sends: kinds(&sends), receives: kinds(&receives) })
 }
 
 const ODD: u8 = 1;

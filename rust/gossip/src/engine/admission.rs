@@ -13,7 +13,7 @@ const BAN_CONTENT: usize = 24;
 
 /// Policy for which node keys may join the cluster, and which keys may sign bans.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub enum Admission {
+pub enum AdmissionPolicy {
     /// Every key may join. Use this only on loopback addresses.
     Open {
         /// Public keys that may sign bans.
@@ -30,7 +30,7 @@ pub enum Admission {
     Authorities(Vec<[u8; 32]>),
 }
 
-impl Admission {
+impl AdmissionPolicy {
     /// Return rules that admit every key and accept no bans.
     pub fn open() -> Self {
         Self::Open { administrators: Vec::new() }
@@ -166,7 +166,7 @@ mod tests {
     fn a_ticket_lets_one_key_into_one_cluster_until_its_time() {
         let (authority, cluster) = (KeyManager::from_seed(&[1; 32]), ClusterTag::of("c"));
         let key = *KeyManager::from_seed(&[5; 32]).public_key().as_bytes();
-        let admission = Admission::Authorities(vec![*authority.public_key().as_bytes()]);
+        let admission = AdmissionPolicy::Authorities(vec![*authority.public_key().as_bytes()]);
         let ticket = sign_ticket(&authority, cluster, &key, 100);
         assert_eq!(admission.refusal(&record(Some(&ticket)), cluster, 100), None);
         assert!(admission.refusal(&record(Some(&ticket)), cluster, 101).is_some());

@@ -15,7 +15,7 @@
 use super::gossip::NO_LIMIT;
 use super::timers::Timer;
 use super::{Engine, EngineConfig, Event};
-use crate::record::{self, RawRecord, word};
+use crate::record::{self, RawTlvRecord, word};
 use crate::signed_body::{MIN_BYTES, SignedBody};
 use crate::{
     Error, IdHashBuilder, MessageCache, MessageId, NodeId, Priority, ReplayGuard, SignedVitals, Status, Vitals,
@@ -65,7 +65,7 @@ impl Engine {
         Ok(())
     }
 
-    pub(super) fn handle_broadcast(&mut self, part: &RawRecord<'_>) -> Result<(), Error> {
+    pub(super) fn handle_broadcast(&mut self, part: &RawTlvRecord<'_>) -> Result<(), Error> {
         let bytes = part.body();
         if !(MIN_BYTES + HEAD..=MIN_BYTES + HEAD + EngineConfig::MAX_BROADCAST).contains(&bytes.len()) {
             return Err(Error::Decode("a broadcast must have 121 to 971 bytes"));

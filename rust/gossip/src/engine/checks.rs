@@ -14,10 +14,10 @@ use crate::{Error, NodeRecord};
 
 /// Results of signature checks that simulated nodes share. Unbounded, because the cache lives only as long as the simulation.
 #[derive(Debug, Clone, Default)]
-pub struct SharedSignatureCache(Arc<Mutex<SignatureResults>>);
+pub struct SharedSignatureCache(Arc<Mutex<CachedVerifications>>);
 
 #[derive(Debug, Default)]
-struct SignatureResults {
+struct CachedVerifications {
     contacts: HashMap<[u8; 16], Result<Arc<VerifiedNodeRecord>, Error>>,
     bodies: HashMap<[u8; 16], bool>,
 }
@@ -68,7 +68,7 @@ impl SignatureChecker {
         good
     }
 
-    fn shared_cache(&self) -> Option<std::sync::MutexGuard<'_, SignatureResults>> {
+    fn shared_cache(&self) -> Option<std::sync::MutexGuard<'_, CachedVerifications>> {
         // A poisoned lock is harmless, because entries are inserted in one step.
         Some(self.shared.as_ref()?.0.lock().unwrap_or_else(std::sync::PoisonError::into_inner))
     }

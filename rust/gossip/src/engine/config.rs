@@ -1,6 +1,6 @@
 //! Settings of the engine with their valid ranges, and the rules that simulations can replace.
 
-use super::{Admission, SharedSignatureCache};
+use super::{AdmissionPolicy, SharedSignatureCache};
 use crate::Error;
 
 /// Settings of a cluster node. Times are in seconds, from a millisecond to ten years.
@@ -9,7 +9,7 @@ pub struct EngineConfig {
     /// Name of the cluster. Packets of other clusters are dropped.
     pub cluster: String,
     /// Rules for admitting members.
-    pub admission: Admission,
+    pub admission: AdmissionPolicy,
     /// Interval between probes (SWIM's T). Halving it halves the detection time and doubles idle traffic. Must be at least 0.2 for the
     /// probe timeouts to fit.
     pub probe_interval: f64,
@@ -74,7 +74,7 @@ pub struct EngineConfig {
     /// Whether the application accepts TCP links from other nodes. Announced to them in this node's record.
     pub takes_links: bool,
     /// Protocol switches that only tests and simulations change.
-    pub rules: ProtocolRules,
+    pub rules: SafetyRuleSwitches,
 }
 
 impl EngineConfig {
@@ -86,7 +86,7 @@ impl EngineConfig {
     pub const VERSIONS: (u8, u8) = (1, 1);
 
     /// Return the default settings for the cluster with this name and admission policy.
-    pub fn new(cluster: &str, admission: Admission) -> Self {
+    pub fn new(cluster: &str, admission: AdmissionPolicy) -> Self {
         Self {
             cluster: cluster.to_owned(),
             admission,
@@ -120,7 +120,7 @@ impl EngineConfig {
             buffer_capacity: 1 << 14,
             cache_capacity: 1 << 14,
             takes_links: false,
-            rules: ProtocolRules::default(),
+            rules: SafetyRuleSwitches::default(),
         }
     }
 
@@ -227,7 +227,7 @@ pub enum DetectionProtocol {
 /// protocols. Real nodes always use the default.
 #[derive(Debug, Clone)]
 #[expect(clippy::struct_excessive_bools, reason = "each is one rule that can be broken on its own")]
-pub struct ProtocolRules {
+pub struct SafetyRuleSwitches {
     /// Encryption of packets.
     pub sealing: PacketEncryption,
     /// Failure detection protocol.
@@ -270,7 +270,7 @@ pub struct ProtocolRules {
     pub byzantine: bool,
 }
 
-impl Default for ProtocolRules {
+impl Default for SafetyRuleSwitches {
     fn default() -> Self {
         Self {
             sealing: PacketEncryption::Pairwise,

@@ -4,7 +4,7 @@ use std::net::SocketAddr;
 use std::sync::Arc;
 
 use super::contact::VerifiedNodeRecord;
-use crate::{AdmissionTicket, Error, HandshakeInfo, KeyManager, NodeMetadata, NodeRecord, VersionedStatus};
+use crate::{AdmissionTicket, Error, KeyExchangeParams, KeyManager, NodeMetadata, NodeRecord, VersionedStatus};
 
 /// Identity and secrets of a node. The caller generates all secrets.
 #[derive(Debug, Clone)]
@@ -32,7 +32,7 @@ impl Identity {
         &self,
         precedence: VersionedStatus,
         issued_at: u64,
-        handshake_info: &HandshakeInfo,
+        handshake_info: &KeyExchangeParams,
     ) -> Result<Arc<VerifiedNodeRecord>, Error> {
         let Self { keys, name, place, ticket, .. } = self;
         let (address, ticket) = (self.address.to_string(), ticket.as_ref());

@@ -15,7 +15,7 @@ use std::sync::Arc;
 use super::contact::VerifiedNodeRecord;
 use super::gossip::{NO_LIMIT, RENEWAL_SENDS};
 use super::{Accusation, Ban, Engine, Event, FailureCertificate};
-use crate::record::{self, RawRecord};
+use crate::record::{self, RawTlvRecord};
 use crate::signed_body::SignedBody;
 use crate::{ChangeKey, Error, MemberEntry, NodeId, NodeRecord, Priority, SignedVitals, Status, Time, VersionedStatus};
 
@@ -32,7 +32,7 @@ impl Engine {
         Ok(())
     }
 
-    pub(super) fn handle_record(&mut self, part: &RawRecord<'_>) -> Result<(), Error> {
+    pub(super) fn handle_record(&mut self, part: &RawTlvRecord<'_>) -> Result<(), Error> {
         match part.kind {
             record::KIND_NODE => self.handle_node_record(part.body())?,
             record::KIND_STATUS => {
@@ -208,7 +208,7 @@ impl Engine {
             && (*id == self.id || self.contacts.contains_key(id))
     }
 
-    fn handle_vitals(&mut self, part: &RawRecord<'_>) -> Result<(), Error> {
+    fn handle_vitals(&mut self, part: &RawTlvRecord<'_>) -> Result<(), Error> {
         let report = SignedVitals::decode(part.body())?;
         let id = report.node_id();
         let current = self.contacts.get(&id).is_some_and(|c| c.precedence.incarnation() == report.incarnation());

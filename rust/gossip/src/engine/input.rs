@@ -2,7 +2,7 @@
 
 use std::net::SocketAddr;
 
-use super::{Admission, Ban};
+use super::{AdmissionPolicy, Ban};
 use crate::{AdmissionTicket, NodeId, NodeMetadata, Priority, Time, Vitals};
 
 /// The current time, by the monotonic clock and by the wall clock.
@@ -67,7 +67,7 @@ pub enum Command {
         place: NodeMetadata,
     },
     /// Replace the admission rules. Members that the new rules exclude stay until they renew their record, unless they are banned.
-    SetAdmission(Admission),
+    SetAdmission(AdmissionPolicy),
     /// Use a new admission ticket for the same key.
     SetTicket(AdmissionTicket),
     /// Apply an administrator's ban, which excludes a node's key for ever.

@@ -6,13 +6,15 @@ use super::config::{EngineConfig, PacketEncryption};
 use super::contact::VerifiedNodeRecord;
 use super::identity::Identity;
 use crate::envelope::{HEAD, PAIRWISE};
-use crate::link_runs::EpochLinks;
+use crate::link_runs::PeerLinksByEpoch;
 use crate::replay::ReplayWindow;
-use crate::{ClusterTag, DecryptedPacket, Error, HandshakeInfo, IdHashBuilder, NodeId, PacketHeader, PairwiseLinks};
+use crate::{
+    ClusterTag, DecryptedPacket, Error, IdHashBuilder, KeyExchangeParams, NodeId, PacketHeader, PairwiseLinks,
+};
 
 /// Encrypted links from this node to its peers, real or simulated.
 #[derive(Debug, Clone)]
-pub(super) enum EngineLinks {
+pub(super) enum EncryptedPeerLinks {
     /// Real encryption.
     Pairwise(Box<PairwiseLinks>),
     /// Checksums instead of encryption, for simulations.
@@ -22,7 +24,7 @@ pub(super) enum EngineLinks {
 /// Bytes that encryption and header add to each payload.
 pub(super) const OVERHEAD: usize = PairwiseLinks::OVERHEAD;
 
-impl EngineLinks {
+impl EncryptedPeerLinks {
     pub(super) fn new(
         config: &EngineConfig,
         identity: &Identity,
@@ -48,14 +50,14 @@ impl EngineLinks {
     }
 
     /// Return the epoch, X25519 key and protocol versions that this node publishes in its record.
-    pub(super) fn handshake_info(&self, config: &EngineConfig) -> HandshakeInfo {
+    pub(super) fn handshake_info(&self, config: &EngineConfig) -> KeyExchangeParams {
         let (versions, takes_links) = (config.rules.versions, config.takes_links);
         match self {
             Self::Pairwise(links) => {
                 let hello = links.hello();
-                HandshakeInfo { epoch: hello.epoch(), exchange: *hello.exchange(), versions, takes_links }
+                KeyExchangeParams { epoch: hello.epoch(), exchange: *hello.exchange(), versions, takes_links }
             }
-            Self::Model(links) => HandshakeInfo { epoch: links.epoch, exchange: [1; 32], versions, takes_links },
+            Self::Model(links) => KeyExchangeParams { epoch: links.epoch, exchange: [1; 32], versions, takes_links },
         }
     }
 
@@ -111,7 +113,7 @@ pub(super) struct SimulatedLinks {
     next_seq: u64,
     max_peers: usize,
     replay_window: bool,
-    peers: HashMap<NodeId, EpochLinks<SimulatedLink>, IdHashBuilder>,
+    peers: HashMap<NodeId, PeerLinksByEpoch<SimulatedLink>, IdHashBuilder>,
 }
 
 #[derive(Debug, Clone)]
@@ -140,7 +142,7 @@ impl SimulatedLinks {
         let link = SimulatedLink { epoch: contact.epoch, received: None };
         let epochs = match self.peers.remove(&contact.id) {
             Some(epochs) => epochs.add_later(link),
-            None => EpochLinks::of(link),
+            None => PeerLinksByEpoch::of(link),
         };
         self.peers.insert(contact.id, epochs);
         Ok(())

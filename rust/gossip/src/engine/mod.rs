@@ -68,10 +68,10 @@ mod views;
 mod wire;
 
 pub use accusation::Accusation;
-pub use admission::{Admission, Ban, sign_ticket};
+pub use admission::{AdmissionPolicy, Ban, sign_ticket};
 pub use certificate::FailureCertificate;
 pub use checks::SharedSignatureCache;
-pub use config::{DetectionProtocol, EngineConfig, PacketEncryption, ProtocolRules};
+pub use config::{DetectionProtocol, EngineConfig, PacketEncryption, SafetyRuleSwitches};
 pub use identity::Identity;
 pub use input::{ClockReading, Command, Input};
 pub use machine::Engine;

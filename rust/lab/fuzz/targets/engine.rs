@@ -10,7 +10,8 @@ use std::cell::RefCell;
 use libfuzzer_sys::fuzz_target;
 use palaver_fuzz::{cluster, hasher, keys};
 use palaver_gossip::engine::{
-    Admission, ClockReading, Command, Engine, EngineConfig, Identity, Input, LogRecord, Output, ProtocolRules,
+    AdmissionPolicy, ClockReading, Command, Engine, EngineConfig, Identity, Input, LogRecord, Output,
+    SafetyRuleSwitches,
 };
 use palaver_gossip::{NodeMetadata, PairwiseLinks, Time, record};
 
@@ -24,10 +25,10 @@ fn moment(seconds: f64) -> ClockReading {
 
 fn engine(node: u8, check_signatures: bool) -> Engine {
     let administrators = [*keys(8).public_key().as_bytes()].into_iter().collect();
-    let mut config = EngineConfig::new("fuzz", Admission::Open { administrators });
+    let mut config = EngineConfig::new("fuzz", AdmissionPolicy::Open { administrators });
     (config.max_members, config.max_links) = (20, 20);
     (config.buffer_capacity, config.cache_capacity) = (100, 100);
-    config.rules = ProtocolRules { check_signatures, ..ProtocolRules::default() };
+    config.rules = SafetyRuleSwitches { check_signatures, ..SafetyRuleSwitches::default() };
     let identity = Identity {
         keys: keys(node),
         name: format!("node-{node}"),

@@ -15,7 +15,7 @@ mod h265;
 #[path = "../../../sfu/src/rtcp.rs"]
 mod rtcp;
 
-use descriptor::Descriptor;
+use descriptor::PayloadDescriptor;
 use libfuzzer_sys::fuzz_target;
 
 /// Return the packets of a stream that arrives in these pieces, and whether it was valid to the end.
@@ -34,7 +34,7 @@ fuzz_target!(|bytes: &[u8]| {
     h264::begins_keyframe(bytes);
     rtcp::read(bytes, |_| {});
     h265::begins_keyframe(bytes);
-    for read in [Descriptor::vp8, Descriptor::vp9] {
+    for read in [PayloadDescriptor::vp8, PayloadDescriptor::vp9] {
         let Some(found) = read(bytes) else { continue };
         let mut copy = bytes.to_vec();
         found.renumber(0x7fff, 9).apply(&mut copy);

@@ -3,10 +3,12 @@
 #![no_main]
 
 use libfuzzer_sys::fuzz_target;
-use palaver_signaling::{ClientMessage, Encoding, EventPosition, Heartbeat, NodeMessage, ServerMessage, read_relay};
+use palaver_signaling::{
+    ClientMessageKind, Encoding, EventPosition, Heartbeat, NodeMessage, ServerMessageKind, read_relay,
+};
 
 fuzz_target!(|message: &[u8]| {
-    let _ = (ClientMessage::read(message), ServerMessage::read(message), NodeMessage::read(message));
+    let _ = (ClientMessageKind::read(message), ServerMessageKind::read(message), NodeMessage::read(message));
     let is_map = message.first().is_some_and(|first| *first >= 0x80);
     let encoding = if is_map { Encoding::MessagePack } else { Encoding::Json };
     if let Some(heartbeat) = Heartbeat::read(message, encoding) {

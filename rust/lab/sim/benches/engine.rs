@@ -7,7 +7,7 @@ use std::net::SocketAddr;
 use std::sync::atomic::{AtomicI64, Ordering::Relaxed};
 
 use palaver_gossip::engine::{
-    Admission, ClockReading, Command, Engine, EngineConfig, Identity, Input, Output, PacketEncryption,
+    AdmissionPolicy, ClockReading, Command, Engine, EngineConfig, Identity, Input, Output, PacketEncryption,
     SharedSignatureCache,
 };
 use palaver_gossip::{ClusterTag, IdHashBuilder, KeyManager, NodeMetadata, PairwiseLinks, SignedVitals, Time, Vitals};
@@ -43,7 +43,7 @@ fn tell(name: &str, members: usize, unit: &str, value: f64) {
 
 /// Create a cluster with simulated encryption.
 fn world(nodes: usize) -> World {
-    let mut config = EngineConfig::new("bench", Admission::open());
+    let mut config = EngineConfig::new("bench", AdmissionPolicy::open());
     config.cache_capacity = 1 << 8;
     config.rules.sealing = PacketEncryption::Model;
     config.rules.replay_window = false; // one packet is delivered many times
@@ -157,7 +157,8 @@ fn sealed_datagrams(nodes: usize) {
     };
     let mut records = Vec::new();
     let time = ClockReading { now: Time::new(START).unwrap(), unix_millis: EPOCH_MILLIS };
-    let start = |node| Engine::new(EngineConfig::new("bench", Admission::open()), identity(node), 1, time).unwrap();
+    let start =
+        |node| Engine::new(EngineConfig::new("bench", AdmissionPolicy::open()), identity(node), 1, time).unwrap();
     for node in 1..nodes {
         records.extend_from_slice(&start(node).snapshot());
     }
@@ -220,7 +221,7 @@ fn idle_bytes(nodes: usize) {
 /// Measure the CPU time of one idle node with real encryption, by replaying 30 seconds of its inputs to an identical engine. Most packets
 /// are the first between two nodes, as in any cluster that has run for less than n seconds, so key exchanges are included.
 fn idle_cpu(nodes: usize) {
-    let mut config = EngineConfig::new("bench", Admission::open());
+    let mut config = EngineConfig::new("bench", AdmissionPolicy::open());
     config.cache_capacity = 1 << 8;
     config.rules.shared = Some(SharedSignatureCache::default());
     let mut world = World::new(config, LinkQuality::default(), nodes, 1, 7);
@@ -247,7 +248,7 @@ fn idle_cpu(nodes: usize) {
 
 /// Measure the memory for one member that a node knows but has not yet communicated with.
 fn memory(members: usize) {
-    let config = EngineConfig::new("bench", Admission::open());
+    let config = EngineConfig::new("bench", AdmissionPolicy::open());
     let mut world = World::new(config, LinkQuality::default(), members + 1, 1, 7);
     let mut records = Vec::new();
     for node in 0..members {

@@ -54,14 +54,14 @@ impl World {
 mod tests {
     use std::net::SocketAddr;
 
-    use palaver_gossip::engine::{Admission, EngineConfig};
+    use palaver_gossip::engine::{AdmissionPolicy, EngineConfig};
 
     use super::*;
     use crate::network::{Delay, LinkQuality};
 
     /// Return the order in which a stalled node receives packets, each sent as (time, content, whether it is a stream message).
     fn order(reorder: Delay, sent: &[(f64, u8, bool)]) -> Vec<u8> {
-        let config = EngineConfig::new("test", Admission::open());
+        let config = EngineConfig::new("test", AdmissionPolicy::open());
         let mut world = World::new(config, LinkQuality::default(), 1, 1, 1);
         world.start(0).unwrap();
         world.block(0, 100.0);

@@ -11,7 +11,7 @@
 
 use std::collections::{HashMap, HashSet};
 
-use palaver_gossip::engine::{Admission, Ban, Command, Engine, Event, ProtocolRules};
+use palaver_gossip::engine::{AdmissionPolicy, Ban, Command, Engine, Event, SafetyRuleSwitches};
 use palaver_gossip::{ClusterTag, KeyManager, NodeId, Priority, Status, rendezvous};
 
 use crate::fault_broadcast::FaultBroadcast;
@@ -49,7 +49,7 @@ struct Observations {
 }
 
 /// Run random faults from a seed, and return an error on the first broken guarantee. `break_rules` can disable rules of all nodes.
-pub fn check(seed: u64, break_rules: impl Fn(&mut ProtocolRules)) -> Result<(), String> {
+pub fn check(seed: u64, break_rules: impl Fn(&mut SafetyRuleSwitches)) -> Result<(), String> {
     history(seed, None, break_rules)
 }
 
@@ -58,12 +58,12 @@ pub fn check_under(faults: &[Fault], seed: u64) -> Result<(), String> {
     history(seed, Some(faults), |_| {})
 }
 
-fn history(seed: u64, faults: Option<&[Fault]>, break_rules: impl Fn(&mut ProtocolRules)) -> Result<(), String> {
+fn history(seed: u64, faults: Option<&[Fault]>, break_rules: impl Fn(&mut SafetyRuleSwitches)) -> Result<(), String> {
     let mut rng = Rng::new(seed ^ 0x0050_524F_4D49_5345);
     let nodes = 4 + rng.below(9);
     let administrator = KeyManager::from_seed(&[200; 32]);
     let mut config = configuration(None, false);
-    config.admission = Admission::Open { administrators: vec![*administrator.public_key().as_bytes()] };
+    config.admission = AdmissionPolicy::Open { administrators: vec![*administrator.public_key().as_bytes()] };
     break_rules(&mut config.rules);
     let quality = LinkQuality { loss: 0.01, ..LinkQuality::default() };
     let zones = 1 + rng.below(3) as u32;

@@ -1,7 +1,7 @@
 //! One run of a scenario, and the configuration of simulated nodes and of rival protocols.
 
 use palaver_gossip::Error;
-use palaver_gossip::engine::{Admission, DetectionProtocol, EngineConfig, PacketEncryption};
+use palaver_gossip::engine::{AdmissionPolicy, DetectionProtocol, EngineConfig, PacketEncryption};
 
 use crate::measure::{Measure, Report, Sample};
 use crate::scenario::{Rival, Scenario, Start};
@@ -24,7 +24,7 @@ const LOOK: f64 = 0.1;
 
 /// Return the configuration of simulated nodes.
 pub fn configuration(rival: Option<Rival>, real_cryptography: bool) -> EngineConfig {
-    let mut config = EngineConfig::new("simulation", Admission::open());
+    let mut config = EngineConfig::new("simulation", AdmissionPolicy::open());
     config.cache_capacity = 1 << 8; // the default size would take 2 GB for a thousand nodes
     config.max_links = 1 << 14;
     config.rules.sealing = if real_cryptography { PacketEncryption::Pairwise } else { PacketEncryption::Model };

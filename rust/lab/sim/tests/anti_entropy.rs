@@ -1,7 +1,7 @@
 //! Tests that different views converge, whatever they differ in.
 #![allow(clippy::unwrap_used)]
 
-use palaver_gossip::engine::{Admission, Ban, Command};
+use palaver_gossip::engine::{AdmissionPolicy, Ban, Command};
 use palaver_gossip::{ClusterTag, KeyManager, NodeId, Status};
 use palaver_sim::{LinkQuality, World, configuration};
 
@@ -12,7 +12,7 @@ fn administrator() -> KeyManager {
 /// Create a cluster of four nodes that know each other.
 fn settled(seed: u64) -> World {
     let mut config = configuration(None, false);
-    config.admission = Admission::Open { administrators: vec![*administrator().public_key().as_bytes()] };
+    config.admission = AdmissionPolicy::Open { administrators: vec![*administrator().public_key().as_bytes()] };
     let mut world = World::new(config, LinkQuality::default(), 4, 1, seed);
     world.start_all().unwrap();
     world.run(3.0, &mut |_| {});
@@ -67,7 +67,7 @@ fn two_camps_that_are_each_of_one_mind_become_one() {
 fn a_member_that_is_not_admitted_here_does_not_hide_those_who_are() {
     for seed in 0..20 {
         let mut world = World::new(configuration(None, false), LinkQuality::default(), 5, 1, seed);
-        let keys = |of: &[usize]| Admission::Keys {
+        let keys = |of: &[usize]| AdmissionPolicy::Keys {
             members: of.iter().map(|node| world.public_key(*node)).collect(),
             administrators: Vec::new(),
         };

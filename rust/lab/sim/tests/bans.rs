@@ -1,7 +1,7 @@
 //! Tests that a banned node learns of the ban, accepts only an administrator's signature, and ends.
 #![allow(clippy::unwrap_used)]
 
-use palaver_gossip::engine::{Admission, Ban, Command, Event};
+use palaver_gossip::engine::{AdmissionPolicy, Ban, Command, Event};
 use palaver_gossip::{ClusterTag, KeyManager, Status};
 use palaver_sim::{LinkQuality, World, configuration};
 
@@ -11,7 +11,7 @@ fn administrator() -> KeyManager {
 
 fn settled(nodes: usize, seed: u64) -> World {
     let mut config = configuration(None, false);
-    config.admission = Admission::Open { administrators: vec![*administrator().public_key().as_bytes()] };
+    config.admission = AdmissionPolicy::Open { administrators: vec![*administrator().public_key().as_bytes()] };
     let mut world = World::new(config, LinkQuality::default(), nodes, 1, seed);
     world.keep_membership = true;
     world.start_all().unwrap();

@@ -1,7 +1,7 @@
 //! Tests that every accepted broadcast or ban reaches all members that stay connected. A node that cannot accept one returns an error.
 #![allow(clippy::unwrap_used)]
 
-use palaver_gossip::engine::{Admission, Ban, ClockReading, Command, EngineConfig, Event, Input, Output};
+use palaver_gossip::engine::{AdmissionPolicy, Ban, ClockReading, Command, EngineConfig, Event, Input, Output};
 use palaver_gossip::{ClusterTag, Error, KeyManager, Priority, Status, Time};
 use palaver_sim::promises::check;
 use palaver_sim::{LinkQuality, World, configuration};
@@ -11,7 +11,7 @@ const SEEDS: u64 = if cfg!(debug_assertions) { 20 } else { 500 };
 /// Create a cluster of 2 to 12 nodes that know each other and lose 5 % of all datagrams.
 fn lossy(seed: u64, administrator: &KeyManager) -> World {
     let mut config = configuration(None, false);
-    config.admission = Admission::Open { administrators: vec![*administrator.public_key().as_bytes()] };
+    config.admission = AdmissionPolicy::Open { administrators: vec![*administrator.public_key().as_bytes()] };
     let nodes = 2 + (seed % 11) as usize;
     let mut world = World::new(config, LinkQuality { loss: 0.05, ..LinkQuality::default() }, nodes, 1, seed);
     world.start_all().unwrap();

@@ -1,12 +1,12 @@
 //! Tests of small clusters with real encryption: discovery, convergence, failure detection and determinism.
 #![allow(clippy::unwrap_used)]
 
-use palaver_gossip::engine::{Admission, Command, EngineConfig, Event, PacketEncryption};
+use palaver_gossip::engine::{AdmissionPolicy, Command, EngineConfig, Event, PacketEncryption};
 use palaver_gossip::{Priority, Status};
 use palaver_sim::{LinkQuality, World};
 
 fn world(nodes: usize, seed: u64) -> World {
-    let mut config = EngineConfig::new("test", Admission::open());
+    let mut config = EngineConfig::new("test", AdmissionPolicy::open());
     config.cache_capacity = 1 << 10;
     World::new(config, LinkQuality { loss: 0.02, duplicate: 0.02, ..LinkQuality::default() }, nodes, 1, seed)
 }

@@ -2,7 +2,7 @@
 #![allow(clippy::unwrap_used)]
 
 use palaver_gossip::engine::EngineConfig;
-use palaver_gossip::record::{self, Record};
+use palaver_gossip::record::{self, TlvRecord};
 use palaver_gossip::{NodeId, Status, Time};
 use palaver_sim::{EPOCH_MILLIS, LinkQuality, World, configuration};
 
@@ -82,7 +82,7 @@ fn signed(world: &World) -> Vec<u64> {
     let own = |node: &palaver_sim::SimNode| {
         let records = node.engine.as_ref().unwrap().snapshot();
         record::read(&records).unwrap().into_iter().find_map(|record| match record {
-            Record::Node(record) if record.node_id() == node.id => Some(record.issued_at()),
+            TlvRecord::Node(record) if record.node_id() == node.id => Some(record.issued_at()),
             _ => None,
         })
     };

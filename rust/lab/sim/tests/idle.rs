@@ -1,15 +1,15 @@
 //! Tests of the traffic of an idle cluster, which consists of probes and occasionally renewed records.
 #![allow(clippy::unwrap_used)]
 
-use palaver_gossip::engine::{Admission, Counters, EngineConfig, PacketEncryption};
-use palaver_gossip::record::{self, Record};
+use palaver_gossip::engine::{AdmissionPolicy, Counters, EngineConfig, PacketEncryption};
+use palaver_gossip::record::{self, TlvRecord};
 use palaver_sim::{EPOCH_MILLIS, LinkQuality, World};
 
 const NODES: usize = 100;
 
 /// Create a cluster that has been running for so long that packets no longer start with the sender's record.
 fn settled(resign_interval: f64) -> World {
-    let mut config = EngineConfig::new("test", Admission::open());
+    let mut config = EngineConfig::new("test", AdmissionPolicy::open());
     config.cache_capacity = 1 << 8;
     config.rules.sealing = PacketEncryption::Model;
     config.resign_interval = resign_interval;
@@ -34,8 +34,8 @@ fn totals(world: &World) -> Counters {
 fn oldest(world: &World, node: usize) -> u64 {
     let snapshot = world.nodes[node].engine.as_ref().unwrap().snapshot();
     let issued = record::read(&snapshot).unwrap().into_iter().filter_map(|record| match record {
-        Record::Node(record) => Some(record.issued_at()),
-        Record::Status(..) | Record::SignedVitals(_) | Record::Unknown => None,
+        TlvRecord::Node(record) => Some(record.issued_at()),
+        TlvRecord::Status(..) | TlvRecord::SignedVitals(_) | TlvRecord::Unknown => None,
     });
     issued.min().unwrap()
 }

@@ -1,7 +1,7 @@
 //! Tests of the validation and the execution of scenarios.
 #![allow(clippy::unwrap_used)]
 
-use palaver_gossip::engine::{Admission, EngineConfig};
+use palaver_gossip::engine::{AdmissionPolicy, EngineConfig};
 use palaver_sim::{Delay, LinkQuality, Options, Report, Scenario, World, run};
 
 fn with(what: &str) -> Result<Scenario, String> {
@@ -80,7 +80,7 @@ fn progress_is_asked_each_virtual_second_however_rare_the_samples_are() {
 
 /// Return the numbers of datagrams that node 0 receives and refuses after `set` has changed the cluster.
 fn arrivals(set: impl Fn(&mut World)) -> (u64, u64) {
-    let config = EngineConfig::new("test", Admission::open());
+    let config = EngineConfig::new("test", AdmissionPolicy::open());
     let mut world = World::new(config, LinkQuality::default(), 3, 1, 1);
     world.start_all().unwrap();
     set(&mut world);

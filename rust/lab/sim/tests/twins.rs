@@ -3,7 +3,7 @@
 
 use std::net::SocketAddr;
 
-use palaver_gossip::engine::{Admission, EngineConfig, Event, PacketEncryption};
+use palaver_gossip::engine::{AdmissionPolicy, EngineConfig, Event, PacketEncryption};
 use palaver_gossip::{NodeId, Status};
 use palaver_sim::{LinkQuality, World};
 
@@ -25,7 +25,7 @@ struct Stage {
 impl Stage {
     /// Create a cluster that one of the two processes joined half a second ago.
     fn new(sealing: PacketEncryption) -> Self {
-        let mut config = EngineConfig::new("test", Admission::open());
+        let mut config = EngineConfig::new("test", AdmissionPolicy::open());
         config.rules.sealing = sealing;
         let mut world = World::new(config, LinkQuality::default(), 3, 1, 1);
         world.share_key(OTHER, ONE);

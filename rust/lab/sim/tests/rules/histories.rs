@@ -1,12 +1,12 @@
 //! One short history for each rule of the cluster, which returns an error if the rule does not hold.
 
-use palaver_gossip::engine::{Admission, Command, Event, ProtocolRules};
+use palaver_gossip::engine::{AdmissionPolicy, Command, Event, SafetyRuleSwitches};
 use palaver_gossip::{Priority, Status};
 use palaver_sim::promises::check;
 use palaver_sim::{LinkQuality, World, configuration};
 
 /// Change of the configuration that disables a rule.
-pub(crate) type Break = fn(&mut ProtocolRules);
+pub(crate) type Break = fn(&mut SafetyRuleSwitches);
 /// Check of a rule in a short history, with the given change of the configuration.
 pub(crate) type Rule = fn(Break) -> Verdict;
 /// Description of the violation, if any.
@@ -263,7 +263,7 @@ pub(crate) fn a_stranger_is_not_let_in(broken: Break) -> Verdict {
     let mut world = world(4, 10, broken);
     let listed: Vec<usize> = vec![0, 1, 2];
     let keys = listed.iter().map(|node| world.public_key(*node)).collect();
-    world.config.admission = Admission::Keys { members: keys, administrators: Vec::new() };
+    world.config.admission = AdmissionPolicy::Keys { members: keys, administrators: Vec::new() };
     (0..4).for_each(|node| world.join(node, [0]).unwrap());
     let mut refused = 0;
     world.run(10.0, &mut |node_event| refused += usize::from(matches!(node_event.event, Event::Refused { .. })));
