@@ -14,8 +14,8 @@ from __future__ import annotations
 import asyncio
 import os
 import time
-from collections.abc import AsyncIterator, Callable, Collection, Mapping
-from contextlib import AsyncExitStack, ExitStack
+from collections.abc import AsyncIterator, Callable, Collection, Iterator, Mapping
+from contextlib import AbstractContextManager, AsyncExitStack, ExitStack, nullcontext
 from functools import partial
 from pathlib import Path
 from statistics import geometric_mean, median
@@ -67,7 +67,9 @@ TOP_LAYER: Final = 2
 class BenchSize(NamedTuple):
     """Number of callers and duration in seconds of each measurement."""
 
-    receivers: tuple[int, ...] = (10, 100, 500)
+    receivers: tuple[int, ...] = (10, 100)
+    audience: int = 500
+    """Number of receivers in the largest room."""
     people: tuple[int, ...] = (15, 25)
     """Numbers of participants in a meeting."""
     rounds: int = 4
@@ -80,7 +82,7 @@ class BenchSize(NamedTuple):
     kills: int = 3
 
 
-QUICK: Final = BenchSize((2, 20), (5, 10), rounds=2, idle=1.0, meeting=2.0, narrow=6.0, switches=50, kills=1)
+QUICK: Final = BenchSize((2,), 20, (5, 10), rounds=2, idle=1.0, meeting=2.0, narrow=6.0, switches=50, kills=1)
 
 
 class BurstResult(NamedTuple):
@@ -182,15 +184,18 @@ class Bench:
         )
         return MediaServer(callers, door)
 
-    def start_servers(self, stack: AsyncExitStack) -> dict[str, MediaServer]:
-        """Start palaver and the other servers, and return them by name."""
-        found = {OURS: self.start_palaver(stack)}
-        for name, rival in self.rivals.items():
-            with self.skipped.unless_possible(name):
-                install(rival)
-                callers = stack.enter_context(Callers(self.program, rival.address()))
-                found[name] = MediaServer(callers, rival.door(stack, callers))
-        return found
+    def start_server(self, stack: AsyncExitStack, name: str) -> MediaServer:
+        """Start palaver or a rival. Raise OSError if the rival cannot be installed."""
+        if name == OURS:
+            return self.start_palaver(stack)
+        rival = self.rivals[name]
+        install(rival)
+        callers = stack.enter_context(Callers(self.program, rival.address()))
+        return MediaServer(callers, rival.door(stack, callers))
+
+    def unless_rival_fails(self, name: str, what: str) -> AbstractContextManager[object]:
+        """Return a context in which a failure of a rival skips the measurement `what`. A failure of palaver is raised."""
+        return nullcontext() if name == OURS else self.skipped.unless_possible(what)
 
 
 # --- one video, many receivers ---
@@ -199,40 +204,70 @@ class Bench:
 async def receivers(bench: Bench) -> AsyncIterator[Row]:
     """Measure the cost of forwarding. Servers take turns in short bursts, so that a slow phase of the machine affects all."""
     async with AsyncExitStack() as stack:
-        sides = bench.start_servers(stack)
-        small: dict[str, int] = {}
+        sides = {}
+        for name in (OURS, *bench.rivals):
+            with bench.unless_rival_fails(name, name):
+                sides[name] = bench.start_server(stack, name)
         for size in bench.extent.receivers:
-            for name, side in list(sides.items()):
-                try:
+            for name in list(sides):
+                side = sides.pop(name)
+                with bench.unless_rival_fails(name, f"{name} with {size} receivers"):
                     await side.connect_receivers(size)
-                except (OSError, TimeoutError) as error:
-                    if name == OURS:
-                        raise
-                    bench.skipped[f"{name} with {size} receivers"] = str(error)
-                    del sides[name]
-            bursts: dict[str, list[BurstResult]] = {name: [] for name in sides}
-            rate = min(VIDEO_BITRATE, MAX_BITRATE // size)
-            floors = []
-            async with AsyncExitStack() as floor_stack:
-                floor = KernelFloor(floor_stack, bench.program, size, rate)
-                for _ in range(bench.extent.rounds):
-                    for name, side in sides.items():
-                        bursts[name].append(await side.burst(bench.extent.burst, bench.extent.warm_up, size, rate))
-                    floors.append(await floor.burst(bench.extent.burst))
-            small = small or {name: side.memory() for name, side in sides.items()}
-            cost = median(burst.cost for burst in bursts[OURS])
-            yield Row(f"CPU a packet to {size} receivers", f"{cost:.1f} µs{describe_loss(bursts[OURS])}")
-            yield floor_row(size, bursts[OURS], floors)
-            for name in sides:
-                if name != OURS:
-                    yield comparison_row(size, name, bursts[OURS], bursts[name])
-        more = bench.extent.receivers[-1] - bench.extent.receivers[0]
-        sizes = {name: (side.memory() - small[name]) / more / KIB for name, side in sides.items()}
-        yield row_with_verdict("memory a receiver, KiB", sizes[OURS], ".0f", 150, 90, describe_others(sizes, ".0f"))
-        await asyncio.sleep(SETTLE_SECONDS)
-        idle = {name: 100 * await side.idle(bench.extent.idle) for name, side in sides.items()}
-        what = f"CPU of {bench.extent.receivers[-1]} receivers while nobody sends, % of a core"
-        yield row_with_verdict(what, idle[OURS], ".1f", 3, 1, describe_others(idle, ".1f"))
+                    sides[name] = side
+            for row in cost_rows(size, *await take_turns(bench, sides, size)):
+                yield row
+
+
+async def audience(bench: Bench) -> AsyncIterator[Row]:
+    """Measure forwarding, memory and idle time with hundreds of receivers.
+
+    Only one server runs at a time, because even an idle server with that many receivers can use most of the core.
+    """
+    few, size = bench.extent.receivers[0], bench.extent.audience
+    bursts, floors, memory, idle = {}, {}, {}, {}
+    for name in (OURS, *bench.rivals):
+        with bench.unless_rival_fails(name, f"{name} with {size} receivers"):
+            async with AsyncExitStack() as stack:
+                side = bench.start_server(stack, name)
+                await side.connect_receivers(few)
+                await take_turns(bench, {name: side}, few)
+                small = side.memory()
+                await side.connect_receivers(size)
+                measured, floors[name] = await take_turns(bench, {name: side}, size)
+                memory[name] = (side.memory() - small) / (size - few) / KIB
+                await asyncio.sleep(SETTLE_SECONDS)
+                idle[name] = 100 * await side.idle(bench.extent.idle)
+                bursts |= measured
+    for row in cost_rows(size, bursts, floors[OURS]):
+        yield row
+    yield row_with_verdict("memory a receiver, KiB", memory[OURS], ".0f", 150, 90, describe_others(memory, ".0f"))
+    what = f"CPU of {size} receivers while nobody sends, % of a core"
+    yield row_with_verdict(what, idle[OURS], ".1f", 3, 1, describe_others(idle, ".1f"))
+
+
+async def take_turns(
+    bench: Bench, sides: Mapping[str, MediaServer], size: int
+) -> tuple[dict[str, list[BurstResult]], list[float]]:
+    """Send bursts through each server and the kernel's floor in turns. Return the bursts by server, and the floor's costs."""
+    bursts: dict[str, list[BurstResult]] = {name: [] for name in sides}
+    rate = min(VIDEO_BITRATE, MAX_BITRATE // size)
+    floors = []
+    async with AsyncExitStack() as stack:
+        floor = KernelFloor(stack, bench.program, size, rate)
+        for _ in range(bench.extent.rounds):
+            for name, side in sides.items():
+                bursts[name].append(await side.burst(bench.extent.burst, bench.extent.warm_up, size, rate))
+            floors.append(await floor.burst(bench.extent.burst))
+    return bursts, floors
+
+
+def cost_rows(size: int, bursts: Mapping[str, list[BurstResult]], floors: list[float]) -> Iterator[Row]:
+    cost = median(burst.cost for burst in bursts[OURS])
+    yield Row(f"CPU a packet to {size} receivers", f"{cost:.1f} µs{describe_loss(bursts[OURS])}")
+    yield floor_row(size, bursts[OURS], floors)
+    for name in bursts:
+        if name != OURS:
+            yield comparison_row(size, name, bursts[OURS], bursts[name])
 
 
 def floor_row(size: int, ours: list[BurstResult], floors: list[float]) -> Row:
@@ -267,7 +302,7 @@ async def cores(bench: Bench) -> AsyncIterator[Row]:
 
     The kernel drops the packets at the receivers' sockets, because reading them would take more processor time than forwarding.
     """
-    size = bench.extent.receivers[-1]
+    size = bench.extent.audience
     async with AsyncExitStack() as stack:
         sides = [bench.start_palaver(stack, allowed) for allowed in ((SERVER_CORE,), (SERVER_CORE, LOAD_CORE))]
         for side in sides:
@@ -364,6 +399,7 @@ async def killed(bench: Bench) -> AsyncIterator[Row]:
 
 PARTS: Final[dict[str, Callable[[Bench], AsyncIterator[Row]]]] = {
     "receivers": receivers,
+    "audience": audience,
     "cores": cores,
     "meeting": meeting,
     "narrow": narrow,
@@ -394,7 +430,7 @@ def main() -> None:
     os.sched_setaffinity(0, {LOAD_CORE})
     rivals = {} if chosen.alone else RIVALS
     bench = Bench(chosen.callers, QUICK if chosen.quick else BenchSize(), rivals)
-    raise_file_limit(4 * bench.extent.receivers[-1])
+    raise_file_limit(4 * bench.extent.audience)
     with asyncio.Runner(loop_factory=uvloop.new_event_loop) as runner:
         rows = runner.run(measure(bench, [chosen.only] if chosen.only else list(PARTS)))
     text = table(["", "ours", "bar", "goal", ""], [list(row) for row in rows])

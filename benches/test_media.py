@@ -7,16 +7,17 @@ from compare_media import Bench, BenchSize, measure
 from page import ROOT
 
 CALLERS = ROOT / "target" / "debug" / "palaver-callers"
-SMALL = BenchSize((1, 3), (2,), rounds=1, warm_up=0.1, burst=0.3, idle=0.1, meeting=0.5, narrow=1.0)
+SMALL = BenchSize((1, 2), 3, (2,), rounds=1, warm_up=0.1, burst=0.3, idle=0.1, meeting=0.5, narrow=1.0)
 
 
-@pytest.mark.parametrize("part", ["receivers", "cores", "meeting", "narrow"])
+@pytest.mark.parametrize("part", ["receivers", "audience", "cores", "meeting", "narrow"])
 async def test_a_part_has_its_rows(part: str) -> None:
     bench = Bench(CALLERS, SMALL, rivals={})
     rows = await measure(bench, [part])
     assert not bench.skipped
     assert [row.what.split()[0] for row in rows] == {
-        "receivers": ["CPU", "…", "CPU", "…", "memory", "CPU"],
+        "receivers": ["CPU", "…", "CPU", "…"],
+        "audience": ["CPU", "…", "memory", "CPU"],
         "cores": ["one"],
         "meeting": ["people"],
         "narrow": ["bandwidth", "…"],
