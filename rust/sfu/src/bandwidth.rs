@@ -304,7 +304,7 @@ impl BandwidthEstimator {
                 self.end_suspicion(suspicion);
             } else if loss == 0.0 && newest > suspicion.level_at + SETTLING {
                 self.accept_route(suspicion, now);
-            } else if newest > self.lowered + SETTLING && (has_grown || loss > 0.0) {
+            } else if newest > self.lowered + SETTLING && (has_grown || loss > 0.0) || is_full && self.has_collapsed() {
                 self.lower(loss, true, now);
             }
         } else if self.probe.is_some() && is_slow || is_full || self.bad_reports >= 2 {
@@ -329,6 +329,12 @@ impl BandwidthEstimator {
         if self.estimate.raised.is_some_and(|at| now > at + PROVEN) {
             (self.estimate.pause, self.estimate.raised) = (PAUSE, None);
         }
+    }
+
+    /// Return whether the path's capacity has fallen far below an estimate that still admits all streams. This can happen right after a
+    /// slight reduction, such as one for a key frame. Waiting for that reduction to take effect would let the queue overflow.
+    fn has_collapsed(&self) -> bool {
+        self.estimate.rate > self.needed && self.grows() && self.capacity() < self.needed / 2.0
     }
 
     /// Return whether the transit time grows within the latest packets.
@@ -533,5 +539,32 @@ mod tests {
             assert!((0.9e6..1.1e6).contains(&rate), "{rate} bit/s from {clock} on");
             assert!(estimator.arrived.len() < 60, "{} arrivals are kept", estimator.arrived.len());
         }
+    }
+
+    #[test]
+    fn a_collapse_right_after_a_slight_reduction_lowers_the_estimate_before_the_queue_overflows() {
+        let start = Instant::now();
+        let at = |micros: i64| start + Duration::from_micros(micros as u64);
+        let mut estimator = BandwidthEstimator::new(start);
+        estimator.estimate.rate = 2.9e6;
+        // A video of 1.6 Mbit/s has a key frame of 30 packets after 1 s. At 1.12 s the path's 3 Mbit/s fall to 0.5 Mbit/s.
+        let mut departures: Vec<i64> = (0..300).map(|packet| packet * 6_000).chain([SECOND; 30]).collect();
+        departures.sort_unstable();
+        let (mut path_free, mut in_flight) = (0, VecDeque::new());
+        let (mut departures, mut first) = (departures.into_iter().peekable(), 1);
+        for now in (0..=1_350_000).step_by(50_000) {
+            while let Some(sent) = departures.next_if(|&sent| sent <= now) {
+                estimator.record_sent(1_200, at(sent));
+                path_free = path_free.max(sent) + if path_free < 1_120_000 { 3_200 } else { 19_200 };
+                in_flight.push_back(path_free);
+            }
+            let count = in_flight.partition_point(|&arrival| arrival <= now);
+            let arrivals: Vec<Option<i64>> = in_flight.drain(..count).map(Some).collect();
+            estimator.record_feedback(first, &arrivals, at(now));
+            first += count as u16;
+            let budget = estimator.budget(1.6e6, at(now)).rate;
+            assert!(now > 1_120_000 || budget >= 1.6e6, "{budget} bit/s before the collapse");
+        }
+        assert!(estimator.budget(1.6e6, at(1_350_000)).rate < 0.5e6);
     }
 }
