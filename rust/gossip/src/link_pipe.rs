@@ -391,7 +391,7 @@ mod tests {
             taken.map_or_else(|error| error.to_string(), |found| format!("{} messages", found.len()))
         };
         assert_eq!(take(&five), "0 messages");
-        assert!(take(&five).contains("sent before"));
+        assert!(take(&five).contains("replay"));
         assert!(take(&six).contains("missing"));
         assert!(take(&other).contains("another connection"));
         assert!(take(&(1_u32 << 30).to_le_bytes()).contains(&(1 << 30).to_string()));
