@@ -43,7 +43,7 @@ class _HostedRoom(Struct):
     """Number of the current timer that closes the room's media if no owner uses the media. Older timers do nothing."""
 
 
-class _BufferedData(Struct):
+class _BufferedChannelMessages(Struct):
     """Data channel messages that arrived while a room had no owner."""
 
     calls: list[Struct] = field(default_factory=list)
@@ -64,7 +64,7 @@ class MediaRpcServer:
         self._links: Links
         self._plane: SignalingPlane
         self._rooms: dict[str, _HostedRoom] = {}
-        self._buffered_data: dict[str, _BufferedData] = {}
+        self._buffered_data: dict[str, _BufferedChannelMessages] = {}
         """Data channel messages for the next owner, by room."""
 
     def __len__(self) -> int:
@@ -214,7 +214,7 @@ class MediaRpcServer:
 
     def _buffer_data(self, room: str, call: Any) -> None:
         """Buffer a data channel message for the room's next owner. Lossy messages are dropped, because they would be outdated."""
-        buffered = self._buffered_data.setdefault(room, _BufferedData())
+        buffered = self._buffered_data.setdefault(room, _BufferedChannelMessages())
         if call.label != LOSSY_CHANNEL and buffered.size <= MAX_BUFFERED_BYTES:
             buffered.size += len(call.data) + MESSAGE_OVERHEAD_BYTES
             buffered.calls.append(call)
