@@ -2,7 +2,7 @@ import{LINK as O}from"./palaver-chat.js";import{DEVICES as w,Devices as T}from".
 import{adopt as L,control as x,CONTROL_STYLES as $,make as c,relabel as y,sheet as R}from"./palaver-look.js";import{isInvitation as N}from"./palaver-pass.js";
 import{DeviceChoice as P,explainDevices as I,fill as m,PalaverPreview as b,PREVIEW_STYLES as D}from"./palaver-preview.js";
 import{canShareScreen as M}from"./palaver-sending.js";import{store as Y,load as q}from"./palaver-storage.js";import{ElementBase as z,
-PalaverTile as k,upgradeProperty as U}from"./palaver-tile.js";import{INITIAL_VIEW as S,Visit as W}from"./palaver-visit.js";
+PalaverTile as k,upgradeProperty as U}from"./palaver-tile.js";import{INITIAL_VIEW as S,CallController as W}from"./palaver-visit.js";
 export{b as PalaverPreview,k as PalaverTile};const J=R(`
 :host { display: flex; flex-direction: column; justify-content: safe center; gap: 0.75rem; box-sizing: border-box; paddi\
 ng: 0.75rem;
@@ -91,7 +91,7 @@ height: 1px;
 [part=unread] { position: absolute; top: 0; right: calc(50% - 1.7rem); min-width: 1.2rem; padding: 0.05rem 0.25rem; box-\
 sizing: border-box;
   border-radius: 1rem; background: #b8392f; color: #fff; font-weight: 600 }
-`),V=640,B=4,j="palaver.name",F={...b.words,ready:"Ready to join?",name:"Your name",join:"Join",leave:"Leave",screen:"Sh\
+`),B=640,V=4,C="palaver.name",F={...b.words,ready:"Ready to join?",name:"Your name",join:"Join",leave:"Leave",screen:"Sh\
 are screen",sharing:"Sharing screen",chat:"Chat",unread:"{name}, {count} unread",message:"Message",send:"Send",devices:"\
 Devices",participants:"Participants",controls:"Call controls",guest:"{name} would like to come in.",admit:"Let in",dismiss:"\
 Not now",recall:"Show who waits outside",connecting:"Connecting\u2026",reconnecting:"Reconnecting\u2026",knocking:"Someb\
@@ -122,8 +122,8 @@ token")&&this.getAttribute("token-url"),s=t?`${A(new URL(t,document.baseURI))} g
  old token";return new _(`${s}: ${e}`,"token_expired")}#k(){const e=this.#u,t=r=>r?.catch(h=>this.call?.problem(h));this.#h=
 Object.assign(new b,{devices:this.devices,words:e}),this.#h.setAttribute("part","preview"),this.#h.toggleAttribute("auto",
 this.hasAttribute("preview")),this.#a=c("input","input"),Object.assign(this.#a,{required:!0,autocomplete:"name",value:q(
-j)});const s=c("form","door","",c("p","title",e.ready),c("label","label",e.name,this.#a),f("join",e.join,!0));s.onsubmit=
-r=>{r.preventDefault(),this.#a.disabled||Y(j,this.#a.value.trim()),this.join()},this.#p=new H(e,{admit:r=>{t(this.#e?.guests.
+C)});const s=c("form","door","",c("p","title",e.ready),c("label","label",e.name,this.#a),f("join",e.join,!0));s.onsubmit=
+r=>{r.preventDefault(),this.#a.disabled||Y(C,this.#a.value.trim()),this.join()},this.#p=new H(e,{admit:r=>{t(this.#e?.guests.
 admit(r))},dismiss:r=>this.#e?.guests.dismiss(r),recall:()=>this.#e?.guests.recall()}),this.#d=new K(e,async r=>{await this.#e?.
 chat.say(r).catch(h=>{throw this.call?.problem(h),h})}),this.#m=new P(e,(r,h)=>this.devices.choose(r,h)),this.#o=c("div",
 "tiles"),Object.assign(this.#o,{role:"group",ariaLabel:e.participants,tabIndex:0});const o=c("section","panel","",this.#d.
@@ -134,35 +134,35 @@ r)};for(const r of u)this.#l[r].onclick=()=>this.#v(r);const n=x("leave",e.leave
 "status");l.setAttribute("role","status"),this.#n=c("div","frame","",this.#p.element,c("p","recorded",e.recorded),c("div",
 "stage","",this.#o,o),c("div","lobby","",s),l,a),this.#n.className="frame",this.attachShadow({mode:"open"}).append(this.#n);
 for(const r of[$,D,J])L(this.#n,r);new ResizeObserver(([r])=>this.#n?.classList.toggle("narrow",(r?.contentRect.width??0)<
-V)).observe(this)}#v(e){this.#r=e===this.#r?null:e,this.#f(),this.#r==="chat"?this.#d.focus():this.#r||this.#l[e].focus()}#t(e){
+B)).observe(this)}#v(e){this.#r=e===this.#r?null:e,this.#f(),this.#r==="chat"?this.#d.focus():this.#r||this.#l[e].focus()}#t(e){
 return this.#n?.querySelector(`[part=${e}]`)}#f(){if(!this.#n)return;const{state:e,recorded:t,guests:s,messages:o,options:i}=this.
 view,[n,a]=[["idle","closed"].includes(e),["joined","reconnecting"].includes(e)],l=this.#i??this.getAttribute("token")??
 "",r=!this.hasAttribute("name")&&(!l||typeof l=="string"&&N(l));this.#a.parentElement.hidden=this.#a.disabled=!r;const h=!a&&
 this.getAttribute("preview")!=="off"&&!(this.hasAttribute("auto")&&e==="connecting");h?this.#h.isConnected||this.#t("lob\
-by").prepend(this.#h):this.#h.remove(),this.#t("recorded").hidden=!t,this.#p.draw(s),this.#p.element.hidden||=!a,this.#C(),
+by").prepend(this.#h):this.#h.remove(),this.#t("recorded").hidden=!t,this.#p.draw(s),this.#p.element.hidden||=!a,this.#j(),
 this.#d.draw(o,this.#r==="chat"),this.#m.draw(i);const p=this.#S();this.#t("status").textContent!==p&&(this.#t("status").
-textContent=p),this.#j(),this.#t("stage").hidden=!a,this.#w(this.#t("door"),!n),this.#t("lobby").hidden=!h&&!n,this.#w(this.#t(
+textContent=p),this.#C(),this.#t("stage").hidden=!a,this.#w(this.#t("door"),!n),this.#t("lobby").hidden=!h&&!n,this.#w(this.#t(
 "controls"),n)}#w(e,t){const s=t&&!e.hidden&&e.contains(this.shadowRoot?.activeElement??null);if(e.hidden=t,!s)return;const o=e===
 this.#t("door")?this.#t("controls"):this.#t("door").querySelector("button");queueMicrotask(()=>o?.focus())}#S(){const{state:e,
 error:t,problem:s,participants:o,you:i}=this.view,n=s?.reason==="no_device"&&!i,[a,l]=[this.#u,t??(n?null:s)];if(!l)return m(
 a[e]??(o.length===1?a.alone:""),{});if(l.reason==="no_device"&&this.#c)return this.#c;if(l.reason==="token_expired"&&!this.#s)
 return l.message;if(e!=="waiting")return a[l.reason??""]??l.message;const r=a[l.reason==="room_not_open"?"room_not_open":
-"waiting"];return m(r,{reason:l.message,time:E(Number(l.data?.opensAt)*1e3)})}#j(){const{you:e}=this.view,t=this.#u;for(const r of v){
+"waiting"];return m(r,{reason:l.message,time:E(Number(l.data?.opensAt)*1e3)})}#C(){const{you:e}=this.view,t=this.#u;for(const r of v){
 const[h,p,g=""]=[this.#l[r],e?.on[r]??!1,t[r]];h.hidden=!this.#e?.maySend(r)||r==="screen"&&!M(),h.setAttribute("aria-pr\
 essed",String(p)),r==="screen"?y(h,p&&t.sharing||g):y(h,p?g:m(t.off,{name:g}))}const{unread:s}=this.#d,{chat:o,devices:i}=this.#l;
 o.hidden=!e||this.getAttribute("chat")==="off",i.hidden=!e||this.#m.element.hidden;const{chat:n=""}=t;o.setAttribute("ar\
 ia-label",s?m(t.unread,{name:n,count:String(s)}):n);const a=o.querySelector("[part=unread]")??o.appendChild(c("span","un\
 read"));Object.assign(a,{hidden:!s,textContent:s>99?"99+":String(s)});for(const r of u){const h=this.#r===r&&!this.#l[r].
 hidden;this.#l[r].setAttribute("aria-expanded",String(h)),this.#t(`${r}-panel`).hidden=!h}const l=u.some(r=>!this.#t(`${r}\
--panel`).hidden);this.#t("panel").hidden=!l,this.#t("stage").classList.toggle("beside",l)}#C(){const{participants:e,screens:t}=this.
-view,s=(n,a)=>n.map(l=>({who:l,isScreen:a,id:`${a?"screen":"camera"} ${l.peer}`})),o=[...s(t,!0),...s(e,!1)];C(this.#o,o,
+-panel`).hidden);this.#t("panel").hidden=!l,this.#t("stage").classList.toggle("beside",l)}#j(){const{participants:e,screens:t}=this.
+view,s=(n,a)=>n.map(l=>({who:l,isScreen:a,id:`${a?"screen":"camera"} ${l.peer}`})),o=[...s(t,!0),...s(e,!1)];j(this.#o,o,
 ()=>new k,(n,{who:a,isScreen:l})=>{n.toggleAttribute("screen",l),n.who=a});const i=Math.ceil(Math.sqrt(e.length))||1;this.#o.
 style.setProperty("--columns",String(i)),this.#o.style.setProperty("--rows",String(Math.ceil(e.length/i))),this.#o.classList.
-toggle("many",e.length>=B),this.#o.classList.toggle("presenting",t.length>0)}}class H{words;actions;element;#i=c("ul","w\
+toggle("many",e.length>=V),this.#o.classList.toggle("presenting",t.length>0)}}class H{words;actions;element;#i=c("ul","w\
 aiting");#e;constructor(e,t){this.words=e,this.actions=t,this.#e=f("recall",e.recall),this.#e.hidden=!0,this.#e.onclick=
 ()=>{this.#e.hidden=!0,t.recall()},this.element=c("div","guests","",this.#i,this.#e),this.#i.setAttribute("aria-live","p\
 olite")}draw(e){const{words:t,actions:s}=this,o=(i,{identity:n})=>{const a=f(i,t[i],i==="admit");return a.onclick=()=>{i===
-"dismiss"&&(this.#e.hidden=!1),s[i](n)},a};C(this.#i,e.map(i=>({...i,id:i.identity})),i=>c("li","guest","",c("span","who",
+"dismiss"&&(this.#e.hidden=!1),s[i](n)},a};j(this.#i,e.map(i=>({...i,id:i.identity})),i=>c("li","guest","",c("span","who",
 m(t.guest,{name:i.name})),o("admit",i),o("dismiss",i))),this.element.hidden=e.length===0&&this.#e.hidden}}class K{element;unread=0;#i=c(
 "ol","list");#e=c("div","messages","",this.#i);#s=c("input","input");#r=[];#c="";constructor(e,t){Object.assign(this.#s,
 {required:!0,autocomplete:"off",ariaLabel:e.message,placeholder:e.message});const s=c("form","say","",this.#s,f("send",e.
@@ -174,7 +174,7 @@ o.length-1];for(const n of o)this.#i.append(G(n,n.identity===i?.identity)),i=n;f
 firstChild?.remove();this.#r=e,o.at(-1)?.isYou&&(this.#e.scrollTop=0)}}function G({name:d,text:e,at:t,isYou:s},o){const i=e.
 split(O).map((a,l)=>l%2===0?new Text(a):Object.assign(c("a","link",a),{href:a,target:"_blank",rel:"noopener noreferrer"})),
 n=c("span","author",`${s?"":`${d} \xB7 `}${E(t)}`);return n.hidden=o,c("li",s?"message own":"message","",n,c("p","text",
-"",...i))}const f=(d,e="",t=!1)=>Object.assign(c("button",`button ${d}`,e),{className:t?"plain strong":"plain"});function C(d,e,t,s){
+"",...i))}const f=(d,e="",t=!1)=>Object.assign(c("button",`button ${d}`,e),{className:t?"plain strong":"plain"});function j(d,e,t,s){
 const o=new Map([...d.children].map(i=>[i.id,i]));for(const i of e){const n=o.get(i.id)??Object.assign(t(i),{id:i.id});o.
 delete(i.id),s?.(n,i),n.isConnected||d.append(n)}for(const i of o.values())i.remove()}function E(d){const e=new Date(d);
 if(Number.isNaN(e.valueOf()))return"";const t=e.toDateString()===new Date().toDateString();return e.toLocaleString([],t?

@@ -1,6 +1,6 @@
 import{DEVICES as h,mediaDevices as l}from"./palaver-devices.js";import{PalaverError as n}from"./palaver-errors.js";import{
 SCREEN_CONSTRAINTS as c}from"./palaver-layers.js";import{watchLevel as o,detectSpeech as r}from"./palaver-voice.js";export const canShareScreen=()=>!!globalThis.
-navigator?.mediaDevices?.getDisplayMedia;export class Sending{call;devices;cleanups;#i={};#t=!1;#h=new Map;constructor(t,i){
+navigator?.mediaDevices?.getDisplayMedia;export class DevicePublisher{call;devices;cleanups;#i={};#t=!1;#h=new Map;constructor(t,i){
 this.call=t,this.devices=i,this.cleanups=[i.on("lost",({source:e})=>{this.#e(e,()=>this.onUnplugged(e))}),i.on("chosen",
 ({source:e})=>{this.#o(e)}),t.client.on("youMuted",({producers:e=[]})=>{for(const a of h){const s=t.local.get(a);s&&!s.muted&&
 e.includes(s.producer)&&this.#e(a,()=>this.#s(a))}}),t.on("unpublished",({source:e})=>this.#r(e))]}async open(t){if(await this.

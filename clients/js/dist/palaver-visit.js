@@ -1,8 +1,8 @@
 import{prepareConnections as a}from"./palaver-call.js";import{Chat as h}from"./palaver-chat.js";import{DEVICES as l,Devices as r}from"./palaver-devices.js";
 import{Emitter as c}from"./palaver-emitter.js";import{PalaverError as m}from"./palaver-errors.js";import{WaitingGuests as u}from"./palaver-guests.js";
-import{callOf as d}from"./palaver-media.js";import{Sending as p}from"./palaver-sending.js";import{Palaver as f}from"./palaver.js";
+import{callOf as d}from"./palaver-media.js";import{DevicePublisher as p}from"./palaver-sending.js";import{Palaver as f}from"./palaver.js";
 export const INITIAL_VIEW={state:"idle",error:null,problem:null,participants:[],you:null,screens:[],recorded:!1,messages:[],
-guests:[],options:{microphone:[],camera:[],speaker:[]}};export class Visit extends c{devices;client;view;chat;guests;#s;#t=null;#i=!1;#n;constructor(e,t=new r,i=new f(
+guests:[],options:{microphone:[],camera:[],speaker:[]}};export class CallController extends c{devices;client;view;chat;guests;#s;#t=null;#i=!1;#n;constructor(e,t=new r,i=new f(
 e.url)){super(),this.devices=t,this.client=i,this.#s=e,this.chat=new h(i),this.guests=new u(i),this.view={...INITIAL_VIEW,
 options:t.options},this.chat.on("message",()=>this.#e({messages:this.chat.messages})),this.guests.on("change",s=>this.#e(
 {guests:s})),this.#n=[t.on("problem",({error:s,missing:n})=>this.#e({problem:s.reason?s:w(n,s)})),t.on("options",s=>this.#e(
@@ -13,9 +13,9 @@ token:t,name:i||void 0,attributes:s,call:n,wait:!0}).catch(()=>{})}setToken(e){t
 setToken(e)}#h(e){const t=e?.reason==="room_locked"?"knocking":"waiting",i=t==="waiting"?e:null;(t!==this.view.state||i?.
 reason!==this.view.problem?.reason)&&this.#e({state:t,problem:i})}#r(e){e==="joined"&&!this.#t&&(this.#e({problem:null}),
 this.#o(l.filter(t=>this.#s[t]!==!1&&this.devices.wanted.has(t)))),this.#e({state:e})}#o(e){const t=this.makeCall(),i=this.
-makeSending(t);this.#t={call:t,sending:i},t.on("problem",({error:s})=>{s.reason==="other_call"?this.#c():this.#e({problem:s})}),
+makePublisher(t);this.#t={call:t,sending:i},t.on("problem",({error:s})=>{s.reason==="other_call"?this.#c():this.#e({problem:s})}),
 t.on("state",({participants:s,recorded:n})=>{(s!==this.view.participants||n!==this.view.recorded)&&this.#e({...g(s),recorded:n})}),
-this.emit("call",this.#t),t.start(),t.state.changed(),i.open(e.filter(s=>this.maySend(s)))}makeCall(){return d(this.client)}makeSending(e){
+this.emit("call",this.#t),t.start(),t.state.changed(),i.open(e.filter(s=>this.maySend(s)))}makeCall(){return d(this.client)}makePublisher(e){
 return new p(e,this.devices)}#c(){const e=l.filter(t=>this.view.you?.on[t]);this.#l(),this.#o(e)}maySend(e){const{role:t="\
 observer",grants:i={}}=this.client.you??{},s=i.canPublishSources,n=!Array.isArray(s)||s.length===0||s.includes(e);return t!==
 "observer"&&i.canPublish!==!1&&!i.hidden&&n}async toggle(e){this.view.problem&&this.#e({problem:null}),await this.#t?.sending.

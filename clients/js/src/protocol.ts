@@ -108,7 +108,9 @@ export interface ChangeEncodingResult {
   version: number;
 }
 
-/** Changes to a room. Lock, kind of call and times only apply to prepared rooms. null resets a setting. */
+/** Admin API request that changes a room. null resets a setting.
+
+The lock, call topology and times can only be changed for rooms that were configured in advance. */
 export interface ChangeRoom {
   /** Attributes to set, or to remove with null. Others stay unchanged. */
   attributes?: Record<string, string | null> | undefined;
@@ -645,7 +647,7 @@ export interface NodeRef {
   name: string;
 }
 
-/** Progress of an accepted offer whose agent has not joined the room. */
+/** Progress of a job offer that an agent worker has accepted, while the agent has not joined the room yet. */
 export interface OfferStatus {
   job: string;
   /** Number of the offer. */
@@ -800,7 +802,7 @@ export interface PrepareRoom {
   emptyS?: number | null | undefined;
 }
 
-/** Settings with which a prepared room will open. Times are seconds since the Unix epoch. */
+/** Settings of a room that an operator has configured in advance. Times are seconds since the Unix epoch. */
 export interface PreparedView {
   id: string;
   version: number;
@@ -1117,7 +1119,7 @@ export interface StopRecording {
   reason?: string | undefined;
 }
 
-/** Event with a debugging mark that a participant has published by traceEvent. */
+/** Event with a named debugging marker that a participant has published with the request `traceEvent`. */
 export interface Trace {
   peer: string;
   name: string;

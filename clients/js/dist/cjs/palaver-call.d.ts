@@ -99,7 +99,7 @@ export declare class Transport {
     whileOpen<Result>(work: Promise<Result>): Promise<Result>;
     /** SDP of the local description, in the form that is sent to the remote side. */
     get sdp(): string;
-    /** Queue new local ICE candidates until `release`. Drop the queued candidates, which are outdated or part of the next description. */
+    /** Buffer new local ICE candidates until `release`. Discard unsent ones, which are outdated or part of the next description. */
     hold(): void;
     /** Start sending local ICE candidates again after `hold`. Must be called after their offer or answer was sent. */
     release(): void;
@@ -133,7 +133,7 @@ export declare class Call extends Emitter<CallEvents> {
     /** Restart ICE for each connection that has lost its path. Runs after a session resume and after a network change. */
     restoreMedia(): Promise<void>;
     get connections(): RTCPeerConnection[];
-    /** Add tracks to `local` without sending them yet. A new track unpublishes the previous track of the same source. */
+    /** Register tracks as the call's local tracks without sending them yet. A new track unpublishes the previous track of the same source. */
     take(tracks: Tracks): void;
     publish(_tracks: Tracks): Promise<void>;
     /** Replace the track of a source without a new offer, for example after a change of camera. The caller must stop the old track. */

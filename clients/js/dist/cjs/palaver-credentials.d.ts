@@ -2,7 +2,7 @@
 import type { Palaver } from "./palaver.js";
 /** A JWT, an invitation code, or a function that returns either. The client calls a function for each join, reconnect and renewal. */
 export type Token = string | (() => string | Promise<string>);
-/** Return a key of a JWT's identity and room, which stays equal when the token is renewed. Return any other text unchanged. */
+/** Return a string that identifies a JWT's identity and room, and so survives a renewal. Return a token that is no JWT unchanged. */
 export declare function holderOf(token: string): string;
 export declare class Credentials {
     #private;
@@ -13,11 +13,11 @@ export declare class Credentials {
     replace(client: Palaver, token: Token): Promise<void>;
     /** Return the token to send, which for an invitation code is the guest's pass. Reuse the previous result for up to `maxAgeMs`. */
     token(maxAgeMs?: number): Promise<string>;
-    /** Release the locks on the guest passes, so that the next client in this browser joins as the same guest. */
+    /** Unlock the guest ids that this client holds for invitation codes, so that the next client in this browser joins as the same guest. */
     release(): void;
     /** Store a renewed token for later attempts. Does nothing if the application supplies tokens by a function. */
     store(token?: string): void;
-    /** Handle the event `youToken`: store the token that the node has renewed, or without one, get a new token from the application. */
+    /** Handle the event `youToken`: store the token that the node has renewed. If the node sent none, ask the application for one. */
     handleExpiry(client: Palaver, token?: string): Promise<void>;
     /** Return whether the TURN credentials are due for renewal, which is at half of their remaining lifetime. `now` is in Unix seconds. */
     needsIceServers(servers: readonly RTCIceServer[], now: number): boolean;

@@ -10,7 +10,7 @@ import type { Token } from "./palaver-credentials.js";
 import { Devices } from "./palaver-devices.js";
 import { PalaverPreview } from "./palaver-preview.js";
 import { ElementBase, PalaverTile } from "./palaver-tile.js";
-import { Visit, type View } from "./palaver-visit.js";
+import { CallController, type View } from "./palaver-visit.js";
 export { PalaverPreview, PalaverTile };
 declare const SOURCES: readonly ["microphone", "camera", "screen"];
 type Source = (typeof SOURCES)[number];
@@ -29,8 +29,8 @@ export declare class PalaverCall extends ElementBase {
     get token(): Token | null;
     set token(token: Token | null);
     /** Underlying `Palaver` client, for requests and events that the element does not expose. Null outside of a call. */
-    get client(): Visit["client"] | null;
-    get call(): Visit["call"] | null;
+    get client(): CallController["client"] | null;
+    get call(): CallController["call"] | null;
     connectedCallback(): void;
     /** Leave the call, unless the element was only moved within its page. */
     disconnectedCallback(): void;

@@ -205,7 +205,7 @@ class PalaverCall extends palaver_tile_js_1.ElementBase {
         if (!url)
             return this.#changed({ ...palaver_visit_js_1.INITIAL_VIEW, state: "closed", error: new Error("<palaver-call> needs a url") });
         this.#hasJoined = false;
-        const visit = (this.#visit = new palaver_visit_js_1.Visit({ url, room, token, name: displayName }, this.devices));
+        const visit = (this.#visit = new palaver_visit_js_1.CallController({ url, room, token, name: displayName }, this.devices));
         visit.on("view", (view) => this.#changed(view));
         await visit.join();
     }

@@ -19,6 +19,6 @@ export declare class WaitingGuests extends Emitter<{
     admit(identity: string): Promise<void>;
     /** Hide a guest from the list without admitting or refusing the guest, who continues to wait. */
     dismiss(identity: string): void;
-    /** Undo all `dismiss` calls. Guests who still wait reappear with their next knock. */
+    /** Undo all `dismiss` calls. Hidden guests who still wait for admission reappear with the next `peerKnocking` event. */
     recall(): void;
 }

@@ -42,7 +42,7 @@ export declare const canReuse: (sender: RTCRtpSender, wanted: RTCRtpEncodingPara
 export declare function setEncodings(sender: RTCRtpSender, wanted: RTCRtpEncodingParameters[]): Promise<void>;
 /** Activate the simulcast layers up to the index `top`, and deactivate higher layers after a delay. The lowest layer always stays on. */
 export declare function sendUpTo(sender: RTCRtpSender, top: number): void;
-/** Simulcast state of the videos sent to the SFU: whether the SFU accepts simulcast, and which layers the room knows. */
+/** Simulcast state of the videos sent to the SFU: whether the SFU accepts simulcast, and which layers were announced to the room. */
 export declare class SentLayers {
     #private;
     private readonly client;

@@ -355,7 +355,7 @@ class MediaNodeCall extends palaver_call_js_1.Call {
             this.emit("track", { ...trackOf(consumer.producer), track });
             if (track.kind === "audio")
                 continue;
-            const preference = new palaver_preference_js_1.Preference(this.client, consumer.id, SHARPNESS[consumer.producer.source]);
+            const preference = new palaver_preference_js_1.LayerRequester(this.client, consumer.id, SHARPNESS[consumer.producer.source]);
             consumer.video = { preference, track };
             (0, palaver_viewing_js_1.watchSize)(track, (size) => preference.setSize(size));
         }

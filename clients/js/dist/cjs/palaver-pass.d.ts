@@ -2,7 +2,7 @@
 export declare const isInvitation: (token: string) => boolean;
 export interface Pass {
     text: string;
-    /** Release the Web Lock on the pass, so that the next client in this browser joins as the same guest. */
+    /** Release the Web Lock that reserves the guest id for this client, so that the next client in this browser joins as the same guest. */
     release: () => void;
 }
 /**

@@ -63,9 +63,9 @@ class PeerRequests {
         try {
             const handler = this.methods.get(method);
             if (!handler)
-                throw new palaver_errors_js_1.PeerRefused("method_not_found", "nobody answers that here");
+                throw new palaver_errors_js_1.PeerRefused("method_not_found", "the peer has no handler for this method");
             if (this.#running > MAX_RUNNING)
-                throw new palaver_errors_js_1.PeerRefused("limit", "too many questions at once");
+                throw new palaver_errors_js_1.PeerRefused("limit", "too many concurrent requests");
             await reply({ result: (await handler(params, from)) ?? null });
         }
         catch (error) {

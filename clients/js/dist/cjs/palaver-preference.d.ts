@@ -1,7 +1,7 @@
 /** Adaptive subscription of one video: requests the simulcast layer that fits the displayed size, and pauses an invisible video. */
 import type { DisplaySize } from "./palaver-viewing.js";
 import type { Palaver } from "./palaver.js";
-export declare class Preference {
+export declare class LayerRequester {
     #private;
     private readonly client;
     private readonly id;

@@ -1,10 +1,10 @@
 "use strict";
 Object.defineProperty(exports, "__esModule", { value: true });
-exports.Preference = void 0;
+exports.LayerRequester = void 0;
 const SETTLE_MS = 200;
 const HIDDEN_MS = 2000;
 const STEP = 64;
-class Preference {
+class LayerRequester {
     client;
     id;
     sharpness;
@@ -48,4 +48,4 @@ class Preference {
         this.client.call(method, { id: this.id, ...params }).catch(() => { });
     }
 }
-exports.Preference = Preference;
+exports.LayerRequester = LayerRequester;

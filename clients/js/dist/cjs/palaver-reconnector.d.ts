@@ -11,7 +11,10 @@ export interface Attempt {
     error: Error;
     url: string;
 }
-/** Backoff state for one lost connection. Call `open` until the session resumes. A delay comes only before each round over all nodes. */
+/**
+ * Sequence of reconnection attempts after one lost WebSocket. Call `open` until the session resumes. The backoff applies once per pass over
+ * all nodes, not per node.
+ */
 export declare class Reconnector {
     #private;
     private readonly route;
@@ -19,6 +22,9 @@ export declare class Reconnector {
     /** End the current backoff delay early, as after a network change. */
     wake: () => void;
     constructor(loss: ConnectionLost, route: Route, onAttempt: (attempt: Attempt) => void);
-    /** Open a socket to the next node that answers. `cause` is the error of the previous attempt; see `openFirst` for the rest. */
+    /**
+     * Open a WebSocket to the next node that answers, after a backoff if all nodes were tried. `cause` is the error of the previous attempt.
+     * Aborting `race` cancels the connection attempts. `Socket` replaces the global WebSocket class.
+     */
     open(cause: Error, race: AbortController, Socket?: SocketClass): Promise<Opened>;
 }

@@ -36,12 +36,15 @@ export declare class Room {
     /** Apply the result of a request of this client, because the node sends no event to the participant who caused a change. */
     applyReply(method: string, params: any, result: any): void;
     /**
-     * Return whether the node will accept a message to these receivers. A refusal can be reported on the WebSocket, but not a data channel.
+     * Return whether the node will accept a message to these receivers. Needed for the data channel, on which the node reports no errors.
      */
     acceptsMessage(to: readonly string[] | string | null | undefined): boolean;
     /** Apply an event. Return false for a message that was received before, as after a partition of the cluster. */
     apply(type: string, { epoch: _epoch, seq: _seq, prev: _prev, ...params }: any): boolean;
-    /** Replace the state with the snapshot in a join reply. Return the differences as events, so that listeners need no second code path. */
+    /**
+     * Replace the state with the snapshot in a join reply. Return the differences as events, so that listeners need no separate code for
+     * snapshots. `fresh` means a new session, for which the loss of your own producers is not reported as `producerClosed`.
+     */
     replace(reply: JoinResult, fresh: boolean): RoomEvent[];
 }
 export {};

@@ -20,7 +20,7 @@ export declare class Route {
     #private;
     readonly home: string;
     current: string;
-    /** Addresses not yet tried in this round. */
+    /** Node addresses not yet tried in the current round of reconnection attempts. */
     left: string[];
     /** `home` is the address of the gateway, with the scheme ws, wss, http or https. */
     constructor(home: string);
@@ -31,7 +31,8 @@ export declare class Route {
     sent(error: Cause): boolean;
     next(): string;
     /**
-     * Exclude the current node after a permanent refusal, and unless `alone` is true also its cluster. Return whether any address is left.
+     * Stop trying the current node because it has refused the client permanently. The other nodes of its cluster are skipped too, unless
+     * `alone` says that only this node refuses. Return whether another address is left to try.
      */
     refused(alone?: boolean): boolean;
 }

@@ -10,7 +10,7 @@ export declare const kindOf: (source: Source) => "audio" | "video";
 /** Index, among the audio sections, of the section for the audio of a shared screen. */
 export declare const SCREEN_AUDIO = 1;
 export declare const isOfScreen: (source: Source) => boolean;
-/** Return the transceivers by source, without stopped ones. */
+/** Map each track source, such as camera or screen, to its transceiver, by kind and order. Stopped transceivers are skipped. */
 export declare function bySource(transceivers: RTCRtpTransceiver[]): Map<Source, RTCRtpTransceiver>;
 /** Return the SDP with `a=content:main` in the first section of each kind, and `a=content:slides` in the second. */
 export declare function labelled(sdp: string): string;

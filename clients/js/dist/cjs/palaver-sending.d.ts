@@ -4,13 +4,13 @@ import { type Device, type Devices } from "./palaver-devices.js";
 /** Return whether the browser can share a screen. Browsers on phones cannot. */
 export declare const canShareScreen: () => boolean;
 /** Controller that publishes the tracks of `Devices` in a `Call`. No method rejects: the call or the devices emit failures as `problem`. */
-export declare class Sending {
+export declare class DevicePublisher {
     #private;
     protected readonly call: Call;
     protected readonly devices: Devices;
     /** Functions that `end` calls to remove listeners. */
     protected readonly cleanups: (() => void)[];
-    /** The caller must close `devices` after the call, or may use them for the next one. */
+    /** Create a publisher of `devices` in `call`. After the call, the caller must close `devices` or use them for the next call. */
     constructor(call: Call, devices: Devices);
     /** Open devices that are not open yet, and publish their tracks. */
     open(sources: Device[]): Promise<void>;

@@ -1,13 +1,13 @@
 "use strict";
 Object.defineProperty(exports, "__esModule", { value: true });
-exports.Sending = exports.canShareScreen = void 0;
+exports.DevicePublisher = exports.canShareScreen = void 0;
 const palaver_devices_js_1 = require("./palaver-devices.js");
 const palaver_errors_js_1 = require("./palaver-errors.js");
 const palaver_layers_js_1 = require("./palaver-layers.js");
 const palaver_voice_js_1 = require("./palaver-voice.js");
 const canShareScreen = () => Boolean(globalThis.navigator?.mediaDevices?.getDisplayMedia);
 exports.canShareScreen = canShareScreen;
-class Sending {
+class DevicePublisher {
     call;
     devices;
     cleanups;
@@ -160,4 +160,4 @@ class Sending {
             (0, palaver_voice_js_1.watchLevel)(this.devices.tracks.microphone, onLevel);
     }
 }
-exports.Sending = Sending;
+exports.DevicePublisher = DevicePublisher;

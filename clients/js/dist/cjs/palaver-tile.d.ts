@@ -5,11 +5,14 @@ export declare const ElementBase: {
     new (): HTMLElement;
     prototype: HTMLElement;
 };
-/** Pass a property that the page set before the custom element was defined through the element's setter. */
+/** Run the setter for a property that the page assigned before the custom element was defined, and that therefore hides the setter. */
 export declare function upgradeProperty<Name extends string>(element: {
     [Key in Name]: unknown;
 }, name: Name): void;
-/** Element that plays and labels the participant in `who`, which must be set after each change. The content is in the light DOM. */
+/**
+ * `<palaver-tile>` element, which plays one participant's video and audio and shows the name. Set the property `who` to the participant
+ * again after each change. The content is in the light DOM, so page styles apply.
+ */
 export declare class PalaverTile extends ElementBase {
     #private;
     static readonly words: {

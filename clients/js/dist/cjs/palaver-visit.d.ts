@@ -6,7 +6,7 @@ import { Emitter } from "./palaver-emitter.js";
 import type { State } from "./palaver-events.js";
 import { WaitingGuests, type Guest } from "./palaver-guests.js";
 import { callOf } from "./palaver-media.js";
-import { Sending } from "./palaver-sending.js";
+import { DevicePublisher } from "./palaver-sending.js";
 import type { CallState, Participant } from "./palaver-state.js";
 import { Palaver, type JoinRequest } from "./palaver.js";
 /** Options for joining a call: gateway, room, token, display name, and the devices to turn on. */
@@ -44,20 +44,20 @@ export interface View extends Pick<CallState, "participants" | "recorded"> {
 }
 /** Initial view, used before a call and for server-side rendering. */
 export declare const INITIAL_VIEW: View;
-interface VisitEvents {
+interface CallControllerEvents {
     /** The connection state, participants, chat, waiting guests or devices have changed. Carries the new snapshot to render. */
     view: View;
     /** The media call was created: after the join, and again if the room is recreated with the other kind of call (SFU or peer-to-peer). */
     call: {
         call: Call;
-        sending: Sending;
+        sending: DevicePublisher;
     };
 }
 /**
  * Controller that joins a room once, runs the media call, chat and waiting room, and exposes their state as `view`. Joining again needs a
- * new `Visit`. Tracks that a preview has opened in `devices` are published right after the join.
+ * new `CallController`. Tracks that a preview has opened in `devices` are published right after the join.
  */
-export declare class Visit extends Emitter<VisitEvents> {
+export declare class CallController extends Emitter<CallControllerEvents> {
     #private;
     readonly devices: Devices;
     readonly client: Palaver;
@@ -71,7 +71,7 @@ export declare class Visit extends Emitter<VisitEvents> {
     /** Replace the token by a newer one for the same identity and room, in any state of the visit. */
     setToken(token: Where["token"]): void;
     protected makeCall(): ReturnType<typeof callOf>;
-    protected makeSending(call: Call): Sending;
+    protected makePublisher(call: Call): DevicePublisher;
     /** Return whether your token and role allow you to send a source. */
     maySend(source: Source): boolean;
     /** Turn your microphone or camera on or off, or start or stop sharing your screen. */

@@ -1,6 +1,6 @@
 "use strict";
 Object.defineProperty(exports, "__esModule", { value: true });
-exports.Visit = exports.INITIAL_VIEW = void 0;
+exports.CallController = exports.INITIAL_VIEW = void 0;
 const palaver_call_js_1 = require("./palaver-call.js");
 const palaver_chat_js_1 = require("./palaver-chat.js");
 const palaver_devices_js_1 = require("./palaver-devices.js");
@@ -14,7 +14,7 @@ exports.INITIAL_VIEW = {
     state: "idle", error: null, problem: null, participants: [], you: null, screens: [], recorded: false,
     messages: [], guests: [], options: { microphone: [], camera: [], speaker: [] },
 };
-class Visit extends palaver_emitter_js_1.Emitter {
+class CallController extends palaver_emitter_js_1.Emitter {
     devices;
     client;
     view;
@@ -76,7 +76,7 @@ class Visit extends palaver_emitter_js_1.Emitter {
     }
     #startCall(wanted) {
         const call = this.makeCall();
-        const sending = this.makeSending(call);
+        const sending = this.makePublisher(call);
         this.#media = { call, sending };
         call.on("problem", ({ error }) => {
             if (error.reason === "other_call")
@@ -96,8 +96,8 @@ class Visit extends palaver_emitter_js_1.Emitter {
     makeCall() {
         return (0, palaver_media_js_1.callOf)(this.client);
     }
-    makeSending(call) {
-        return new palaver_sending_js_1.Sending(call, this.devices);
+    makePublisher(call) {
+        return new palaver_sending_js_1.DevicePublisher(call, this.devices);
     }
     #restartCall() {
         const wanted = palaver_devices_js_1.DEVICES.filter((device) => this.view.you?.on[device]);
@@ -148,7 +148,7 @@ class Visit extends palaver_emitter_js_1.Emitter {
         this.emit("view", this.view);
     }
 }
-exports.Visit = Visit;
+exports.CallController = CallController;
 const noDevice = (missing, { message, name }) => new palaver_errors_js_1.PalaverError(`the browser gives no ${missing.join(" and no ")}: ${message || name}`, "no_device");
 const grouped = (participants) => ({
     participants,

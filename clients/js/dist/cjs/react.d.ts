@@ -3,7 +3,7 @@ import { Devices, type Device, type DeviceOptions } from "./palaver-devices.js";
 import "./palaver-element.js";
 import type { PalaverCall } from "./palaver-element.js";
 import type { Participant } from "./palaver-state.js";
-import { Visit, type View, type Where } from "./palaver-visit.js";
+import { CallController, type View, type Where } from "./palaver-visit.js";
 export type { Devices, Participant, View, Where };
 /** Result of `useDevices`: the state of the local devices before a call, and the actions for the buttons of a preview. */
 export interface DevicesInReact {
@@ -29,8 +29,8 @@ export declare function useDevices(): DevicesInReact;
 /** Result of `useCall`: the current snapshot of the call, and the actions for its buttons. */
 export interface CallInReact extends View {
     /** Turn your microphone or camera on or off, or start or stop sharing your screen. */
-    toggle: Visit["toggle"];
-    leave: Visit["leave"];
+    toggle: CallController["toggle"];
+    leave: CallController["leave"];
     /** Send a message to the chat. */
     say: (text: string) => Promise<void>;
     /** Admit a waiting guest to the room. */
@@ -40,8 +40,8 @@ export interface CallInReact extends View {
     /** Choose one of `options`, and remember the choice in the browser. */
     choose: Devices["choose"];
     /** Underlying `Palaver` client, for requests and events that the hook does not expose. */
-    client: Visit["client"] | null;
-    call: Visit["call"] | null;
+    client: CallController["client"] | null;
+    call: CallController["call"] | null;
 }
 export interface CallRequest extends Omit<Where, "token"> {
     /** A token, an invitation code, or a function that returns either. While the value is empty, the hook does not join. */

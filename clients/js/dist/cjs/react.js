@@ -58,7 +58,7 @@ function useCall(options) {
             const { token } = latest.current;
             return (typeof token === "function" ? token() : token) ?? "";
         };
-        const visit = new palaver_visit_js_1.Visit({ ...latest.current, url, room, token: typeof token === "string" ? token : current }, devices);
+        const visit = new palaver_visit_js_1.CallController({ ...latest.current, url, room, token: typeof token === "string" ? token : current }, devices);
         const unsubscribe = visit.on("view", setView);
         const timer = setTimeout(() => void visit.join());
         setVisit(visit);

@@ -13,7 +13,7 @@
 import { PalaverError } from "./palaver-errors.js";
 import type { BanBody, BanResult, BanView, ChangeRoom, CreateInvitation, Invitation, InvitationRevoked, JoinQuestion, KickUser, KickUserResult, LockRoom, MuteResult, MuteTarget, ParticipantView, PreparedView, PrepareRoom, RoomClosed, RoomView, VersionResult, WebhookEvent } from "./protocol.js";
 export type * from "./protocol.js";
-/** Tolerated difference between clocks, in seconds. */
+/** Clock skew that is tolerated when the validity period of a token or webhook is checked, in seconds. */
 export declare const LEEWAY_SECONDS = 60;
 /** Error for a token or webhook that is signed by another key, modified, expired or not yet valid. */
 export declare class BadSignature extends PalaverError {
@@ -113,7 +113,7 @@ export declare class Admin {
     revoke(room: string, invitation: string): Promise<InvitationRevoked>;
     /** Create a room that persists across restarts until `close`, with options such as `{ maxPeers: 12, lock: { mode: "knock" } }`. */
     prepare(room: string, options?: Omit<PrepareRoom, "id">): Promise<PreparedView>;
-    /** Change the `attributes` or `maxPeers` of a room. For a prepared room, all options of `prepare` can change. */
+    /** Change the `attributes` or `maxPeers` of a room. For a persistent room created with `prepare`, all options of `prepare` can change. */
     update(room: string, changes: ChangeRoom): Promise<VersionResult>;
     /** Close a room and remove all participants. */
     close(room: string): Promise<RoomClosed>;

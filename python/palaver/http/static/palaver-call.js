@@ -138,7 +138,7 @@ export class Transport {
     get sdp() {
         return this.pc.localDescription?.sdp ?? "";
     }
-    /** Queue new local ICE candidates until `release`. Drop the queued candidates, which are outdated or part of the next description. */
+    /** Buffer new local ICE candidates until `release`. Discard unsent ones, which are outdated or part of the next description. */
     hold() {
         this.#isHolding = true;
         this.#localCandidates = [];
@@ -223,7 +223,7 @@ export class Call extends Emitter {
     isBlocked = false;
     #cleanups = [];
     #meter = new StatsMeter();
-    /** Timestamp of the newest incoming RTP packet, number of checks without a newer packet, and time of the last triggered heartbeat. */
+    /** State for detecting that incoming RTP has stopped: newest packet timestamp, checks since then, and time of the last heartbeat probe. */
     #received = { newest: 0, idleChecks: 0, probedAt: 0 };
     constructor(client) {
         super();
@@ -266,7 +266,7 @@ export class Call extends Emitter {
     get connections() {
         return [];
     }
-    /** Add tracks to `local` without sending them yet. A new track unpublishes the previous track of the same source. */
+    /** Register tracks as the call's local tracks without sending them yet. A new track unpublishes the previous track of the same source. */
     take(tracks) {
         for (const source of SOURCES) {
             const track = tracks[source];

@@ -2,7 +2,7 @@
 import { RequestRefused } from "./palaver-errors.js";
 import { isInvitation, takePass } from "./palaver-pass.js";
 import { decodeJwtPart } from "./palaver-text.js";
-/** Return a key of a JWT's identity and room, which stays equal when the token is renewed. Return any other text unchanged. */
+/** Return a string that identifies a JWT's identity and room, and so survives a renewal. Return a token that is no JWT unchanged. */
 export function holderOf(token) {
     const { sub, video } = decodeJwtPart(token.split(".")[1]);
     return sub ? JSON.stringify([sub, video?.room]) : token;
@@ -10,10 +10,10 @@ export function holderOf(token) {
 export class Credentials {
     /** Whether the application has replaced the token since the client last sent a token to the node. */
     isUnsent = false;
-    /** Latest token of the application. `#token` differs after the node has renewed or refused this token. */
+    /** Token that the application supplied last, kept to ignore a repeated `setToken`. `#token` differs after a renewal or refusal. */
     #supplied = "";
     #token = "";
-    /** Passes by invitation code. */
+    /** Guest passes (invitation code plus guest id) by invitation code. */
     #passes = new Map();
     #latest = { text: "", at: -Infinity };
     #servers = null;
@@ -43,7 +43,7 @@ export class Credentials {
         }
         return this.#latest.text;
     }
-    /** Release the locks on the guest passes, so that the next client in this browser joins as the same guest. */
+    /** Unlock the guest ids that this client holds for invitation codes, so that the next client in this browser joins as the same guest. */
     release() {
         for (const pass of this.#passes.values())
             void pass.then(({ release }) => release());
@@ -53,7 +53,7 @@ export class Credentials {
         if (token && typeof this.#token === "string")
             this.#token = token;
     }
-    /** Handle the event `youToken`: store the token that the node has renewed, or without one, get a new token from the application. */
+    /** Handle the event `youToken`: store the token that the node has renewed. If the node sent none, ask the application for one. */
     async handleExpiry(client, token) {
         if (token || typeof this.#token === "string")
             this.store(token);

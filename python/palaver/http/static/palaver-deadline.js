@@ -1,5 +1,5 @@
 /** Timeouts that tolerate a suspended page. A hidden tab runs its timers up to a minute late, and a sleeping machine runs none. */
-/** Lateness of a timer above which the page counts as having been suspended, in ms. Tabs that are only hidden run timers once a second. */
+/** Timer lateness above which the page counts as suspended, in ms. Exceeds the one-second throttling of timers in background tabs. */
 const LATE_MS = 2000;
 /**
  * Call `onTimeout` after `ms`. Return a function that cancels the timeout.

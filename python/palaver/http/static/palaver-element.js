@@ -15,7 +15,7 @@ import { DeviceChoice, explainDevices, fill, PalaverPreview, PREVIEW_STYLES } fr
 import { canShareScreen } from "./palaver-sending.js";
 import { store, load } from "./palaver-storage.js";
 import { ElementBase, PalaverTile, upgradeProperty } from "./palaver-tile.js";
-import { INITIAL_VIEW, Visit } from "./palaver-visit.js";
+import { INITIAL_VIEW, CallController } from "./palaver-visit.js";
 export { PalaverPreview, PalaverTile };
 const STYLES = sheet(`
 :host { display: flex; flex-direction: column; justify-content: safe center; gap: 0.75rem; box-sizing: border-box; padding: 0.75rem;
@@ -149,7 +149,7 @@ export class PalaverCall extends ElementBase {
     devices = new Devices();
     #token = null;
     #visit = null;
-    /** Whether the latest `join` has succeeded at some time. Decides the message for an expired token. */
+    /** Whether the latest `join` succeeded. An expired token gets a different error message before and after the join. */
     #hasJoined = false;
     #panel = null;
     /** Error message for the latest failure to open a device. */
@@ -224,7 +224,7 @@ export class PalaverCall extends ElementBase {
         if (!url)
             return this.#changed({ ...INITIAL_VIEW, state: "closed", error: new Error("<palaver-call> needs a url") });
         this.#hasJoined = false;
-        const visit = (this.#visit = new Visit({ url, room, token, name: displayName }, this.devices));
+        const visit = (this.#visit = new CallController({ url, room, token, name: displayName }, this.devices));
         visit.on("view", (view) => this.#changed(view));
         await visit.join();
     }

@@ -36,7 +36,7 @@ export class RequestRefused extends PalaverError {
     }
 }
 /**
- * Error of `probe`: the called participant has refused the request, has left, or is not allowed to reply.
+ * Error of `Palaver.ask`: the called participant has refused the request, has left, or is not allowed to reply.
  *
  * A handler given to `answer` throws this error to send `reason`, `message` and `data` to the caller. For any other error, the caller only
  * gets the reason `internal`.

@@ -26,7 +26,7 @@ export class WaitingGuests extends Emitter {
         this.#dismissed.add(identity);
         this.#remove(identity);
     }
-    /** Undo all `dismiss` calls. Guests who still wait reappear with their next knock. */
+    /** Undo all `dismiss` calls. Hidden guests who still wait for admission reappear with the next `peerKnocking` event. */
     recall() {
         this.#dismissed.clear();
     }

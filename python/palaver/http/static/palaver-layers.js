@@ -104,7 +104,7 @@ async function activateLayers(sender, top) {
         encoding.active = index <= top;
     await sender.setParameters(parameters).catch(() => { }); // the connection was closed
 }
-/** Simulcast state of the videos sent to the SFU: whether the SFU accepts simulcast, and which layers the room knows. */
+/** Simulcast state of the videos sent to the SFU: whether the SFU accepts simulcast, and which layers were announced to the room. */
 export class SentLayers {
     client;
     #isAccepted = false;

@@ -3,7 +3,7 @@ import { withStereo } from "./palaver-audio.js";
 import { Call, assignTrack, newId, P2P, retryMs, assignedTrack, Transport } from "./palaver-call.js";
 import { PalaverError, RequestRefused } from "./palaver-errors.js";
 import { setEncodings, encodingsOf, sendUpTo, SentLayers, canReuse } from "./palaver-layers.js";
-import { Preference } from "./palaver-preference.js";
+import { LayerRequester } from "./palaver-preference.js";
 import { unwatchSize, watchSize } from "./palaver-viewing.js";
 /** Number of calls that each client has created. The count makes transport names unique, since the node identifies transports by name. */
 const callCounts = new WeakMap();
@@ -271,7 +271,7 @@ export class MediaNodeCall extends Call {
             transport.pc.addTransceiver(track, { direction: "sendonly", sendEncodings });
         return transport;
     }
-    /** Close all connections, and close their consumers at the node unless the session is new (`fresh`). */
+    /** Close all connections to the SFU and drop all subscriptions. With `fresh` (a new session), the node has no consumers to close. */
     #reset(fresh) {
         this.#epoch++;
         this.#consuming = false;
@@ -387,7 +387,7 @@ export class MediaNodeCall extends Call {
             this.emit("track", { ...trackOf(consumer.producer), track });
             if (track.kind === "audio")
                 continue;
-            const preference = new Preference(this.client, consumer.id, SHARPNESS[consumer.producer.source]);
+            const preference = new LayerRequester(this.client, consumer.id, SHARPNESS[consumer.producer.source]);
             consumer.video = { preference, track };
             watchSize(track, (size) => preference.setSize(size));
         }

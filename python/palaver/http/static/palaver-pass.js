@@ -3,7 +3,7 @@ import { newId } from "./palaver-requests.js";
 import { store, load } from "./palaver-storage.js";
 /** Format of an invitation code. Applications pass the code to the client as its token. */
 const CODE = /^\w{18}$/;
-/** Prefix of the storage key for the guest id. The invitation code completes the key. */
+/** Prefix of the Web Storage key under which the browser keeps its guest id for an invitation. The invitation code completes the key. */
 const KEY_PREFIX = "palaver.guest.";
 /** Time that a reloaded page waits until the browser releases the lock of the previous page, in ms. */
 const RELEASE_MS = 500;

@@ -73,9 +73,9 @@ export class PeerRequests {
         try {
             const handler = this.methods.get(method);
             if (!handler)
-                throw new PeerRefused("method_not_found", "nobody answers that here");
+                throw new PeerRefused("method_not_found", "the peer has no handler for this method");
             if (this.#running > MAX_RUNNING)
-                throw new PeerRefused("limit", "too many questions at once");
+                throw new PeerRefused("limit", "too many concurrent requests");
             await reply({ result: (await handler(params, from)) ?? null });
         }
         catch (error) {

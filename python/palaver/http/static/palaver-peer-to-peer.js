@@ -21,10 +21,10 @@ class PeerConnection extends Transport {
     emitted = new Set();
     /** Whether the peer supports separate media sections for a shared screen. */
     supportsScreens = false;
-    /** Generation of the last local offer that the node delivered to the peer. */
+    /** Sequence number (generation) of the last local offer that the node delivered to the peer. Used to resolve glare. */
     deliveredGeneration = 0;
     #certificate = "";
-    /** `offerer` is whether this side sends, or has sent, the latest offer. */
+    /** Create the connection to `peer`. `offerer` is whether this side sends, or has sent, the latest SDP offer. */
     constructor(client, peer, offerer) {
         super(client, P2P, peer, (section) => section === SCREEN_AUDIO);
         this.offerer = offerer;
@@ -50,13 +50,13 @@ class PeerConnection extends Transport {
 export class PeerToPeerCall extends Call {
     kind = P2P;
     #connections = new Map();
-    /** Last unanswered offer of each peer. */
+    /** Latest SDP offer received from each peer that this side has not answered yet, by peer id. */
     #offers = new Map();
-    /** Queue of signaling steps by peer. */
+    /** Promise chain by peer id that runs the signaling steps with one peer (offers, answers, candidates) one at a time. */
     #queues = new Map();
     /** Streams that group tracks for lip synchronisation: microphone with camera, and the audio of a screen with its video. */
     #streams;
-    /** Sources that each peer has announced at some time. */
+    /** Sources for which each peer has ever had a producer, by peer id. Such a source plays only while it has an unpaused producer. */
     #announced = new Map();
     get connections() {
         return [...this.#connections.values()].map(({ pc }) => pc);
@@ -223,7 +223,7 @@ export class PeerToPeerCall extends Call {
         this.#disconnect(peer);
         return this.#connect(peer, offerer);
     }
-    /** Return whether a peer's source may be played, since no SFU enforces mutes. Once announced, a source needs an unpaused producer. */
+    /** Return whether to play a peer's source. With no SFU, receivers enforce mutes: an announced source needs an unpaused producer. */
     #maySend(peer, source) {
         const participant = this.client.peers.get(peer);
         if (!participant || participant.role === "observer")

@@ -3,9 +3,9 @@
 const SETTLE_MS = 200;
 /** Time that a video stays active after it became invisible, in ms. A user who scrolls away often scrolls back. */
 const HIDDEN_MS = 2000;
-/** Granularity of requested sizes, in pixels. */
+/** Multiple to which the video width and height requested from the SFU are rounded up, in pixels, so that small resizes send no request. */
 const STEP = 64;
-export class Preference {
+export class LayerRequester {
     client;
     id;
     sharpness;

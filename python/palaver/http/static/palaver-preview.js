@@ -49,7 +49,7 @@ const WORDS = {
     missing: "The browser finds no {devices}. Plug one in, and try again.",
     busy: "Another program may be using your {devices}. Close it, and try again.",
 };
-/** Key in `WORDS` by the name of a `getUserMedia` error. */
+/** Key of the user-visible error text in `WORDS`, by the name of a `getUserMedia` error. */
 const ERROR_KEYS = {
     NotAllowedError: "denied", NotFoundError: "missing", OverconstrainedError: "missing", NotReadableError: "busy", AbortError: "busy",
 };
@@ -112,7 +112,7 @@ export class PalaverPreview extends ElementBase {
     #meter;
     #error;
     #switches;
-    /** Whether the preview has requested a device from the browser. */
+    /** Whether the preview has already tried to open a device, so that the attribute `auto` does not open the devices again. */
     #hasRequested = false;
     #cleanups = [];
     get devices() {

@@ -3,12 +3,12 @@ import { RequestRefused } from "./palaver-errors.js";
 import { openFirst } from "./palaver-happy-eyeballs.js";
 /** Maximum random delay of the first attempt, in ms. Many clients may have lost the same node. */
 const INITIAL_JITTER_MS = 100;
-/** Initial and maximum backoff after all nodes were tried, in ms. Full jitter spreads the clients of a restarted node. */
+/** Initial backoff after all nodes were tried, in ms; doubles up to `BACKOFF_LIMIT_MS`. Full jitter spreads the reconnecting clients. */
 const BACKOFF_MS = 500;
 const BACKOFF_LIMIT_MS = 10_000;
 /** Interval at which a guest asks to be admitted to a locked room, in ms. */
 const KNOCK_MS = 900;
-/** Base and maximum delay before a join is repeated after a transient error, in ms. */
+/** Base delay before a join is repeated after a transient error, in ms. The node may ask for more, up to `RETRY_LIMIT_MS`. */
 const RETRY_MS = 3000;
 const RETRY_LIMIT_MS = 10_000;
 /** Reasons of transient errors, after which a client with `wait: true` repeats the join. */
@@ -21,7 +21,10 @@ export function joinRetryMs({ reason, status, data }) {
         return null; // an HTTP status means that the server refuses this page
     return Math.min(Math.max(data?.afterMs ?? 0, RETRY_MS * (1 - Math.random() / 2)), RETRY_LIMIT_MS);
 }
-/** Backoff state for one lost connection. Call `open` until the session resumes. A delay comes only before each round over all nodes. */
+/**
+ * Sequence of reconnection attempts after one lost WebSocket. Call `open` until the session resumes. The backoff applies once per pass over
+ * all nodes, not per node.
+ */
 export class Reconnector {
     route;
     onAttempt;
@@ -34,7 +37,10 @@ export class Reconnector {
         this.onAttempt = onAttempt;
         route.lost(loss);
     }
-    /** Open a socket to the next node that answers. `cause` is the error of the previous attempt; see `openFirst` for the rest. */
+    /**
+     * Open a WebSocket to the next node that answers, after a backoff if all nodes were tried. `cause` is the error of the previous attempt.
+     * Aborting `race` cancels the connection attempts. `Socket` replaces the global WebSocket class.
+     */
     async open(cause, race, Socket) {
         const isNewRound = !this.route.left.length;
         const waitMs = isNewRound ? this.#nextBackoffMs() : 0;

@@ -2,7 +2,7 @@
 import { Leases } from "./palaver-leases.js";
 /** Number of recent message ids that are kept to drop duplicates, such as the history in a snapshot. */
 const MAX_MESSAGE_IDS = 1000;
-/** Sources that may be muted before their producer exists. */
+/** Sources that a moderator's mute covers even if the participant has no producer for them yet. */
 const UNANNOUNCED = ["microphone", "camera"];
 /** Return whether two producers have the same peer, kind and source. Equal ids are not enough, because clients may reuse an id. */
 const isSame = (producer, other) => producer.peer === other?.peer && producer.kind === other.kind && producer.source === other.source;
@@ -57,7 +57,7 @@ export class Room {
             this.apply("roomUnlocked", {});
     }
     /**
-     * Return whether the node will accept a message to these receivers. A refusal can be reported on the WebSocket, but not a data channel.
+     * Return whether the node will accept a message to these receivers. Needed for the data channel, on which the node reports no errors.
      */
     acceptsMessage(to) {
         const hasReceiver = !to || to === "moderators" || [...to].some((peer) => this.peers.has(peer) || peer === this.you?.peer);
@@ -130,7 +130,10 @@ export class Room {
             Object.assign(this.you, { role: params.role, grants: params.grants });
         return true;
     }
-    /** Replace the state with the snapshot in a join reply. Return the differences as events, so that listeners need no second code path. */
+    /**
+     * Replace the state with the snapshot in a join reply. Return the differences as events, so that listeners need no separate code for
+     * snapshots. `fresh` means a new session, for which the loss of your own producers is not reported as `producerClosed`.
+     */
     replace(reply, fresh) {
         const [peers, producers, own, before] = [this.peers, this.producers, this.#ownProducers, this.#propertyEvents()];
         [this.you, this.head] = [{ ...reply.you, id: reply.you.peer }, reply.room];
@@ -148,7 +151,7 @@ export class Room {
                 events.push(["message", message]);
         return events;
     }
-    /** Record a message id. Return false for a duplicate. */
+    /** Remember the id of a received room message, to drop duplicates. Return false if the message was received before. */
     #recordMessage(id) {
         if (this.#messageIds.has(id))
             return false;

@@ -17,7 +17,7 @@ export function alternatives(reason, home) {
 export class Route {
     home;
     current;
-    /** Addresses not yet tried in this round. */
+    /** Node addresses not yet tried in the current round of reconnection attempts. */
     left = [];
     #candidates;
     /** Addresses of the node that has the session and of the other nodes in its cluster. */
@@ -51,7 +51,8 @@ export class Route {
         return this.current;
     }
     /**
-     * Exclude the current node after a permanent refusal, and unless `alone` is true also its cluster. Return whether any address is left.
+     * Stop trying the current node because it has refused the client permanently. The other nodes of its cluster are skipped too, unless
+     * `alone` says that only this node refuses. Return whether another address is left to try.
      */
     refused(alone = false) {
         const excluded = !alone && this.#cluster.includes(this.current) ? [this.current, ...this.#cluster] : [this.current];

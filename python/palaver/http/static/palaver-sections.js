@@ -11,7 +11,7 @@ export const kindOf = (source) => (ORDER["audio"]?.includes(source) ? "audio" : 
 /** Index, among the audio sections, of the section for the audio of a shared screen. */
 export const SCREEN_AUDIO = 1;
 export const isOfScreen = (source) => source === "screen" || source === "screenAudio";
-/** Return the transceivers by source, without stopped ones. */
+/** Map each track source, such as camera or screen, to its transceiver, by kind and order. Stopped transceivers are skipped. */
 export function bySource(transceivers) {
     const sections = new Map();
     for (const transceiver of transceivers) {

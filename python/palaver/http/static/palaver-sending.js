@@ -6,7 +6,7 @@ import { watchLevel, detectSpeech } from "./palaver-voice.js";
 /** Return whether the browser can share a screen. Browsers on phones cannot. */
 export const canShareScreen = () => Boolean(globalThis.navigator?.mediaDevices?.getDisplayMedia);
 /** Controller that publishes the tracks of `Devices` in a `Call`. No method rejects: the call or the devices emit failures as `problem`. */
-export class Sending {
+export class DevicePublisher {
     call;
     devices;
     /** Functions that `end` calls to remove listeners. */
@@ -15,7 +15,7 @@ export class Sending {
     #isEnded = false;
     /** Queue of operations by source, so that quick clicks run one after the other. */
     #queues = new Map();
-    /** The caller must close `devices` after the call, or may use them for the next one. */
+    /** Create a publisher of `devices` in `call`. After the call, the caller must close `devices` or use them for the next call. */
     constructor(call, devices) {
         this.call = call;
         this.devices = devices;

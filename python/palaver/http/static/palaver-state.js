@@ -21,7 +21,7 @@ export class LiveState {
     #tracks = new Map();
     /** Connection state by peer, or under null in a call over the media node. */
     #connections = new Map();
-    /** Reduced videos by producer id. */
+    /** Remote videos that the SFU sends in a lower resolution or not at all, by producer id. */
     #reduced = new Map();
     #isScheduled = false;
     #last;

@@ -32,13 +32,16 @@ const STYLES = sheet(`
 :where(palaver-tile :is([part=muted], [part=line])) { opacity: 0.7 }
 :where(palaver-tile [hidden]) { display: none }
 `);
-/** Pass a property that the page set before the custom element was defined through the element's setter. */
+/** Run the setter for a property that the page assigned before the custom element was defined, and that therefore hides the setter. */
 export function upgradeProperty(element, name) {
     const descriptor = Object.getOwnPropertyDescriptor(element, name);
     if (descriptor && Reflect.deleteProperty(element, name))
         element[name] = descriptor.value;
 }
-/** Element that plays and labels the participant in `who`, which must be set after each change. The content is in the light DOM. */
+/**
+ * `<palaver-tile>` element, which plays one participant's video and audio and shows the name. Set the property `who` to the participant
+ * again after each change. The content is in the light DOM, so page styles apply.
+ */
 export class PalaverTile extends ElementBase {
     static words = WORDS;
     #who = null;

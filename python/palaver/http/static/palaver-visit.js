@@ -6,7 +6,7 @@ import { Emitter } from "./palaver-emitter.js";
 import { PalaverError } from "./palaver-errors.js";
 import { WaitingGuests } from "./palaver-guests.js";
 import { callOf } from "./palaver-media.js";
-import { Sending } from "./palaver-sending.js";
+import { DevicePublisher } from "./palaver-sending.js";
 import { Palaver } from "./palaver.js";
 /** Initial view, used before a call and for server-side rendering. */
 export const INITIAL_VIEW = {
@@ -15,9 +15,9 @@ export const INITIAL_VIEW = {
 };
 /**
  * Controller that joins a room once, runs the media call, chat and waiting room, and exposes their state as `view`. Joining again needs a
- * new `Visit`. Tracks that a preview has opened in `devices` are published right after the join.
+ * new `CallController`. Tracks that a preview has opened in `devices` are published right after the join.
  */
-export class Visit extends Emitter {
+export class CallController extends Emitter {
     devices;
     client;
     view;
@@ -83,7 +83,7 @@ export class Visit extends Emitter {
     /** Create and start the media call, and publish the `wanted` devices as far as the token allows. */
     #startCall(wanted) {
         const call = this.makeCall();
-        const sending = this.makeSending(call);
+        const sending = this.makePublisher(call);
         this.#media = { call, sending };
         call.on("problem", ({ error }) => {
             if (error.reason === "other_call")
@@ -103,8 +103,8 @@ export class Visit extends Emitter {
     makeCall() {
         return callOf(this.client);
     }
-    makeSending(call) {
-        return new Sending(call, this.devices);
+    makePublisher(call) {
+        return new DevicePublisher(call, this.devices);
     }
     /** Replace the media call after the room was recreated with the other kind of call. */
     #restartCall() {
