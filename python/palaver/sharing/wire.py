@@ -438,7 +438,7 @@ class RoomSetupRecordsRequest(Message, frozen=True, tag="EntriesWanted"):
 
 
 class RoomSetupRecords(Message, frozen=True, tag="Entries"):
-    """Pre-configured rooms and guest invitations: new ones, or those that an `RoomSetupRecordsRequest` has asked for."""
+    """Pre-configured rooms and guest invitations: new ones, or those that a `RoomSetupRecordsRequest` has asked for."""
 
     route = "member", "member"
     entries: list[bytes]
