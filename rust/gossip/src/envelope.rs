@@ -83,7 +83,7 @@ impl PacketHeader {
             return Err(Error::Decode("the envelope is of another version"));
         }
         if head[5] != algorithm {
-            return Err(Error::Decode("the envelope uses an unknown algorithm"));
+            return Err(Error::Decode("the envelope is protected by another algorithm"));
         }
         if head[8..16] != cluster.0 {
             return Err(Error::Decode("the envelope is for another cluster"));
