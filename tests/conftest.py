@@ -2,11 +2,13 @@
 
 from __future__ import annotations
 
+import ast
 import gc
 import logging
 import signal
 from collections.abc import Iterator
 from pathlib import Path
+from typing import Any
 
 import pytest
 import structlog
@@ -21,6 +23,24 @@ settings.load_profile("palaver")
 # A shell without job control starts background processes with SIGINT ignored, and their children inherit this setting. Then
 # Ctrl-C would not end the commands that tests start.
 signal.signal(signal.SIGINT, signal.default_int_handler)
+
+
+def parse_without_collection(*arguments: Any, parse: Any = ast.parse, **options: Any) -> Any:
+    """Call `ast.parse` with the garbage collector paused.
+
+    A collected object may log a traceback, for which Python parses source code. In Python 3.11, a parse within a parse fails
+    with "AST constructor recursion depth mismatch".
+    """
+    was_enabled = gc.isenabled()
+    gc.disable()
+    try:
+        return parse(*arguments, **options)
+    finally:
+        if was_enabled:
+            gc.enable()
+
+
+ast.parse = parse_without_collection
 
 
 @pytest.hookimpl(tryfirst=True)
