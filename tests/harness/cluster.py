@@ -13,7 +13,7 @@ from typing import Any
 from harness.command import palaver
 from harness.operator import ADMIN_TOKEN, ask
 from harness.process import TIMEOUT_SECONDS, NodeProcess, poll_until, serving_process
-from palaver.client import connect
+from palaver.client import Client, RequestRefused, connect
 
 
 class ClusterNode:
@@ -155,6 +155,17 @@ def process_cluster(directory: Path, names: str = "", *flags: str) -> Iterator[P
         yield cluster
 
 
+async def _join_when_available(client: Client, room: str) -> None:
+    """Join a room. With `rooms.partition = "refuse"`, a node refuses joins until it has links to a majority."""
+    while client.state != "joined":
+        try:
+            await client.join(room)
+        except RequestRefused as error:
+            if error.reason != "unavailable":
+                raise
+            await asyncio.sleep(0.05)
+
+
 async def wait_until_clients_know_all_nodes(cluster: ProcessCluster) -> None:
     """Wait until every node names all others to its clients, which need the list to reconnect elsewhere."""
     names = {node.name for node in cluster.alive}
@@ -163,7 +174,7 @@ async def wait_until_clients_know_all_nodes(cluster: ProcessCluster) -> None:
     urls = {node.running.url for node in cluster.alive}
     for node in cluster.alive:
         async with connect(node.running.url, token := node.running.token("visitor")) as visitor:
-            await visitor.join("lobby")
             async with asyncio.timeout(TIMEOUT_SECONDS):
+                await _join_when_available(visitor, "lobby")
                 while urls != {*(await visitor.call("join", room="lobby", token=token)).get("nodes", ())}:
                     await asyncio.sleep(0.05)
