@@ -20,7 +20,7 @@ async def test_a_call_connects_again_after_a_fault_of_the_engine(caplog: pytest.
         media = node.node.media
         port = media.port
         media._engine.engine.fail("a test of it")
-        await eventually(lambda: media._engine.failed is not None, "the node hears of it")
+        await eventually(lambda: media._engine.crashed_at is not None, "the node hears of it")
         assert "the media engine has crashed and was restarted; all calls reconnect: a test of it" in [
             record.getMessage() for record in caplog.records if record.levelno == logging.ERROR
         ]

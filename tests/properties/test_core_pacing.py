@@ -183,7 +183,7 @@ def test_a_rate_limit_says_what_is_wrong_and_charges_nothing() -> None:
     with pytest.raises(TypeError):
         limit.admit(1.0, 1, 0, own, (0.0,))  # type: ignore[arg-type]
     assert own == [0.0]
-    with pytest.raises(ValueError, match="1 to 4 accounts, not 0"):
+    with pytest.raises(ValueError, match="accounts must be 1 to 4, not 0"):
         RateLimit()
     with pytest.raises(ArgumentError, match="rate is a finite number above zero"):
         RateLimit((0, 1))

@@ -99,5 +99,5 @@ def test_copies_take_relays_of_their_owner_alone_and_notice_a_gap() -> None:
     copies["room"] = Copy("a", seq=7)
     assert link.take(piece)
     assert (copies["room"].log.seq, copies["room"].log.newest(9)) == (1, [("bob", b"relay")])
-    with pytest.raises(DecodeError, match="the copy of a relay"):
+    with pytest.raises(DecodeError, match="a replicated relay message"):
         link.take(piece[:-1])

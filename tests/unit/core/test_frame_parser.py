@@ -49,5 +49,5 @@ def test_a_broken_rule_is_raised_with_its_close_code() -> None:
 
 @pytest.mark.parametrize(("start", "end"), [(0, 4), (3, 2)])
 def test_it_says_that_there_are_no_such_bytes(start: int, end: int) -> None:
-    with pytest.raises(ValueError, match="at most"):
+    with pytest.raises(ValueError, match=r"at least `size` bytes|start must not exceed end"):
         FrameParser().parse(bytearray(3), start, end, *LIMITS)

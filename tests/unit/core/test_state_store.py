@@ -110,7 +110,7 @@ def test_an_empty_path_names_no_directory(tmp_path: Path, monkeypatch: pytest.Mo
 
 def test_a_damaged_reservation_is_not_guessed(tmp_path: Path) -> None:
     (tmp_path / "incarnation").write_bytes(b"damaged!")
-    with pytest.raises(DecodeError, match="remove it to go by the clock"):
+    with pytest.raises(DecodeError, match="remove it to derive the incarnation"):
         StateStore(tmp_path)
 
 

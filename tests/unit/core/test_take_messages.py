@@ -43,5 +43,5 @@ def test_binary_messages_may_hold_any_byte() -> None:
 
 
 def test_it_says_that_the_buffer_is_shorter() -> None:
-    with pytest.raises(ValueError, match="at most that of the buffer"):
+    with pytest.raises(ValueError, match="at least `size` bytes"):
         take_messages(bytearray(3), 4, TEXT, 10)

@@ -163,7 +163,7 @@ async def test_a_start_that_fails_names_what_is_in_the_way(tmp_path: Path) -> No
     async with running("a", directory=tmp_path / "a") as first:
         taken = int(first.address.rpartition(":")[2])
         for member, reason in (
-            (ClusterMember(settings, name="b", directory=tmp_path / "a"), r"a/view/lock: somebody else"),
+            (ClusterMember(settings, name="b", directory=tmp_path / "a"), r"a/view/lock: the file is already open"),
             (ClusterMember(settings, name="b", directory=tmp_path / "damaged"), r"damaged/view: .* is damaged"),
             (
                 ClusterMember(ClusterSettings(enabled=True, port=taken), name="b"),

@@ -47,5 +47,5 @@ def test_bans_that_are_damaged_are_named_and_never_passed_over(tmp_path: Path) -
 async def test_a_damaged_reservation_is_a_reason_not_to_start(tmp_path: Path) -> None:
     (tmp_path / "view").mkdir()
     (tmp_path / "view" / "incarnation").write_bytes(b"what a broken disk gives")
-    with pytest.raises(StartError, match="incarnation is damaged; remove it"):
+    with pytest.raises(StartError, match="incarnation file is damaged; remove it"):
         await NatsMembership(settings("garden"), name="a", directory=tmp_path).start()
