@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import asyncio
+import gc
 import os
 import re
 import resource
@@ -124,7 +125,12 @@ async def descriptors(directory: Path) -> AsyncIterator[RunningNode]:
     before = resource.getrlimit(resource.RLIMIT_NOFILE)
     async with watched() as node:
         host, port = node.node.gateway_address
-        os.close(free := os.dup(0))
+        # Earlier tests leave open descriptors with gaps between them. With the gaps filled, all reserved numbers are free.
+        gc.collect()
+        highest, fillers = max(map(int, os.listdir("/dev/fd"))), []
+        while (free := os.dup(0)) <= highest:
+            fillers.append(free)
+        os.close(free)
         resource.setrlimit(resource.RLIMIT_NOFILE, (free + RESERVED_DESCRIPTORS, before[1]))
         try:
             _, writer = await asyncio.open_connection(host, port)
@@ -132,6 +138,8 @@ async def descriptors(directory: Path) -> AsyncIterator[RunningNode]:
             writer.close()
         finally:
             resource.setrlimit(resource.RLIMIT_NOFILE, before)
+            for descriptor in fillers:
+                os.close(descriptor)
 
 
 @asynccontextmanager
