@@ -11,7 +11,7 @@ from pathlib import Path
 
 import pytest
 
-from palaver.cli.service_manager import ServiceManager
+from palaver.cli.service_manager import SystemdNotifier
 
 
 @pytest.fixture(params=["path", "abstract"])
@@ -33,7 +33,7 @@ def heard(manager: socket.socket) -> dict[str, str]:
 
 def test_it_hears_of_start_reload_and_stop(manager: socket.socket) -> None:
     environ = {"NOTIFY_SOCKET": address(manager), "HOME": "/"}
-    service = ServiceManager(environ)
+    service = SystemdNotifier(environ)
     assert environ == {"HOME": "/"}, "processes that this one starts have nothing to tell it"
     service.ready()
     assert heard(manager) == {"READY": "1"}
@@ -44,12 +44,12 @@ def test_it_hears_of_start_reload_and_stop(manager: socket.socket) -> None:
     assert heard(manager) == {"STOPPING": "1", "EXTEND_TIMEOUT_USEC": "20000000"}
 
 
-@pytest.mark.parametrize("watched", [None, str(os.getpid())])
+@pytest.mark.parametrize("watched", [None, str(os.getpid())], ids=["any process", "this process"])
 async def test_a_loop_that_turns_beats_twice_in_the_time_of_the_watchdog(
     manager: socket.socket, watched: str | None
 ) -> None:
     environ = {"NOTIFY_SOCKET": address(manager), "WATCHDOG_USEC": "40000"}
-    service = ServiceManager(environ | ({"WATCHDOG_PID": watched} if watched else {}))
+    service = SystemdNotifier(environ | ({"WATCHDOG_PID": watched} if watched else {}))
     beats = asyncio.create_task(service.send_heartbeat(lambda: "rooms: 1"))
     loop = asyncio.get_running_loop()
     manager.setblocking(False)
@@ -64,7 +64,7 @@ async def test_a_loop_that_turns_beats_twice_in_the_time_of_the_watchdog(
 
 async def test_a_watchdog_that_is_off_does_not_keep_the_loop_busy() -> None:
     beats = []
-    task = asyncio.create_task(ServiceManager({"WATCHDOG_USEC": "0"}).send_heartbeat(lambda: beats.append(1) or ""))
+    task = asyncio.create_task(SystemdNotifier({"WATCHDOG_USEC": "0"}).send_heartbeat(lambda: beats.append(1) or ""))
     for _ in range(10):
         await asyncio.sleep(0)
     task.cancel()
@@ -72,5 +72,5 @@ async def test_a_watchdog_that_is_off_does_not_keep_the_loop_busy() -> None:
 
 
 def test_nobody_need_listen(tmp_path: Path) -> None:
-    ServiceManager({}).ready()
-    ServiceManager({"NOTIFY_SOCKET": str(tmp_path / "gone")}).ready()
+    SystemdNotifier({}).ready()
+    SystemdNotifier({"NOTIFY_SOCKET": str(tmp_path / "gone")}).ready()
