@@ -40,7 +40,7 @@ from pairs import (
 from program import Skipped, reason_of
 
 from palaver.bench.load_test import LoadTestRun
-from palaver.bench.plan import Plan, Timing
+from palaver.bench.plan import PhaseDurations, Plan
 from palaver.bench.plot import Bar, bar_chart
 from palaver.bench.scenario import load_preset, with_options
 from palaver.bench.server_process import ServerProcess
@@ -73,7 +73,7 @@ class Workload(NamedTuple):
         return node.plan(with_options(scenario, self.preset, **changes), self.timing)
 
     @property
-    def timing(self) -> Timing:
+    def timing(self) -> PhaseDurations:
         return replace(TIMING, measure=self.seconds)
 
     @property

@@ -16,7 +16,7 @@ from loaded_node import LoadedNode, print_progress
 from pairs import LOAD_CORE, MAX_FOREIGN_SHARE, Burst, MeasuredServer, Pair, quartiles
 
 from palaver.bench.load_test import LoadTestRun
-from palaver.bench.plan import Plan, Timing
+from palaver.bench.plan import PhaseDurations, Plan
 from palaver.bench.results import LatencyDistribution, LoadTestResults, latency_of
 from palaver.bench.scenario import load_preset, parse_scenario, with_options
 from palaver.bench.server_process import ServerProcess
@@ -28,7 +28,7 @@ SHARE_OF_OURS, SHARE_OF_RELAY = 0.6, 0.25
 """Shares of the maximum rates of palaver and of the C relay. The smaller product is a rate that both servers can handle."""
 IDLE_ROUNDS = 25
 IDLE_ROUNDS_AT_MOST = 40
-IDLE_TIMING = Timing(connect=240, settle=0.3, warm_up=0.3, measure=1.0, drain=3.0, rounds=True)
+IDLE_TIMING = PhaseDurations(connect=240, settle=0.3, warm_up=0.3, measure=1.0, drain=3.0, rounds=True)
 
 
 class PalaverFigure(NamedTuple):

@@ -6,7 +6,7 @@ import json
 from collections.abc import Callable
 from typing import NamedTuple
 
-from palaver.bench.plan import Client, Flow, JoinStep, Message, Part, Plan, Stage, Timing
+from palaver.bench.plan import Client, JoinStep, Message, MessageFlow, Part, PhaseDurations, Plan, Stage
 from palaver.bench.sample_sdp import candidate, offer
 
 MESSAGE_BYTES = 2048
@@ -90,7 +90,7 @@ BODIES = {
 
 
 def rival_plan(
-    wire: ServerProtocol, port: int, work: str, size: int, timing: Timing, rate: float | None = None
+    wire: ServerProtocol, port: int, work: str, size: int, timing: PhaseDurations, rate: float | None = None
 ) -> Plan:
     """Return the plan for the same workload as a scenario of `palaver bench`.
 
@@ -118,7 +118,7 @@ def rival_plan(
         ends = [(0, tuple(range(1, size)), "*")]
     body = BODIES.get(work, BODIES["relay"])
     flows = tuple(
-        Flow(
+        MessageFlow(
             sender=sender,
             receivers=receivers,
             messages=(Message(wire.relayed(to, body)),),

@@ -14,14 +14,14 @@ from resource import RUSAGE_CHILDREN, getrusage
 
 from palaver.core import KeyManager, PairwiseLinks
 from palaver.links.port import MAX_MESSAGE_BYTES
-from palaver.native import LinkPipe
+from palaver.native import EncryptedLinkPipe
 
 SIZE = 2200
 """Size of an event with a session description of 2 KB, in bytes."""
 TOGETHER, TIMES = 256, 400
 
 
-def pipe_over(out: socket.socket, into: socket.socket) -> LinkPipe:
+def pipe_over(out: socket.socket, into: socket.socket) -> EncryptedLinkPipe:
     """Create a link to the process at the other end of two connections."""
     pairwise = PairwiseLinks(KeyManager())
     out.sendall(pairwise.hello)
@@ -30,7 +30,7 @@ def pipe_over(out: socket.socket, into: socket.socket) -> LinkPipe:
     into.recv(1)  # the other process can decrypt packets from now on
     for connection in (out, into):
         connection.setblocking(False)
-    return LinkPipe(pairwise, node, (out.fileno(), 0), (into.fileno(), 0), MAX_MESSAGE_BYTES, lambda: None)
+    return EncryptedLinkPipe(pairwise, node, (out.fileno(), 0), (into.fileno(), 0), MAX_MESSAGE_BYTES, lambda: None)
 
 
 def main() -> None:

@@ -14,7 +14,7 @@ from page import ROOT
 from server import PEERS, SERVER_CORE, Server
 
 from palaver.bench.load_test import LoadTestRun, RunMeasurement
-from palaver.bench.plan import Plan, Timing
+from palaver.bench.plan import PhaseDurations, Plan
 from palaver.bench.plan_builder import build_plan
 from palaver.bench.results import LoadTestResults, results_of
 from palaver.bench.scenario import Scenario
@@ -48,7 +48,7 @@ class LoadedNode:
         self.token = token_maker(CONFIG, None, None)
         self._runs = 0
 
-    def plan(self, scenario: Scenario, timing: Timing | None = None) -> Plan:
+    def plan(self, scenario: Scenario, timing: PhaseDurations | None = None) -> Plan:
         """Return the plan of a scenario for this node, with identities and rooms that no earlier plan has used."""
         self._runs += 1
         plan = build_plan(scenario, parse_target(self.url), self.token, f"b{self._runs}")

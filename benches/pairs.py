@@ -23,7 +23,7 @@ from statistics import geometric_mean, median, quantiles
 from typing import Final, NamedTuple
 
 from palaver.bench.load_test import LoadTestRun, RunMeasurement
-from palaver.bench.plan import Timing
+from palaver.bench.plan import PhaseDurations
 
 LOAD_CORE = max(os.sched_getaffinity(0))
 """Core of the clients. The servers have another one, unless there is only one."""
@@ -36,7 +36,7 @@ MAX_FOREIGN_SHARE = 0.10
 
 The kernel counts in ticks of 10 ms, so a quiet machine already shows some hundredths.
 """
-TIMING = Timing(connect=60, settle=0.1, warm_up=0.08, measure=0.2, drain=1.0, rounds=True)
+TIMING = PhaseDurations(connect=60, settle=0.1, warm_up=0.08, measure=0.2, drain=1.0, rounds=True)
 
 
 class Effort(NamedTuple):

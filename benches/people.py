@@ -18,7 +18,7 @@ from pairs import LOAD_CORE
 from room_nodes import LoadedCluster, RedirectServer
 
 from palaver.bench.load_test import LoadTestRun, raise_file_limit
-from palaver.bench.plan import Timing
+from palaver.bench.plan import PhaseDurations
 from palaver.bench.results import LoadTestResults, results_of
 from palaver.bench.scenario import load_preset
 from palaver.bench.server_process import ServerProcess
@@ -38,7 +38,7 @@ def measure_one_node(stack: ExitStack, name: str) -> LoadTestResults:
 def measure_cluster(stack: ExitStack, name: str) -> LoadTestResults:
     scenario, nodes = load_preset(name), LoadedCluster(stack, CLUSTER_SIZE)
     door, pids = RedirectServer(stack, nodes), [node.pid for node in nodes.all]
-    timing = Timing(scenario.connect_seconds, warm_up=scenario.warm_up, measure=scenario.seconds)
+    timing = PhaseDurations(scenario.connect_seconds, warm_up=scenario.warm_up, measure=scenario.seconds)
     plan = door.plan(scenario, timing, lambda client, owner: client % CLUSTER_SIZE)
     return results_of(name, door.url, scenario, run_to_end(LoadTestRun(plan, ServerProcess(*pids))), pids)
 

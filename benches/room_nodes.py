@@ -14,7 +14,7 @@ from loaded_node import LoadedNode
 from msgspec.structs import replace
 from server import PEERS
 
-from palaver.bench.plan import Client, Plan, Timing
+from palaver.bench.plan import Client, PhaseDurations, Plan
 from palaver.bench.plan_builder import build_plan
 from palaver.bench.scenario import Scenario
 from palaver.bench.target import parse_target
@@ -64,7 +64,7 @@ class RedirectServer:
         stack.callback(thread.join)
         stack.callback(self._loop.call_soon_threadsafe, self._loop.stop)
 
-    def plan(self, scenario: Scenario, timing: Timing, home: Callable[[int, int], int]) -> Plan:
+    def plan(self, scenario: Scenario, timing: PhaseDurations, home: Callable[[int, int], int]) -> Plan:
         """Return the plan of a scenario for this cluster.
 
         `home` returns the index of the node that a client connects to, given the client's index and that of its room's owner.

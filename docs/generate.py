@@ -12,7 +12,8 @@ from typing import Final
 
 import capacity
 
-from palaver import native
+from palaver import core, native
+from palaver.core import aliases
 from palaver.protocol.schema import tables
 from palaver.settings.describe import config_doc
 from palaver.settings.live import RELOADABLE
@@ -28,10 +29,8 @@ from harness.livekit.server_sdks import SERVER_SDKS
 CLIENT_SDKS: Final = ("livekit-client", "livekit")
 """Packages of npm and PyPI that run the scenarios of FEATURES."""
 
-MESSAGE_PATH: Final = {
-    *native.__all__,
-    *("Desk", "Ferry", "Passage", "Presence"),  # earlier names of classes in palaver.native
-    *("FrameError", "MessageSizeError", "MediaKind"),
+MESSAGE_PATH: Final = {*native.__all__, *aliases.__all__, "FrameError", "MessageSizeError", "MediaKind"} & {
+    *core.__all__
 }
 """Names that `palaver.core` exports only because earlier releases did. They are not part of the gossip core."""
 

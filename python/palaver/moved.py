@@ -18,30 +18,34 @@ RENAMED: Final[dict[str, dict[str, str]]] = {}
 
 TABLE: Final = """
 acceptor: gateway.acceptor AT_ONCE=MAX_ACCEPTS_PER_TURN
+admin: Attention=HealthIssueView NodeReport=NodeSetupReport
 admin.api: http.across http.admin Across=RequestForwarder merged=merge_pages
 admin.cluster: http.cluster_api ClusterPort=ClusterAdmin
 admin.cluster_schemas: http.cluster_shapes ClusterEventQuery=palaver.admin.event_schemas.EventQuery
+    CredentialsTaken=CredentialsUpdateResult ReportView=DiagnosticReportView
 admin.event_feed: http.event_feed Feed=EventFeed
 admin.event_log: http.event_log news_for=read_new_events
 admin.event_schemas: http.event_shapes LogQuery=RoomLogQuery News=EventPollReply
 admin.events: http.events_api Living=palaver.rooms.room.Room
-admin.node: http.node_api http.node_shapes
-admin.nodes: http.nodes Nodes=ClusterAccess Place=RoomLocation
+admin.node: http.node_api http.node_shapes NodeReport=NodeSetupReport
+admin.nodes: http.nodes Nodes=ClusterAdminClient Place=RoomLocation
 admin.openapi: http.admin_openapi
 admin.operation: http.operation Call=OperationCall
 admin.requests: http.answering Answer=AdminResponse Asked=AdminRequest Desk=RequestExecutor answer_of=encode_result
     call_of=decode_request fault=log_internal_error read_answer=decode_response refusal=error_response
 admin.rooms: http.rooms_api
-admin.schemas: http.admin_shapes EventPage=palaver.admin.event_schemas.EventPage
-    EventQuery=palaver.admin.event_schemas.EventQuery Query=QueryParams ReasonQuery=CloseRoomQuery
-admin.stream_position: http.position Heading=EventHeader HeadingRoom=EventHeaderRoom Mark=EventCursor name_of=node_key
+admin.schemas: http.admin_shapes BanLifted=LiftBanResult BanOfKick=KickBanOptions
+    EventPage=palaver.admin.event_schemas.EventPage EventQuery=palaver.admin.event_schemas.EventQuery
+    LineView=MediaTransportView NodeTotal=NodeItemCount Query=QueryParams ReasonQuery=CloseRoomQuery
+    RoomClosed=CloseRoomResult WhomToMute=MuteTargetBody
+admin.stream_position: http.position Heading=EventHeader HeadingRoom=EventRoomField Mark=EventCursor name_of=node_key
     read=parse_position write=format_position
 admin.views: http.admin_views place_of=room_sort_key
 admin.web: http.admin_web http.streams AdminWeb=AdminHttpHandlers BODY_BYTES=MAX_BODY_BYTES
     BODY_SECONDS=BODY_TIMEOUT_SECONDS Streams=EventStreams
 bench.load_test: bench.run Measurement=RunMeasurement Progress=RunProgress Report=LoadGeneratorReport Runner=LoadTestRun
     Sample=ServerSample
-bench.plan: Inquiry=LossProbe Returns=SessionResumePlan Step=JoinStep
+bench.plan: Flow=MessageFlow Inquiry=LossProbe Returns=SessionResumePlan Step=JoinStep Timing=PhaseDurations
 bench.plan_builder: bench.wire AFTER=RETRY_DELAY_PREFIX ERROR=ERROR_MARKER FENCE=FENCE_REQUEST FENCED=FENCE_REPLY
     LEAVE=LEAVE_MESSAGE LETTER=TWO_BYTE_LETTER NUMBERED=EVENT_NUMBER_PREFIX PER_SOURCE=MAX_CONNECTIONS_PER_ADDRESS
     REASON=REASON_PREFIX REFUSED=REFUSED_ID_PREFIX SEEN=ACKNOWLEDGEMENT Target=NodeUnderTest joining=join_step
@@ -75,6 +79,7 @@ cli.output: FAILED=EXIT_FAILED USAGE=EXIT_USAGE complain=print_error rest=pause_
     say_json=print_json
 cli.protocol_names: cli.names
 cli.rooms: cli.room_table person_row=participant_row
+cli.service_manager: ServiceManager=SystemdNotifier
 cli.simulate: table=results_table
 cli.simulation_plot: POINTS=MAX_POINTS stacked=stack_plots thin=thin_out
 cli.socket_activation: cli.given_sockets given_sockets=inherited_sockets opened=open_sockets
@@ -88,7 +93,7 @@ cli.workers: cli.kept_ports cli.worker_watch CALM=STABLE_SECONDS FIRST_WAIT=MIN_
 client.bot: BadMedia=UnplayableMedia SOURCES=palaver.client.media.DEFAULT_SOURCES file_media=file_tracks
     pattern_media=pattern_tracks
 client.codec: client.wire
-client.media: client.sources SOURCES=DEFAULT_SOURCES Sources=LocalTracks
+client.media: client.sources Media=MediaController SOURCES=DEFAULT_SOURCES Sources=LocalTracks
 client.node_selector: client.route MAX_ALTERNATIVES=MAX_URLS Route=NodeSelector alternatives=redirect_urls
 client.peer_calls: Answering=CallHandler
 client.pending_requests: client.calls Call=PendingRequest Calls=PendingRequests OF_ONE_SOCKET=SOCKET_BOUND_METHODS
@@ -96,6 +101,10 @@ client.reconnector: client.race client.way_back WayBack=Reconnector first=first_
 client.recording: GATHER_SECONDS=TRACK_WAIT_SECONDS check=check_path
 client.session: MAX_SENT=MAX_REDIRECTS
 client.session_socket: client.line Line=SessionSocket
+core._native: ClientLink=ClientTrafficLink Dialogue=RequestTracker FastPaths=FastPathContext
+    HeartbeatCache=HeartbeatReplyCache HeartbeatCaches=HeartbeatReplyContext LinkPipe=EncryptedLinkPipe
+    Listener=RoomEventListener LogTail=EventLogTail RelayCopies=RelayReplicationQueue mend_text=replace_lone_surrogates
+    tell_all=broadcast_event
 doctor.certificate: about_end=check_expiry look=check
 doctor.certificate_trust: doctor.trust meaning=explain_error refusal=verification_error
 doctor.check_target: doctor.subject Running=RunningNode Subject=CheckTarget
@@ -124,7 +133,7 @@ doctor.turn: Server=StunServer about_refusal=refusal_message about_silence=no_an
 doctor.webhooks: look=check
 file_owner: reason_of=explain_file_error
 gateway.client_gateway: gateway.adoption gateway.farewell gateway.pull_handler ANSWER_SECONDS=LAST_CLOSE_SECONDS
-    Adoption=AdoptedSocketProtocol Leaver=Item NOWHERE=SHUTDOWN_REASON PullHandler=QueueingHandler
+    Adoption=AdoptedSocketProtocol Leaver=Item NOWHERE=SHUTDOWN_REASON PullHandler=QueueingMessageHandler
     STEP_SECONDS=MIN_STEP_SECONDS farewell=redirect_reason leave_in_turn=run_staggered
 gateway.connection: gateway.frame_reader Receiver=WebSocketConnection
 gateway.connection_table: gateway.table gateway.timer_wheel Due=TimerEntry MANY=BUSY_CONNECTIONS
@@ -145,7 +154,7 @@ gossip.authority: cluster.authority Admitted=AdmittedNode LEDGER=LEDGER_FILE Led
     MAX_LEDGER=MAX_LEDGER_BYTES MAX_NAME=MAX_NAME_CHARACTERS
 gossip.bootstrap: cluster.bootstrap
 gossip.cluster: cluster.cluster HOPS=MAX_REPLY_HOPS
-gossip.credential_keeper: cluster.credential_keeper EARLY=MAX_PENDING_NOTICES
+gossip.credential_keeper: cluster.credential_keeper CredentialKeeper=NodeCredentialManager EARLY=MAX_PENDING_NOTICES
 gossip.identity: cluster.identity CREDENTIALS=CREDENTIALS_FILE Damaged=DamagedCredentials IDENTITY=IDENTITY_FILE
 gossip.invitation: cluster.invitation MAX_TOKEN=MAX_TOKEN_CHARACTERS PREFIX=TOKEN_PREFIX
     invite_each_other=invite_founding_nodes
@@ -157,12 +166,15 @@ gossip.memory_transport: cluster.memory_transport
 gossip.notice: cluster.notice AuthoritySet=AuthorityKeysUpdate CONTEXT=SIGNATURE_CONTEXT MARK=NOTICE_PREFIX
 gossip.transport: cluster.transport MAX_PAYLOAD=MAX_PAYLOAD_BYTES QUEUE=MAX_QUEUED_PAYLOADS
 gossip.udp_transport: cluster.udp_transport
-http: AdminApi=palaver.admin.AdminApi ClusterPort=palaver.admin.ClusterAdmin
+http: AdminApi=palaver.admin.AdminApi ClusterPort=palaver.admin.ClusterAdmin SidePort=SidePortHttpServer
 http.key_sets: MAX_BYTES=MAX_KEY_SET_BYTES
 http.pages: console_policy=console_security_headers host_asked=requested_host policy=security_headers
     seen_through=gateway_url_for
 http.side_port: http.passing_on http.short_links EVERY_ANSWER=DEFAULT_HEADERS Gateway=palaver.gateway.ClientGateway
-    passing_on=websocket_upgrade
+    SidePort=SidePortHttpServer passing_on=websocket_upgrade
+ledger: MemoryLedger=MemoryBanStorage SqliteLedger=SqliteBanStorage
+ledger.memory: MemoryLedger=MemoryBanStorage
+ledger.sqlite: SqliteLedger=SqliteBanStorage
 links.handshake: cluster.link_greeting Greeter=Handshaker Half=LinkConnection Introduction=HandshakeProof
     NotGreeted=HandshakeError framed=with_length prepare=configure_socket
 links.indirect: routing.detours Carried=RelayedMessage Detours=IndirectLinks
@@ -175,7 +187,7 @@ links.nats.link: cluster.nats_link Missing=PacketStreamError
 links.nats.links: cluster.nats_links
 links.nats.member: cluster.nats_decrees cluster.nats_member NatsDecrees=AuthorityNoticeReceiver
     NatsMember=NatsMembership
-links.nats.roster: cluster.nats_roll NatsRoll=NatsRoster shown=as_gossip_member
+links.nats.roster: cluster.nats_roll NatsRoll=NatsMemberList shown=as_gossip_member
 links.port: routing.ports Member=NodeIncarnation
 links.tcp: cluster.link_dialler cluster.links Links=ClusterLinks
 listening: takes_both=is_dual_stack why_not=explain_bind_error
@@ -184,8 +196,8 @@ media.node: media.link CONNECT_SECONDS=palaver.media.connection.CONNECT_SECONDS 
 nats_client: NatsTrouble=NatsConnectionError
 node: HURRY_SECONDS=QUICK_CLOSE_SECONDS
 node.admin: node_admin admin_of=create_admin
-node.admin_nodes: node_room_views RoomViews=AdminClusterAccess
-node.cluster_rooms: node_rooms ClusterRooms=RoomRouterRunner door=client_url
+node.admin_nodes: node_room_views RoomViews=LinkedClusterAdminClient
+node.cluster_rooms: node_rooms ClusterRooms=RoomRouterDriver door=client_url
 node.drain: node_drain
 node.event_delivery: node_events journals_left=abandoned_journals webhooks_of=create_webhooks
 node.gossip_cluster_admin: node_cluster ClusterViews=GossipClusterAdmin view_of=member_view
@@ -198,31 +210,38 @@ node.report: node_report api_of=palaver.admin.NodeApi open_settings=public_setti
 node.state_lock: node_lock DirectoryTaken=StateDirectoryInUse unusable=explain_unusable
 node.wiring: node_directory ClusterDirectory=ClusterRoomDirectory SingleNodeDirectory=SingleNodeRoomDirectory
 node.worker_handoff: node_siblings Client=TransferredClient Hello=WorkerAnnouncement Siblings=WorkerHandoff
-observe: Report=DiagnosticReport Source=MetricSource Summary=GossipSummary
+observe: IdleCpu=IdleCpuMeter Report=DiagnosticReport Source=MetricSource SpanExport=BackgroundSpanExporter
+    Summary=GossipSummary
 observe.diagnostic_tool: LATE=LATE_INTERVALS QUIET=QUIET_SHARE Report=DiagnosticReport TURNS=MIN_PROBE_ROUNDS
 observe.logs: observe.trace KNOWN_EVENTS=MAX_COUNTED_EVENTS REPEATS=MAX_REPEATS traced=trace_context
 observe.loop_lag: observe.lag
 observe.metric: Source=MetricSource
 observe.metrics_exporter: observe.exporter
 observe.metrics_tracker: Heartbeats=HeartbeatStats Summary=GossipSummary
-observe.opentelemetry: observe.spans LAST_SPANS=SHUTDOWN_THREAD
+observe.opentelemetry: observe.spans LAST_SPANS=SHUTDOWN_THREAD SpanExport=BackgroundSpanExporter
 private_file: cluster.private_file alone_in=lock_directory
 protocol.codec: protocol.frames protocol.nesting protocol.whole_numbers head_size=header_size
     make_whole=floats_to_integers settle=normalize_text
-protocol.methods.transport: protocol.candidates as_told=normalize_candidates
-protocol.request: Identified=InvalidRequestId Refused=RefusedRequest WideEnvelope=UnboundedIdEnvelope
+protocol.methods.consumer: ByIds=ConsumerIdsParams ConsumerItem=ConsumerBatchItem Layers=LayerIndices
+protocol.methods.media_control: MediaError=MediaErrorReport NetworkQuality=NetworkQualityParams Stats=StatsParams
+protocol.methods.producer: ById=ProducerIdParams Changed=ChangedFlagResult OwnProducer=OwnProducerInfo
+    PauseBits=ProducerPauseFlags
+protocol.methods.room_admin: VersionResult=RoomVersionResult
+protocol.methods.session: JoinAnswer=JoinSdpAnswer RoomHead=RoomProperties Unchanged=NotModifiedResult You=OwnPeerInfo
+protocol.methods.transport: protocol.candidates Delivered=RelayDeliveryResult as_told=normalize_candidates
+protocol.request: Identified=InvalidRequestId Refused=UndecodableRequest WideEnvelope=BigIntIdEnvelope
 protocol.schema: protocol.tables portable=to_ecma_pattern
 protocol.text: protocol.free_text FREE=palaver.protocol.types.FREE_TEXT compose=normalize_fields fault_of=broken_rule
     find_fault=find_invalid_text
 rooms.event_dispatcher: rooms.conversation rooms.telling Conversation=RoomChat Telling=EventDispatcher
 rooms.fault_injection: rooms.faults Faults=FaultInjector
 rooms.merge: rooms.reunion reunite=merge_rooms
-rooms.observer: Life=RoomIncarnation Observation=ObservedEvent
+rooms.observer: Life=RoomIncarnation Observation=RoomChangeEvent
 rooms.participant: rooms.media rooms.producers rooms.quality rooms.statistics EARLY_CANDIDATES=MAX_EARLY_CANDIDATES
-    EARLY_SECONDS=EARLY_CANDIDATE_SECONDS MAX_RINGS=MAX_STATS_RINGS Measured=StatsSubject MediaOrders=SfuControl
+    EARLY_SECONDS=EARLY_CANDIDATE_SECONDS MAX_RINGS=MAX_STATS_RINGS Measured=StatsSubject MediaOrders=SfuCommands
     NAMESAKES=MAX_DUPLICATE_IDS Producers=ProducerRegistry Quality=ConnectionQuality REMEMBERED=MAX_REPLIES
     REMEMBERED_IDS=MAX_CLOSED_IDS Statistics=ParticipantStats TOLD_SECONDS=MIN_QUALITY_INTERVAL_SECONDS
-    score=mean_opinion_score
+    TransportHandle=SfuTransportId score=mean_opinion_score
 rooms.peer_to_peer: rooms.peer_link rooms.peer_links PeerLink=PeerConnection PeerLinks=PeerConnections
 rooms.replica: rooms.record rooms.snapshot LinkRecord=PeerConnectionRecord Restoring=RoomRestorer
     SeatRecord=ParticipantRecord copy_of=record_of link_record=connection_record rebuild=restore_room
@@ -236,14 +255,16 @@ rooms.session: rooms.log Entry=LogEntry Happening=SessionEvent PASSED_ON=RELAYED
 rooms.session_manager: rooms.entropy rooms.seat_request Entropy=RandomBytePool SeatRequest=JoinRequest
 rooms.speakers: Speakers=SpeakerTracker
 rooms.timers: Timers=TimerQueue
-rtc: Agreement=NegotiatedSections NothingUsable=NoUsableMedia Outlet=SenderTrack rejection=reject_all
+rtc: Agreement=NegotiatedSections AnyCandidate=IceCandidateLike EngineSection=MediaEngineSection
+    NothingUsable=NoUsableMedia Outlet=SenderTrack Timeline=MediaTimeline rejection=reject_all
     whole_answer=complete_answer with_loopback=addresses_with_loopback
 rtc.addresses: gathering_on=gather_on replaceable=original_function with_loopback=addresses_with_loopback
-rtc.connection: rtc.candidates rtc.task_watch Made=TaskSource tasks_watched=watch_tasks
+rtc.connection: rtc.candidates rtc.task_watch AnyCandidate=IceCandidateLike Made=TaskSource tasks_watched=watch_tasks
 rtc.fanout: rtc.pictures Outlet=SenderTrack Pictures=FrameCopier
-rtc.timeline: Stamper=TimelineConverter
-sdp: Agreement=NegotiatedSections NothingUsable=NoUsableMedia rejection=reject_all whole_answer=complete_answer
-sdp.agreement: rtc.agreement Agreement=NegotiatedSections
+rtc.timeline: Stamper=FrameTimestampConverter Timeline=MediaTimeline
+sdp: Agreement=NegotiatedSections EngineSection=MediaEngineSection NothingUsable=NoUsableMedia rejection=reject_all
+    whole_answer=complete_answer
+sdp.agreement: rtc.agreement Agreement=NegotiatedSections EngineSection=MediaEngineSection
 sdp.answer: rtc.answer rejection=reject_all whole_answer=complete_answer
 sdp.bundle: rtc.bundle Group=BundleGroup Transport=TransportAttributes
 sdp.codecs: rtc.codecs Format=PayloadFormat
@@ -276,46 +297,49 @@ sharing.clients.remote_clients: routing.hosting routing.visitor Hosting=RemoteCl
     Signaling=palaver.signaling.message_handler.SignalingMessageHandler Visitor=RemoteClient
 sharing.clients.resume_point: routing.bookmark Bookmark=ResumePoint
 sharing.owner_requests: routing.asking Asking=OwnerRequestForwarder
-sharing.ownership: routing.ownership Rooms=LocalRoomControl
+sharing.ownership: routing.ownership Rooms=OwnershipCallbacks
 sharing.records: routing.ruling_marks routing.shared_rulings RulingMarks=RecordDigests SharedRulings=BanReplication
     mark_of=digest_of
 sharing.replica.replica_sender: routing.copying routing.marks Copying=ReplicaSender Marks=PendingConfirmations
 sharing.replica.replica_store: routing.copies Copies=ReplicaStore Copy=Replica
-sharing.roster: routing.roster
-sharing.router: routing.early routing.router Early=RoomRouterFacade
+sharing.roster: routing.roster Roster=NodeRoster
+sharing.router: routing.early routing.router Early=DeferredRoomRouter
 sharing.takeover: routing.handovers routing.leftovers routing.reunions Handovers=TakeoverLog Leftovers=OrphanedReplicas
     Reunions=PartitionMerger
 sharing.wire: routing.wire Answer=ClaimReply Arrived=ClientAttached Change=ReplicaChange Claim=OwnershipClaim
     Close=CloseClient EventsCopy=ReplicatedEvents Give=ReplicaRequest Given=ReplicaTransferEnd Gone=ClientDetached
-    Known=KnownRoomOwnership LinkCopy=ReplicatedPeerConnection Mark=ReplicationAckRequest Marked=ReplicationAck
+    Known=RoomOwnershipInfo LinkCopy=ReplicatedPeerConnection Mark=ReplicationAckRequest Marked=ReplicationAck
     Mine=OwnedRooms Over=NotOwner Pace=ClientBackpressure Parted=MergeOffer Piece=MessageFragment
-    Reply=ForwardedApiReply Request=ForwardedApiRequest RoomCopy=ReplicatedRoom Ruled=BanRecords
-    RulingSums=BanDigestSums RulingsWanted=BanRecordsRequest Said=MessagesFromClient SaidCopy=ReplicatedMessage
-    SeatCopy=ReplicatedParticipant SentOn=ClientRedirected Standing=NodeStatus Taken=MergeDone There=OwnerReply
-    Told=FramesToClient Uncopied=ReplicaDropped Unkept=ReplicaConflict Where=OwnerQuery Yours=Handover
+    Reply=ForwardedApiReply Request=ForwardedApiRequest RoomCopy=ReplicatedRoom Ruled=BanRecords RulingSums=BanChecksums
+    RulingsWanted=BanRecordsRequest Said=MessagesFromClient SaidCopy=ReplicatedMessage SeatCopy=ReplicatedParticipant
+    SentOn=ClientRedirected Standing=NodeStatus Taken=MergeDone There=OwnerReply Told=FramesToClient
+    Uncopied=ReplicaDropped Unkept=ReplicaConflict Where=OwnerQuery Yours=Handover
 signaling.administration: signaling.muting Administration=ModerationService PRIVATE=OWNER_ENABLED_SOURCES
     mute_by=mute_as unmute_by=unmute_as
 signaling.admission: signaling.attributes signaling.refusals CLASSES=RATE_CLASSES NEEDS=REQUIRED_GRANTS
-    Refusals=ErrorLimiter STATES=ALLOWED_STATES Shed=LoadSheddingError TOLD=BROADCAST_METHODS changed=changed_attributes
-    check=check_attributes require=require_grant size=attributes_size
+    Refusals=ClientErrorLimiter STATES=ALLOWED_STATES Shed=LoadSheddingError TOLD=BROADCAST_METHODS
+    changed=changed_attributes check=check_attributes require=require_grant size=attributes_size
 signaling.bans: signaling.ruling signaling.rulings Ruling=BanRecord Rulings=BanStore age=creation_key
     as_one=merge_rulings
 signaling.handlers.media_control: ERRORS_TOLD=MAX_LOGGED_ERRORS NOT_OURS=DEVICE_ERRORS
 signaling.handlers.session: Authentication=JoinAuthenticator MAX_ATTRIBUTES=palaver.signaling.admission.MAX_ATTRIBUTES
 signaling.keys: Key=VerificationKey
 signaling.media: signaling.ice_servers signaling.negotiation signaling.publishing signaling.sdp signaling.stream_router
-    ALLOWED_NAMES=MAX_ALLOWED_IDENTITIES Negotiation=MediaNegotiator Publishing=ProducerManager Within=TimeoutAwaiter
+    ALLOWED_NAMES=MAX_ALLOWED_IDENTITIES Negotiation=MediaNegotiator Publishing=ProducerManager Within=WaitWithTimeout
     refusal=to_protocol_error
 signaling.message: signaling.rate_limit signaling.repeats Batch=BatchReplies Bucket=RateLimiter
-    Caller=ClientConnectionState Meter=RateLimitState Meters=RateLimitStates change_once=apply_idempotently
+    Caller=ClientConnectionState Meter=RateLimitState Meters=RateLimitTable change_once=apply_idempotently
 signaling.message_handler: MAX_REFUSALS=palaver.signaling.admission.MAX_REFUSALS
-signaling.ports: Answer=MediaNodeSdp Away=RoomOwnedByOtherNode Departure=ForwardedClient FarRoom=QueryNeedsOwnerError
-    Forwarding=ClientForwarder KeysAsked=KeyRefreshPending Ledger=BanLedger MediaEvents=MediaEventListener
+signaling.ports: Answer=SdpWithConsumerMids Away=RoomOwnedByOtherNode Departure=ForwardedClient
+    FarRoom=QueryNeedsOwnerError Forwarding=ClientForwarder KeysAsked=KeyRefreshPending Ledger=BanStorage
+    MediaEvents=MediaEventListener
+    TransportHandle=palaver.rooms.participant.SfuTransportId
 signaling.router: signaling.questions signaling.relays Answer=RoomQueryReply Question=ForwardedRoomQuery
     Questions=RoomQueryHandler Relays=FastPathFactory Verb=HandlerMethod ask=query_owner
 signaling.tokens: signaling.jws signaling.payload signaling.plain_token signaling.token_faults Parts=TokenParts
     Payload=ParticipantJwtPayload Video=VideoGrants bare_token=strip_token plain_claims=claims_of
     why_no_jwt=explain_malformed_token why_not_signed=explain_bad_signature
+webhooks: Webhooks=WebhookService
 webhooks.delivery: Away=ReceiverUnavailable Delivery=EventSender
 webhooks.event_encoder: webhooks.narrator Life=palaver.rooms.observer.RoomIncarnation Narrator=EventEncoder
     Record=JournalRecord TYPES=TRACK_TYPES
@@ -326,7 +350,7 @@ webhooks.journal_writer: webhooks.recorder BATCH=MAX_BATCH Recorder=JournalWrite
 webhooks.nats_delivery: webhooks.bus Bus=NatsEventSender
 webhooks.schedule: FIRST_PAUSE=MIN_BACKOFF_SECONDS LONGEST_PAUSE=MAX_BACKOFF_SECONDS Schedule=DeliveryQueue
     pause=backoff
-webhooks.webhooks: FILE=JOURNAL_FILE
+webhooks.webhooks: FILE=JOURNAL_FILE Webhooks=WebhookService
 """
 """Old names that `tests/compat` promises, sorted by module. A row has the current name of a module without `palaver.`, then the
 former names of the module, then its renamed objects as `old=new`, or `old=palaver.module.new` if the object moved to another

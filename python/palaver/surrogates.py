@@ -1,7 +1,7 @@
 """Replacement of lone surrogates, which remain when a program splits an emoji, as `"😀".slice(0, 1)` does in JavaScript.
 
-UTF-8 cannot encode lone surrogates. U+FFFD replaces them, as in browsers. `palaver.native.mend_text` does the same for
-received messages.
+UTF-8 cannot encode lone surrogates. U+FFFD replaces them, as in browsers. `palaver.native.replace_lone_surrogates` does the
+same for received messages.
 """
 
 from __future__ import annotations

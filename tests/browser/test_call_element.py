@@ -15,7 +15,7 @@ from harness.meeting_page import PUT_ELEMENT, ROOM, Meeting
 from harness.operator import ADMIN_TOKEN
 from harness.web_app import serve_application
 from palaver.client import RequestRefused
-from palaver.protocol.methods.prepared import ChangeRoom, PrepareRoom
+from palaver.protocol.methods.prepared import ChangeRoomSettings, PrepareRoom
 from palaver.server import Admin
 
 COUNTED = """{
@@ -202,7 +202,7 @@ async def test_a_guest_who_is_early_reads_when_the_call_opens_and_joins_by_itsel
     rooms.prepare(PrepareRoom(ROOM, opens_at=time.time() + 3600))
     page = await meeting.page_with_element(token=node.token("anna", room=ROOM), auto="", **OFF)
     await expect(page.get_by_role("status")).to_contain_text("The call opens at")
-    rooms.change(ROOM, ChangeRoom(opens_at=None))
+    rooms.change(ROOM, ChangeRoomSettings(opens_at=None))
     await expect(page.get_by_role("status")).to_have_text("Nobody else is here yet.")
 
 

@@ -22,7 +22,7 @@ from palaver.admin import event_feed, web
 from palaver.http.pages import CONSOLE_FILES
 from palaver.protocol.methods.prepared import PrepareRoom
 from palaver.protocol.methods.session import PeerInfo
-from palaver.rooms.observer import ObservedEvent
+from palaver.rooms.observer import RoomChangeEvent
 
 # --- the stream
 
@@ -101,7 +101,7 @@ async def test_a_reader_that_takes_nothing_is_cut_off(monkeypatch: pytest.Monkey
         assert node.node.webhooks is not None
         alice = PeerInfo("p_1", "alice", "participant", attributes={"": "x" * 500_000})
         for _ in range(50):  # the kernel takes ten megabytes
-            node.node.webhooks.observe(ObservedEvent("participant_joined", "garden", 1, alice))
+            node.node.webhooks.observe(RoomChangeEvent("participant_joined", "garden", 1, alice))
         await wait_until(lambda: not admin.streams._timeouts)
         writer.transport.abort()
 

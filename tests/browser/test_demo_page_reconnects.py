@@ -7,7 +7,7 @@ from playwright.async_api import expect
 from harness.browser import WebSocketProxy
 from harness.meeting_page import MODES, SILENT, Meeting, join_url, wait_for_mutual_video
 from harness.node import running_node
-from palaver.signaling.ports import Direction, MediaNodeSdp, MediaUnavailable, TransportHandle
+from palaver.signaling.ports import Direction, MediaUnavailable, SdpWithConsumerMids, SfuTransportId
 
 FAILING = """{
     const Real = RTCPeerConnection;
@@ -76,7 +76,7 @@ async def test_a_media_node_that_is_busy_is_asked_again(meeting: Meeting) -> Non
     assert media is not None
     accept, refusals = media.accept_offer, iter(["send", "recv"])
 
-    async def busy(handle: TransportHandle, direction: Direction, sdp: str) -> MediaNodeSdp:
+    async def busy(handle: SfuTransportId, direction: Direction, sdp: str) -> SdpWithConsumerMids:
         caller = node.node.plane.sessions.rooms[handle.room].participants[handle.peer]
         # Not to ben: on a slow machine his first offer may come only now.
         if caller.identity == "anna" and next(refusals, None):

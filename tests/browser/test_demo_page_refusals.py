@@ -15,7 +15,7 @@ from harness.meeting_page import ROOM, Meeting, join_url
 from harness.node import running_node
 from harness.settings import KEY_ID
 from harness.web_app import serve_application
-from palaver.protocol.methods.prepared import ChangeRoom, PrepareRoom
+from palaver.protocol.methods.prepared import ChangeRoomSettings, PrepareRoom
 
 
 async def problem(person: Participant, text: str) -> None:
@@ -51,7 +51,7 @@ async def test_whoever_is_too_early_waits_until_the_room_opens(meeting: Meeting)
     rooms.prepare(PrepareRoom(ROOM, opens_at=time.time() + 3600))
     anna = await meeting.join("anna")
     await expect(anna.page.locator("#problem")).to_contain_text("The room is not open yet.")
-    rooms.change(ROOM, ChangeRoom(opens_at=None))
+    rooms.change(ROOM, ChangeRoomSettings(opens_at=None))
     await anna.wait_until_connected(1)
 
 

@@ -11,7 +11,7 @@ from playwright.async_api import expect
 from harness.browser import BrowserClient, Participant, join_link
 from harness.cluster import process_cluster, wait_until_clients_know_all_nodes
 from harness.meeting_page import ROOM, Meeting
-from palaver.protocol.methods.prepared import ChangeRoom, PrepareRoom
+from palaver.protocol.methods.prepared import ChangeRoomSettings, PrepareRoom
 from palaver.protocol.methods.room_admin import LockRoom
 
 FLAGS = ("--set", "http.demo=true", "--set", "gateway.origins=http://127.0.0.1:*")
@@ -127,7 +127,7 @@ async def test_a_client_that_may_wait_enters_once_it_is_admitted_and_once_the_ro
     token = node.token("anna", room=ROOM)
     joined = asyncio.create_task(anna.call_method("join", {"room": ROOM, "token": token, "wait": True}))
     await anna.wait_for_state("waiting room_not_open")
-    rooms.change(ROOM, ChangeRoom(opens_at=None))
+    rooms.change(ROOM, ChangeRoomSettings(opens_at=None))
     olga = await meeting.bot("olga", role="owner")
     await anna.wait_for_state("waiting room_locked")
     await olga.call("admit", identity="anna")

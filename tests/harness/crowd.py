@@ -14,7 +14,7 @@ from harness.plane import SDP, Client, Stage
 from harness.random_requests import FINGERPRINT
 from harness.settings import node_settings
 from harness.slow_media import QuietMedia
-from palaver.signaling.ports import MediaNodeSdp
+from palaver.signaling.ports import SdpWithConsumerMids
 
 PRODUCT_SOURCE = str(Path(palaver.__file__).parent)
 UNREACHED_LIMIT = 10**9
@@ -44,8 +44,8 @@ MEDIA_NODE_REQUESTS = ("requestOffer",)
 class OfferingMedia(QuietMedia):
     """Media node that makes offers at once."""
 
-    async def make_offer(self, *_: Any) -> MediaNodeSdp:
-        return MediaNodeSdp(SDP, {})
+    async def make_offer(self, *_: Any) -> SdpWithConsumerMids:
+        return SdpWithConsumerMids(SDP, {})
 
 
 def count_instructions(work: Callable[[], object]) -> int:

@@ -19,7 +19,7 @@ from palaver.media import media_node as media_node_of
 from palaver.rtc import peer_connection
 from palaver.rtc.patterns import TestPicture
 from palaver.settings import MediaSettings
-from palaver.signaling.ports import LayerReason, MediaNodeSdp, TransportHandle, TransportState
+from palaver.signaling.ports import LayerReason, SdpWithConsumerMids, SfuTransportId, TransportState
 
 LOOPBACK = ("127.0.0.1",)
 ENGINE = "aiortc"
@@ -87,7 +87,7 @@ class RecordedMediaEvents:
         self.channels: list[tuple[str, str, bool]] = []
         self.said: list[tuple[str, str, bytes, bool]] = []
 
-    def transport_state(self, handle: TransportHandle, state: TransportState) -> None:
+    def transport_state(self, handle: SfuTransportId, state: TransportState) -> None:
         self.seen.append((f"{handle.peer}/{handle.transport}", state))
 
     def speakers(self, room: str, peers: list[str]) -> None:
@@ -96,13 +96,13 @@ class RecordedMediaEvents:
     def consumer_layers(self, room: str, consumer: str, spatial: int, temporal: int, reason: LayerReason) -> None:
         self.layers.append((consumer, spatial, temporal, reason))
 
-    def data_channel(self, handle: TransportHandle, label: str, is_open: bool) -> None:
+    def data_channel(self, handle: SfuTransportId, label: str, is_open: bool) -> None:
         self.channels.append((handle.peer, label, is_open))
 
-    def data(self, handle: TransportHandle, label: str, data: bytes, is_text: bool) -> None:
+    def data(self, handle: SfuTransportId, label: str, data: bytes, is_text: bool) -> None:
         self.said.append((handle.peer, label, data, is_text))
 
-    def states_of(self, handle: TransportHandle) -> list[TransportState]:
+    def states_of(self, handle: SfuTransportId) -> list[TransportState]:
         return [state for name, state in self.seen if name == f"{handle.peer}/{handle.transport}"]
 
 
@@ -111,8 +111,8 @@ class Peer:
 
     def __init__(self, node: EmbeddedMediaNode, name: str, room: str = "r") -> None:
         self.node, self.name, self.room = node, name, room
-        self.send = TransportHandle(node.node, room, name, "send")
-        self.recv = TransportHandle(node.node, room, name, "recv")
+        self.send = SfuTransportId(node.node, room, name, "send")
+        self.recv = SfuTransportId(node.node, room, name, "recv")
         self.sending = peer_connection(addresses=LOOPBACK)
         self.receiving = peer_connection(addresses=LOOPBACK)
         self.sinks: dict[str, Sink] = {}
@@ -138,7 +138,7 @@ class Peer:
             self.sinks[mid] = Sink(transceiver.receiver.track)
         return self.sinks[mid]
 
-    async def offer(self, handle: TransportHandle) -> MediaNodeSdp:
+    async def offer(self, handle: SfuTransportId) -> SdpWithConsumerMids:
         pc = self.sending if handle == self.send else self.receiving
         await pc.setLocalDescription(await pc.createOffer())
         direction = "send" if handle == self.send else "recv"

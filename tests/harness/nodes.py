@@ -12,14 +12,14 @@ from harness.memory_links import MemoryNetwork
 from harness.plane import Client, Stage, make_plane
 from harness.simulated_media import SimulatedMediaNode, VirtualFuture, run_coroutine
 from harness.virtual_time import VirtualTime
-from palaver.ledger import MemoryLedger
+from palaver.ledger import MemoryBanStorage
 from palaver.links.port import NodeIncarnation
 from palaver.node.wiring import ClusterRoomDirectory
 from palaver.rooms.observer import Observer
 from palaver.sharing import wire
 from palaver.sharing.media.hosted_media import MediaRpcServer
 from palaver.sharing.owner_requests import RequestHandler
-from palaver.sharing.router import RoomRouter, RoomRouterFacade
+from palaver.sharing.router import DeferredRoomRouter, RoomRouter
 from palaver.signaling.plane import SignalingPlane
 from palaver.signaling.ports import Connection, MediaEventListener, MediaNode, Tracer
 
@@ -44,7 +44,7 @@ class Node:
         self.runs = True
         self.answer: RequestHandler = lambda request, reply: reply(503, b"")
         """Handler of admin requests from other nodes."""
-        self.forwarding = RoomRouterFacade()
+        self.forwarding = DeferredRoomRouter()
         media_nodes: dict[str, MediaNode] = dict(stage.media)
 
         def soon(call: Callable[[], object]) -> None:
@@ -63,7 +63,7 @@ class Node:
             stage,
             node=name,
             directory=ClusterRoomDirectory(name, wall, self.forwarding),
-            ledger=stage.ledgers.setdefault(name, MemoryLedger()),
+            ledger=stage.ledgers.setdefault(name, MemoryBanStorage()),
             wall=wall,
             forwarding=self.forwarding,
             clock=lambda: clock.now,

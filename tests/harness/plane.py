@@ -9,7 +9,7 @@ from typing import Any
 import msgspec
 
 from harness.settings import KEY_ID, SECRET, node_settings
-from palaver.ledger import MemoryLedger
+from palaver.ledger import MemoryBanStorage
 from palaver.native import FastPath
 from palaver.protocol.codec import BINARY, TEXT, data_frame, payload_of
 from palaver.protocol.types import Role
@@ -202,7 +202,7 @@ class Stage:
         self,
         settings: Settings | None = None,
         media: dict[str, Any] | None = None,
-        ledger: MemoryLedger | None = None,
+        ledger: MemoryBanStorage | None = None,
         observer: Observer | None = None,
         tracer: Tracer | None = None,
     ) -> None:
@@ -214,7 +214,7 @@ class Stage:
         self._chance = random.Random(1)
         self._connections = 0
         self.media = media or {}
-        self.ledger = ledger or MemoryLedger()
+        self.ledger = ledger or MemoryBanStorage()
         self.plane = make_plane(self, observer=observer, tracer=tracer)
 
     def connect(self, bearer: str | None = None, binary: bool = False) -> Client:

@@ -5,7 +5,7 @@ from __future__ import annotations
 from collections.abc import Callable, Coroutine, Generator, Sequence
 from typing import Any
 
-from palaver.signaling.ports import MediaEventListener, MediaNodeSdp, MediaUnavailable, TransportHandle
+from palaver.signaling.ports import MediaEventListener, MediaUnavailable, SdpWithConsumerMids, SfuTransportId
 
 Later = Callable[[float, Callable[[], None]], object]
 
@@ -59,20 +59,20 @@ class SimulatedMediaNode:
     def __init__(self, node: str, events: MediaEventListener, later: Later, seconds: float = 0.0) -> None:
         self.node = node
         self.seconds = seconds
-        self.connected: dict[TransportHandle, str] = {}
+        self.connected: dict[SfuTransportId, str] = {}
         """Last offer by connected transport."""
-        self.producers: dict[str, tuple[TransportHandle, bool]] = {}
+        self.producers: dict[str, tuple[SfuTransportId, bool]] = {}
         """Transport and paused state by producer."""
-        self.consumers: dict[str, tuple[TransportHandle, str, bool]] = {}
+        self.consumers: dict[str, tuple[SfuTransportId, str, bool]] = {}
         self.sync_groups: dict[str, str] = {}
         self.layers: dict[str, tuple[int, int, int]] = {}
         """Preferred layers by consumer: spatial, temporal and priority."""
-        self.offered: set[TransportHandle] = set()
+        self.offered: set[SfuTransportId] = set()
         self._events = events
         self._later = later
 
     @property
-    def seen(self) -> set[tuple[TransportHandle, TransportHandle]]:
+    def seen(self) -> set[tuple[SfuTransportId, SfuTransportId]]:
         """Pairs of transports (receiver, sender) with flowing media."""
         found = set()
         for handle, producer, is_paused in self.consumers.values():
@@ -81,38 +81,38 @@ class SimulatedMediaNode:
                 found.add((handle, sender))
         return found
 
-    async def accept_offer(self, handle: TransportHandle, direction: str, sdp: str) -> MediaNodeSdp:
+    async def accept_offer(self, handle: SfuTransportId, direction: str, sdp: str) -> SdpWithConsumerMids:
         done = VirtualFuture(self._later)
         self._later(self.seconds, lambda: done.set_result(None))
         await done
         self.connected[handle] = sdp
         self._tell(handle, "connected")
         mids = {name: f"m{name}" for name, (at, _, _) in self.consumers.items() if at == handle}
-        return MediaNodeSdp(f"{sdp}s={self.node}\r\n", mids)
+        return SdpWithConsumerMids(f"{sdp}s={self.node}\r\n", mids)
 
-    async def make_offer(self, handle: TransportHandle, restart: str | None = None) -> MediaNodeSdp:
+    async def make_offer(self, handle: SfuTransportId, restart: str | None = None) -> SdpWithConsumerMids:
         self.offered.add(handle)
         mids = {name: f"m{name}" for name, (at, _, _) in self.consumers.items() if at == handle}
-        return MediaNodeSdp(f"v=0\r\ns={self.node}\r\n", mids)
+        return SdpWithConsumerMids(f"v=0\r\ns={self.node}\r\n", mids)
 
-    async def accept_answer(self, handle: TransportHandle, sdp: str) -> None:
+    async def accept_answer(self, handle: SfuTransportId, sdp: str) -> None:
         if handle not in self.offered:
             raise MediaUnavailable("the media node has made no offer")
         self.connected[handle] = sdp
         self._tell(handle, "connected")
 
-    def add_candidates(self, handle: TransportHandle, candidates: Sequence[Any]) -> None: ...
+    def add_candidates(self, handle: SfuTransportId, candidates: Sequence[Any]) -> None: ...
     def move_producer(self, room: str, producer: str, mid: str) -> None: ...
     def set_layers(self, room: str, consumer: str, spatial: int, temporal: int, priority: int) -> None:
         self.layers[consumer] = spatial, temporal, priority
 
     def produce(
-        self, handle: TransportHandle, producer: str, kind: str, mid: str | None, paused: bool, is_voice: bool = False
+        self, handle: SfuTransportId, producer: str, kind: str, mid: str | None, paused: bool, is_voice: bool = False
     ) -> None:
         self.producers.setdefault(producer, (handle, paused))
 
     def consume(
-        self, handle: TransportHandle, consumer: str, producer: str, kind: str, paused: bool, sync_group: str = ""
+        self, handle: SfuTransportId, consumer: str, producer: str, kind: str, paused: bool, sync_group: str = ""
     ) -> None:
         self.consumers.setdefault(consumer, (handle, producer, paused))
         self.sync_groups.setdefault(consumer, sync_group)
@@ -133,7 +133,7 @@ class SimulatedMediaNode:
     def close_consumer(self, room: str, consumer: str) -> None:
         self.consumers.pop(consumer, None)
 
-    def close_transport(self, handle: TransportHandle) -> None:
+    def close_transport(self, handle: SfuTransportId) -> None:
         for name in [name for name, (at, _) in self.producers.items() if at == handle]:
             self.close_producer(handle.room, name)
         for name in [name for name, (at, _, _) in self.consumers.items() if at == handle]:
@@ -142,7 +142,7 @@ class SimulatedMediaNode:
             self._tell(handle, "closed")
 
     def keep_only(
-        self, room: str, transports: Sequence[TransportHandle], producers: Sequence[str], consumers: Sequence[str]
+        self, room: str, transports: Sequence[SfuTransportId], producers: Sequence[str], consumers: Sequence[str]
     ) -> None:
         for handle in [each for each in self.connected if each.room == room and each not in transports]:
             self.close_transport(handle)
@@ -158,5 +158,5 @@ class SimulatedMediaNode:
     def stats(self) -> dict[str, int]:
         return {}
 
-    def _tell(self, handle: TransportHandle, state: Any) -> None:
+    def _tell(self, handle: SfuTransportId, state: Any) -> None:
         self._later(0.0, lambda: self._events.transport_state(handle, state))

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from typing import Any
 
-from palaver.signaling.ports import MediaNodeSdp
+from palaver.signaling.ports import SdpWithConsumerMids
 
 
 class QuietMedia:
@@ -25,9 +25,9 @@ class SlowMedia(QuietMedia):
     def __init__(self) -> None:
         self.closed: list[Any] = []
 
-    async def accept_offer(self, *_: Any) -> MediaNodeSdp:
+    async def accept_offer(self, *_: Any) -> SdpWithConsumerMids:
         await PendingOffer()
-        return MediaNodeSdp("v=0\r\n", {})
+        return SdpWithConsumerMids("v=0\r\n", {})
 
     def close_transport(self, handle: Any) -> None:
         self.closed.append(handle)

@@ -10,7 +10,7 @@ from harness.nodes import Cluster
 from harness.settings import node_settings
 from palaver.rooms.observer import Observer
 from palaver.settings import EventSettings, WebhookSettings
-from palaver.webhooks import Webhooks
+from palaver.webhooks import WebhookService
 from palaver.webhooks.event_encoder import JournalRecord
 
 
@@ -18,13 +18,13 @@ class WebhookCluster(Cluster):
     """Cluster in which each node stores its events until `send` delivers them."""
 
     def __init__(self, *names: str) -> None:
-        self.webhooks: dict[str, Webhooks] = {}
+        self.webhooks: dict[str, WebhookService] = {}
         self.taken: list[dict[str, Any]] = []
         super().__init__(*names, settings=node_settings(events={"messages": ("*",)}))
 
     def observer_at(self, name: str) -> Observer:
         settings = WebhookSettings(urls=("http://a.example",), key="k")
-        self.webhooks[name] = Webhooks(
+        self.webhooks[name] = WebhookService(
             settings=settings, state_dir="", node=name, secret=lambda: "secret", events=EventSettings()
         )
         return self.webhooks[name].observe

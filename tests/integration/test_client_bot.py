@@ -21,7 +21,7 @@ from palaver.client import RequestRefused, connect
 from palaver.client.bot import Bot, UnplayableMedia, file_tracks
 from palaver.client.recording import Recording, RecordingError
 from palaver.rtc.patterns import TestPicture, TestTone
-from palaver.rtc.timeline import Timeline, TimelineConverter
+from palaver.rtc.timeline import FrameTimestampConverter, MediaTimeline
 
 
 @asynccontextmanager
@@ -154,7 +154,7 @@ def test_what_cannot_be_played_or_recorded_is_one_sentence(tmp_path: Path) -> No
 async def test_a_hole_in_the_sound_becomes_silence(tmp_path: Path) -> None:
     path = tmp_path / "sound.wav"
     clock = [0.0]
-    stamper = TimelineConverter("audio", Timeline(lambda: clock[0]))
+    stamper = FrameTimestampConverter("audio", MediaTimeline(lambda: clock[0]))
     recording = Recording(path, ["audio"])
     tone = TestTone()
     for number in range(10):
@@ -217,10 +217,10 @@ async def test_a_node_with_real_keys_wants_a_token_of_theirs(tmp_path: Path) -> 
 async def film(path: Path) -> None:
     """Writes a second of test picture and tone."""
     recording = Recording(path, ["video", "audio"])
-    timeline = Timeline()
+    timeline = MediaTimeline()
 
     async def feed(track: TestPicture | TestTone, count: int) -> None:
-        stamper = TimelineConverter(track.kind, timeline)
+        stamper = FrameTimestampConverter(track.kind, timeline)
         for _ in range(count):
             for frame in stamper.convert(await track.recv()):
                 await recording.write(frame)

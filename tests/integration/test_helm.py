@@ -29,7 +29,7 @@ from harness.chart import (
     render_with_helm,
 )
 from harness.command import clean_environ
-from palaver.gossip.credential_keeper import CredentialKeeper
+from palaver.gossip.credential_keeper import NodeCredentialManager
 from palaver.settings import ClusterSettings, read
 
 HOST = {"host": "call.example.org"}
@@ -196,7 +196,7 @@ def test_a_pod_lets_itself_into_the_cluster(made: Objects, tmp_path: Path) -> No
     command = [re.sub(r"/(?=authority/|scratch\b)", f"{tmp_path}/", each) for each in admission["command"]]
     subprocess.run(command, env=there, check=True)
     cluster = ClusterSettings(enabled=True, invitation=f"file:{tmp_path}/state/invitation")
-    assert CredentialKeeper(cluster, tmp_path / "state/cluster").kind == "authorities"
+    assert NodeCredentialManager(cluster, tmp_path / "state/cluster").kind == "authorities"
 
 
 @pytest.mark.skipif(GO is None, reason="go is not installed (Debian: golang)")

@@ -24,7 +24,7 @@ from harness.media import (
 from palaver.media.embedded import EmbeddedMediaNode
 from palaver.rtc import peer_connection
 from palaver.rtc.patterns import TestPicture, TestTone, read_number
-from palaver.signaling.ports import BadSdp, Candidate, MediaNodeSdp, MediaUnavailable, Restart, TransportHandle
+from palaver.signaling.ports import BadSdp, Candidate, MediaUnavailable, Restart, SdpWithConsumerMids, SfuTransportId
 
 
 @pytest.fixture(autouse=True, params=["aiortc", "native", "far native"])
@@ -181,7 +181,7 @@ async def test_the_node_can_be_the_one_that_offers() -> None:
             await bob.sink(offer.consumers[consumer]).wait_for_frames()
 
 
-async def answer_offer(node: EmbeddedMediaNode, peer: Peer, restart: Restart | None = None) -> MediaNodeSdp:
+async def answer_offer(node: EmbeddedMediaNode, peer: Peer, restart: Restart | None = None) -> SdpWithConsumerMids:
     """Let the media node offer what a peer receives, and answer the offer."""
     offer = await node.make_offer(peer.recv, restart)
     await peer.receiving.setRemoteDescription(RTCSessionDescription(offer.sdp, "offer"))
@@ -258,7 +258,7 @@ async def test_what_another_process_goes_on_with_stays_and_the_rest_ends() -> No
         sink = await bob.subscribe("video", "camera", "c1")
         await (await bob.subscribe("audio", "microphone", "c2")).wait_for_frames()
         await (await carol.subscribe("video", "camera", "c3")).wait_for_frames()
-        lost = TransportHandle(node.node, "r", "dave", "send")
+        lost = SfuTransportId(node.node, "r", "dave", "send")
         before = len(states.states_of(bob.recv))
         node.keep_only("r", [alice.send, bob.recv, lost], ["camera"], ["c1"])
         await eventually(lambda: states.states_of(lost) == ["failed"], "what is not there has failed")
@@ -419,7 +419,7 @@ async def test_who_leaves_in_the_middle_of_a_later_offer_leaves_nothing() -> Non
 
 async def test_unknown_ids_are_ignored() -> None:
     async with media_node() as node:
-        nobody = TransportHandle("n1", "r", "nobody", "t")
+        nobody = SfuTransportId("n1", "r", "nobody", "t")
         node.add_candidates(nobody, [Candidate("candidate:1 1 udp 1 127.0.0.1 9 typ host", "0", 0)])
         node.pause_producer("r", "x", True)
         node.pause_consumer("r", "x", True)
@@ -433,7 +433,7 @@ async def test_unknown_ids_are_ignored() -> None:
 async def test_a_closed_node_serves_nobody() -> None:
     async with media_node() as node:
         await node.close()
-        handle = TransportHandle("n1", "r", "late", "t")
+        handle = SfuTransportId("n1", "r", "late", "t")
         node.produce(handle, "p", "video", None, False)
         assert node.consume(handle, "c", "p", "video", False) is None
         with pytest.raises(MediaUnavailable):

@@ -17,7 +17,7 @@ from harness.node import running_node
 from harness.offers import TRANSPORT, data_channel, media, offer, section_summaries
 from palaver.client import RequestRefused, connect
 from palaver.rtc.patterns import TestPicture, TestTone
-from palaver.signaling.ports import CodecUnsupported, TransportHandle
+from palaver.signaling.ports import CodecUnsupported, SfuTransportId
 
 
 @pytest.mark.parametrize(
@@ -32,7 +32,7 @@ from palaver.signaling.ports import CodecUnsupported, TransportHandle
 )
 async def test_each_section_is_accepted_or_rejected_in_its_place(sdp: str, expected: list[bool]) -> None:
     async with media_node() as node:
-        answer = (await node.accept_offer(TransportHandle("n1", "r", "p", "t"), "send", sdp)).sdp
+        answer = (await node.accept_offer(SfuTransportId("n1", "r", "p", "t"), "send", sdp)).sdp
         assert [accepted for _, accepted, _, _ in section_summaries(answer)] == expected
         assert [(kind, word, mid) for kind, _, word, mid in section_summaries(answer)] == [
             (kind, word, mid) for kind, _, word, mid in section_summaries(sdp)
@@ -43,7 +43,7 @@ async def test_the_answer_has_the_payload_types_of_the_offer() -> None:
     phone = "\r\n".join(["m=audio 9 RTP/SAVPF 0 50", *TRANSPORT, "a=rtcp-mux", "a=rtpmap:50 opus/48000/2"])
     sdp = offer([phone], [line.replace("96", "45") for line in media("VP8")])
     async with media_node() as node:
-        answer = (await node.accept_offer(TransportHandle("n1", "r", "p", "t"), "send", sdp)).sdp
+        answer = (await node.accept_offer(SfuTransportId("n1", "r", "p", "t"), "send", sdp)).sdp
         assert [line.split()[3:] for line in answer.splitlines() if line.startswith("m=")] == [["0", "50"], ["45"]]
 
 
@@ -82,7 +82,7 @@ async def test_a_transport_whose_sections_have_all_ended_can_be_used_again() -> 
 async def test_an_offer_with_nothing_usable_is_told_what_the_node_has() -> None:
     async with media_node() as node:
         with pytest.raises(CodecUnsupported, match=r"opus.* for audio and VP8, H264.* for video"):
-            await node.accept_offer(TransportHandle("n1", "r", "p", "t"), "send", offer(media("speex")))
+            await node.accept_offer(SfuTransportId("n1", "r", "p", "t"), "send", offer(media("speex")))
     async with (
         running_node() as running,
         connect(running.url, running.token("alice", "r"), addresses=LOOPBACK) as client,

@@ -21,7 +21,7 @@ from harness.operator import ADMIN_SETTINGS, Operator, operator_of
 from harness.process import NodeProcess, serving_process, write_settings
 from palaver.client import Client, connect
 from palaver.errors import StartError
-from palaver.ledger import SqliteLedger
+from palaver.ledger import SqliteBanStorage
 from palaver.signaling.bans import BanRecord
 
 
@@ -146,7 +146,7 @@ def test_no_flipped_bit_changes_a_ruling_unseen(tmp_path: Path) -> None:
     """One bit in every byte that matters: the file is refused, or says what it said. No ban is altered or lost."""
     path = tmp_path / "rulings.sqlite"
     written = [ruling(number) for number in range(5)]
-    ledger = SqliteLedger(path)
+    ledger = SqliteBanStorage(path)
     ledger.record(written)
     ledger.close()
     whole = path.read_bytes()
@@ -156,7 +156,7 @@ def test_no_flipped_bit_changes_a_ruling_unseen(tmp_path: Path) -> None:
     for at in used:
         path.write_bytes(whole[:at] + bytes((whole[at] ^ (1 << at % 8),)) + whole[at + 1 :])
         try:
-            again = SqliteLedger(path)
+            again = SqliteBanStorage(path)
             try:
                 assert sorted(again.load(), key=lambda each: each.id) == written, f"byte {at}"
             finally:
@@ -179,11 +179,11 @@ def test_a_file_of_an_earlier_version_is_taken_over(tmp_path: Path) -> None:
         old.execute("CREATE TABLE rulings (id TEXT PRIMARY KEY, until REAL, body BLOB NOT NULL) STRICT")
         one = ruling(1)
         old.execute("INSERT INTO rulings VALUES (?, ?, ?)", (one.id, one.until, msgspec.json.encode(one)))
-    ledger = SqliteLedger(path)
+    ledger = SqliteBanStorage(path)
     assert list(ledger.load()) == [one]
     ledger.record([ruling(2)])
     ledger.close()
-    again = SqliteLedger(path)
+    again = SqliteBanStorage(path)
     assert {each.id for each in again.load()} == {"b_1", "b_2"}
     again.close()
 

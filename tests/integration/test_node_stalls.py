@@ -24,7 +24,7 @@ from palaver.client import connect
 from palaver.media import EmbeddedMediaNode
 from palaver.rtc import peer_connection
 from palaver.signaling.admission import SHEDDING
-from palaver.signaling.ports import MediaNodeSdp
+from palaver.signaling.ports import SdpWithConsumerMids
 from palaver.signaling.tokens import mint
 from unit.gateway.raw_websocket import TEXT, frame, request
 
@@ -52,7 +52,7 @@ async def test_a_media_node_that_hangs_costs_its_request_a_timeout_and_nothing_e
     sdp = await offer()
     real, given_up = EmbeddedMediaNode.accept_offer, asyncio.Event()
 
-    async def hang(self: EmbeddedMediaNode, *arguments: Any) -> MediaNodeSdp:
+    async def hang(self: EmbeddedMediaNode, *arguments: Any) -> SdpWithConsumerMids:
         try:
             await asyncio.Event().wait()
         finally:
@@ -81,7 +81,7 @@ async def test_a_media_node_that_hangs_costs_its_request_a_timeout_and_nothing_e
 async def test_a_join_whose_media_node_hangs_takes_no_seat(monkeypatch: pytest.MonkeyPatch) -> None:
     sdp = await offer()
 
-    async def hang(self: EmbeddedMediaNode, *arguments: Any) -> MediaNodeSdp:
+    async def hang(self: EmbeddedMediaNode, *arguments: Any) -> SdpWithConsumerMids:
         await asyncio.Event().wait()
         raise AssertionError
 

@@ -17,7 +17,7 @@ from palaver.sharing.clients.remote_clients import RemoteClients
 from palaver.sharing.ownership import Ownership
 from palaver.sharing.replica.replica_sender import ReplicaSender
 from palaver.sharing.replica.replica_store import ReplicaStore
-from palaver.sharing.roster import Roster
+from palaver.sharing.roster import NodeRoster
 from palaver.sharing.router import RoomRouter
 from palaver.sharing.takeover import PartitionMerger
 from properties import test_nothing_missed as talks
@@ -33,7 +33,7 @@ def never(*_: Any, **__: Any) -> None:
     """Does nothing."""
 
 
-def settled_at_once(roster: Roster, *, begin: Any = Roster.__init__, **arguments: Any) -> None:
+def settled_at_once(roster: NodeRoster, *, begin: Any = NodeRoster.__init__, **arguments: Any) -> None:
     begin(roster, **arguments)
     roster.is_settled = True
 
@@ -99,7 +99,7 @@ def a_node_stands_still() -> None:
 
 
 MISTAKES: dict[str, tuple[Patches, Callable[[], None]]] = {
-    "a new node decides rooms before it knows the others": ({(Roster, "__init__"): settled_at_once}, histories),
+    "a new node decides rooms before it knows the others": ({(NodeRoster, "__init__"): settled_at_once}, histories),
     "a seat that another has changed is not copied": (
         {(Room, "mark_changed"): lambda room, peer: None if room.dirty_records is None else room.log.stir()},
         histories,
@@ -134,7 +134,7 @@ MISTAKES: dict[str, tuple[Patches, Callable[[], None]]] = {
         {(SessionManager, "resume"): trusts_all_numbers},
         three_sides_go_on_from_one_owner,
     ),
-    "a node that has stood still decides at once": ({(Roster, "recover"): never}, a_node_stands_still),
+    "a node that has stood still decides at once": ({(NodeRoster, "recover"): never}, a_node_stands_still),
     "a member behind a cut link is given up": (
         {(IndirectLinks, "_search"): lambda indirect, node: indirect._report_unlinked(node, False)},
         histories,

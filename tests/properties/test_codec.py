@@ -15,7 +15,7 @@ from palaver.protocol.errors import REASONS, ProtocolError
 from palaver.protocol.events import PeerJoined, PeerSuspended, TransportIce
 from palaver.protocol.methods.table import METHODS
 from palaver.protocol.methods.transport import IceCandidate
-from palaver.protocol.request import Envelope, RefusedRequest
+from palaver.protocol.request import Envelope, UndecodableRequest
 from palaver.protocol.types import Candidate
 
 CODECS = pytest.mark.parametrize("codec", [JSON, MSGPACK], ids=lambda codec: codec.name)
@@ -34,7 +34,7 @@ def test_any_bytes_are_requests_or_refused_with_a_reason(codec: Codec, message: 
     requests, _ = codec.requests(message)
     assert requests
     for request in requests:
-        if isinstance(request, RefusedRequest):
+        if isinstance(request, UndecodableRequest):
             assert request.error.reason in ("parse_error", "invalid_request")
         else:
             assert isinstance(request, Envelope)
@@ -47,7 +47,7 @@ def test_any_value_is_a_request_or_refused(codec: Codec, message: Any) -> None:
     requests, is_batch = codec.requests(encoded)
     assert is_batch == (isinstance(message, list) and 1 <= len(message) <= 32)
     for request in requests:
-        failure = codec.failure(request.id if isinstance(request, RefusedRequest) else 1, ProtocolError("limit"))
+        failure = codec.failure(request.id if isinstance(request, UndecodableRequest) else 1, ProtocolError("limit"))
         assert "error" in MODULES[codec.name].decode(failure)
 
 
@@ -118,12 +118,12 @@ def test_a_whole_message_nests_thirty_two_levels_and_no_deeper(codec: Codec, dep
     *before, read = codec.requests(message)[0]
     assert all(isinstance(each, Envelope) for each in before), "one deep request does not spoil its batch"
     if where == "id":
-        assert isinstance(read, RefusedRequest)
+        assert isinstance(read, UndecodableRequest)
         assert (read.id, read.error.reason) == (None, "invalid_request")
     elif depth <= 32:
         assert isinstance(read, Envelope)
     else:
-        assert isinstance(read, RefusedRequest)
+        assert isinstance(read, UndecodableRequest)
         reason = "invalid_request" if where == "envelope" else "invalid_params"
         assert (read.id, read.error.reason) == (7, reason)
 
@@ -153,7 +153,7 @@ def test_a_map_with_keys_that_no_object_has_does_not_hide_its_depth() -> None:
     hidden = b"\x81" + b"\x91" * 50 + b"\x01" + b"\xc0"
     head = b"\x83" + b"".join(map(msgspec.msgpack.encode, ("jsonrpc", "2.0", "method", "heartbeat", "more")))
     [read], _ = MSGPACK.requests(head + hidden)
-    assert isinstance(read, RefusedRequest)
+    assert isinstance(read, UndecodableRequest)
 
 
 def test_receivers_in_step_share_one_body() -> None:

@@ -7,7 +7,7 @@ from collections import Counter, deque
 
 import pytest
 
-from palaver.doors.livekit.media_sections import MissingSectionCounts, SubscriberSectionMap
+from palaver.doors.livekit.media_sections import RequiredMediaSections, SubscriberSectionMap
 
 
 class MediaNodeModel:
@@ -38,7 +38,7 @@ class BrowserModel:
         self.sections = {"0": "audio", "1": "video"}
         self.shown: dict[str, str] = {}
 
-    def add(self, needed: MissingSectionCounts) -> None:
+    def add(self, needed: RequiredMediaSections) -> None:
         for kind in ["audio"] * needed.audio + ["video"] * needed.video:
             self.sections[str(len(self.sections))] = kind
 
@@ -51,7 +51,7 @@ def test_the_client_shows_exactly_the_tracks_of_the_room(seed: int) -> None:
     rng = random.Random(seed)
     node, browser, door = MediaNodeModel(), BrowserModel(), SubscriberSectionMap()
     kinds: dict[str, str] = {}
-    requests: deque[MissingSectionCounts] = deque()
+    requests: deque[RequiredMediaSections] = deque()
     offers: deque[dict[str, str]] = deque([dict(browser.sections)])
     answers: deque[dict[str, str]] = deque()
 

@@ -1,4 +1,4 @@
-"""LogTail beside a deque that says what it does."""
+"""EventLogTail beside a deque that says what it does."""
 
 from __future__ import annotations
 
@@ -9,7 +9,7 @@ import pytest
 from hypothesis import given
 from hypothesis import strategies as st
 
-from palaver.native import LogTail
+from palaver.native import EventLogTail
 
 steps = st.one_of(
     st.tuples(st.just("entry"), st.integers(0, 60)),
@@ -22,7 +22,7 @@ steps = st.one_of(
 def test_it_keeps_what_a_deque_with_both_bounds_keeps(
     max_entries: int, max_bytes: int, script: list[tuple[str, int]], count: int
 ) -> None:
-    tail, naive = LogTail(7, max_entries, max_bytes), deque[tuple[Any, int]]()
+    tail, naive = EventLogTail(7, max_entries, max_bytes), deque[tuple[Any, int]]()
     for number, (step, size) in enumerate(script):
         most = max_entries
         if step == "entry":
@@ -44,7 +44,7 @@ def test_it_keeps_what_a_deque_with_both_bounds_keeps(
 
 
 def test_a_size_that_no_memory_holds_is_refused() -> None:
-    tail = LogTail(1, 2, 10)
+    tail = EventLogTail(1, 2, 10)
     tail.keep("kept", 5)
     with pytest.raises(OverflowError):
         tail.keep("too large", 1 << 64)

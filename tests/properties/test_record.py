@@ -16,7 +16,7 @@ from palaver.admin.schemas import ParticipantBody
 from palaver.protocol.methods.conversation import UpdateRoom
 from palaver.protocol.methods.prepared import PrepareRoom
 from palaver.protocol.methods.room_admin import LockRoom
-from palaver.rooms.observer import ObservedEvent
+from palaver.rooms.observer import RoomChangeEvent
 from palaver.rooms.rights import RANK
 from palaver.signaling.administration import OPERATOR
 from palaver.webhooks.event_encoder import EventEncoder
@@ -37,7 +37,7 @@ class History:
         self.clients = {"olivia": self.stage.enter("olivia", role="owner")}
         self.refused: Counter[str] = Counter()
 
-    def note(self, seen: ObservedEvent) -> None:
+    def note(self, seen: RoomChangeEvent) -> None:
         record = self.tell(seen)
         if record.body:
             self.told.append(msgspec.json.decode(record.body))

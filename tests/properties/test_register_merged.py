@@ -9,7 +9,7 @@ from hypothesis import given
 from hypothesis import strategies as st
 
 from harness.settings import node_settings
-from palaver.ledger import MemoryLedger
+from palaver.ledger import MemoryBanStorage
 from palaver.settings import LiveSettings
 from palaver.sharing.records import RecordDigests
 from palaver.signaling.invitations import ReplicatedEntryStore, VersionedEntry
@@ -28,7 +28,7 @@ entries = st.builds(
 
 
 def node(*told: Iterable[VersionedEntry]) -> ReplicatedEntryStore:
-    register = ReplicatedEntryStore(MemoryLedger().entries, LiveSettings(node_settings()), lambda: NOW)
+    register = ReplicatedEntryStore(MemoryBanStorage().entries, LiveSettings(node_settings()), lambda: NOW)
     for each in told:
         register.apply_replicated(each)
     return register

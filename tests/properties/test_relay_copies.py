@@ -1,4 +1,4 @@
-"""RelayCopies: a copy that gets relays as they come, and all else when it is looked at, has what the log has."""
+"""RelayReplicationQueue: a copy that gets relays as they come, and all else when it is looked at, has what the log has."""
 
 from __future__ import annotations
 
@@ -9,23 +9,23 @@ from hypothesis import given
 from hypothesis import strategies as st
 
 from palaver.core import DecodeError
-from palaver.native import ClientLink, LogTail, RelayCopies
+from palaver.native import ClientTrafficLink, EventLogTail, RelayReplicationQueue
 
 
 class Copy:
     def __init__(self, owner: str, seq: int = 0) -> None:
         self.owner = owner
-        self.log = LogTail(0, 8, 200, seq)
+        self.log = EventLogTail(0, 8, 200, seq)
         self.progress: dict[str, bytes] = {}
 
 
 class Copied:
     """A log with a copy at another node."""
 
-    def __init__(self, name: str, relays: RelayCopies) -> None:
+    def __init__(self, name: str, relays: RelayReplicationQueue) -> None:
         self.name = name
         self.relays = relays
-        self.log = LogTail(1, 8, 200)
+        self.log = EventLogTail(1, 8, 200)
         self.changed: list[str] = []
         self.log.report(self.changed, name)
         self.copy = Copy("a")
@@ -52,8 +52,8 @@ steps = st.tuples(st.sampled_from(["frame", "frame", "frame", "entry", "turn"]),
 def test_a_copy_has_what_the_log_has(script: list[tuple[str, bool]]) -> None:
     pieces: list[bytes] = []
     copies: dict[str, Copy] = {}
-    link = ClientLink("a", pieces.append, None, copies)
-    relays = RelayCopies(link)
+    link = ClientTrafficLink("a", pieces.append, None, copies)
+    relays = RelayReplicationQueue(link)
     rooms = [Copied(name, relays) for name in ("one", "other")]
     copies.update({each.name: each.copy for each in rooms})
     for number, (step, which) in enumerate([*script, ("turn", False)]):
@@ -74,7 +74,7 @@ def test_a_copy_has_what_the_log_has(script: list[tuple[str, bool]]) -> None:
 
 
 def test_a_relay_is_reported_only_where_the_copy_does_not_get_it_at_once() -> None:
-    room = Copied("room", RelayCopies(ClientLink("a", print, None, {})))
+    room = Copied("room", RelayReplicationQueue(ClientTrafficLink("a", print, None, {})))
     room.log.keep_frame(b"relay", "bob")
     assert room.changed == []
     room.log.keep("entry", 5)
@@ -86,15 +86,15 @@ def test_a_relay_is_reported_only_where_the_copy_does_not_get_it_at_once() -> No
 
 def test_copies_take_relays_of_their_owner_alone_and_notice_a_gap() -> None:
     pieces: list[bytes] = []
-    relays = RelayCopies(ClientLink("b", pieces.append, None, {}))
+    relays = RelayReplicationQueue(ClientTrafficLink("b", pieces.append, None, {}))
     room = Copied("room", relays)
     room.log.keep_frame(b"relay", "bob")
     assert (relays.leave(), relays.leave()) == (True, False)
     (piece,) = pieces
     copies: dict[str, Any] = {"room": Copy("somebody else")}
-    link = ClientLink("a", print, None, copies)
+    link = ClientTrafficLink("a", print, None, copies)
     assert link.take(piece)
-    assert ClientLink("a", print, None, {}).take(piece)
+    assert ClientTrafficLink("a", print, None, {}).take(piece)
     assert copies["room"].log.seq == 0
     copies["room"] = Copy("a", seq=7)
     assert link.take(piece)

@@ -10,7 +10,7 @@ from hypothesis import strategies as st
 from msgspec.structs import replace
 
 from harness.settings import node_settings
-from palaver.ledger import MemoryLedger
+from palaver.ledger import MemoryBanStorage
 from palaver.settings import LiveSettings
 from palaver.sharing.records import RecordDigests
 from palaver.signaling.bans import BanRecord, BanStore
@@ -33,7 +33,7 @@ def records(draw: Any) -> BanRecord:
 
 
 def node(*told: Iterable[BanRecord]) -> BanStore:
-    rulings = BanStore(MemoryLedger(), LiveSettings(node_settings()))
+    rulings = BanStore(MemoryBanStorage(), LiveSettings(node_settings()))
     for each in told:
         rulings.apply_replicated(each, NOW)
     return rulings

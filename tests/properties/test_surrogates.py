@@ -9,7 +9,7 @@ from hypothesis import example, given
 from hypothesis import strategies as st
 
 from palaver.client.codec import Codec
-from palaver.native import mend_text
+from palaver.native import replace_lone_surrogates
 from palaver.surrogates import replace_surrogates
 
 pieces = ["\ud83d", "\ude00", "😀", "\\", "ud83d", '"', "\n", "é", "\uffff"]
@@ -21,14 +21,16 @@ texts = st.lists(st.sampled_from(pieces)).map("".join)
 @example(text="\\\ud83d\\ude00")
 def test_json_is_mended_as_the_text_in_it(text: str) -> None:
     sent = json.dumps({text: [text]}).encode()
-    assert msgspec.json.decode(mend_text(sent, False)) == {replace_surrogates(text): [replace_surrogates(text)]}
+    assert msgspec.json.decode(replace_lone_surrogates(sent, False)) == {
+        replace_surrogates(text): [replace_surrogates(text)]
+    }
 
 
 @given(text=texts)
 def test_a_client_sends_what_can_be_read(text: str) -> None:
     for codec, library in ((Codec("json"), msgspec.json), (Codec("msgpack"), msgspec.msgpack)):
         sent = codec.request(1, "sendMessage", {"data": {text: [text, 1.5, None]}})
-        assert mend_text(sent, codec.binary) is sent
+        assert replace_lone_surrogates(sent, codec.binary) is sent
         assert library.decode(sent)["params"] == {
             "data": {replace_surrogates(text): [replace_surrogates(text), 1.5, None]}
         }

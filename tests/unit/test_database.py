@@ -9,12 +9,12 @@ from pathlib import Path
 import pytest
 
 from palaver.errors import StartError
-from palaver.ledger import SqliteLedger
+from palaver.ledger import SqliteBanStorage
 from palaver.webhooks.journal import Journal
 
 
 def test_no_table_needs_a_late_sqlite(tmp_path: Path) -> None:
-    SqliteLedger(tmp_path / "rulings.sqlite").close()
+    SqliteBanStorage(tmp_path / "rulings.sqlite").close()
     Journal(tmp_path / "events.sqlite", (), 10).close()
     for file in tmp_path.glob("*.sqlite"):
         with contextlib.closing(sqlite3.connect(file)) as database:
@@ -30,6 +30,6 @@ def test_a_file_that_needs_a_newer_sqlite_is_not_called_damaged(tmp_path: Path) 
         database.execute("CREATE TABLE rulings (id TEXT PRIMARY KEY) STRICT")
         database.execute("PRAGMA writable_schema=ON")
         database.execute("UPDATE sqlite_master SET sql = sql || ' STRICT'")
-    for opened in (lambda: SqliteLedger(path), lambda: Journal(path, (), 10)):
+    for opened in (lambda: SqliteBanStorage(path), lambda: Journal(path, (), 10)):
         with pytest.raises(StartError, match=r"is intact, but was written with SQLite 3\.37 or later"):
             opened()

@@ -1,18 +1,18 @@
 /** The client's mirror of the room state, kept up to date from events, replies and snapshots. */
 
 import { Leases } from "./palaver-leases.js";
-import type { Events, JoinResult, MuteTarget, PeerInfo, ProducerInfo, RoomHead, You } from "./protocol.js";
+import type { Events, JoinResult, MuteTarget, PeerInfo, ProducerInfo, RoomProperties, OwnPeerInfo } from "./protocol.js";
 
 /**
  * Another participant of the room. `peer` is an alias of `id`. `muted` lists the sources that a moderator muted before they had a producer.
  */
 export type Peer = PeerInfo & { id: string; attributes: Record<string, string>; suspended: boolean; muted: Source[] };
 /** The local participant. `peer` is an alias of `id`. */
-export type Myself = You & { id: string };
+export type Myself = OwnPeerInfo & { id: string };
 type Source = ProducerInfo["source"];
 export type Producer = ProducerInfo;
 /** Properties of the room. `locked` is a Boolean after a snapshot, and the lock mode after a `roomLocked` event. */
-export type Head = Omit<RoomHead, "locked" | "maxPeers" | "leases"> & { locked: boolean | "closed" | "knock"; maxPeers?: number | null };
+export type Head = Omit<RoomProperties, "locked" | "maxPeers" | "leases"> & { locked: boolean | "closed" | "knock"; maxPeers?: number | null };
 
 /** Name and params of an event that the client synthesizes by comparing a snapshot with the previous state. */
 type RoomEvent = { [Name in keyof Events]: [type: Name, params: Events[Name]] }[keyof Events];

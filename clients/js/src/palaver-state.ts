@@ -2,7 +2,7 @@
 
 import type { Call, Local, Source } from "./palaver-call.js";
 import type { Peer } from "./palaver-room.js";
-import type { You } from "./protocol.js";
+import type { OwnPeerInfo } from "./protocol.js";
 
 export const SOURCES = ["microphone", "camera", "screen", "screenAudio"] as const;
 
@@ -177,7 +177,7 @@ export class LiveState implements CallState {
     return new Map([...received, ...received.filter(isLive)].map((entry) => [entry.source, entry]));
   }
 
-  #you({ peer, identity, name, role, attributes = {} }: You): Participant {
+  #you({ peer, identity, name, role, attributes = {} }: OwnPeerInfo): Participant {
     const { local, kind } = this.#call;
     const isOn = (sent?: Local) => sent !== undefined && !sent.muted && !sent.held;
     return {

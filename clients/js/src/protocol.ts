@@ -13,9 +13,35 @@ export interface Admit {
   identity: string;
 }
 
+export interface AdmitResult {
+  /** Whether the person was waiting for admission. */
+  changed: boolean;
+}
+
+/** @deprecated Use `AdmitResult`. */
 export interface Admitted {
   /** Whether the person was waiting for admission. */
   changed: boolean;
+}
+
+export interface AgentReportParams {
+  /** Number of jobs that the worker has. */
+  jobs?: number | undefined;
+  /** Number of further jobs that the worker accepts. */
+  free?: number | undefined;
+  /** State of the agent's job, which the next agent gets if this one fails. */
+  state?: string | null | undefined;
+  /** Offers that the worker has accepted without joining. */
+  offers?: JobOfferStatus[] | undefined;
+  /** Last event that the agent has received. The next agent gets later messages. */
+  seqSeen?: number | null | undefined;
+}
+
+export interface AgentWorkerView {
+  /** Number of agents that the worker runs. */
+  jobs: number;
+  /** Number of further agents that it can run. */
+  free: number;
 }
 
 export interface AudioLevel {
@@ -72,10 +98,12 @@ export interface BanView {
   reason?: string | undefined;
 }
 
+/** @deprecated Use `ProducerIdParams`. */
 export interface ById {
   id: string;
 }
 
+/** @deprecated Use `ConsumerIdsParams`. */
 export interface ByIds {
   id?: string | null | undefined;
   ids?: string[] | null | undefined;
@@ -108,9 +136,7 @@ export interface ChangeEncodingResult {
   version: number;
 }
 
-/** Admin API request that changes a room. null resets a setting.
-
-The lock, call topology and times can only be changed for rooms that were configured in advance. */
+/** @deprecated Use `ChangeRoomSettings`. */
 export interface ChangeRoom {
   /** Attributes to set, or to remove with null. Others stay unchanged. */
   attributes?: Record<string, string | null> | undefined;
@@ -127,7 +153,31 @@ export interface ChangeRoom {
   emptyS?: number | null | undefined;
 }
 
+/** Admin API request that changes a room. null resets a setting.
+
+The lock, call topology and times can only be changed for rooms that were configured in advance. */
+export interface ChangeRoomSettings {
+  /** Attributes to set, or to remove with null. Others stay unchanged. */
+  attributes?: Record<string, string | null> | undefined;
+  /** Maximum number of participants; 0: the node's limit. */
+  maxPeers?: number | null | undefined;
+  ifVersion?: number | null | undefined;
+  lock?: LockRoom | null | undefined;
+  call?: "node" | "p2p" | null | undefined;
+  /** Opening time in seconds since the Unix epoch. Earlier joins are refused (`room_not_open`). */
+  opensAt?: number | null | undefined;
+  /** Closing time in seconds since the Unix epoch. The room then stays closed for a day (`room_over`). */
+  endsAt?: number | null | undefined;
+  /** Time that the empty room stays open, in seconds. Default: `rooms.empty_seconds`. */
+  emptyS?: number | null | undefined;
+}
+
+/** @deprecated Use `ChangedFlagResult`. */
 export interface Changed {
+  changed: boolean;
+}
+
+export interface ChangedFlagResult {
   changed: boolean;
 }
 
@@ -146,8 +196,16 @@ export interface ChaosInjectResult {
   until: number;
 }
 
-/** Request to acquire or extend a lease, a named lock that one participant of a room holds at a time. */
+/** @deprecated Use `ClaimLease`. */
 export interface Claim {
+  /** Name of the lease, chosen by the application. */
+  name: string;
+  /** Lifetime in milliseconds, which a new claim extends. Omitted: until the connection is lost. */
+  ttlMs?: number | null | undefined;
+}
+
+/** Request to acquire or extend a lease, a named lock that one participant of a room holds at a time. */
+export interface ClaimLease {
   /** Name of the lease, chosen by the application. */
   name: string;
   /** Lifetime in milliseconds, which a new claim extends. Omitted: until the connection is lost. */
@@ -170,6 +228,11 @@ export interface CloseProducer {
   reason?: string | undefined;
 }
 
+export interface CloseRoomResult {
+  /** Number of ended sessions. */
+  closed: number;
+}
+
 export interface ConnectTransport {
   transport: string;
   dtls: DtlsParameters;
@@ -179,12 +242,29 @@ export interface ConnectTransportResult {
   state: "closed" | "connected" | "connecting" | "failed" | "new";
 }
 
+export interface ConsumerBatchItem {
+  producer: string;
+  transport?: string | null | undefined;
+  id?: string | null | undefined;
+  layers?: Record<string, number> | null | undefined;
+  priority?: number | null | undefined;
+  paused?: boolean | undefined;
+  /** Whether to receive the track in one stream with others of the participant, for lip sync. */
+  sync?: boolean | undefined;
+}
+
 export interface ConsumerClosed {
   id: string;
   producer: string;
   reason?: string | undefined;
 }
 
+export interface ConsumerIdsParams {
+  id?: string | null | undefined;
+  ids?: string[] | null | undefined;
+}
+
+/** @deprecated Use `ConsumerBatchItem`. */
 export interface ConsumerItem {
   producer: string;
   transport?: string | null | undefined;
@@ -213,7 +293,7 @@ export interface CreateConsumer {
   paused?: boolean | undefined;
   /** Whether to receive the track in one stream with others of the participant, for lip sync. */
   sync?: boolean | undefined;
-  items?: ConsumerItem[] | null | undefined;
+  items?: ConsumerBatchItem[] | null | undefined;
 }
 
 export interface CreateConsumerResult {
@@ -277,6 +357,7 @@ export interface DebugPingResult {
   path?: Record<string, unknown>[] | undefined;
 }
 
+/** @deprecated Use `RelayDeliveryResult`. */
 export interface Delivered {
   delivered: boolean;
 }
@@ -376,9 +457,18 @@ export interface InvitationList {
   invitations: Invitation[];
 }
 
+/** @deprecated Use `RevokeInvitationResult`. */
 export interface InvitationRevoked {
   /** False if the invitation had already expired or been revoked. */
   changed: boolean;
+}
+
+/** Progress of a job offer that an agent worker has accepted, while the agent has not joined the room yet. */
+export interface JobOfferStatus {
+  job: string;
+  /** Number of the offer. */
+  number: number;
+  state: "done" | "failed" | "starting";
 }
 
 /** Offer of a job, which only one agent worker receives. To accept the offer, join the room with the token. */
@@ -423,32 +513,15 @@ export interface Join {
   call?: "node" | "p2p" | null | undefined;
 }
 
+/** @deprecated Use `JoinSdpAnswer`. */
 export interface JoinAnswer {
   transport: string;
   sdp: string;
   generation: number;
 }
 
-/** Permissions of a participant that the application's server can override. null keeps the value from the token. */
-export interface JoinGrants {
-  canPublish?: boolean | null | undefined;
-  canPublishData?: boolean | null | undefined;
-  canPublishSources?: ("camera" | "data" | "microphone" | "screen" | "screenAudio")[] | null | undefined;
-  canSubscribe?: boolean | null | undefined;
-  canUpdateOwnMetadata?: boolean | null | undefined;
-  hidden?: boolean | null | undefined;
-  roomList?: boolean | null | undefined;
-}
-
-export interface JoinOffer {
-  transport: string;
-  sdp: string;
-  generation?: number | undefined;
-  direction?: "recv" | "send" | undefined;
-}
-
 /** Request in which a node asks the application's server to authorize a join. */
-export interface JoinQuestion {
+export interface JoinAuthorizationRequest {
   /** Id of the request, unchanged when the node retries. */
   id: string;
   /** Node that owns the room and sends the request. */
@@ -469,6 +542,55 @@ export interface JoinQuestion {
 /** Decision of the application's server about a join. Omitted fields keep the values from the token or the join request.
 
 Unknown fields make the reply invalid, because a misspelt one could have been meant to remove a right. */
+export interface JoinAuthorizationResponse {
+  admit: boolean;
+  /** Reason for a refusal, shown to the client. */
+  reason?: string | undefined;
+  role?: "moderator" | "observer" | "owner" | "participant" | "presenter" | null | undefined;
+  grants?: JoinGrants | null | undefined;
+  name?: string | null | undefined;
+  /** Attributes to add or replace. */
+  attributes?: Record<string, string> | undefined;
+}
+
+/** Permissions of a participant that the application's server can override. null keeps the value from the token. */
+export interface JoinGrants {
+  canPublish?: boolean | null | undefined;
+  canPublishData?: boolean | null | undefined;
+  canPublishSources?: ("camera" | "data" | "microphone" | "screen" | "screenAudio")[] | null | undefined;
+  canSubscribe?: boolean | null | undefined;
+  canUpdateOwnMetadata?: boolean | null | undefined;
+  hidden?: boolean | null | undefined;
+  roomList?: boolean | null | undefined;
+}
+
+export interface JoinOffer {
+  transport: string;
+  sdp: string;
+  generation?: number | undefined;
+  direction?: "recv" | "send" | undefined;
+}
+
+/** @deprecated Use `JoinAuthorizationRequest`. */
+export interface JoinQuestion {
+  /** Id of the request, unchanged when the node retries. */
+  id: string;
+  /** Node that owns the room and sends the request. */
+  node: string;
+  room: string;
+  identity: string;
+  /** IP address of the client. */
+  address: string;
+  role: "moderator" | "observer" | "owner" | "participant" | "presenter";
+  /** All grants, in the format of a token's `video`. */
+  grants: Record<string, unknown>;
+  name?: string | undefined;
+  attributes?: Record<string, string> | undefined;
+  /** Invitation id of a guest. Omitted for others. */
+  invitation?: string | undefined;
+}
+
+/** @deprecated Use `JoinAuthorizationResponse`. */
 export interface JoinReply {
   admit: boolean;
   /** Reason for a refusal, shown to the client. */
@@ -482,21 +604,27 @@ export interface JoinReply {
 
 export interface JoinResult {
   session: SessionInfo;
-  you: You;
-  room: RoomHead;
+  you: OwnPeerInfo;
+  room: RoomProperties;
   peers: PeerInfo[];
   producers: ProducerInfo[];
   iceServers: IceServer[];
   seq: number;
   resumed: boolean;
   missed?: unknown[] | "snapshot" | null | undefined;
-  answer?: JoinAnswer | null | undefined;
+  answer?: JoinSdpAnswer | null | undefined;
   /** WebSocket URLs of other nodes that could continue the session, best first, up to 8. */
   nodes?: string[] | null | undefined;
   /** Stored messages, the oldest first. */
   messages?: Message[] | undefined;
   /** Whether the media node supports data channels. */
   dataChannels?: boolean | undefined;
+}
+
+export interface JoinSdpAnswer {
+  transport: string;
+  sdp: string;
+  generation: number;
 }
 
 export interface KickUser {
@@ -514,6 +642,12 @@ export interface KickUserResult {
   banId?: string | null | undefined;
 }
 
+export interface LayerIndices {
+  spatial: number;
+  temporal: number;
+}
+
+/** @deprecated Use `LayerIndices`. */
 export interface Layers {
   spatial: number;
   temporal: number;
@@ -544,7 +678,7 @@ export interface Leave {
   reason?: string | undefined;
 }
 
-/** A transport between a participant and the media node. */
+/** @deprecated Use `MediaTransportView`. */
 export interface LineView {
   id: string;
   state: "closed" | "connected" | "connecting" | "failed" | "new";
@@ -569,7 +703,16 @@ export interface LockView {
   admit?: string[] | undefined;
 }
 
+/** @deprecated Use `MediaErrorReport`. */
 export interface MediaError {
+  where: string;
+  name: string;
+  message?: string | undefined;
+  transport?: string | null | undefined;
+  generation?: number | null | undefined;
+}
+
+export interface MediaErrorReport {
   where: string;
   name: string;
   message?: string | undefined;
@@ -587,6 +730,13 @@ export interface MediaMuted {
   producers: string[];
   by: string;
   sources?: ("camera" | "data" | "microphone" | "screen" | "screenAudio")[] | undefined;
+}
+
+/** A transport between a participant and the media node. */
+export interface MediaTransportView {
+  id: string;
+  state: "closed" | "connected" | "connecting" | "failed" | "new";
+  direction?: "recv" | "send" | null | undefined;
 }
 
 export interface MediaUnmuted {
@@ -625,7 +775,18 @@ export interface MuteTarget {
   source?: "camera" | "data" | "microphone" | "screen" | "screenAudio" | null | undefined;
 }
 
+/** @deprecated Use `NetworkQualityParams`. */
 export interface NetworkQuality {
+  peer?: string | null | undefined;
+  rttMs?: number | null | undefined;
+  lossUp?: number | null | undefined;
+  lossDown?: number | null | undefined;
+  jitterMs?: number | null | undefined;
+  bitrateUp?: number | null | undefined;
+  bitrateDown?: number | null | undefined;
+}
+
+export interface NetworkQualityParams {
   peer?: string | null | undefined;
   rttMs?: number | null | undefined;
   lossUp?: number | null | undefined;
@@ -647,7 +808,11 @@ export interface NodeRef {
   name: string;
 }
 
-/** Progress of a job offer that an agent worker has accepted, while the agent has not joined the room yet. */
+export interface NotModifiedResult {
+  unchanged: boolean;
+}
+
+/** @deprecated Use `JobOfferStatus`. */
 export interface OfferStatus {
   job: string;
   /** Number of the offer. */
@@ -655,7 +820,19 @@ export interface OfferStatus {
   state: "done" | "failed" | "starting";
 }
 
-/** Current state of one of the caller's own producers, in the result of a join. */
+/** The caller's own participant, in the result of a join. */
+export interface OwnPeerInfo {
+  peer: string;
+  identity: string;
+  role: "moderator" | "observer" | "owner" | "participant" | "presenter";
+  grants: Record<string, unknown>;
+  /** Your own producers, the oldest first. */
+  producers: OwnProducerInfo[];
+  name?: string | undefined;
+  attributes?: Record<string, string> | undefined;
+}
+
+/** @deprecated Use `OwnProducerInfo`. */
 export interface OwnProducer {
   id: string;
   paused: boolean;
@@ -664,7 +841,23 @@ export interface OwnProducer {
   transport: string;
   kind: "audio" | "data" | "video";
   source: "camera" | "data" | "microphone" | "screen" | "screenAudio";
-  pausedBy: PauseBits;
+  pausedBy: ProducerPauseFlags;
+  label?: string | undefined;
+  mid?: string | null | undefined;
+  /** Identities that may receive the track. Missing if everybody may. */
+  allow?: string[] | null | undefined;
+}
+
+/** Current state of one of the caller's own producers, in the result of a join. */
+export interface OwnProducerInfo {
+  id: string;
+  paused: boolean;
+  layers: Encoding[];
+  limits: Record<string, number>;
+  transport: string;
+  kind: "audio" | "data" | "video";
+  source: "camera" | "data" | "microphone" | "screen" | "screenAudio";
+  pausedBy: ProducerPauseFlags;
   label?: string | undefined;
   mid?: string | null | undefined;
   /** Identities that may receive the track. Missing if everybody may. */
@@ -691,23 +884,23 @@ export interface ParticipantView {
   /** Reported network quality, from 0 (unusable) to 5 (excellent). */
   quality?: number | null | undefined;
   /** Connections to the media node. */
-  lines?: LineView[] | undefined;
+  lines?: MediaTransportView[] | undefined;
   /** Number of direct connections to other participants. */
   links?: number | undefined;
   /** Current permissions of the participant, as in `youRole`. */
   grants?: Record<string, unknown> | undefined;
   /** Load of a worker for agents, in the room where it is registered. */
-  worker?: WorkerView | null | undefined;
+  worker?: AgentWorkerView | null | undefined;
 }
 
-/** Independent pause flags of a producer: that of its publisher (`self`), and that of the moderators. */
+/** @deprecated Use `ProducerPauseFlags`. */
 export interface PauseBits {
   self: boolean;
   moderator: boolean;
 }
 
 export interface PauseProducerResult {
-  paused: PauseBits;
+  paused: ProducerPauseFlags;
   changed: boolean;
 }
 
@@ -783,7 +976,7 @@ export interface PreferredLayers {
 }
 
 export interface PreferredLayersResult {
-  effective: Layers;
+  effective: LayerIndices;
 }
 
 export interface PrepareRoom {
@@ -803,6 +996,19 @@ export interface PrepareRoom {
 }
 
 /** Settings of a room that an operator has configured in advance. Times are seconds since the Unix epoch. */
+export interface PreparedRoomView {
+  id: string;
+  version: number;
+  attributes?: Record<string, string> | undefined;
+  maxPeers?: number | null | undefined;
+  lock?: LockView | null | undefined;
+  call?: "node" | "p2p" | null | undefined;
+  opensAt?: number | null | undefined;
+  endsAt?: number | null | undefined;
+  emptyS?: number | null | undefined;
+}
+
+/** @deprecated Use `PreparedRoomView`. */
 export interface PreparedView {
   id: string;
   version: number;
@@ -831,6 +1037,10 @@ export interface ProducerClosed {
   reason?: string | undefined;
 }
 
+export interface ProducerIdParams {
+  id: string;
+}
+
 export interface ProducerInfo {
   id: string;
   peer: string;
@@ -849,6 +1059,12 @@ export interface ProducerLayers {
   id: string;
   layers: Encoding[];
   version: number;
+}
+
+/** Independent pause flags of a producer: that of its publisher (`self`), and that of the moderators. */
+export interface ProducerPauseFlags {
+  self: boolean;
+  moderator: boolean;
 }
 
 export interface ProducerPaused {
@@ -893,6 +1109,10 @@ export interface RefreshTokenResult {
   token?: string | null | undefined;
 }
 
+export interface RelayDeliveryResult {
+  delivered: boolean;
+}
+
 export interface Release {
   name: string;
   /** Fencing token of the lease. Default: the current one. */
@@ -907,6 +1127,7 @@ export interface ReplaceTrack {
   label?: string | null | undefined;
 }
 
+/** @deprecated Use `AgentReportParams`. */
 export interface ReportAgent {
   /** Number of jobs that the worker has. */
   jobs?: number | undefined;
@@ -915,7 +1136,7 @@ export interface ReportAgent {
   /** State of the agent's job, which the next agent gets if this one fails. */
   state?: string | null | undefined;
   /** Offers that the worker has accepted without joining. */
-  offers?: OfferStatus[] | undefined;
+  offers?: JobOfferStatus[] | undefined;
   /** Last event that the agent has received. The next agent gets later messages. */
   seqSeen?: number | null | undefined;
 }
@@ -952,12 +1173,18 @@ export interface RevokeInvitation {
   id: string;
 }
 
+export interface RevokeInvitationResult {
+  /** False if the invitation had already expired or been revoked. */
+  changed: boolean;
+}
+
+/** @deprecated Use `CloseRoomResult`. */
 export interface RoomClosed {
   /** Number of ended sessions. */
   closed: number;
 }
 
-/** Properties of a room, without its participants and tracks. */
+/** @deprecated Use `RoomProperties`. */
 export interface RoomHead {
   id: string;
   epoch: number;
@@ -981,7 +1208,7 @@ export interface RoomInfo {
 }
 
 export interface RoomInfoResult {
-  room: RoomHead;
+  room: RoomProperties;
   version: number;
   counts?: Record<string, number> | null | undefined;
   peers?: PeerInfo[] | null | undefined;
@@ -995,6 +1222,22 @@ export interface RoomLocked {
   message?: string | undefined;
 }
 
+/** Properties of a room, without its participants and tracks. */
+export interface RoomProperties {
+  id: string;
+  epoch: number;
+  locked: boolean;
+  attributes: Record<string, string>;
+  version: number;
+  maxPeers?: number | undefined;
+  lock?: "closed" | "knock" | undefined;
+  /** Kind of call: media node or peer to peer. */
+  call?: "node" | "p2p" | undefined;
+  leases?: Record<string, Lease> | undefined;
+  /** Whether the call is being recorded. */
+  recorded?: boolean | undefined;
+}
+
 export interface RoomUnlocked {
   by: string;
 }
@@ -1004,6 +1247,11 @@ export interface RoomUpdated {
   by: string;
   attributes?: Record<string, string> | undefined;
   maxPeers?: number | null | undefined;
+}
+
+export interface RoomVersionResult {
+  version: number;
+  changed: boolean;
 }
 
 export interface RoomView {
@@ -1033,7 +1281,7 @@ export interface RoomView {
   /** Kind of call: media node or peer to peer. */
   call?: "node" | "p2p" | null | undefined;
   /** Settings of a prepared room. `epoch` is 0 before it opens. */
-  prepared?: PreparedView | null | undefined;
+  prepared?: PreparedRoomView | null | undefined;
   /** Whether the call is being recorded. */
   recorded?: boolean | undefined;
   /** Folder of the recording, below `recording.folder`. */
@@ -1104,7 +1352,14 @@ export interface SetRoleResult {
 
 export type StartRecording = Record<string, never>;
 
+/** @deprecated Use `StatsParams`. */
 export interface Stats {
+  producer?: string | null | undefined;
+  consumer?: string | null | undefined;
+  samples?: (Record<string, number | boolean | string | Record<string, number> | null>)[] | null | undefined;
+}
+
+export interface StatsParams {
   producer?: string | null | undefined;
   consumer?: string | null | undefined;
   samples?: (Record<string, number | boolean | string | Record<string, number> | null>)[] | null | undefined;
@@ -1175,6 +1430,7 @@ export interface TransportState {
   state: "closed" | "connected" | "connecting" | "failed" | "new";
 }
 
+/** @deprecated Use `NotModifiedResult`. */
 export interface Unchanged {
   unchanged: boolean;
 }
@@ -1219,6 +1475,7 @@ export interface ValidateTokenResult {
   why: string | null;
 }
 
+/** @deprecated Use `RoomVersionResult`. */
 export interface VersionResult {
   version: number;
   changed: boolean;
@@ -1229,6 +1486,19 @@ export interface WebhookActor {
   identity: string;
   /** Peer id. Omitted if the actor is not in the room. */
   sid?: string | undefined;
+}
+
+/** Ban of a participant, or revocation of their tokens. */
+export interface WebhookBanOrRevocation {
+  id: string;
+  identity: string;
+  /** Name of the room. Omitted if it applies to all rooms. */
+  room?: string | undefined;
+  /** Unix time when a ban expires. Omitted if permanent. */
+  until?: number | null | undefined;
+  /** Unix time. Tokens issued before are revoked. */
+  before?: number | null | undefined;
+  reason?: string | undefined;
 }
 
 export interface WebhookEvent {
@@ -1255,7 +1525,7 @@ export interface WebhookEvent {
   changes?: number | undefined;
   lock?: WebhookLock | null | undefined;
   mute?: WebhookMute | null | undefined;
-  ruling?: WebhookRuling | null | undefined;
+  ruling?: WebhookBanOrRevocation | null | undefined;
   message?: WebhookMessage | null | undefined;
   invitation?: WebhookInvitation | null | undefined;
 }
@@ -1323,7 +1593,7 @@ export interface WebhookRoom {
   maxPeers?: number | null | undefined;
 }
 
-/** Ban of a participant, or revocation of their tokens. */
+/** @deprecated Use `WebhookBanOrRevocation`. */
 export interface WebhookRuling {
   id: string;
   identity: string;
@@ -1345,6 +1615,7 @@ export interface WebhookTrack {
   muted?: boolean | undefined;
 }
 
+/** @deprecated Use `AgentWorkerView`. */
 export interface WorkerView {
   /** Number of agents that the worker runs. */
   jobs: number;
@@ -1352,14 +1623,14 @@ export interface WorkerView {
   free: number;
 }
 
-/** The caller's own participant, in the result of a join. */
+/** @deprecated Use `OwnPeerInfo`. */
 export interface You {
   peer: string;
   identity: string;
   role: "moderator" | "observer" | "owner" | "participant" | "presenter";
   grants: Record<string, unknown>;
   /** Your own producers, the oldest first. */
-  producers: OwnProducer[];
+  producers: OwnProducerInfo[];
   name?: string | undefined;
   attributes?: Record<string, string> | undefined;
 }
@@ -1420,31 +1691,31 @@ export interface Verbs {
   /** Keep the session alive, compare clocks, and acknowledge events. The node drops events that everybody has acknowledged. */
   heartbeat: { params: Heartbeat; result: HeartbeatResult };
   /** Get the state of your room, or of any room with the grant roomList. */
-  roomInfo: { params: RoomInfo; result: RoomInfoResult | Unchanged };
+  roomInfo: { params: RoomInfo; result: RoomInfoResult | NotModifiedResult };
   /** Publish a track. */
   createProducer: { params: CreateProducer; result: CreateProducerResult };
   /** Close a producer and its consumers. */
-  closeProducer: { params: CloseProducer; result: Changed };
+  closeProducer: { params: CloseProducer; result: ChangedFlagResult };
   /** Pause a producer. The owner and moderators pause it independently. */
-  pauseProducer: { params: ById; result: PauseProducerResult };
+  pauseProducer: { params: ProducerIdParams; result: PauseProducerResult };
   /** Withdraw your own pause of a producer. */
-  resumeProducer: { params: ById; result: PauseProducerResult };
+  resumeProducer: { params: ProducerIdParams; result: PauseProducerResult };
   /** Replace the track of a producer. */
-  replaceTrack: { params: ReplaceTrack; result: Changed };
+  replaceTrack: { params: ReplaceTrack; result: ChangedFlagResult };
   /** Change the simulcast layers of a producer. */
   changeEncoding: { params: ChangeEncoding; result: ChangeEncodingResult };
   /** Subscribe to one or more producers. */
   createConsumer: { params: CreateConsumer; result: CreateConsumerResult | CreateConsumersResult };
   /** Unsubscribe from producers. */
-  closeConsumer: { params: ByIds; result: Changed };
+  closeConsumer: { params: ConsumerIdsParams; result: ChangedFlagResult };
   /** Pause consumers. */
-  pauseConsumer: { params: ByIds; result: Changed };
+  pauseConsumer: { params: ConsumerIdsParams; result: ChangedFlagResult };
   /** Resume consumers. */
-  resumeConsumer: { params: ByIds; result: Changed };
+  resumeConsumer: { params: ConsumerIdsParams; result: ChangedFlagResult };
   /** Set the preferred simulcast layers of a consumer. */
   preferredLayers: { params: PreferredLayers; result: PreferredLayersResult };
   /** Send an SDP offer to the media node or a peer. */
-  sdpOffer: { params: SdpOffer; result: SdpOfferResult | Delivered };
+  sdpOffer: { params: SdpOffer; result: SdpOfferResult | RelayDeliveryResult };
   /** Request an SDP offer of the media node for a transport on which you receive. */
   requestOffer: { params: RequestOffer; result: RequestOfferResult };
   /** Answer the SDP offer of a peer, or of the media node. */
@@ -1460,35 +1731,35 @@ export interface Verbs {
   /** Lift a mute. Other participants are asked to turn on their devices themselves. */
   unmute: { params: Mute; result: MuteResult };
   /** Report the quality of your connection, or get that of another participant. */
-  networkQuality: { params: NetworkQuality; result: NetworkQualityResult };
+  networkQuality: { params: NetworkQualityParams; result: NetworkQualityResult };
   /** Report that you are speaking, once a second. */
   audioLevel: { params: AudioLevel; result: Empty };
   /** Store or return video statistics. */
-  videoStats: { params: Stats; result: Empty | StatsResult };
+  videoStats: { params: StatsParams; result: Empty | StatsResult };
   /** Store or return audio statistics. */
-  audioStats: { params: Stats; result: Empty | StatsResult };
+  audioStats: { params: StatsParams; result: Empty | StatsResult };
   /** Report a media error and get advice. */
-  mediaError: { params: MediaError; result: MediaErrorResult };
+  mediaError: { params: MediaErrorReport; result: MediaErrorResult };
   /** Send a message to everybody or to some participants. */
   sendMessage: { params: SendMessage; result: SendMessageResult };
   /** Change your name and attributes, or those of another participant. */
   updatePeer: { params: UpdatePeer; result: UpdatePeerResult };
   /** Change the attributes or size limit of the room. */
-  updateRoom: { params: UpdateRoom; result: VersionResult };
+  updateRoom: { params: UpdateRoom; result: RoomVersionResult };
   /** Acquire or extend a lease, which one participant has at a time. */
-  claim: { params: Claim; result: ClaimResult };
+  claim: { params: ClaimLease; result: ClaimResult };
   /** Release a lease. Moderators can release those of others. */
-  release: { params: Release; result: Changed };
+  release: { params: Release; result: ChangedFlagResult };
   /** Report that an agent or its worker is alive, twice a second. */
-  reportAgent: { params: ReportAgent; result: Empty };
+  reportAgent: { params: AgentReportParams; result: Empty };
   /** Lock the room against new participants. */
-  lockRoom: { params: LockRoom; result: VersionResult };
+  lockRoom: { params: LockRoom; result: RoomVersionResult };
   /** Unlock the room. */
-  unlockRoom: { params: UnlockRoom; result: VersionResult };
+  unlockRoom: { params: UnlockRoom; result: RoomVersionResult };
   /** Start recording the call. All participants are notified. */
-  startRecording: { params: StartRecording; result: Changed };
+  startRecording: { params: StartRecording; result: ChangedFlagResult };
   /** Stop the recording. */
-  stopRecording: { params: StopRecording; result: Changed };
+  stopRecording: { params: StopRecording; result: ChangedFlagResult };
   /** Remove a participant; can ban them and revoke tokens. */
   kickUser: { params: KickUser; result: KickUserResult };
   /** Change the role of a participant. */
@@ -1498,9 +1769,9 @@ export interface Verbs {
   /** List the invitations of the room. */
   listInvitations: { params: ListInvitations; result: InvitationList };
   /** Revoke an invitation. */
-  revokeInvitation: { params: RevokeInvitation; result: InvitationRevoked };
+  revokeInvitation: { params: RevokeInvitation; result: RevokeInvitationResult };
   /** Admit a person from the waiting room. */
-  admit: { params: Admit; result: Admitted };
+  admit: { params: Admit; result: AdmitResult };
   /** Measure the latency and load of the node. */
   debugPing: { params: DebugPing; result: DebugPingResult };
   /** Add a mark to the event timeline, or subscribe to marks. */

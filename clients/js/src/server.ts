@@ -14,8 +14,8 @@
 import { PalaverError } from "./palaver-errors.js";
 import { decodeJwtPart, toJson, toWellFormed } from "./palaver-text.js";
 import type {
-  BanBody, BanResult, BanView, ChangeRoom, CreateInvitation, Invitation, InvitationRevoked, JoinQuestion, KickUser, KickUserResult,
-  LockRoom, MuteResult, MuteTarget, ParticipantView, PreparedView, PrepareRoom, RoomClosed, RoomView, VersionResult, WebhookEvent,
+  BanBody, BanResult, BanView, ChangeRoomSettings, CreateInvitation, Invitation, RevokeInvitationResult, JoinAuthorizationRequest, KickUser, KickUserResult,
+  LockRoom, MuteResult, MuteTarget, ParticipantView, PreparedRoomView, PrepareRoom, CloseRoomResult, RoomView, RoomVersionResult, WebhookEvent,
 } from "./protocol.js";
 
 export type * from "./protocol.js";
@@ -127,9 +127,9 @@ export async function readToken(token: string | null | undefined, keys: Record<s
  * Verify a join authorization request, which a node sends to the URL in the setting `auth.ask`, and return the participant and room. Reject
  * with BadSignature.
  *
- * Reply with a `JoinReply` in JSON: `{ admit: true }`, or `{ admit: false, reason: "…" }`.
+ * Reply with a `JoinAuthorizationResponse` in JSON: `{ admit: true }`, or `{ admit: false, reason: "…" }`.
  */
-export async function readQuestion(...request: SignedRequest): Promise<JoinQuestion> {
+export async function readQuestion(...request: SignedRequest): Promise<JoinAuthorizationRequest> {
   return readSigned(...request);
 }
 
@@ -226,11 +226,11 @@ export class Admin {
     return this.call("POST", `${pathOf(room)}/unmute`, { target });
   }
 
-  async lock(room: string, options: LockRoom = {}): Promise<VersionResult> {
+  async lock(room: string, options: LockRoom = {}): Promise<RoomVersionResult> {
     return this.call("POST", `${pathOf(room)}/lock`, options);
   }
 
-  async unlock(room: string): Promise<VersionResult> {
+  async unlock(room: string): Promise<RoomVersionResult> {
     return this.call("POST", `${pathOf(room)}/unlock`, {});
   }
 
@@ -244,22 +244,22 @@ export class Admin {
   }
 
   /** Revoke an invitation by its `id`. Guests who have already joined stay. */
-  async revoke(room: string, invitation: string): Promise<InvitationRevoked> {
+  async revoke(room: string, invitation: string): Promise<RevokeInvitationResult> {
     return this.call("DELETE", `${pathOf(room)}/invitations/${encodeURIComponent(invitation)}`);
   }
 
   /** Create a room that persists across restarts until `close`, with options such as `{ maxPeers: 12, lock: { mode: "knock" } }`. */
-  async prepare(room: string, options: Omit<PrepareRoom, "id"> = {}): Promise<PreparedView> {
+  async prepare(room: string, options: Omit<PrepareRoom, "id"> = {}): Promise<PreparedRoomView> {
     return this.call("POST", "rooms", { ...options, id: room });
   }
 
   /** Change the `attributes` or `maxPeers` of a room. For a persistent room created with `prepare`, all options of `prepare` can change. */
-  async update(room: string, changes: ChangeRoom): Promise<VersionResult> {
+  async update(room: string, changes: ChangeRoomSettings): Promise<RoomVersionResult> {
     return this.call("PATCH", pathOf(room), changes);
   }
 
   /** Close a room and remove all participants. */
-  async close(room: string): Promise<RoomClosed> {
+  async close(room: string): Promise<CloseRoomResult> {
     return this.call("DELETE", pathOf(room));
   }
 

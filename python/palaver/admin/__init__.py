@@ -8,9 +8,9 @@ from palaver.admin.cluster import ClusterApi as ClusterApi
 from palaver.admin.draining import DrainApi as DrainApi
 from palaver.admin.events import EventsApi as EventsApi
 from palaver.admin.invitations import InvitationsApi as InvitationsApi
-from palaver.admin.node import Attention as Attention
+from palaver.admin.node import HealthIssueView as HealthIssueView
 from palaver.admin.node import NodeApi as NodeApi
-from palaver.admin.node import NodeReport as NodeReport
+from palaver.admin.node import NodeSetupReport as NodeSetupReport
 from palaver.admin.node import NodeView as NodeView
 from palaver.admin.nodes import RoomLocation as RoomLocation
 from palaver.admin.recordings import RecordingsApi as RecordingsApi

@@ -11,7 +11,7 @@ from palaver.admin.schemas import JobView
 from palaver.admin.views import job_view
 from palaver.protocol.errors import ProtocolError
 from palaver.protocol.methods.agent import Document
-from palaver.protocol.methods.producer import Changed
+from palaver.protocol.methods.producer import ChangedFlagResult
 from palaver.protocol.types import Name, Params, Result
 from palaver.rooms.room import PreparedRoomSettings
 from palaver.rooms.session_manager import SessionManager
@@ -21,7 +21,7 @@ WAIT_SECONDS: Final = 300.0
 """Time for which an empty room that an agent request has opened stays open for its first participant, in seconds."""
 
 
-class AgentBody(Params, forbid_unknown_fields=True):
+class DispatchAgentBody(Params, forbid_unknown_fields=True):
     agent: Annotated[Name, Meta(description="Name under which the workers have registered.")]
     metadata: Annotated[Document, Meta(description="Text for the agent, such as JSON.")] = ""
     restart: Annotated[
@@ -42,9 +42,9 @@ class AgentsApi:
                       self.show, JobList),
             Operation("POST", "/v1/rooms/{room}/agents", "requestAgent",
                       "Request an agent for a room, which opens if necessary. A worker joins as soon as one is available.",
-                      self.request, JobView, body=AgentBody, body_required=True, status=201, opens_room=True),
+                      self.request, JobView, body=DispatchAgentBody, body_required=True, status=201, opens_room=True),
             Operation("DELETE", "/v1/rooms/{room}/agents/{job}", "dismissAgent", "Disconnect an agent, and end its job.",
-                      self.dismiss, Changed),
+                      self.dismiss, ChangedFlagResult),
         )  # fmt: skip
 
     def show(self, call: OperationCall) -> JobList:
@@ -58,9 +58,9 @@ class AgentsApi:
         )
         return job_view(room, self._sessions.request_agent(room, body.agent, body.metadata, body.restart == "always"))
 
-    def dismiss(self, call: OperationCall) -> Changed:
+    def dismiss(self, call: OperationCall) -> ChangedFlagResult:
         room, job = self._administration.find_room(call.path["room"]), call.path["job"]
         if job not in room.jobs:
             raise ProtocolError("not_found", "there is no such agent; its job may have ended")
         self._sessions.end_job(room, job, "the agent was dismissed")
-        return Changed(True)
+        return ChangedFlagResult(True)

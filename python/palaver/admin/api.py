@@ -9,7 +9,7 @@ from typing import Any, TypeVar
 import msgspec
 
 from palaver.admin.audit_log import log_operation
-from palaver.admin.nodes import ClusterAccess
+from palaver.admin.nodes import ClusterAdminClient
 from palaver.admin.openapi import openapi
 from palaver.admin.operation import Operation, OperationCall
 from palaver.admin.requests import (
@@ -21,7 +21,7 @@ from palaver.admin.requests import (
     error_response,
     log_internal_error,
 )
-from palaver.admin.schemas import ListQuery, NodeRef, NodeTotal, OpenApi, Order, RoomPage, SessionPage
+from palaver.admin.schemas import ListQuery, NodeItemCount, NodeRef, OpenApi, Order, RoomPage, SessionPage
 from palaver.admin.views import room_sort_key
 from palaver.protocol.errors import ProtocolError
 from palaver.version import VERSION
@@ -34,7 +34,7 @@ class AdminApi:
         self,
         operations: Iterable[Operation],
         notify_participants: Callable[[], None],
-        nodes: ClusterAccess | None = None,
+        nodes: ClusterAdminClient | None = None,
     ) -> None:
         """`notify_participants` sends pending events to clients after each operation. `nodes` is None without a cluster."""
         self._notify_participants = notify_participants
@@ -78,7 +78,7 @@ Page = TypeVar("Page", RoomPage, SessionPage)
 class RequestForwarder:
     """Forwarder of admin requests to the owner of a room, or to all nodes for a cluster-wide list."""
 
-    def __init__(self, nodes: ClusterAccess) -> None:
+    def __init__(self, nodes: ClusterAdminClient) -> None:
         self._nodes = nodes
 
     async def forward(self, operation: Operation, request: AdminRequest, call: OperationCall) -> AdminResponse | None:
@@ -133,6 +133,6 @@ def merge_pages(
         [entries[id] for id in page_ids],
         cursor=cursor,
         total=sum(page.total for _, page in pages),
-        nodes=[NodeTotal(node.id, node.name, page.total) for node, page in pages],
+        nodes=[NodeItemCount(node.id, node.name, page.total) for node, page in pages],
         silent=unresponsive,
     )

@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 from palaver.admin.operation import Operation, OperationCall
-from palaver.admin.schemas import BanBody, BanLifted, BanPage, BanResult, PageQuery
+from palaver.admin.schemas import BanBody, BanPage, BanResult, LiftBanResult, PageQuery
 from palaver.admin.views import ban_view, first_page
 from palaver.signaling.administration import OPERATOR, ModerationService
 
@@ -15,7 +15,7 @@ class BansApi:
             Operation("GET", "/v1/bans", "listBans", "List the active bans.", self.list, BanPage, PageQuery),
             Operation("POST", "/v1/bans", "ban", "Ban an identity from one room or all, and end its sessions there.",
                       self.ban, BanResult, body=BanBody, body_required=True, status=201),
-            Operation("DELETE", "/v1/bans/{ban}", "liftBan", "Lift a ban.", self.lift, BanLifted),
+            Operation("DELETE", "/v1/bans/{ban}", "liftBan", "Lift a ban.", self.lift, LiftBanResult),
         )  # fmt: skip
 
     def list(self, call: OperationCall) -> BanPage:
@@ -28,6 +28,6 @@ class BansApi:
         ban, ended = self._administration.ban(body.identity, body.room or "", body.ttl_s, body.reason, OPERATOR)
         return BanResult(ban_view(ban), ended)
 
-    def lift(self, call: OperationCall) -> BanLifted:
+    def lift(self, call: OperationCall) -> LiftBanResult:
         self._administration.lift_ban(call.path["ban"])
-        return BanLifted(call.path["ban"])
+        return LiftBanResult(call.path["ban"])

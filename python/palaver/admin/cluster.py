@@ -9,7 +9,7 @@ from palaver.admin.cluster_schemas import (
     ClusterEventPage,
     ClusterView,
     CredentialsBody,
-    CredentialsTaken,
+    CredentialsUpdateResult,
     DiagnosticsView,
     ForceLeaveView,
     LeaveView,
@@ -67,7 +67,7 @@ class ClusterApi:
                       self.force_leave, ForceLeaveView, body=EmptyBody),
             Operation("POST", "/v1/cluster/credentials", "putCredentials",
                       "Publish key notices or a ban, signed by an authority, to the cluster.",
-                      self.put_credentials, CredentialsTaken, body=CredentialsBody, body_required=True),
+                      self.put_credentials, CredentialsUpdateResult, body=CredentialsBody, body_required=True),
         )  # fmt: skip
 
     def list_members(self, call: OperationCall) -> MemberPage:
@@ -90,7 +90,7 @@ class ClusterApi:
     async def force_leave(self, call: OperationCall) -> ForceLeaveView:
         return await self._cluster.force_leave(self._find_member(call.path["node"]).node_id)
 
-    def put_credentials(self, call: OperationCall) -> CredentialsTaken:
+    def put_credentials(self, call: OperationCall) -> CredentialsUpdateResult:
         body: CredentialsBody = call.body
         notices = [_decode_base64(notice, f"$.notices[{index}]") for index, notice in enumerate(body.notices)]
         ban = None if body.ban is None else _decode_base64(body.ban, "$.ban")
@@ -105,7 +105,7 @@ class ClusterApi:
             raise last_error
         if ban is not None:
             self._cluster.ban(ban)
-        return CredentialsTaken(accepted + (ban is not None))
+        return CredentialsUpdateResult(accepted + (ban is not None))
 
     def _find_member(self, id_or_name: str) -> MemberView:
         """Return the member with this id or unique name. Raises ProtocolError not_found or invalid_params."""

@@ -86,14 +86,14 @@ class ReachabilityView(Result):
     """Summary of the other fields for operators, one sentence per finding."""
 
 
-class ReportView(Result):
+class DiagnosticReportView(Result):
     subject: str
     healthy: bool
     findings: list[str]
 
 
 class DiagnosticsView(Result):
-    reports: list[ReportView]
+    reports: list[DiagnosticReportView]
     counters: dict[str, float]
 
 
@@ -131,5 +131,5 @@ class CredentialsBody(Params, forbid_unknown_fields=True):
     ban: Annotated[Encoded | None, Meta(description="A ban signed by an authority, in base64.")] = None
 
 
-class CredentialsTaken(Result):
+class CredentialsUpdateResult(Result):
     taken: int

@@ -12,7 +12,7 @@ from msgspec.structs import replace
 from palaver.admin.event_feed import EventFeed
 from palaver.admin.event_log import EventLog, read_new_events
 from palaver.admin.event_schemas import EventPage, EventPollReply, EventQuery, RoomLog, RoomLogQuery, StreamQuery
-from palaver.admin.nodes import ClusterAccess
+from palaver.admin.nodes import ClusterAdminClient
 from palaver.admin.operation import Operation, OperationCall
 from palaver.admin.requests import AdminRequest, decode_response
 from palaver.admin.schemas import NodeRef
@@ -31,7 +31,9 @@ T = TypeVar("T")
 class EventsApi:
     """Admin operations for room events. `rooms` are the rooms that this node owns; `log` is None if it stores no events."""
 
-    def __init__(self, rooms: Mapping[str, Room], log: EventLog | None, nodes: ClusterAccess | None = None) -> None:
+    def __init__(
+        self, rooms: Mapping[str, Room], log: EventLog | None, nodes: ClusterAdminClient | None = None
+    ) -> None:
         self._rooms = rooms
         self._log = log
         self._nodes = nodes

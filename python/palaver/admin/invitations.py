@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from palaver.admin.operation import Operation, OperationCall
 from palaver.admin.schemas import InvitationBody
-from palaver.protocol.methods.invitation import Invitation, InvitationList, InvitationRevoked
+from palaver.protocol.methods.invitation import Invitation, InvitationList, RevokeInvitationResult
 from palaver.signaling.administration import OPERATOR, ModerationService
 
 
@@ -20,7 +20,7 @@ class InvitationsApi:
                       "Create an invitation link for guests of a room.",
                       self.create, Invitation, body=InvitationBody, status=201),
             Operation("DELETE", "/v1/rooms/{room}/invitations/{invitation}", "revokeInvitation",
-                      "Revoke an invitation. Guests who have already joined stay.", self.revoke, InvitationRevoked),
+                      "Revoke an invitation. Guests who have already joined stay.", self.revoke, RevokeInvitationResult),
         )  # fmt: skip
 
     def show(self, call: OperationCall) -> InvitationList:
@@ -29,6 +29,6 @@ class InvitationsApi:
     def create(self, call: OperationCall) -> Invitation:
         return self._administration.invite(call.new_room, call.body, OPERATOR)
 
-    def revoke(self, call: OperationCall) -> InvitationRevoked:
+    def revoke(self, call: OperationCall) -> RevokeInvitationResult:
         room, id = call.path["room"], call.path["invitation"]
-        return InvitationRevoked(self._administration.revoke_invitation(room, id, OPERATOR))
+        return RevokeInvitationResult(self._administration.revoke_invitation(room, id, OPERATOR))

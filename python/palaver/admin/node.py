@@ -13,7 +13,7 @@ from palaver.admin.views import page
 from palaver.protocol.types import IceServer, Result
 
 
-class Attention(Result):
+class HealthIssueView(Result):
     """A current health issue of a node, such as a full disk or an unreachable webhook receiver."""
 
     kind: Annotated[str, Meta(description="Stable name of the problem, such as disk, alone or webhooks.")]
@@ -22,7 +22,7 @@ class Attention(Result):
     may_wait: Annotated[bool, Meta(description="Whether a solution within days is early enough.")] = False
 
 
-class NodeReport(Result):
+class NodeSetupReport(Result):
     """Addresses, settings and health issues of a node, which `palaver doctor` checks."""
 
     pid: int
@@ -37,7 +37,7 @@ class NodeReport(Result):
     ice_servers: Annotated[list[IceServer], Meta(description="ICE servers as clients receive them.")]
     away: Annotated[dict[str, str], Meta(description="Settings with an unavailable server, and why.")] = {}
     attention: Annotated[
-        list[Attention] | None,
+        list[HealthIssueView] | None,
         Meta(description="Current problems, those that affect clients first. null from earlier releases."),
     ] = None
 
@@ -53,7 +53,7 @@ class NodeView(Result):
     load: Annotated[int, Meta(description="Load in thousandths of the capacity.")] = 0
     lag_ms: Annotated[float, Meta(description="Average delay of the event loop, in milliseconds.")] = 0.0
     draining: bool = False
-    attention: Annotated[list[Attention], Meta(description="Current problems and doubtful settings.")] = []
+    attention: Annotated[list[HealthIssueView], Meta(description="Current problems and doubtful settings.")] = []
 
 
 class NodePage(ListPage):
@@ -61,14 +61,14 @@ class NodePage(ListPage):
 
 
 class NodeApi:
-    def __init__(self, report: Callable[[], NodeReport], view: Callable[[], NodeView]) -> None:
+    def __init__(self, report: Callable[[], NodeSetupReport], view: Callable[[], NodeView]) -> None:
         self._view = view
         self.list_operation = Operation("GET", "/v1/nodes", "listNodes", "List version, clock and load of one or all nodes.",
                                         self.list_nodes, NodePage, ListQuery)  # fmt: skip
         """GET /v1/nodes, which other nodes also request to build a cluster-wide list."""
         self.operations = (
             Operation("GET", "/v1/node", "getNode", "Get the settings of this node, without secrets, and its current problems.",
-                      lambda call: report(), NodeReport),
+                      lambda call: report(), NodeSetupReport),
             self.list_operation,
         )  # fmt: skip
 

@@ -24,7 +24,7 @@ class RoomLocation(Struct, frozen=True):
     """Time when the owner opened the room or took it over, in seconds since the Unix epoch."""
 
 
-class ClusterAccess(Protocol):
+class ClusterAdminClient(Protocol):
     def this_node(self) -> NodeRef: ...
 
     def location(self, room: Room) -> RoomLocation: ...

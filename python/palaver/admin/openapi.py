@@ -11,11 +11,10 @@ import msgspec
 from palaver.admin.schemas import ErrorReply, OpenApi
 from palaver.protocol.errors import REASONS
 from palaver.protocol.schema import to_ecma_pattern
+from palaver.protocol.schema_names import REFERENCE, with_published_names
 
 if TYPE_CHECKING:
     from palaver.admin.operation import Operation
-
-_REF: Final = "#/components/schemas/{name}"
 
 STATUS: Final[dict[str, int]] = {
     **dict.fromkeys(REASONS, 400),
@@ -41,11 +40,11 @@ def openapi(operations: Iterable[Operation], version: str) -> OpenApi:
     operations = tuple(operations)
     kinds = {ErrorReply, *(operation.result for operation in operations), *(operation.body for operation in operations)}
     structs = sorted((kind for kind in kinds if _is_struct(kind)), key=lambda struct: struct.__name__)
-    _, components = msgspec.json.schema_components(structs, ref_template=_REF)
+    _, components = msgspec.json.schema_components(structs, ref_template=REFERENCE)
     paths: dict[str, dict[str, Any]] = {}
     for operation in operations:
         paths.setdefault(operation.path, {})[operation.method.lower()] = _operation(operation)
-    return {
+    document = {
         "openapi": "3.1.0",
         "info": {"title": "Palaver admin API", "version": version, "license": {"name": "Apache-2.0"}},
         "security": [{"bearer": []}],
@@ -53,9 +52,10 @@ def openapi(operations: Iterable[Operation], version: str) -> OpenApi:
         "components": {
             "schemas": to_ecma_pattern(components),
             "securitySchemes": {"bearer": {"type": "http", "scheme": "bearer"}},
-            "responses": {"Error": _json({"$ref": _REF.format(name="ErrorReply")}, "Refused request, which changed nothing.")},
+            "responses": {"Error": _json(_schema(ErrorReply), "Refused request, which changed nothing.")},
         },
-    }  # fmt: skip
+    }
+    return dict(with_published_names(document))
 
 
 def _operation(operation: Operation) -> dict[str, Any]:
@@ -100,13 +100,13 @@ def _path_parameters(path: str) -> list[dict[str, Any]]:
 
 
 def _query_parameters(query: type[msgspec.Struct]) -> list[dict[str, Any]]:
-    (_,), components = msgspec.json.schema_components([query], ref_template=_REF)
+    (_,), components = msgspec.json.schema_components([query], ref_template=REFERENCE)
     fields = to_ecma_pattern(components[query.__name__])["properties"]
     return [{"name": name, "in": "query", "required": False, "schema": schema} for name, schema in fields.items()]
 
 
 def _schema(kind: Any) -> dict[str, Any]:
-    return {"$ref": _REF.format(name=kind.__name__)} if _is_struct(kind) else {"type": "object"}
+    return {"$ref": REFERENCE.format(name=kind.__name__)} if _is_struct(kind) else {"type": "object"}
 
 
 def _is_struct(kind: Any) -> TypeGuard[type[msgspec.Struct]]:

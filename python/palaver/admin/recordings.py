@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from palaver.admin.operation import Operation, OperationCall
 from palaver.admin.schemas import EmptyBody
-from palaver.protocol.methods.producer import Changed
+from palaver.protocol.methods.producer import ChangedFlagResult
 from palaver.signaling.administration import OPERATOR, ModerationService, RecordingController
 
 
@@ -16,13 +16,13 @@ class RecordingsApi:
         self._recordings = recordings
         self.operations = (
             Operation("POST", "/v1/rooms/{room}/recording", "startRecording",
-                      "Start recording a room. All participants are notified.", self.start, Changed, body=EmptyBody),
+                      "Start recording a room. All participants are notified.", self.start, ChangedFlagResult, body=EmptyBody),
             Operation("DELETE", "/v1/rooms/{room}/recording", "stopRecording",
-                      "Stop recording a room. The files are complete a moment later.", self.stop, Changed),
+                      "Stop recording a room. The files are complete a moment later.", self.stop, ChangedFlagResult),
         )  # fmt: skip
 
-    def start(self, call: OperationCall) -> Changed:
-        return Changed(self._recordings.start(self._administration.find_room(call.path["room"])))
+    def start(self, call: OperationCall) -> ChangedFlagResult:
+        return ChangedFlagResult(self._recordings.start(self._administration.find_room(call.path["room"])))
 
-    def stop(self, call: OperationCall) -> Changed:
-        return Changed(self._recordings.stop(self._administration.find_room(call.path["room"]), OPERATOR))
+    def stop(self, call: OperationCall) -> ChangedFlagResult:
+        return ChangedFlagResult(self._recordings.stop(self._administration.find_room(call.path["room"]), OPERATOR))

@@ -7,7 +7,7 @@ from typing import Annotated
 
 from msgspec import Meta
 
-from palaver.admin.nodes import ClusterAccess
+from palaver.admin.nodes import ClusterAdminClient
 from palaver.admin.operation import Operation, OperationCall
 from palaver.admin.schemas import Address, ListPage, ListQuery, NodeRef
 from palaver.admin.views import page
@@ -37,7 +37,9 @@ class RefusalPage(ListPage):
 
 
 class RefusalsApi:
-    def __init__(self, recent_refusals: Callable[[], list[RefusedJoin]], nodes: ClusterAccess | None = None) -> None:
+    def __init__(
+        self, recent_refusals: Callable[[], list[RefusedJoin]], nodes: ClusterAdminClient | None = None
+    ) -> None:
         """Create the API. `recent_refusals()` returns the joins and handshakes that this node has refused in the last hour."""
         self._recent_refusals = recent_refusals
         self._nodes = nodes

@@ -11,24 +11,24 @@ from typing import Final
 
 from msgspec.structs import asdict
 
-from palaver.admin.nodes import ClusterAccess
+from palaver.admin.nodes import ClusterAdminClient
 from palaver.admin.operation import Operation, OperationCall
 from palaver.admin.schemas import (
     CloseRoomQuery,
+    CloseRoomResult,
     KickBody,
     ListQuery,
     LockBody,
     MessageBody,
-    MessageSent,
+    MessageResult,
     MuteBody,
-    OpenBody,
+    OpenRoomBody,
     ParticipantBody,
     ParticipantPage,
     ParticipantQuery,
-    PrepareBody,
-    PreparedView,
+    PreparedRoomView,
+    PrepareRoomBody,
     RoomBody,
-    RoomClosed,
     RoomPage,
     RoomQuery,
     RoomView,
@@ -41,8 +41,8 @@ from palaver.protocol.errors import ProtocolError
 from palaver.protocol.joins import JoinGrants
 from palaver.protocol.methods.conversation import UpdatePeerResult
 from palaver.protocol.methods.media_control import MuteResult
-from palaver.protocol.methods.prepared import ChangeRoom
-from palaver.protocol.methods.room_admin import KickUserResult, VersionResult
+from palaver.protocol.methods.prepared import ChangeRoomSettings
+from palaver.protocol.methods.room_admin import KickUserResult, RoomVersionResult
 from palaver.rooms.room import PreparedRoomSettings, Room, new_lock
 from palaver.rooms.session_manager import SessionManager
 from palaver.signaling.administration import OPERATOR, ModerationService, mute_as, unmute_as
@@ -76,7 +76,7 @@ class RoomsApi:
     """Admin operations for rooms. The operator has the permissions of a moderator, and outranks all participants."""
 
     def __init__(
-        self, sessions: SessionManager, administration: ModerationService, nodes: ClusterAccess | None = None
+        self, sessions: SessionManager, administration: ModerationService, nodes: ClusterAdminClient | None = None
     ) -> None:
         self._sessions = sessions
         self._administration = administration
@@ -85,30 +85,30 @@ class RoomsApi:
             Operation("GET", "/v1/rooms", "listRooms", "List the rooms of this node or of the cluster.",
                       self.list_rooms, RoomPage, RoomQuery),
             Operation("POST", "/v1/rooms", "prepareRoom", "Create a room in advance. It outlives restarts.",
-                      self.prepare_room, PreparedView, body=PrepareBody, body_required=True, status=201),
+                      self.prepare_room, PreparedRoomView, body=PrepareRoomBody, body_required=True, status=201),
             Operation("GET", "/v1/rooms/{room}", "getRoom", "Get a room.", self.get_room, RoomView),
             Operation("DELETE", "/v1/rooms/{room}", "closeRoom",
                       "Close a room with all its sessions (close code 4506), and delete its prepared settings.",
-                      self.close_room, RoomClosed, CloseRoomQuery),
+                      self.close_room, CloseRoomResult, CloseRoomQuery),
             Operation("POST", "/v1/rooms/{room}/open", "openRoom",
                       "Open a room before the first join. It closes if nobody joins in time.",
-                      self.open_room, RoomView, body=OpenBody, opens_room=True),
+                      self.open_room, RoomView, body=OpenRoomBody, opens_room=True),
             Operation("POST", "/v1/rooms/{room}/messages", "sendMessage",
                       "Send a message to all participants or to some of them.",
-                      self.send_message, MessageSent, body=MessageBody, body_required=True),
+                      self.send_message, MessageResult, body=MessageBody, body_required=True),
             Operation("GET", "/v1/rooms/{room}/participants", "listParticipants",
                       "List the participants of a room, including hidden and suspended ones.",
                       self.list_participants, ParticipantPage, ParticipantQuery),
             Operation("PATCH", "/v1/rooms/{room}", "updateRoom",
                       "Change the attributes, size limit and prepared settings of a room.",
-                      self.update_room, VersionResult, body=RoomBody, body_required=True),
+                      self.update_room, RoomVersionResult, body=RoomBody, body_required=True),
             Operation("PATCH", "/v1/rooms/{room}/participants/{peer}", "updatePeer",
                       "Change the name, attributes and grants of a participant.",
                       self.update_peer, UpdatePeerResult, body=ParticipantBody, body_required=True),
             Operation("POST", "/v1/rooms/{room}/lock", "lockRoom", "Lock the room against new participants.",
-                      self.lock, VersionResult, body=LockBody),
+                      self.lock, RoomVersionResult, body=LockBody),
             Operation("POST", "/v1/rooms/{room}/unlock", "unlockRoom", "Unlock the room.",
-                      self.unlock, VersionResult, body=UnlockBody),
+                      self.unlock, RoomVersionResult, body=UnlockBody),
             Operation("POST", "/v1/rooms/{room}/kick", "kickUser", "Remove a participant; can ban them and revoke tokens.",
                       self.kick, KickUserResult, body=KickBody, body_required=True),
             Operation("POST", "/v1/rooms/{room}/mute", "mute", "Mute a participant, one source, or everybody.",
@@ -158,7 +158,7 @@ class RoomsApi:
             return unopened_view(prepared)
         return room_view(self._administration.find_room(id), self._nodes, prepared)
 
-    def prepare_room(self, call: OperationCall) -> PreparedView:
+    def prepare_room(self, call: OperationCall) -> PreparedRoomView:
         return prepared_view(self._administration.prepared.prepare(call.body))
 
     def get_room(self, call: OperationCall) -> RoomView:
@@ -175,7 +175,7 @@ class RoomsApi:
         views = [participant_view(room.participants[peer], self._nodes) for peer in page_keys]
         return ParticipantPage(views, cursor)
 
-    def update_room(self, call: OperationCall) -> VersionResult:
+    def update_room(self, call: OperationCall) -> RoomVersionResult:
         return self._administration.prepared.change(call.path["room"], call.body)
 
     def update_peer(self, call: OperationCall) -> UpdatePeerResult:
@@ -189,29 +189,29 @@ class RoomsApi:
         return result
 
     def open_room(self, call: OperationCall) -> RoomView:
-        id, body = call.new_room, call.body or OpenBody()
+        id, body = call.new_room, call.body or OpenRoomBody()
         plan = PreparedRoomSettings(body.attributes, body.max_peers or None, empty_seconds=body.empty_s)
         self._administration.prepared.open(id, plan, body.wait_s)
         return self._view(id)
 
-    def send_message(self, call: OperationCall) -> MessageSent:
+    def send_message(self, call: OperationCall) -> MessageResult:
         room, body = self._administration.find_room(call.path["room"]), call.body
         recipients = _recipients(room, body)
         is_for_all = body.to is None and body.identities is None
         sent = self._administration.send_message(room, body, None if is_for_all else recipients, OPERATOR)
-        return MessageSent(sent.id, sent.at, len(recipients))
+        return MessageResult(sent.id, sent.at, len(recipients))
 
-    def lock(self, call: OperationCall) -> VersionResult:
+    def lock(self, call: OperationCall) -> RoomVersionResult:
         id, body = call.path["room"], call.body
         if self._is_unopened(id):
-            return self._administration.prepared.change(id, ChangeRoom(if_version=body.if_version, lock=body))
+            return self._administration.prepared.change(id, ChangeRoomSettings(if_version=body.if_version, lock=body))
         room = self._administration.find_room(id)
         return self._administration.set_lock(room, new_lock(body, room.lock), OPERATOR, body.if_version)
 
-    def unlock(self, call: OperationCall) -> VersionResult:
+    def unlock(self, call: OperationCall) -> RoomVersionResult:
         id, body = call.path["room"], call.body
         if self._is_unopened(id):
-            return self._administration.prepared.change(id, ChangeRoom(if_version=body.if_version, lock=None))
+            return self._administration.prepared.change(id, ChangeRoomSettings(if_version=body.if_version, lock=None))
         room = self._administration.find_room(id)
         return self._administration.set_lock(room, None, OPERATOR, body.if_version)
 
@@ -226,8 +226,8 @@ class RoomsApi:
     def unmute(self, call: OperationCall) -> MuteResult:
         return unmute_as(self._administration.find_room(call.path["room"]), OPERATOR, call.body.target)
 
-    def close_room(self, call: OperationCall) -> RoomClosed:
-        return RoomClosed(self._administration.prepared.close(call.path["room"], call.query.reason))
+    def close_room(self, call: OperationCall) -> CloseRoomResult:
+        return CloseRoomResult(self._administration.prepared.close(call.path["room"], call.query.reason))
 
     def list_sessions(self, call: OperationCall) -> SessionPage:
         query: ListQuery = call.query

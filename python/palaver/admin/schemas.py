@@ -9,7 +9,7 @@ from msgspec import UNSET, Meta, Struct, UnsetType
 from palaver.protocol.methods.conversation import SendMessage, SendMessageResult, UpdatePeer
 from palaver.protocol.methods.invitation import CreateInvitation
 from palaver.protocol.methods.media_control import MuteTarget
-from palaver.protocol.methods.prepared import ChangeRoom, EmptyS, PrepareRoom
+from palaver.protocol.methods.prepared import ChangeRoomSettings, EmptyS, PrepareRoom
 from palaver.protocol.methods.producer import ProducerInfo
 from palaver.protocol.methods.room_admin import Ban, KickUser, LockRoom, UnlockRoom
 from palaver.protocol.types import Attributes, CallKind, Count, Name, Params, Result, Role, Source, Text
@@ -98,15 +98,15 @@ class InvitationBody(CreateInvitation, forbid_unknown_fields=True):
     pass
 
 
-class PrepareBody(PrepareRoom, forbid_unknown_fields=True):
+class PrepareRoomBody(PrepareRoom, forbid_unknown_fields=True):
     lock: LockBody | None = None
 
 
-class RoomBody(ChangeRoom, forbid_unknown_fields=True):
+class RoomBody(ChangeRoomSettings, forbid_unknown_fields=True):
     lock: LockBody | UnsetType | None = UNSET
 
 
-class OpenBody(Params, forbid_unknown_fields=True):
+class OpenRoomBody(Params, forbid_unknown_fields=True):
     attributes: Attributes = {}
     max_peers: Annotated[Count | None, Meta(description="Maximum number of participants; 0: the node's limit.")] = None
     wait_s: Annotated[
@@ -120,12 +120,12 @@ class UnlockBody(UnlockRoom, forbid_unknown_fields=True):
     pass
 
 
-class WhomToMute(MuteTarget, forbid_unknown_fields=True):
+class MuteTargetBody(MuteTarget, forbid_unknown_fields=True):
     """Target of a mute or unmute: one participant, one producer, or everybody."""
 
 
 class UnmuteBody(Params, forbid_unknown_fields=True):
-    target: WhomToMute
+    target: MuteTargetBody
 
 
 class MuteBody(UnmuteBody, forbid_unknown_fields=True):
@@ -134,12 +134,12 @@ class MuteBody(UnmuteBody, forbid_unknown_fields=True):
     ] = True
 
 
-class BanOfKick(Ban, forbid_unknown_fields=True):
+class KickBanOptions(Ban, forbid_unknown_fields=True):
     """Ban that is imposed together with a kick."""
 
 
 class KickBody(KickUser, forbid_unknown_fields=True):
-    ban: BanOfKick | None = None
+    ban: KickBanOptions | None = None
 
 
 class BanBody(Params, forbid_unknown_fields=True):
@@ -161,7 +161,7 @@ Address = Annotated[
 ]
 
 
-class NodeTotal(NodeRef):
+class NodeItemCount(NodeRef):
     total: Annotated[int, Meta(description="Total number of items of the node, on all pages.")]
 
 
@@ -170,7 +170,7 @@ class ListPage(Result, kw_only=True):
 
     cursor: str | None = None
     total: Annotated[int, Meta(description="Total on all pages, without unopened prepared rooms. Omitted if 0.")] = 0
-    nodes: Annotated[list[NodeTotal], Meta(description="With `cluster`: nodes that have responded.")] = []
+    nodes: Annotated[list[NodeItemCount], Meta(description="With `cluster`: nodes that have responded.")] = []
     silent: Annotated[list[NodeRef], Meta(description="With `cluster`: nodes whose items are missing.")] = []
 
 
@@ -180,7 +180,7 @@ class LockView(Result):
     admit: list[str] = []
 
 
-class PreparedView(Result):
+class PreparedRoomView(Result):
     """Settings of a room that an operator has configured in advance. Times are seconds since the Unix epoch."""
 
     id: str
@@ -227,7 +227,7 @@ class RoomView(Result):
     muted: Annotated[list[Source], Meta(description="Sources muted for everybody, even later.")] = []
     call: Annotated[CallKind | None, Meta(description="Kind of call: media node or peer to peer.")] = None
     prepared: Annotated[
-        PreparedView | None, Meta(description="Settings of a prepared room. `epoch` is 0 before it opens.")
+        PreparedRoomView | None, Meta(description="Settings of a prepared room. `epoch` is 0 before it opens.")
     ] = None
     recorded: Annotated[bool, Meta(description="Whether the call is being recorded.")] = False
     recording: Annotated[str, Meta(description="Folder of the recording, below `recording.folder`.")] = ""
@@ -238,7 +238,7 @@ class RoomPage(ListPage):
     rooms: list[RoomView]
 
 
-class LineView(Result):
+class MediaTransportView(Result):
     """A transport between a participant and the media node."""
 
     id: str
@@ -246,7 +246,7 @@ class LineView(Result):
     direction: Literal["send", "recv"] | None = None
 
 
-class WorkerView(Result):
+class AgentWorkerView(Result):
     jobs: Annotated[int, Meta(description="Number of agents that the worker runs.")]
     free: Annotated[int, Meta(description="Number of further agents that it can run.")]
 
@@ -268,15 +268,15 @@ class ParticipantView(Result):
     quality: Annotated[
         float | None, Meta(description="Reported network quality, from 0 (unusable) to 5 (excellent).")
     ] = None
-    lines: Annotated[list[LineView], Meta(description="Connections to the media node.")] = []
+    lines: Annotated[list[MediaTransportView], Meta(description="Connections to the media node.")] = []
     links: Annotated[int, Meta(description="Number of direct connections to other participants.")] = 0
     grants: Annotated[dict[str, Any], Meta(description="Current permissions of the participant, as in `youRole`.")] = {}
     worker: Annotated[
-        WorkerView | None, Meta(description="Load of a worker for agents, in the room where it is registered.")
+        AgentWorkerView | None, Meta(description="Load of a worker for agents, in the room where it is registered.")
     ] = None
 
 
-class MessageSent(SendMessageResult):
+class MessageResult(SendMessageResult):
     recipients: Annotated[int, Meta(description="Number of participants who receive the message.")] = 0
 
 
@@ -320,11 +320,11 @@ class BanResult(Result):
     ended: Annotated[int, Meta(description="Number of sessions ended on this node.")]
 
 
-class BanLifted(Result):
+class LiftBanResult(Result):
     lifted: str
 
 
-class RoomClosed(Result):
+class CloseRoomResult(Result):
     closed: Annotated[int, Meta(description="Number of ended sessions.")]
 
 

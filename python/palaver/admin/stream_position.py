@@ -34,14 +34,14 @@ class EventHeader(Struct, frozen=True):
     event: str
     id: str
     number: int
-    room: EventHeaderRoom
+    room: EventRoomField
 
     @property
     def cursor(self) -> EventCursor:
         return EventCursor(self.number, self.id.removeprefix("EV_")[:6])
 
 
-class EventHeaderRoom(Struct, frozen=True):
+class EventRoomField(Struct, frozen=True):
     name: str
 
 

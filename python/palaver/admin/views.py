@@ -9,19 +9,19 @@ from typing import Literal, TypeVar
 
 from msgspec.structs import astuple
 
-from palaver.admin.nodes import ClusterAccess
+from palaver.admin.nodes import ClusterAdminClient
 from palaver.admin.schemas import (
+    AgentWorkerView,
     BanView,
     JobView,
-    LineView,
     LockView,
+    MediaTransportView,
     Order,
     PageQuery,
     ParticipantView,
-    PreparedView,
+    PreparedRoomView,
     RoomView,
     SessionView,
-    WorkerView,
 )
 from palaver.rooms.jobs import REGISTRY, Job
 from palaver.rooms.participant import Participant
@@ -64,9 +64,9 @@ def room_sort_key(order: Order, id: str, participants: int, epoch: int) -> tuple
             return epoch or 2**63, id
 
 
-def prepared_view(room: PreparedRoom) -> PreparedView:
+def prepared_view(room: PreparedRoom) -> PreparedRoomView:
     plan = room.plan
-    return PreparedView(
+    return PreparedRoomView(
         room.id,
         room.version,
         plan.attributes,
@@ -101,7 +101,7 @@ def _lock_view(lock: RoomLock | None) -> LockView | None:
     return None if lock is None else LockView(lock.mode, lock.message, sorted(lock.admit))
 
 
-def room_view(room: Room, nodes: ClusterAccess | None = None, prepared: PreparedRoom | None = None) -> RoomView:
+def room_view(room: Room, nodes: ClusterAdminClient | None = None, prepared: PreparedRoom | None = None) -> RoomView:
     view = RoomView(
         id=room.id,
         epoch=room.log.epoch,
@@ -139,7 +139,7 @@ def job_view(room: Room, job: Job) -> JobView:
     )
 
 
-def participant_view(participant: Participant, nodes: ClusterAccess | None = None) -> ParticipantView:
+def participant_view(participant: Participant, nodes: ClusterAdminClient | None = None) -> ParticipantView:
     room = participant.session.room
     assert room is not None, "the session of a participant has a room"
     report = participant.report if room.id.startswith(REGISTRY) else None
@@ -159,16 +159,16 @@ def participant_view(participant: Participant, nodes: ClusterAccess | None = Non
         muted=room.mutes.muted_sources(participant.identity),
         quality=participant.quality.score,
         lines=[
-            LineView(transport.id, transport.state, transport.direction)
+            MediaTransportView(transport.id, transport.state, transport.direction)
             for transport in participant.transports.values()
         ],
         links=len(participant.peer_connections),
         grants=participant.effective_grants,
-        worker=None if report is None else WorkerView(report.jobs, report.free),
+        worker=None if report is None else AgentWorkerView(report.jobs, report.free),
     )
 
 
-def session_view(session: SignalingSession, nodes: ClusterAccess | None = None) -> SessionView:
+def session_view(session: SignalingSession, nodes: ClusterAdminClient | None = None) -> SessionView:
     """Return the state of a session. The resume ticket is a secret and not included."""
     participant, claims = session.participant, session.claims
     assert participant is not None and claims is not None, "a registered session has joined a room"

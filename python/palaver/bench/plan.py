@@ -90,7 +90,7 @@ class LossProbe(Struct, frozen=True):
     """
 
 
-class Flow(Struct, frozen=True):
+class MessageFlow(Struct, frozen=True):
     """Stream of messages from one simulated client to its receivers."""
 
     sender: int
@@ -135,7 +135,7 @@ class SessionResumePlan(Struct, frozen=True):
     """Marker of an error reply which means that the session cannot be resumed."""
 
 
-class Timing(Struct, frozen=True):
+class PhaseDurations(Struct, frozen=True):
     """Durations of the phases of a load test, in seconds."""
 
     connect: float = 60.0
@@ -158,8 +158,8 @@ class Plan(Struct, frozen=True):
     """Value of the Host header."""
     clients: tuple[Client, ...]
     stages: tuple[Stage, ...] = ()
-    flows: tuple[Flow, ...] = ()
-    timing: Timing = Timing()
+    flows: tuple[MessageFlow, ...] = ()
+    timing: PhaseDurations = PhaseDurations()
     connecting: int = 128
     """Maximum number of simultaneous connection attempts before the stages begin."""
     error: bytes = b""

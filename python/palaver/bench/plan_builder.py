@@ -14,15 +14,15 @@ from palaver.bench.plan import (
     TICKET,
     WORD,
     Client,
-    Flow,
     JoinStep,
     LossProbe,
     Message,
+    MessageFlow,
     Part,
+    PhaseDurations,
     Plan,
     SessionResumePlan,
     Stage,
-    Timing,
     Tls,
 )
 from palaver.bench.sample_sdp import candidate, offer
@@ -94,7 +94,7 @@ def build_plan(scenario: Scenario, target: NodeUnderTest, token: TokenMaker, run
         clients=tuple(builder.clients),
         stages=tuple(builder.stages),
         flows=tuple(builder.flows),
-        timing=Timing(
+        timing=PhaseDurations(
             connect=scenario.connect_seconds,
             warm_up=0.0 if storm else scenario.warm_up,
             measure=0.0 if storm else scenario.seconds,
@@ -115,7 +115,7 @@ class _PlanBuilder:
     def __init__(self, scenario: Scenario, target: NodeUnderTest, token: TokenMaker, run: str) -> None:
         self.clients: list[Client] = []
         self.stages: list[Stage] = []
-        self.flows: list[Flow] = []
+        self.flows: list[MessageFlow] = []
         self._scenario = scenario
         self._target = target
         self._token = token
@@ -163,7 +163,7 @@ class _PlanBuilder:
             case _:
                 raise AssertionError(f"{load} is an unknown kind of stage")
 
-    def _add_flow(self, flow: Flow) -> None:
+    def _add_flow(self, flow: MessageFlow) -> None:
         self.flows.append(replace(flow, stage=len(self.stages) - 1))
 
     def _add_room(
@@ -224,7 +224,7 @@ def resume_step(room: str) -> JoinStep:
     return replace(join_step(room), send=request)
 
 
-def relay_flow(pair: Sequence[int], size: int, replies: bool) -> Flow:
+def relay_flow(pair: Sequence[int], size: int, replies: bool) -> MessageFlow:
     """Return a flow in which the first client of `pair` sends SDP offers of `size` bytes to the second through the node.
 
     Each offer has a new `generation` number. With `replies`, offers are requests, which the node answers.
@@ -232,7 +232,7 @@ def relay_flow(pair: Sequence[int], size: int, replies: bool) -> Flow:
     sender, receiver = pair
     params = {"transport": "t", "direction": "p2p", "to": _PEER, "sdp": offer(size), "generation": _NUMBER}
     request = _template("sdpOffer", params, receiver, id=_NUMBER)
-    return Flow(
+    return MessageFlow(
         sender=sender,
         receivers=(receiver,),
         messages=(request if replies else _template("sdpOffer", params, receiver),),
@@ -242,13 +242,13 @@ def relay_flow(pair: Sequence[int], size: int, replies: bool) -> Flow:
     )
 
 
-def trickle_flow(pair: Sequence[int], size: int, burst: int) -> Flow:
+def trickle_flow(pair: Sequence[int], size: int, burst: int) -> MessageFlow:
     """Return a flow in which one client of `pair` sends the other an offer, then bursts of ICE candidates of `size` bytes."""
     sender, receiver = pair
     base = {"transport": "c", "to": _PEER, "generation": 1}
     line = {"candidate": candidate(size), "sdpMid": "0", "sdpMLineIndex": 0}
     params: dict[str, Any] = {**base, "candidates": [line]}
-    return Flow(
+    return MessageFlow(
         sender=sender,
         receivers=(receiver,),
         messages=(_template("iceCandidate", params, receiver),),
@@ -259,31 +259,31 @@ def trickle_flow(pair: Sequence[int], size: int, burst: int) -> Flow:
     )
 
 
-def heartbeat_flow(client: int) -> Flow:
+def heartbeat_flow(client: int) -> MessageFlow:
     """Return a flow in which one client sends heartbeats. Each reply of the node counts as a delivered message."""
     request = _template("heartbeat", {"t": _NUMBER}, id=_NUMBER)
-    return Flow(sender=client, receivers=(client,), messages=(request,), arrival=b'"serverTime"')
+    return MessageFlow(sender=client, receivers=(client,), messages=(request,), arrival=b'"serverTime"')
 
 
-def lock_flow(room: Sequence[int], size: int) -> Flow:
+def lock_flow(room: Sequence[int], size: int) -> MessageFlow:
     """Return a flow in which a moderator repeatedly locks the room with different messages. All participants get the events."""
     params = {"mode": "closed", "message": _TEXT_NUMBER + TWO_BYTE_LETTER * ((size - 10) // 2)}
     return _broadcast_flow(room, "lockRoom", params, b'"method":"roomLocked"')
 
 
-def message_flow(room: Sequence[int], size: int) -> Flow:
+def message_flow(room: Sequence[int], size: int) -> MessageFlow:
     """Return a flow of chat messages to all participants."""
     params = {"topic": "chat", "data": _TEXT_NUMBER + "m" * (size - 10)}
     return _broadcast_flow(room, "sendMessage", params, b'"method":"message"')
 
 
-def _broadcast_flow(room: Sequence[int], verb: str, params: dict[str, Any], arrival: bytes) -> Flow:
+def _broadcast_flow(room: Sequence[int], verb: str, params: dict[str, Any], arrival: bytes) -> MessageFlow:
     """Return a flow in which the first client of `room` calls the method `verb`, and the others receive the resulting event.
 
     The receivers recognize the event by the bytes `arrival`.
     """
     sender, *receivers = room
-    return Flow(
+    return MessageFlow(
         sender=sender,
         receivers=tuple(receivers),
         messages=(_template(verb, params),),

@@ -101,7 +101,7 @@ def _running_node(state_dir: Path | None, timeout: float) -> tuple[str, CheckTar
     import msgspec
 
     from palaver import settings as sources
-    from palaver.admin import NodeReport
+    from palaver.admin import NodeSetupReport
     from palaver.doctor import CheckTarget, Finding, RunningNode
     from palaver.settings.load import settings_of_node
 
@@ -111,7 +111,7 @@ def _running_node(state_dir: Path | None, timeout: float) -> tuple[str, CheckTar
         raise missing_node_error(directory, "select your node with --state-dir, or check settings with --config")
     node.timeout = max(node.timeout, timeout)
     try:
-        report = msgspec.convert(node.get("/v1/node"), NodeReport)
+        report = msgspec.convert(node.get("/v1/node"), NodeSetupReport)
     except msgspec.ValidationError as error:
         raise NodeError(f"{node.url}: {OLDER_RELEASE} ({error})") from None
     settings = settings_of_node(report.settings)

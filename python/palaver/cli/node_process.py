@@ -44,7 +44,7 @@ def run_node(
 
     import palaver.cli.structured  # noqa: F401 - must precede the import of the node, which uses the logs
     from palaver.cli.local_node import store_connection_info
-    from palaver.cli.service_manager import ServiceManager, status_line
+    from palaver.cli.service_manager import SystemdNotifier, status_line
     from palaver.cli.stop_signals import IMMEDIATE, process_stop
     from palaver.node import SignalingNode
     from palaver.node.state_lock import StateLock
@@ -55,7 +55,7 @@ def run_node(
     if (why := installed_twice()) is not None:
         logging.getLogger("palaver").warning("%s", why)
     token = settings.http.admin_token
-    manager = ServiceManager(os.environ)
+    manager = SystemdNotifier(os.environ)
     raise_file_limit()
     release_free_memory()
 

@@ -31,21 +31,21 @@ def schema(
 
 def types() -> str:
     """Return TypeScript types of the client protocol, and of the messages to and from application servers."""
-    from palaver.admin.schemas import BanBody, BanResult, ParticipantView, RoomClosed, RoomView
-    from palaver.protocol.joins import JoinQuestion, JoinReply
-    from palaver.protocol.methods.prepared import ChangeRoom, PrepareRoom
+    from palaver.admin.schemas import BanBody, BanResult, CloseRoomResult, ParticipantView, RoomView
+    from palaver.protocol.joins import JoinAuthorizationRequest, JoinAuthorizationResponse
+    from palaver.protocol.methods.prepared import ChangeRoomSettings, PrepareRoom
     from palaver.protocol.typescript import declarations
     from palaver.protocol.webhooks import WebhookEvent
 
     return declarations(
         BanBody,
         BanResult,
-        ChangeRoom,
-        JoinQuestion,
-        JoinReply,
+        ChangeRoomSettings,
+        JoinAuthorizationRequest,
+        JoinAuthorizationResponse,
         ParticipantView,
         PrepareRoom,
-        RoomClosed,
+        CloseRoomResult,
         RoomView,
         WebhookEvent,
     )

@@ -20,7 +20,7 @@ STATUS_SECONDS: Final = 10.0
 """Maximum interval between notifications to the service manager, in seconds. A watchdog can require a shorter one."""
 
 
-class ServiceManager:
+class SystemdNotifier:
     """Sender of sd_notify messages. Does nothing if the process has no NOTIFY_SOCKET.
 
     Call `ready` after the start and `stopping` at the beginning of the shutdown. `send_heartbeat` must run on the event

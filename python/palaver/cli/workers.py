@@ -22,11 +22,11 @@ from typing import Any, Final
 
 from msgspec.structs import replace
 
-from palaver.cli.service_manager import ServiceManager
+from palaver.cli.service_manager import SystemdNotifier
 from palaver.cli.stop_signals import SUPERVISOR_SIGNALS, process_stop
 from palaver.errors import PalaverError, StartError
 from palaver.gossip.invitation import invite_founding_nodes
-from palaver.ledger import SqliteLedger
+from palaver.ledger import SqliteBanStorage
 from palaver.listening import explain_bind_error, is_dual_stack, open_listener
 from palaver.node.state_lock import StateLock
 from palaver.settings import Settings, Worker
@@ -69,8 +69,8 @@ def supervise(
     lock = StateLock.of(Path(settings.node.state_dir))
     asyncio.run(lock.wait_and_acquire())
     # Create the database before the workers start, because they all open it at the same time.
-    SqliteLedger(rulings_file(settings)).close()
-    manager = ServiceManager(os.environ)
+    SqliteBanStorage(rulings_file(settings)).close()
+    manager = SystemdNotifier(os.environ)
     with ExitStack() as stack:
         workers = _workers(settings, listeners, stack)
         return asyncio.run(_Supervisor(workers, command, announce, lock, manager).run())
@@ -184,7 +184,7 @@ class WorkerWatchdog:
 
     @property
     def environ(self) -> dict[str, str]:
-        """Environment variables that tell the ServiceManager of the process where and how often to send messages."""
+        """Environment variables that tell the SystemdNotifier of the process where and how often to send messages."""
         address: bytes = self._socket.getsockname()
         return {"NOTIFY_SOCKET": f"@{address[1:].decode()}", "WATCHDOG_USEC": str(int(self._tick * 1e6))}
 
@@ -210,7 +210,7 @@ class _Supervisor:
         command: Sequence[str],
         announce: Callable[[list[dict[str, Any]]], None],
         lock: StateLock,
-        manager: ServiceManager,
+        manager: SystemdNotifier,
     ) -> None:
         self._lock = lock
         self._manager = manager

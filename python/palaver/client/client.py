@@ -22,7 +22,7 @@ from palaver.client.session import Session, State
 if TYPE_CHECKING:
     from aiortc import MediaStreamTrack, RTCPeerConnection
 
-    from palaver.client.media import Media
+    from palaver.client.media import MediaController
     from palaver.client.peer_call import PeerCall
     from palaver.client.publication import Publication
     from palaver.client.subscription import Subscription
@@ -55,7 +55,7 @@ class Client:
     ) -> None:
         self.addresses = tuple(addresses)
         self.decode = decode
-        self._media: Media | None = None
+        self._media: MediaController | None = None
         self._session = Session(
             url,
             token,
@@ -232,16 +232,16 @@ class Client:
     # --- media ---
 
     @property
-    def media(self) -> Media:
+    def media(self) -> MediaController:
         """Media connections, including peer-to-peer calls. The first use imports aiortc."""
         if self._media is None:
-            from palaver.client.media import Media
+            from palaver.client.media import MediaController
 
-            self._media = Media(self)
+            self._media = MediaController(self)
         return self._media
 
     def open_data_channel(self, pc: RTCPeerConnection) -> None:
-        """Create the data channel for lossy messages on a new connection to the media node. Internal; only `Media` calls this."""
+        """Create the data channel for lossy messages on a new connection to the media node. For MediaController only."""
         self._session.unreliable_channel.open(pc)
 
     carry_lossy = open_data_channel  # name in release 0.2.0

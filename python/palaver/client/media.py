@@ -22,7 +22,7 @@ from palaver.client.peer_calls import PeerCalls
 from palaver.client.publication import Publication
 from palaver.client.subscription import Subscription
 from palaver.client.transport import NodeTransport
-from palaver.rtc import FanOut, SenderTrack, Timeline
+from palaver.rtc import FanOut, MediaTimeline, SenderTrack
 
 if TYPE_CHECKING:
     from palaver.client.client import Client
@@ -42,7 +42,9 @@ _log = logging.getLogger(__name__)
 class LocalTracks:
     """Fan-out from each local track to its RTP senders ("outlets"). `on_end` is called with a track that ends or fails."""
 
-    def __init__(self, timeline: Timeline, on_end: Callable[[MediaStreamTrack], None] = lambda track: None) -> None:
+    def __init__(
+        self, timeline: MediaTimeline, on_end: Callable[[MediaStreamTrack], None] = lambda track: None
+    ) -> None:
         self._timeline = timeline
         self._on_end = on_end
         self._frames_of_stopped = {"audio": 0, "video": 0}
@@ -89,12 +91,12 @@ class LocalTracks:
         self._fanouts.clear()
 
 
-class Media:
+class MediaController:
     """A client's peer connections to the media node, with its publications, subscriptions and peer-to-peer calls."""
 
     def __init__(self, client: Client) -> None:
         self.client = client
-        self.timeline = Timeline()
+        self.timeline = MediaTimeline()
         self.local_tracks = LocalTracks(
             self.timeline, lambda track: self.spawn(self._unpublish_ended(track), "end of a track")
         )

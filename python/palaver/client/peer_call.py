@@ -17,7 +17,7 @@ from palaver.rtc.timeline import Media as Frames
 from palaver.sdp import Description, NegotiatedSections, Offer, complete_answer, reject_all
 
 if TYPE_CHECKING:
-    from palaver.client.media import Media
+    from palaver.client.media import MediaController
 
 
 _SOURCES_BY_SECTION = {"audio": ("microphone", "screenAudio"), "video": ("camera", "screen")}
@@ -51,7 +51,7 @@ class _PermissionGatedTrack(SenderTrack):
 class PeerCall:
     """Peer-to-peer call with one participant. Remote tracks appear in `tracks`, and `on_track` is called with each new one."""
 
-    def __init__(self, media: Media, peer: str, drop: Callable[[PeerCall], Awaitable[None]]) -> None:
+    def __init__(self, media: MediaController, peer: str, drop: Callable[[PeerCall], Awaitable[None]]) -> None:
         self.peer = peer
         self.tracks: list[MediaStreamTrack] = []
         """Remote tracks, which end (MediaStreamError) when the call does."""

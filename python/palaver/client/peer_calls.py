@@ -18,7 +18,7 @@ from palaver.client.events import Event
 from palaver.client.peer_call import PeerCall
 
 if TYPE_CHECKING:
-    from palaver.client.media import Media
+    from palaver.client.media import MediaController
 
 TRANSPORT = "p2p"
 """Transport id that both sides use for peer-to-peer calls. Two peers and a transport id identify a connection."""
@@ -33,7 +33,7 @@ _log = logging.getLogger(__name__)
 
 
 class PeerCalls:
-    def __init__(self, media: Media) -> None:
+    def __init__(self, media: MediaController) -> None:
         self.open: dict[str, PeerCall] = {}
         """Open calls by peer id."""
         self._media = media

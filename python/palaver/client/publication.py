@@ -10,7 +10,7 @@ from palaver.client.errors import MediaEnded
 from palaver.rtc import FanOut, SenderTrack
 
 if TYPE_CHECKING:
-    from palaver.client.media import Media
+    from palaver.client.media import MediaController
 
 
 class Publication:
@@ -20,7 +20,7 @@ class Publication:
     """
 
     def __init__(
-        self, media: Media, id: str, track: MediaStreamTrack, source: str, label: str | None, paused: bool
+        self, media: MediaController, id: str, track: MediaStreamTrack, source: str, label: str | None, paused: bool
     ) -> None:
         self.id = id
         """Producer id in the room."""
@@ -67,7 +67,7 @@ class Publication:
             self.drop()
             await self._media.unpublish(self)
 
-    # --- for Media ---
+    # --- for MediaController ---
 
     def attach(self, outlet: SenderTrack) -> None:
         """Forward the track's frames to `outlet`, the track of an RTP sender, unless the publication is paused."""

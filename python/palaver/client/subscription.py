@@ -12,7 +12,7 @@ from palaver.client.room import Producer
 from palaver.rtc import FanOut, SenderTrack
 
 if TYPE_CHECKING:
-    from palaver.client.media import Media
+    from palaver.client.media import MediaController
     from palaver.client.transport import NodeTransport
 
 BACKLOG = {"audio": 100, "video": 30}
@@ -24,7 +24,7 @@ ENCODED_BACKLOG = 1000
 class Subscription:
     """Received track of one remote producer. `track` raises MediaStreamError after the subscription has ended."""
 
-    def __init__(self, media: Media, id: str, producer: Producer, paused: bool) -> None:
+    def __init__(self, media: MediaController, id: str, producer: Producer, paused: bool) -> None:
         self.id = id
         """Consumer id."""
         self.producer = producer
@@ -75,7 +75,7 @@ class Subscription:
             self.end()
             await self._media.unsubscribe(self)
 
-    # --- for Media ---
+    # --- for MediaController ---
 
     def attach(self, section: FanOut) -> None:
         """Feed the subscription's track from `section`, the reader of a received media section, from now on."""

@@ -14,8 +14,8 @@ from palaver.client.errors import ClientError, MediaEnded, RequestRefused
 from palaver.rtc import (
     FanOut,
     IceServer,
+    MediaTimeline,
     SenderTrack,
-    Timeline,
     addresses_with_loopback,
     apply_description,
     close_connection,
@@ -120,7 +120,7 @@ class NodeTransport:
     def transceiver(self, mid: str) -> RTCRtpTransceiver | None:
         return next((t for t in self.pc.getTransceivers() if t.mid == mid), None)
 
-    def section(self, mid: str, timeline: Timeline) -> FanOut:
+    def section(self, mid: str, timeline: MediaTimeline) -> FanOut:
         """Return the `FanOut` that reads the track received in the media section `mid`, with timestamps moved to `timeline`.
 
         Raise MediaEnded for an unknown mid.

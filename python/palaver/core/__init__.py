@@ -1,6 +1,6 @@
 """Native gossip core, usable on its own: ``from palaver.core import MembershipTable``. The manual is ``_native.pyi``.
 
-The names of `palaver.native` are also exported, but only for programs of earlier releases (docs/building-on.md).
+Parts of a node's message path are also exported, but only for programs of earlier releases (docs/building-on.md).
 """
 # ruff: noqa: F403, F405 - __all__ has the names
 
@@ -15,51 +15,28 @@ except ModuleNotFoundError as error:
         name=error.name,
     ) from None
 
-from palaver.core import _native
-from palaver.core.aliases import Desk, Ferry, Passage, Presence
+from palaver.core.aliases import *
 from palaver.core.errors import *
 from palaver.core.events import *
 from palaver.core.types import *
 
 __all__ = [
-    "Alone",
-    "ArgumentError",
-    "Blocked",
-    "BroadcastReceived",
-    "BroadcastsLost",
-    "CapacityError",
-    "Change",
-    "CoreError",
-    "DecodeError",
-    "Desk",
-    "Equivocation",
-    "Event",
-    "Ferry",
-    "FrameError",
-    "IdentityConflict",
-    "Joined",
-    "LinkOffered",
-    "LogFailed",
-    "MediaKind",
-    "Member",
-    "MemberChange",
-    "Members",
-    "MessageSizeError",
-    "PartitionEnded",
-    "PartitionSuspected",
-    "Passage",
-    "Paused",
-    "Presence",
-    "Priority",
-    "Reachability",
-    "Refused",
-    "Row",
-    "SignatureError",
-    "Status",
-    "Stopped",
-    "StoppedError",
-    "Suspected",
-    "Unblocked",
-    "ViewChanged",
-]
-__all__ += _native.__all__
+    "Alone", "ArgumentError", "Beat", "Blocked", "BroadcastBuffer", "BroadcastReceived", "BroadcastsLost",
+    "CapacityError", "Change", "ClusterDriver", "CoreError", "DecodeError", "Equivocation", "Event", "FailureDetector",
+    "FanoutStrategy", "GossipBackoff", "GossipEnvelope", "GossipMessage", "GossipStrategy", "IdentityConflict",
+    "Joined", "KeyManager", "LinkOffered", "LogFailed", "Member", "MemberChange", "Members", "MembershipTable",
+    "Merged", "MessageCache", "Node", "NodeMetadata", "NodeRecord", "Opened", "PairwiseLinks", "PartitionEnded",
+    "PartitionSuspected", "Paused", "Priority", "ProductionNode", "Reachability", "Refused", "ReplayGuard", "Row",
+    "SignatureError", "State", "StateStore", "Status", "Stopped", "StoppedError", "Suspected", "Unblocked",
+    "ViewChanged", "WriteAheadLog", "node_id_of", "rendezvous", "sign_ban", "sign_ticket", "simulate",
+    "simulation_scenarios",
+]  # fmt: skip
+
+# New code imports the message path from palaver.native.
+__all__ += [
+    "ClientLink", "ClientProxy", "Desk", "Dialogue", "FastPath", "FastPaths", "Ferry", "FrameError", "FrameParser",
+    "HeartbeatCache", "HeartbeatCaches", "Histogram", "LinkPipe", "Listener", "LoadRun", "LogTail", "MediaKind",
+    "MessageSizeError", "OfferAnswer", "Outbox", "Outboxes", "Passage", "Presence", "RateLimit", "RelayCopies",
+    "first_bad_sdp_line", "hs256", "json_shape", "media_of_sdp", "mend_text", "narrow_sdp", "take_messages", "tell_all",
+    "token_parts", "upgrade_request",
+]  # fmt: skip

@@ -24,8 +24,7 @@ errors
 
 threads
     Most classes may be used from several threads at once, with or without the interpreter lock. The exceptions belong to
-    one event loop: ClientLink, ClientProxy, Dialogue, FastPath, FastPaths, FrameParser, HeartbeatCache, HeartbeatCaches,
-    Histogram, LinkPipe, Listener, LogTail, OfferAnswer, Outbox, Outboxes and RelayCopies. Using these from two threads at
+    one event loop: the classes that ``palaver.native`` exports, other than LoadRun and RateLimit. Using these from two threads at
     once raises RuntimeError. Long operations release the interpreter lock: batches, signatures, packets, files, simulations.
 """
 
@@ -42,27 +41,25 @@ from palaver.core.types import MediaKind, Members, Priority, Row, Status
 __all__ = [
     "Beat",
     "BroadcastBuffer",
-    "ClientLink",
     "ClientProxy",
+    "ClientTrafficLink",
     "ClusterDriver",
-    "Dialogue",
+    "EncryptedLinkPipe",
+    "EventLogTail",
     "FailureDetector",
     "FanoutStrategy",
     "FastPath",
-    "FastPaths",
+    "FastPathContext",
     "FrameParser",
     "GossipBackoff",
     "GossipEnvelope",
     "GossipMessage",
     "GossipStrategy",
-    "HeartbeatCache",
-    "HeartbeatCaches",
+    "HeartbeatReplyCache",
+    "HeartbeatReplyContext",
     "Histogram",
     "KeyManager",
-    "LinkPipe",
-    "Listener",
     "LoadRun",
-    "LogTail",
     "MembershipTable",
     "Merged",
     "MessageCache",
@@ -76,31 +73,33 @@ __all__ = [
     "PairwiseLinks",
     "ProductionNode",
     "RateLimit",
-    "RelayCopies",
+    "RelayReplicationQueue",
     "ReplayGuard",
+    "RequestTracker",
+    "RoomEventListener",
     "State",
     "StateStore",
     "WriteAheadLog",
+    "broadcast_event",
     "first_bad_sdp_line",
     "hs256",
     "json_shape",
     "media_of_sdp",
-    "mend_text",
     "narrow_sdp",
     "node_id_of",
     "rendezvous",
+    "replace_lone_surrogates",
     "sign_ban",
     "sign_ticket",
     "simulate",
     "simulation_scenarios",
     "take_messages",
-    "tell_all",
     "token_parts",
     "upgrade_request",
 ]
 
 _T = TypeVar("_T")
-_L = TypeVar("_L", bound="Listener")
+_L = TypeVar("_L", bound="RoomEventListener")
 
 @final
 class NodeMetadata:
@@ -722,7 +721,7 @@ class PairwiseLinks:
     def __contains__(self, peer_id: str | bytes, /) -> bool: ...
 
 @final
-class LinkPipe:
+class EncryptedLinkPipe:
     """Encrypted, batched message stream to and from one node, over two sockets.
 
     One socket is for outgoing and one for incoming messages. Both belong to the caller, must be non-blocking, and are closed by
@@ -738,7 +737,7 @@ class LinkPipe:
         into: tuple[int, int],
         max_message: int,
         wake: Callable[[], object],
-    ) -> LinkPipe:
+    ) -> EncryptedLinkPipe:
         """Create the pipe of a link whose handshake is complete.
 
         ``out`` and ``into`` are descriptors, each with the number of its first packet. ``wake`` is called when the
@@ -749,9 +748,9 @@ class LinkPipe:
     messages_in: Final[int]
     messages_out: Final[int]
     """Number of messages that have been queued for sending."""
-    client_link: ClientLink | None
+    client_link: ClientTrafficLink | None
     """Native handler that sees each received message first. ``read`` returns only the messages that are left for Python."""
-    ferry: ClientLink | None
+    ferry: ClientTrafficLink | None
     """Alias of ``client_link`` (the native handler of received messages) for programs of earlier releases."""
     @property
     def waiting(self) -> int:
@@ -1178,7 +1177,7 @@ def json_shape(message: bytes, levels: int, /) -> int:
     deeper than ``levels``, because it has more opening brackets, including those in strings.
     """
 
-def mend_text(message: bytes, binary: bool, /) -> bytes:
+def replace_lone_surrogates(message: bytes, binary: bool, /) -> bytes:
     """Replace each lone surrogate in the strings of a JSON (or ``binary``: MessagePack) message by U+FFFD.
 
     Lone surrogates occur when a program cuts a character such as "😀" in two. Return the same object if there are none.
@@ -1265,7 +1264,7 @@ class OfferAnswer:
         """
 
 @disjoint_base
-class Listener:
+class RoomEventListener:
     """Base class for a participant who receives the events of a room's log."""
 
     def __new__(cls, *_: object) -> Self: ...
@@ -1277,7 +1276,7 @@ class Listener:
     corked: bool
     """Whether events wait in the room's log instead of going to the client, because a reply, as to a join, must be sent first."""
 
-def tell_all(
+def broadcast_event(
     listeners: list[_L],
     but: _L | None,
     seq: int,
@@ -1297,7 +1296,7 @@ def tell_all(
     """
 
 @final
-class FastPaths:
+class FastPathContext:
     """Limits, clock and counters that the native message handlers (FastPath) of all clients of a node share."""
 
     def __new__(
@@ -1306,7 +1305,7 @@ class FastPaths:
         calls: dict[str, int],
         seconds: Mapping[str, Histogram],
         unless: Sequence[list[Any]],
-    ) -> FastPaths:
+    ) -> FastPathContext:
         """Create the state that the native message handlers (FastPath) of all clients of a node share.
 
         ``calls`` and ``seconds`` collect the number and durations of requests by method. ``unless`` suspends native handling:
@@ -1358,13 +1357,13 @@ class FastPath:
 
     def __new__(
         cls,
-        shared: FastPaths,
-        sender: Listener,
+        shared: FastPathContext,
+        sender: RoomEventListener,
         sink: object,
-        log: LogTail,
+        log: EventLogTail,
         peer: str,
         meters: Sequence[list[float]],
-        find: Callable[[str, str], tuple[OfferAnswer, Listener] | None],
+        find: Callable[[str, str], tuple[OfferAnswer, RoomEventListener] | None],
     ) -> FastPath:
         """Create the native message handler of a client that has joined a room.
 
@@ -1410,7 +1409,7 @@ class FrameParser:
         """
 
 @disjoint_base
-class LogTail:
+class EventLogTail:
     """Base class for a room's event log, which keeps its newest entries, limited by number and size.
 
     An entry is any object, or a frame with its recipient. All frames are stored in one ring buffer, because a thousand separate
@@ -1442,7 +1441,7 @@ class LogTail:
     def settle(self) -> None:
         """Clear the dirty flag when the room's changes are replicated, so that the next change lists the room as dirty again."""
 
-    def follow(self, copies: RelayCopies | None, name: str, /) -> None:
+    def follow(self, copies: RelayReplicationQueue | None, name: str, /) -> None:
         """Mark the log's replica on another node as up to date, and replicate further relayed SDP and candidates natively.
 
         Frames from ``keep_frame`` and the FastPath are then queued in ``copies``, the queue for the replica's node, under the
@@ -1468,13 +1467,13 @@ class LogTail:
     def __len__(self) -> int: ...
 
 @final
-class RelayCopies:
+class RelayReplicationQueue:
     """Queue of relayed offers, answers and candidates for the room replicas on another node."""
 
-    def __new__(cls, link: ClientLink, /) -> RelayCopies:
+    def __new__(cls, link: ClientTrafficLink, /) -> RelayReplicationQueue:
         """Create the replication queue for the link to one node.
 
-        Events enter the link's LinkPipe at once. If the link has no pipe, they are buffered until ``leave`` sends them.
+        Events enter the link's EncryptedLinkPipe at once. If the link has no pipe, they are buffered until ``leave`` sends them.
         """
     def leave(self) -> bool:
         """Send the queued offers, answers and candidates to the replicas' node, in messages of at most 64 KiB or one event.
@@ -1484,16 +1483,16 @@ class RelayCopies:
         """
 
 @disjoint_base
-class ClientLink:
+class ClientTrafficLink:
     """Native handler of the link to another node, which passes on client messages and replicated events without Python code."""
 
     def __new__(
-        cls, member: object, send: Callable[[bytes], object], pipe: LinkPipe | None, copies: dict[str, Any]
+        cls, member: object, send: Callable[[bytes], object], pipe: EncryptedLinkPipe | None, copies: dict[str, Any]
     ) -> Self:
         """Create the native handler of the link to ``member``. Messages go over ``pipe``, or through ``send`` without a pipe.
 
         ``copies`` contains this node's replicas by room, to which replicated SDP and candidates are appended. A replica has an
-        ``owner``, the only accepted sender, a ``log`` (LogTail), and ``progress``, a dict for the state of peer connections
+        ``owner``, the only accepted sender, a ``log`` (EventLogTail), and ``progress``, a dict for the state of peer connections
         (``OfferAnswer.progress``). Each key joins transport, smaller and larger peer id with newlines.
         """
     remote_clients: Final[dict[int, Any]]
@@ -1509,7 +1508,7 @@ class ClientLink:
     def flush(self) -> bool:
         """Write the messages queued for the linked node without blocking, and return whether none remain.
 
-        Return False if the link has no LinkPipe. Raise what ``LinkPipe.write`` raises.
+        Return False if the link has no EncryptedLinkPipe. Raise what ``EncryptedLinkPipe.write`` raises.
         """
     def tell(self, client: int, outbox: Outbox, /) -> None:
         """Send the frames queued in a remote client's outbox to the node that the client is connected to."""
@@ -1518,12 +1517,17 @@ class ClientLink:
 class ClientProxy:
     """Native forwarder of a local client's messages to the node that owns the client's room.
 
-    Forwards JSON requests with a numeric id, and notifications. The client's HeartbeatCache answers heartbeats if possible.
+    Forwards JSON requests with a numeric id, and notifications. The client's HeartbeatReplyCache answers heartbeats if possible.
     Instances are immutable.
     """
 
     def __new__(
-        cls, link: ClientLink, client: int, sink: object, dialogue: Dialogue, heartbeats: HeartbeatCache
+        cls,
+        link: ClientTrafficLink,
+        client: int,
+        sink: object,
+        dialogue: RequestTracker,
+        heartbeats: HeartbeatReplyCache,
     ) -> Self:
         """Create the proxy that forwards a local client's messages over ``link`` to the owner of the client's room.
 
@@ -1533,8 +1537,8 @@ class ClientProxy:
     def take(self, buffer: bytearray | memoryview, size: int, max_payload: int, /) -> tuple[int, int, int]: ...
 
 @disjoint_base
-class HeartbeatCaches:
-    """Clocks, intervals and counters that all HeartbeatCache objects of a node share."""
+class HeartbeatReplyContext:
+    """Clocks, intervals and counters that all HeartbeatReplyCache objects of a node share."""
 
     def __new__(
         cls,
@@ -1545,7 +1549,7 @@ class HeartbeatCaches:
         owner_hears: float,
         at_most: float,
     ) -> Self:
-        """Create the state that all HeartbeatCache objects of a node share to answer heartbeats for rooms on other nodes.
+        """Create the state that all HeartbeatReplyCache objects of a node share to answer heartbeats for rooms on other nodes.
 
         ``doors`` returns the node URLs that are announced to clients, ``wall`` Unix time in seconds. ``calls`` counts
         requests by method.
@@ -1555,10 +1559,10 @@ class HeartbeatCaches:
         """
 
 @disjoint_base
-class HeartbeatCache:
+class HeartbeatReplyCache:
     """Cache that answers a client's heartbeats on behalf of the node that owns its room, unless they acknowledge new events."""
 
-    def __new__(cls, caches: HeartbeatCaches, dialogue: Dialogue, binary: bool) -> Self: ...
+    def __new__(cls, caches: HeartbeatReplyContext, dialogue: RequestTracker, binary: bool) -> Self: ...
     def answer(self, message: bytes, /) -> bytes | None:
         """Return the reply frame for a client's heartbeat that would tell the node that owns the room nothing new.
 
@@ -1566,7 +1570,7 @@ class HeartbeatCache:
         """
 
 @disjoint_base
-class Dialogue:
+class RequestTracker:
     """Base class that tracks the unanswered requests and the last event of a client whose room is on another node.
 
     With this state, the client can continue at a new owner of the room without reconnecting.

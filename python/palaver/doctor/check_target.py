@@ -11,7 +11,7 @@ from msgspec import Struct
 from palaver.settings import Settings
 
 if TYPE_CHECKING:
-    from palaver.admin import NodeReport
+    from palaver.admin import NodeSetupReport
 
 AdminQuery = Callable[..., Any]
 """Function that requests a path of the admin API with a query and returns the response. Blocks, and raises PalaverError."""
@@ -20,7 +20,7 @@ AdminQuery = Callable[..., Any]
 class RunningNode(Struct, frozen=True):
     """Status report and admin API of the running node that `palaver doctor` checks."""
 
-    report: NodeReport
+    report: NodeSetupReport
     ask: AdminQuery
     side_port: str
     """URL of the node's HTTP port for the admin API, health checks and metrics."""

@@ -14,7 +14,7 @@ from palaver.doctor.daemon_thread import run_in_daemon_thread
 from palaver.doctor.finding import Finding, warning
 from palaver.errors import SettingsError
 from palaver.gossip.bootstrap import Address, BootstrapConfig
-from palaver.gossip.credential_keeper import CredentialKeeper
+from palaver.gossip.credential_keeper import NodeCredentialManager
 from palaver.gossip.identity import IDENTITY_FILE, Credentials, IdentityStore
 from palaver.node.expiry import WARNING_SECONDS
 from palaver.settings import ClusterSettings
@@ -62,7 +62,7 @@ def _check_credentials(target: CheckTarget) -> Iterator[Finding]:
             )
         return
     try:
-        keeper = CredentialKeeper(cluster, directory)
+        keeper = NodeCredentialManager(cluster, directory)
     except SettingsError as error:
         yield Finding(str(error))
         return

@@ -75,7 +75,7 @@ for _event in vars(events).values():
         EVENTS.setdefault(_event.method, _event)
 
 
-class ClientListener(Protocol):
+class ClientEventListener(Protocol):
     """Receiver of the events of an InProcessClient. Calls come from the event loop, never from within a call to the client."""
 
     def on_event(self, event: events.Event) -> None: ...
@@ -118,7 +118,7 @@ class InProcessClient(Outbox):
         return super().__new__(cls, gateway.table.outboxes)
 
     def __init__(
-        self, gateway: ClientGateway, listener: ClientListener, request: web.Request, *, can_resume: bool = True
+        self, gateway: ClientGateway, listener: ClientEventListener, request: web.Request, *, can_resume: bool = True
     ) -> None:
         """Connect to the node with the IP address and the host name of the external client's `request`.
 

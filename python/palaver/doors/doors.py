@@ -9,14 +9,14 @@ from aiohttp import web
 from palaver.admin import AdminResponse
 from palaver.admin.operation import Operation
 from palaver.admin.requests import AdminRequest
-from palaver.doors.server import DoorServer
-from palaver.doors.whip import WhipDoor
+from palaver.doors.server import AdapterHttpServer
+from palaver.doors.whip import WhipAdapter
 from palaver.gateway import ClientGateway
 from palaver.settings.groups import DoorSettings
 from palaver.signaling.plane import SignalingPlane
 
 
-class Doors:
+class ProtocolAdapters:
     """Enabled protocol adapters of a node, behind one HTTP server. Start them before the gateway, and close them after it."""
 
     def __init__(
@@ -43,30 +43,30 @@ class Doors:
         if settings.livekit:
             # Imported only here, because LiveKit's Protobuf messages take 0.3 s and 20 MB to load.
             from palaver.doors.livekit.agent_dispatch import AgentDispatchService
-            from palaver.doors.livekit.agent_worker import AgentWorkerDoor
-            from palaver.doors.livekit.door import LiveKitDoor
-            from palaver.doors.livekit.room_service import AdminClient, AdminTokens, RoomService
+            from palaver.doors.livekit.agent_worker import AgentWorkerAdapter
+            from palaver.doors.livekit.door import LiveKitAdapter
+            from palaver.doors.livekit.room_service import AdminClient, AdminTokenVerifier, RoomService
             from palaver.doors.livekit.twirp import TwirpServer
 
             admin = AdminClient(administer)
-            livekit = LiveKitDoor(gateway, plane)
+            livekit = LiveKitAdapter(gateway, plane)
             services = {
                 "RoomService": RoomService(admin).methods,
                 "AgentDispatchService": AgentDispatchService(admin).methods,
             }
-            tokens = AdminTokens(plane, admin)
+            tokens = AdminTokenVerifier(plane, admin)
             twirp = TwirpServer(tokens.verify, services)
-            workers = AgentWorkerDoor(gateway, plane, admin, create_agent_token)
+            workers = AgentWorkerAdapter(gateway, plane, admin, create_agent_token)
             paths += [*livekit.PATHS, *twirp.PATHS, *workers.PATHS]
             routes += [*livekit.routes(), *twirp.routes(), *workers.routes()]
             self.operations += (*tokens.operations, *workers.operations)
         if settings.whip:
-            whip = WhipDoor(gateway, node, ask_node)
+            whip = WhipAdapter(gateway, node, ask_node)
             paths += whip.PATHS
             routes += whip.routes()
             self.operations += whip.operations
         self._gateway = gateway
-        self._server = DoorServer(paths, routes)
+        self._server = AdapterHttpServer(paths, routes)
 
     async def start(self) -> None:
         await self._server.start()

@@ -23,11 +23,11 @@ CLOSE_SECONDS: Final = 1.0
 """Time that pending requests may take when the node closes, in seconds."""
 
 
-class DoorServer:
+class AdapterHttpServer:
     """HTTP server without a listening socket. The gateway hands over each connection that requests a WHIP or LiveKit path.
 
     A connection serves one request, because the gateway limits the number and the duration of connections that have not joined a
-    room. `DoorConnection.release` exempts a WebSocket from these limits once its client has joined.
+    room. `AdapterHttpConnection.release` exempts a WebSocket from these limits once its client has joined.
     """
 
     def __init__(self, paths: Iterable[str], routes: Iterable[web.AbstractRouteDef]) -> None:
@@ -53,10 +53,10 @@ class DoorServer:
     def handle_request(self, transport: asyncio.Transport, data: bytes, released: Callable[[], None]) -> None:
         """Take over a connection from the gateway and serve its request. `data` is what the gateway has already read.
 
-        `released` is called when the connection closes or `DoorConnection.release` exempts it from the handshake limits.
+        `released` is called when the connection closes or `AdapterHttpConnection.release` exempts it from the handshake limits.
         """
         assert self._runner.server is not None, "the gateway starts after the doors"
-        connection = DoorConnection(self._runner.server, released)
+        connection = AdapterHttpConnection(self._runner.server, released)
         transport.pause_reading()  # uvloop checks the type of the protocol when reading starts
         transport.set_protocol(connection)
         connection.connection_made(transport)
@@ -64,7 +64,7 @@ class DoorServer:
         connection.data_received(data)
 
 
-class DoorConnection(web.RequestHandler):
+class AdapterHttpConnection(web.RequestHandler):
     """HTTP connection that the gateway has handed over. Notifies the gateway when the connection is closed or released."""
 
     def __init__(self, server: web.Server, released: Callable[[], None]) -> None:

@@ -28,8 +28,8 @@ from palaver.gateway import ClientGateway
 from palaver.protocol import events
 from palaver.protocol.errors import ProtocolError
 from palaver.protocol.methods.auth import Auth, AuthResult
-from palaver.protocol.methods.consumer import ByIds, CreateConsumer, CreateConsumerResult
-from palaver.protocol.methods.producer import Changed, CreateProducer, ProducerInfo
+from palaver.protocol.methods.consumer import ConsumerIdsParams, CreateConsumer, CreateConsumerResult
+from palaver.protocol.methods.producer import ChangedFlagResult, CreateProducer, ProducerInfo
 from palaver.protocol.methods.session import EMPTY, Empty, Join, JoinOffer, JoinResult
 from palaver.protocol.methods.transport import SdpOffer, SdpOfferResult
 from palaver.protocol.types import IceServer, Kind, Name, Params, Result, Source, UsernameFragment
@@ -225,7 +225,9 @@ class MediaSession:
         async with self._selection:
             chosen = select_producers(self._available.values(), self._sections, self._consumers.keys())
             for producer in self._consumers.keys() - chosen:
-                await self.client.call("closeConsumer", ByIds(self._consumers.pop(producer)), Changed)
+                await self.client.call(
+                    "closeConsumer", ConsumerIdsParams(self._consumers.pop(producer)), ChangedFlagResult
+                )
             for producer in chosen:
                 if producer in self._consumers:
                     continue
@@ -266,7 +268,7 @@ def select_producers(available: Iterable[Producer], sections: Mapping[str, int],
     ]
 
 
-class WhipDoor:
+class WhipAdapter:
     """HTTP routes of WHIP and WHEP, and the sessions that were created at this node."""
 
     PATHS: Final = ("/whip", "/whep")

@@ -102,7 +102,7 @@ async def run_staggered(items: Sequence[Item], action: Callable[[Item], None], s
 _TRY_AGAIN_LATER = 1013
 
 
-class QueueingHandler:
+class QueueingMessageHandler:
     """Default message handler, which queues connections for `accept` and messages for `receive`. Both queues are bounded."""
 
     def __init__(self) -> None:
@@ -164,7 +164,7 @@ class ClientGateway:
         later.
         """
         self.settings = settings
-        self._pull = QueueingHandler() if handler is None else None
+        self._pull = QueueingMessageHandler() if handler is None else None
         self._page_ports: tuple[int, ...] = ()
         self._policy = self._make_policy(settings, token_in_query)
         self._ssl = server_tls("gateway", settings.tls_certificate, settings.tls_key)
@@ -172,7 +172,7 @@ class ClientGateway:
         """Certificate that clients see, in PEM format. Empty without TLS."""
         self.table = ConnectionTable(
             settings=settings,
-            handler=handler or self._pull or QueueingHandler(),
+            handler=handler or self._pull or QueueingMessageHandler(),
             deliver=self.handle_messages,
             clock=clock,
             close_seconds=close_seconds,

@@ -116,7 +116,7 @@ class Socket(TimerEntry, Connection, Protocol):
     def abort(self) -> None: ...
 
 
-class DeferredReader(Protocol):
+class DeferredInputReceiver(Protocol):
     def feed_deferred(self, data: bytes) -> None: ...
 
 
@@ -158,7 +158,7 @@ class ConnectionTable:
         self.report_refusal = report_refusal
         self.may_read = may_read
         self._may_write = may_write or (lambda: True)
-        self.deferred_data: dict[DeferredReader, bytes] = {}
+        self.deferred_data: dict[DeferredInputReceiver, bytes] = {}
         """Client data that is buffered while the node recovers from a stall (`may_read`), by reader. These sockets are paused."""
         self.counters = GatewayCounters(self.outboxes)
         self.refusal_log = RefusalLog(clock)

@@ -25,7 +25,7 @@ MAX_PENDING_NOTICES: Final = 1_024
 renewals of a large cluster, and below 1 MiB."""
 
 
-class CredentialKeeper:
+class NodeCredentialManager:
     """Holder of a node's key, admission ticket and trusted authorities.
 
     Signed updates from an authority are saved to disk before they take effect.

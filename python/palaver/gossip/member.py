@@ -21,7 +21,7 @@ from palaver.core import ClusterDriver, CoreError, DecodeError, NodeMetadata, St
 from palaver.errors import SettingsError, StartError
 from palaver.file_owner import explain_file_error
 from palaver.gossip.bootstrap import Address, BootstrapConfig
-from palaver.gossip.credential_keeper import CredentialKeeper
+from palaver.gossip.credential_keeper import NodeCredentialManager
 from palaver.gossip.journal import EventJournal
 from palaver.gossip.manager import ClusterManager, format_address
 from palaver.gossip.notice import NoticeError, is_notice
@@ -141,7 +141,7 @@ class ClusterMember:
         start. Raises SettingsError if the credentials are unusable.
         """
         self.settings = settings
-        self.keeper = CredentialKeeper(settings, directory)
+        self.keeper = NodeCredentialManager(settings, directory)
         self.name = name
         self.tracker = tracker or MetricsTracker()
         self.journal = EventJournal()

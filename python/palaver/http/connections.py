@@ -25,7 +25,7 @@ WRITE_TIMEOUT_SECONDS: Final = 30.0
 """Time after which a connection that accepts no data is closed by the kernel, in seconds (tcp(7), TCP_USER_TIMEOUT)."""
 
 
-class SidePortAcceptor(Acceptor):
+class HttpAcceptor(Acceptor):
     """Acceptor for an aiohttp server that closes idle connections. The server's first middleware must be `track_activity`.
 
     At the limit, a new connection replaces the one that has been idle longest. Clients that send a request at once, such as
@@ -44,15 +44,15 @@ class SidePortAcceptor(Acceptor):
         self._server = server
         self._secure = secure
         self._handshake_seconds = handshake_seconds
-        self._idle: dict[SidePortConnection, None] = {}
+        self._idle: dict[HttpConnection, None] = {}
         """Idle connections, longest idle time first."""
-        self._busy: set[SidePortConnection] = set()
+        self._busy: set[HttpConnection] = set()
 
     def _accepted(self, client: socket.socket, address: Address) -> None:
         files, _ = resource.getrlimit(resource.RLIMIT_NOFILE)
         if len(self._idle) + len(self._busy) >= min(MAX_CONNECTIONS, files // DESCRIPTOR_SHARE):
             self.free_descriptor()
-        connection = SidePortConnection(self, self._server)
+        connection = HttpConnection(self, self._server)
         self._idle[connection] = None
         connection.open(client, self._secure, self._handshake_seconds())
 
@@ -65,16 +65,16 @@ class SidePortAcceptor(Acceptor):
         connection.abort()
         return True
 
-    def mark_busy(self, connection: SidePortConnection) -> None:
+    def mark_busy(self, connection: HttpConnection) -> None:
         self._idle.pop(connection, None)
         self._busy.add(connection)
 
-    def mark_idle(self, connection: SidePortConnection) -> None:
+    def mark_idle(self, connection: HttpConnection) -> None:
         if connection in self._busy:
             self._busy.discard(connection)
             self._idle[connection] = None
 
-    def remove(self, connection: SidePortConnection) -> None:
+    def remove(self, connection: HttpConnection) -> None:
         self._idle.pop(connection, None)
         self._busy.discard(connection)
 
@@ -85,13 +85,13 @@ class SidePortAcceptor(Acceptor):
             connection.abort()
 
 
-class SidePortConnection(web.RequestHandler):
+class HttpConnection(web.RequestHandler):
     """Connection to the HTTP port for health checks, metrics and the admin API, with a deadline for its first request.
 
     The object exists from accept until the connection ends, or until the gateway takes over the transport for a WebSocket.
     """
 
-    def __init__(self, connections: SidePortAcceptor, server: web.Server) -> None:
+    def __init__(self, connections: HttpAcceptor, server: web.Server) -> None:
         self._event_loop = asyncio.get_running_loop()
         super().__init__(server, loop=self._event_loop, keepalive_timeout=KEEPALIVE_SECONDS, access_log=None)  # type: ignore[arg-type]  # None: no log
         self._connections = connections
@@ -160,7 +160,7 @@ class SidePortConnection(web.RequestHandler):
 @web.middleware
 async def track_activity(request: web.Request, handler: Handler) -> web.StreamResponse:
     """Mark the request's connection as busy while the handler runs, so that the acceptor does not evict it."""
-    connection = cast(SidePortConnection, request.protocol)
+    connection = cast(HttpConnection, request.protocol)
     connection.mark_busy()
     try:
         return await handler(request)

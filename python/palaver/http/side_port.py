@@ -21,7 +21,7 @@ from palaver.admin.api import AdminApi
 from palaver.admin.web import AdminHttpHandlers
 from palaver.errors import StartError
 from palaver.gateway import ClientGateway
-from palaver.http.connections import SidePortAcceptor, SidePortConnection, track_activity
+from palaver.http.connections import HttpAcceptor, HttpConnection, track_activity
 from palaver.http.pages import (
     CONSOLE_FILES,
     PAGE_FILES,
@@ -50,7 +50,7 @@ def websocket_upgrade(gateway: ClientGateway) -> Middleware:
     async def pass_on(request: web.Request, handler: Handler) -> web.StreamResponse:
         if not _is_gateway_request(gateway.settings.path, request):
             return await handler(request)
-        transport = cast(SidePortConnection, request.protocol).detach_transport()
+        transport = cast(HttpConnection, request.protocol).detach_transport()
         if transport is not None:
             gateway.handle_upgrade(transport, _request_head(request))
         return web.Response()  # nobody receives this response
@@ -112,7 +112,7 @@ class ShortLinks:
         return web.Response(status=303, headers={"Location": target, "Cache-Control": "no-store"})
 
 
-class SidePort:
+class SidePortHttpServer:
     """Server for /livez, /readyz, /metrics and /config.json.
 
     With `settings.demo` also the meeting page at /, with `admin` the console at /console. Forwards WebSockets to the
@@ -152,7 +152,7 @@ class SidePort:
         if admin and settings.admin_token:
             self._admin = AdminHttpHandlers(admin, settings.admin_token, self._address_of)
         self._runner: web.AppRunner | None = None
-        self._connections: SidePortAcceptor | None = None
+        self._connections: HttpAcceptor | None = None
         self._address: tuple[str, int] | None = None
 
     @property
@@ -206,7 +206,7 @@ class SidePort:
         runner = web.AppRunner(app, handle_signals=False, shutdown_timeout=CLOSE_SECONDS)
         await runner.setup()
         assert runner.server is not None, "setup() creates the server"
-        connections = SidePortAcceptor(runner.server, self._tls, self._handshake_seconds)
+        connections = HttpAcceptor(runner.server, self._tls, self._handshake_seconds)
         try:
             self._address = await connections.listen(self._settings.host, self._settings.port, shared=shared)
         except OSError as error:

@@ -3,5 +3,5 @@
 The members that an authority has admitted to a cluster are stored elsewhere (palaver.gossip.authority).
 """
 
-from palaver.ledger.memory import MemoryLedger as MemoryLedger
-from palaver.ledger.sqlite import SqliteLedger as SqliteLedger
+from palaver.ledger.memory import MemoryBanStorage as MemoryBanStorage
+from palaver.ledger.sqlite import SqliteBanStorage as SqliteBanStorage

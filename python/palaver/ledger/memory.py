@@ -8,7 +8,7 @@ from palaver.signaling.bans import BanRecord
 from palaver.signaling.invitations import VersionedEntry
 
 
-class MemoryLedger:
+class MemoryBanStorage:
     def __init__(self) -> None:
         self._rulings: dict[str, BanRecord] = {}
         self._lifted: dict[str, BanRecord] = {}

@@ -127,7 +127,7 @@ class SqliteDatabase:
         self.database.close()
 
 
-class SqliteLedger:
+class SqliteBanStorage:
     """SQLite store of bans and token revocations, which a node's worker processes share. Call `close` at the end."""
 
     def __init__(self, path: Path) -> None:

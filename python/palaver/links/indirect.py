@@ -22,7 +22,7 @@ from msgspec import Struct, field
 from msgspec.structs import replace
 
 from palaver.links.port import MAX_MESSAGE_BYTES, CallLater, LinkListener, Links, NodeIncarnation, check_size
-from palaver.native import LinkPipe
+from palaver.native import EncryptedLinkPipe
 
 log = logging.getLogger(__name__)
 
@@ -92,7 +92,7 @@ class IndirectLinks:
         self._linked: dict[str, NodeIncarnation] = {}
         """Members with a direct or indirect link, as reported to the listener, by node id."""
         self._direct: dict[str, NodeIncarnation] = {}
-        self._pipes: dict[NodeIncarnation, LinkPipe] = {}
+        self._pipes: dict[NodeIncarnation, EncryptedLinkPipe] = {}
         """Native message streams of the direct links, by member. After a link broke, its stream discards messages during the
         search for a relay."""
         self._routes: dict[str, _Route] = {}
@@ -141,7 +141,7 @@ class IndirectLinks:
         self._send_relayed(route, to.node, "last", message)
         return True
 
-    def pipe(self, to: NodeIncarnation) -> LinkPipe | None:
+    def pipe(self, to: NodeIncarnation) -> EncryptedLinkPipe | None:
         return None if to.node in self._routes else self._links.pipe(to)
 
     def flush(self, to: NodeIncarnation) -> bool:

@@ -12,7 +12,7 @@ from typing import Final, Protocol
 from palaver.core import CoreError, PairwiseLinks
 from palaver.links.handshake import LinkConnection
 from palaver.links.port import MAX_MESSAGE_BYTES, MAX_SILENT_HEARTBEATS, SILENCE_SECONDS, LinkTrafficStats
-from palaver.native import LinkPipe
+from palaver.native import EncryptedLinkPipe
 
 RESET_ON_CLOSE: Final = struct.pack("ii", 1, 0)
 """Value of SO_LINGER (socket(7)) that makes `close` reset the connection."""
@@ -51,7 +51,7 @@ class Link:
         self._loop = asyncio.get_running_loop()
         self._out = outgoing.socket
         self._in = incoming.socket
-        self.pipe = LinkPipe(
+        self.pipe = EncryptedLinkPipe(
             pairwise,
             self.member.node,
             (outgoing.socket.fileno(), outgoing.number),

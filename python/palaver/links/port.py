@@ -10,7 +10,7 @@ from typing import Final, Protocol
 
 from msgspec import Struct
 
-from palaver.native import LinkPipe
+from palaver.native import EncryptedLinkPipe
 
 MAX_MESSAGE_BYTES: Final = 4 << 20
 """Maximum size of a message on a link, in bytes."""
@@ -77,7 +77,7 @@ class Links(Protocol):
         bytes are queued because the member reads too slowly. Raises ValueError for a message above `MAX_MESSAGE_BYTES`.
         """
 
-    def pipe(self, to: NodeIncarnation) -> LinkPipe | None:
+    def pipe(self, to: NodeIncarnation) -> EncryptedLinkPipe | None:
         """Return the message stream that native code uses to reach a member without Python, or None if the link has none.
 
         Messages on the pipe do not pass through `send` and `received`. The pipe is valid until `unlinked`.

@@ -23,7 +23,7 @@ from palaver.links.handshake import HandshakeError, Handshaker, LinkConnection, 
 from palaver.links.link import Link
 from palaver.links.open_links import OpenLinks
 from palaver.links.port import HEARTBEAT_SECONDS, MAX_QUEUED_BYTES, LinkListener, NodeIncarnation, check_size
-from palaver.native import LinkPipe
+from palaver.native import EncryptedLinkPipe
 
 log = logging.getLogger(__name__)
 
@@ -79,7 +79,7 @@ class ClusterLinks(OpenLinks[Link]):
         link.send(message)
         return True
 
-    def pipe(self, to: NodeIncarnation) -> LinkPipe | None:
+    def pipe(self, to: NodeIncarnation) -> EncryptedLinkPipe | None:
         link = self._link(to)
         return None if link is None else link.pipe
 

@@ -23,10 +23,10 @@ from palaver.signaling.ports import (
     Kind,
     LayerReason,
     MediaEventListener,
-    MediaNodeSdp,
     MediaUnavailable,
     Restart,
-    TransportHandle,
+    SdpWithConsumerMids,
+    SfuTransportId,
     TransportState,
 )
 
@@ -54,8 +54,8 @@ class EmbeddedMediaNode(ABC):
     def __init__(self, node: str, events: MediaEventListener) -> None:
         self.node = node
         self._events = events
-        self._transports: dict[TransportHandle, Transport] = {}
-        self._rooms: dict[str, set[TransportHandle]] = {}
+        self._transports: dict[SfuTransportId, Transport] = {}
+        self._rooms: dict[str, set[SfuTransportId]] = {}
         self._producers: dict[tuple[str, str], Producer] = {}
         self._consumers: dict[tuple[str, str], Consumer] = {}
         self._audiences: dict[tuple[str, str], dict[str, Consumer]] = {}
@@ -71,19 +71,17 @@ class EmbeddedMediaNode(ABC):
         """Fallbacks that were necessary at startup, such as another port or engine, for the health report."""
 
     @abstractmethod
-    def _new_connection(
-        self, handle: TransportHandle, on_state: OnState, on_layers: OnLayersChanged
-    ) -> MediaConnection:
+    def _new_connection(self, handle: SfuTransportId, on_state: OnState, on_layers: OnLayersChanged) -> MediaConnection:
         """Create the engine's WebRTC peer connection for a transport, with callbacks for state and simulcast layer changes."""
 
     def send_data(  # noqa: B027
         self,
         room: str,
-        to: Sequence[TransportHandle],
+        to: Sequence[SfuTransportId],
         label: str,
         data: bytes,
         is_text: bool,
-        sender: TransportHandle | None = None,
+        sender: SfuTransportId | None = None,
     ) -> None:
         """Send a data channel message. Does nothing for an engine without data channels."""
 
@@ -92,7 +90,7 @@ class EmbeddedMediaNode(ABC):
 
     # negotiation
 
-    async def accept_offer(self, handle: TransportHandle, direction: Direction, sdp: str) -> MediaNodeSdp:
+    async def accept_offer(self, handle: SfuTransportId, direction: Direction, sdp: str) -> SdpWithConsumerMids:
         with _convert_sdp_errors():
             offer = Offer.parse(sdp, self.codecs, data=self.data_channels)
         transport = self._transport(handle)
@@ -100,7 +98,7 @@ class EmbeddedMediaNode(ABC):
             self._check_open(transport)
             if offer.is_stopped and transport.was_answered:
                 self._close_connection(transport, "new")
-                return MediaNodeSdp(sdp=reject_all(offer), consumers={})
+                return SdpWithConsumerMids(sdp=reject_all(offer), consumers={})
             with _convert_sdp_errors():
                 offer.require(self.codecs)
             connection = transport.connection
@@ -113,7 +111,7 @@ class EmbeddedMediaNode(ABC):
             await self._flush_candidates(transport)
             return described
 
-    async def make_offer(self, handle: TransportHandle, restart: Restart | None = None) -> MediaNodeSdp:
+    async def make_offer(self, handle: SfuTransportId, restart: Restart | None = None) -> SdpWithConsumerMids:
         transport = self._transport(handle)
         async with transport.lock:
             self._check_open(transport)
@@ -126,7 +124,7 @@ class EmbeddedMediaNode(ABC):
                 offer = await connection.offer([consumer.kind for consumer in consumers], restarts_ice=restart == "ice")
             return transport.describe(offer)
 
-    async def accept_answer(self, handle: TransportHandle, sdp: str) -> None:
+    async def accept_answer(self, handle: SfuTransportId, sdp: str) -> None:
         with _convert_sdp_errors():
             answer = Description.parse(sdp)
         transport = self._transports.get(handle)
@@ -141,7 +139,7 @@ class EmbeddedMediaNode(ABC):
                 self._reassign_sections(transport)
             await self._flush_candidates(transport)
 
-    def add_candidates(self, handle: TransportHandle, candidates: Sequence[Candidate]) -> None:
+    def add_candidates(self, handle: SfuTransportId, candidates: Sequence[Candidate]) -> None:
         transport = self._transports.get(handle)
         if transport is None or not transport.buffer_candidates(candidates):
             return
@@ -150,7 +148,7 @@ class EmbeddedMediaNode(ABC):
     # producers and consumers
 
     def produce(
-        self, handle: TransportHandle, producer: str, kind: Kind, mid: str | None, paused: bool, is_voice: bool = False
+        self, handle: SfuTransportId, producer: str, kind: Kind, mid: str | None, paused: bool, is_voice: bool = False
     ) -> None:
         if self._closed or kind not in self.kinds or (handle.room, producer) in self._producers:
             return
@@ -160,7 +158,7 @@ class EmbeddedMediaNode(ABC):
         self._reassign_sections(transport)
 
     def consume(
-        self, handle: TransportHandle, consumer: str, producer: str, kind: Kind, paused: bool, sync_group: str = ""
+        self, handle: SfuTransportId, consumer: str, producer: str, kind: Kind, paused: bool, sync_group: str = ""
     ) -> str | None:
         if self._closed or kind not in self.kinds:
             return None
@@ -221,7 +219,7 @@ class EmbeddedMediaNode(ABC):
             self._schedule_forwarding(room, [entry.producer])
             self._to_reassign[entry.transport] = None
 
-    def close_transport(self, handle: TransportHandle) -> None:
+    def close_transport(self, handle: SfuTransportId) -> None:
         """Close a transport with its producers, their consumers, and its own consumers."""
         transport = self._transports.pop(handle, None)
         if transport is None:
@@ -240,7 +238,7 @@ class EmbeddedMediaNode(ABC):
             self._report(handle, "closed")
 
     def keep_only(
-        self, room: str, transports: Sequence[TransportHandle], producers: Sequence[str], consumers: Sequence[str]
+        self, room: str, transports: Sequence[SfuTransportId], producers: Sequence[str], consumers: Sequence[str]
     ) -> None:
         for handle in self._rooms.get(room, set()).difference(transports):
             self.close_transport(handle)
@@ -279,7 +277,7 @@ class EmbeddedMediaNode(ABC):
 
     # details
 
-    def _transport(self, handle: TransportHandle) -> Transport:
+    def _transport(self, handle: SfuTransportId) -> Transport:
         if handle not in self._transports:
             if self._closed:
                 raise MediaUnavailable("the media node is shutting down")
@@ -377,7 +375,7 @@ class EmbeddedMediaNode(ABC):
         if transport.connection is not None and transport.connection.identity and not transport.closed:
             await transport.connection.trickle(transport.take_candidates())
 
-    def _report(self, handle: TransportHandle, state: TransportState) -> None:
+    def _report(self, handle: SfuTransportId, state: TransportState) -> None:
         asyncio.get_running_loop().call_soon(self._events.transport_state, handle, state)
 
     def _spawn(self, work: Coroutine[Any, Any, None], name: str) -> None:

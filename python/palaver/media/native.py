@@ -19,7 +19,7 @@ from palaver.media.connection import LayerLimits, MediaConnection, is_incoming
 from palaver.media.embedded import EmbeddedMediaNode, MediaHealthIssue, OnLayersChanged, OnState
 from palaver.media.transport import Producer
 from palaver.sdp import Codec, Description, NegotiatedSections, Offer, complete_answer
-from palaver.signaling.ports import BadSdp, Candidate, Direction, MediaEventListener, MediaUnavailable, TransportHandle
+from palaver.signaling.ports import BadSdp, Candidate, Direction, MediaEventListener, MediaUnavailable, SfuTransportId
 
 log = logging.getLogger(__name__)
 
@@ -64,10 +64,10 @@ class NativeMediaNode(EmbeddedMediaNode):
         advertised: Sequence[str] = (),
     ) -> None:
         super().__init__(node, events)
-        self._engine = EngineClient(media_addresses(addresses), port, advertised, events)
+        self._engine = AsyncEngineWrapper(media_addresses(addresses), port, advertised, events)
 
     def _new_connection(
-        self, handle: TransportHandle, on_state: OnState, on_layers: OnLayersChanged
+        self, handle: SfuTransportId, on_state: OnState, on_layers: OnLayersChanged
     ) -> NativeConnection:
         return NativeConnection(self._engine, handle, on_state, on_layers)
 
@@ -78,17 +78,17 @@ class NativeMediaNode(EmbeddedMediaNode):
     def send_data(
         self,
         room: str,
-        to: Sequence[TransportHandle],
+        to: Sequence[SfuTransportId],
         label: str,
         data: bytes,
         is_text: bool,
-        sender: TransportHandle | None = None,
+        sender: SfuTransportId | None = None,
     ) -> None:
         peers = [peer for handle in to if (peer := self._peer(handle)) is not None]
         source = None if sender is None else self._peer(sender)
         self._engine.engine.send(peers, label, data, is_text, source)
 
-    def _peer(self, handle: TransportHandle) -> int | None:
+    def _peer(self, handle: SfuTransportId) -> int | None:
         """Return the engine's id for the client of a transport, or None if the transport has no connection."""
         transport = self._transports.get(handle)
         connection = None if transport is None else transport.connection
@@ -125,7 +125,7 @@ class NativeMediaNode(EmbeddedMediaNode):
         self._engine.close()
 
 
-class EngineClient:
+class AsyncEngineWrapper:
     """asyncio wrapper of the native engine, which dispatches replies and events on the loop that creates the first peer."""
 
     def __init__(
@@ -239,7 +239,7 @@ class OutgoingSection:
 class IncomingSection:
     """Media section that receives from the client."""
 
-    def __init__(self, engine: EngineClient, kind: str, peer: int, mid: str) -> None:
+    def __init__(self, engine: AsyncEngineWrapper, kind: str, peer: int, mid: str) -> None:
         self.kind = kind
         self._engine = engine
         self._section = peer, mid
@@ -267,7 +267,7 @@ class IncomingSection:
 
 class NativeConnection(MediaConnection):
     def __init__(
-        self, engine: EngineClient, handle: TransportHandle, on_state: OnState, on_layers: OnLayersChanged
+        self, engine: AsyncEngineWrapper, handle: SfuTransportId, on_state: OnState, on_layers: OnLayersChanged
     ) -> None:
         super().__init__(on_state)
         self.sources: dict[str, IncomingSection] = {}
@@ -356,7 +356,7 @@ class NativeConnection(MediaConnection):
             source.reset()
 
 
-def _log_fields(handle: TransportHandle) -> dict[str, str]:
+def _log_fields(handle: SfuTransportId) -> dict[str, str]:
     return {"room": handle.room, "peer": handle.peer, "transport": handle.transport}
 
 

@@ -16,22 +16,22 @@ from palaver.media.connection import LayerLimits, MediaConnection, is_incoming
 from palaver.media.embedded import EmbeddedMediaNode, OnLayersChanged, OnState
 from palaver.rtc import (
     CODECS,
-    AnyCandidate,
     FanOut,
+    IceCandidateLike,
+    MediaTimeline,
     SenderTrack,
-    Timeline,
     add_candidates,
     apply_description,
     close_connection,
     peer_connection,
 )
-from palaver.sdp import Description, EngineSection, NegotiatedSections, Offer, Section, complete_answer
+from palaver.sdp import Description, MediaEngineSection, NegotiatedSections, Offer, Section, complete_answer
 from palaver.signaling.ports import (
     BadSdp,
     Direction,
     MediaEventListener,
     MediaUnavailable,
-    TransportHandle,
+    SfuTransportId,
     TransportState,
 )
 
@@ -44,10 +44,10 @@ class AiortcMediaNode(EmbeddedMediaNode):
     def __init__(self, node: str, events: MediaEventListener, addresses: Sequence[str] = ()) -> None:
         super().__init__(node, events)
         self._addresses = tuple(addresses)
-        self._timeline = Timeline()
+        self._timeline = MediaTimeline()
 
     def _new_connection(
-        self, handle: TransportHandle, on_state: OnState, on_layers: OnLayersChanged
+        self, handle: SfuTransportId, on_state: OnState, on_layers: OnLayersChanged
     ) -> AiortcConnection:
         return AiortcConnection(self._addresses, self._timeline, on_state)
 
@@ -66,7 +66,10 @@ class AiortcConnection(MediaConnection):
     """
 
     def __init__(
-        self, addresses: Sequence[str], timeline: Timeline, on_state: Callable[[AiortcConnection, TransportState], None]
+        self,
+        addresses: Sequence[str],
+        timeline: MediaTimeline,
+        on_state: Callable[[AiortcConnection, TransportState], None],
     ) -> None:
         super().__init__(on_state)
         self.sources: dict[str, FanOut] = {}
@@ -117,11 +120,11 @@ class AiortcConnection(MediaConnection):
                 self.downtracks[mid] = track
                 self._receiving.add(mid)  # assumed until the answer arrives
         self._negotiated = NegotiatedSections.of(
-            EngineSection(t.mid or "", t.kind, not t.stopped) for t in self._pc.getTransceivers()
+            MediaEngineSection(t.mid or "", t.kind, not t.stopped) for t in self._pc.getTransceivers()
         )
         return self._local_sdp()
 
-    async def trickle(self, candidates: Sequence[AnyCandidate]) -> None:
+    async def trickle(self, candidates: Sequence[IceCandidateLike]) -> None:
         if self._trickled < MAX_TRICKLED and not self._closed:
             mids = [mid for mid, _, _ in self._negotiated.client_sections]
             self._trickled += await add_candidates(self._pc, candidates, mids, self._on_transport)

@@ -10,7 +10,7 @@ from msgspec import Struct
 
 from palaver.media.connection import IncomingSection, LayerLimits, MediaConnection, OutgoingSection
 from palaver.sdp.streams import assign_streams, find_section, join_stream, set_stream_ids
-from palaver.signaling.ports import Candidate, Kind, MediaNodeSdp, TransportHandle
+from palaver.signaling.ports import Candidate, Kind, SdpWithConsumerMids, SfuTransportId
 
 MAX_EARLY_CANDIDATES = 64
 """Maximum number of candidates that are buffered until a remote description exists."""
@@ -47,7 +47,7 @@ class Transport:
     section first.
     """
 
-    def __init__(self, handle: TransportHandle) -> None:
+    def __init__(self, handle: SfuTransportId) -> None:
         self.handle = handle
         self.lock = asyncio.Lock()
         self.connection: MediaConnection | None = None
@@ -128,13 +128,13 @@ class Transport:
         downtracks = self.connection.downtracks
         return {mid: cast("Kind", downtracks[mid].kind) for mid in downtracks if self.connection.can_receive(mid)}
 
-    def describe(self, sdp: str) -> MediaNodeSdp:
+    def describe(self, sdp: str) -> SdpWithConsumerMids:
         """Return the node's SDP with MediaStream ids inserted, together with the mid of each consumer."""
         streams = {} if self.connection is None else self.connection.streams
         sections = self.sections()
         assign_streams(sections, streams, self._sections_in_use)
         mids = {consumer.id: consumer.mid for consumer in self.consumers.values() if consumer.mid is not None}
-        return MediaNodeSdp(set_stream_ids(sdp, streams), mids, sections, {**streams})
+        return SdpWithConsumerMids(set_stream_ids(sdp, streams), mids, sections, {**streams})
 
     def buffer_candidates(self, candidates: Sequence[Candidate]) -> bool:
         """Buffer trickled ICE candidates up to the limit. Return whether any candidates are pending."""

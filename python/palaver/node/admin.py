@@ -22,18 +22,18 @@ from palaver.admin import (
 )
 from palaver.admin.operation import Operation
 from palaver.cluster import ClusterMember
-from palaver.node.admin_nodes import AdminClusterAccess
-from palaver.node.cluster_rooms import RoomRouterRunner
+from palaver.node.admin_nodes import LinkedClusterAdminClient
+from palaver.node.cluster_rooms import RoomRouterDriver
 from palaver.node.drain import NodeDrain
 from palaver.node.gossip_cluster_admin import GossipClusterAdmin
 from palaver.node.membership import Membership
 from palaver.node.nats_cluster_admin import NatsClusterAdmin
 from palaver.sharing.owner_requests import RequestHandler
 from palaver.signaling.plane import SignalingPlane
-from palaver.webhooks import Webhooks
+from palaver.webhooks import WebhookService
 
 
-class AdminEntryPoints(NamedTuple):
+class NodeAdminService(NamedTuple):
     """Entry points to a node's admin operations: for its operator, for other nodes, and for other protocols."""
 
     api: AdminApi | None
@@ -41,7 +41,7 @@ class AdminEntryPoints(NamedTuple):
     answer: RequestHandler
     """Handler of requests from the admin APIs of other nodes."""
     events: EventsApi
-    nodes: AdminClusterAccess | None
+    nodes: LinkedClusterAdminClient | None
     rooms: AdminApi
     """Room operations for the server APIs of other protocols, such as LiveKit's RoomService. Always enabled."""
 
@@ -53,16 +53,16 @@ class AdminEntryPoints(NamedTuple):
 def create_admin(
     *,
     plane: SignalingPlane,
-    webhooks: Webhooks | None,
+    webhooks: WebhookService | None,
     drain: NodeDrain,
     about: NodeApi,
     cluster: Membership | None,
-    rooms: RoomRouterRunner | None,
+    rooms: RoomRouterDriver | None,
     others: Sequence[Operation],
-) -> AdminEntryPoints:
+) -> NodeAdminService:
     """Create a node's admin APIs. `others` are internal operations that only other nodes and protocols may call."""
     sessions, administration = plane.sessions, plane.administration
-    nodes = AdminClusterAccess(rooms, cluster, sessions) if rooms and cluster else None
+    nodes = LinkedClusterAdminClient(rooms, cluster, sessions) if rooms and cluster else None
     events = EventsApi(sessions.rooms, webhooks, nodes)
     refusals = RefusalsApi(plane.refused_joins.recent, nodes)
     agents = AgentsApi(administration, sessions)
@@ -79,7 +79,7 @@ def create_admin(
         answer = RequestExecutor(operations, room_api.notify_participants, nodes.confirm).execute
     door_api = AdminApi((*room_api.operations, *agents.operations, *others), room_api.notify_participants, nodes)
     if webhooks is None:
-        return AdminEntryPoints(None, answer, events, nodes, door_api)
+        return NodeAdminService(None, answer, events, nodes, door_api)
     table = [
         *room_api.operations,
         *BansApi(administration).operations,
@@ -94,4 +94,4 @@ def create_admin(
     elif cluster is not None:
         table += ClusterApi(NatsClusterAdmin(cluster)).operations
     api = AdminApi(table, room_api.notify_participants, nodes)
-    return AdminEntryPoints(api, answer, events, nodes, door_api)
+    return NodeAdminService(api, answer, events, nodes, door_api)

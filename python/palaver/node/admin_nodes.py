@@ -9,7 +9,7 @@ from collections.abc import Callable
 from palaver.admin import AdminResponse, NodeRef, RoomLocation
 from palaver.links.port import NO_OWNER, NodeIncarnation
 from palaver.links.tcp import LINKABLE_STATUSES
-from palaver.node.cluster_rooms import RoomRouterRunner, resolve_future
+from palaver.node.cluster_rooms import RoomRouterDriver, resolve_future
 from palaver.node.membership import Membership
 from palaver.protocol.errors import ProtocolError
 from palaver.rooms.room import Room
@@ -19,10 +19,10 @@ from palaver.sharing import wire
 from palaver.sharing.clients.remote_clients import RemoteClient
 
 
-class AdminClusterAccess:
+class LinkedClusterAdminClient:
     """Access of the admin API to other nodes. Until the node has joined its cluster, all rooms count as owned by this node."""
 
-    def __init__(self, rooms: RoomRouterRunner, member: Membership, sessions: SessionManager) -> None:
+    def __init__(self, rooms: RoomRouterDriver, member: Membership, sessions: SessionManager) -> None:
         self._rooms = rooms
         self._member = member
         self._sessions = sessions

@@ -26,7 +26,7 @@ from palaver.admin.operation import Operation, OperationCall
 from palaver.admin.requests import AdminRequest, AdminResponse, decode_response
 from palaver.links.port import NO_OWNER, NodeIncarnation
 from palaver.protocol.events import JobOffered
-from palaver.protocol.methods.agent import OfferStatus
+from palaver.protocol.methods.agent import JobOfferStatus
 from palaver.protocol.types import Params, Result
 from palaver.rooms.jobs import (
     JOIN_SECONDS,
@@ -86,7 +86,7 @@ class JobOfferResult(Result):
 
     worker: str = ""
     """Identity of the worker that has received the offer."""
-    status: OfferStatus | None = None
+    status: JobOfferStatus | None = None
     """Progress of an earlier offer that a worker has accepted. If set, the new offer was not sent."""
 
 
@@ -109,7 +109,7 @@ class JobDispatchState(Struct):
     void_number: int = 0
     """Number of the last offer made in earlier, failed attempts to start the job's agent. Progress that workers report for offers
     up to this number is stale and ignored."""
-    status: OfferStatus | None = None
+    status: JobOfferStatus | None = None
     """Progress of the worker that has accepted the current attempt, until the agent joins."""
     accepted_at: float = 0.0
     """Time at which a worker first reported that it had accepted the offer in `status`."""

@@ -14,12 +14,12 @@ from palaver.gateway import ClientGateway
 from palaver.links.port import NO_OWNER, NodeIncarnation
 from palaver.node.membership import InterNodeLinks, Membership, links_of
 from palaver.node.worker_handoff import WorkerHandoff
-from palaver.observe import IdleCpu
+from palaver.observe import IdleCpuMeter
 from palaver.settings import GatewaySettings
 from palaver.settings.addresses import url_host
 from palaver.sharing.media.hosted_media import EngineFactory, MediaRpcServer
 from palaver.sharing.owner_requests import RequestHandler
-from palaver.sharing.router import RoomRouter, RoomRouterFacade
+from palaver.sharing.router import DeferredRoomRouter, RoomRouter
 from palaver.signaling.plane import SignalingPlane
 from palaver.signaling.ports import MediaNode
 
@@ -29,12 +29,12 @@ RETRY_SECONDS: Final = 1.0
 """Delay before a failed search for a room's owner is repeated, in seconds."""
 
 
-class RoomRouterRunner:
+class RoomRouterDriver:
     """Adapter that runs the RoomRouter in a real node: provides its links and timers, and passes on changes of the membership."""
 
     def __init__(self, engine: EngineFactory, worker_handoff: WorkerHandoff | None, weight: int) -> None:
         """Create the adapter. `weight` is this node's share of new rooms, relative to the other nodes."""
-        self.forwarding = RoomRouterFacade()
+        self.forwarding = DeferredRoomRouter()
         self.media_nodes: dict[str, MediaNode] = {}
         """Reachable media nodes by node id, which the router updates."""
         self.hosted_media = MediaRpcServer(_call_later, _call_soon, self.forwarding.owns, engine)
@@ -42,7 +42,7 @@ class RoomRouterRunner:
         self._worker_handoff = worker_handoff
         self._weight = weight
         self._is_draining = False
-        self._idle_cpu = IdleCpu()
+        self._idle_cpu = IdleCpuMeter()
         self._cluster: Membership
         self._knows_all_members = False
         """Whether the node has joined the cluster or found itself alone. Before that, its list of members may be incomplete."""

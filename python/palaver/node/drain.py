@@ -9,7 +9,7 @@ from collections.abc import Callable, Coroutine
 from typing import Any
 
 from palaver.gateway import ClientGateway
-from palaver.node.cluster_rooms import RoomRouterRunner
+from palaver.node.cluster_rooms import RoomRouterDriver
 from palaver.protocol.errors import ProtocolError
 from palaver.rooms.session_manager import SessionManager
 from palaver.settings import LiveSettings
@@ -23,7 +23,7 @@ class NodeDrain:
         settings: LiveSettings,
         sessions: SessionManager,
         gateway: ClientGateway,
-        rooms: RoomRouterRunner | None,
+        rooms: RoomRouterDriver | None,
         spawn: Callable[[Coroutine[Any, Any, None]], None],
     ) -> None:
         self.is_on = False

@@ -8,16 +8,16 @@ from pathlib import Path
 from palaver.admin import EventsApi
 from palaver.doors.livekit.webhooks import livekit_event
 from palaver.errors import StartError
-from palaver.node.cluster_rooms import RoomRouterRunner
+from palaver.node.cluster_rooms import RoomRouterDriver
 from palaver.node.state_lock import StateLock
 from palaver.rooms.observer import RoomIncarnation
 from palaver.settings import LiveSettings, Settings, Worker
-from palaver.webhooks import Webhooks
+from palaver.webhooks import WebhookService
 from palaver.webhooks.journal import has_pending
 from palaver.webhooks.webhooks import JOURNAL_FILE
 
 
-def create_webhooks(live: LiveSettings, name: str, worker: Worker | None) -> Webhooks | None:
+def create_webhooks(live: LiveSettings, name: str, worker: Worker | None) -> WebhookService | None:
     """Create the event service, or return None without webhooks, NATS events and admin API. Raises StartError on disk errors."""
     settings = live.tree
     if not (settings.webhooks.urls or settings.events.nats or settings.http.admin_token):
@@ -28,7 +28,7 @@ def create_webhooks(live: LiveSettings, name: str, worker: Worker | None) -> Web
         """Return the current signing key. If a reload has removed it, return the one from the start."""
         return live.auth.keys.get(settings.webhooks.key, initial_secret)
 
-    return Webhooks(
+    return WebhookService(
         settings=settings.webhooks,
         state_dir=settings.node.state_dir,
         node=name,
@@ -39,7 +39,7 @@ def create_webhooks(live: LiveSettings, name: str, worker: Worker | None) -> Web
     )
 
 
-async def start_event_delivery(webhooks: Webhooks, events: EventsApi, rooms: RoomRouterRunner | None) -> None:
+async def start_event_delivery(webhooks: WebhookService, events: EventsApi, rooms: RoomRouterDriver | None) -> None:
     """Start sending events. Events from before a crash are skipped if the node that took over their room has sent them."""
     if rooms is None:
         await webhooks.start()

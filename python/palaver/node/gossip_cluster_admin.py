@@ -11,12 +11,12 @@ from palaver.admin.cluster_schemas import (
     ClusterEvent,
     ClusterEventPage,
     ClusterView,
+    DiagnosticReportView,
     DiagnosticsView,
     ForceLeaveView,
     LeaveView,
     MemberView,
     ReachabilityView,
-    ReportView,
 )
 from palaver.cluster import ClusterMember, NoticeError
 from palaver.core import CoreError, Status
@@ -111,7 +111,7 @@ class GossipClusterAdmin:
             tool.report_failures(),
             tool.report_heartbeat_health(time.monotonic()),
         )
-        views = [ReportView(report.subject, report.healthy, list(report.findings)) for report in reports]
+        views = [DiagnosticReportView(report.subject, report.healthy, list(report.findings)) for report in reports]
         return DiagnosticsView(views, dict(self._member.driver.counters()))
 
     def events(self, after: int, limit: int) -> ClusterEventPage:

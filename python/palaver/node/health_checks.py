@@ -15,10 +15,10 @@ if TYPE_CHECKING:
     from palaver.core.events import Member
     from palaver.http import KeySets
     from palaver.media import EmbeddedMediaNode
-    from palaver.node.cluster_rooms import RoomRouterRunner
+    from palaver.node.cluster_rooms import RoomRouterDriver
     from palaver.node.membership import Membership
-    from palaver.observe import SpanExport
-    from palaver.webhooks import Webhooks
+    from palaver.observe import BackgroundSpanExporter
+    from palaver.webhooks import WebhookService
     from palaver.webhooks.join_authorizer import JoinAuthorizer
 
 BUSY_SECONDS: Final = 0.1
@@ -80,7 +80,7 @@ def check_expiries(expiries: Iterable[tuple[str, CredentialExpiry]]) -> Iterator
             yield HealthIssue("certificate", summary, expiry.advice, subject=setting, may_wait=expiry.timestamp > now)
 
 
-def check_cluster(cluster: Membership, rooms: RoomRouterRunner) -> Iterator[HealthIssue]:
+def check_cluster(cluster: Membership, rooms: RoomRouterDriver) -> Iterator[HealthIssue]:
     why = cluster.why_alone()
     if cluster.is_banned:
         advice = "stop the node; to bring it back, start it with a new identity and invitation (palaver cluster invite)"
@@ -143,7 +143,7 @@ def check_join_authorizer(authorizer: JoinAuthorizer, fallback: str) -> Iterator
         yield HealthIssue("joins", summary, advice, may_wait=admits)
 
 
-def check_event_delivery(webhooks: Webhooks) -> Iterator[HealthIssue]:
+def check_event_delivery(webhooks: WebhookService) -> Iterator[HealthIssue]:
     if why := webhooks.nats_waiting_reason:
         advice = f"check that a server of events.nats runs, and that its stream has free space ({why})"
         yield HealthIssue("nats", "events are waiting for NATS", advice)
@@ -168,7 +168,7 @@ def check_recording(storage_problem: str | None) -> Iterator[HealthIssue]:
         yield HealthIssue("recording", f"calls cannot be recorded, because {storage_problem}", advice, may_wait=True)
 
 
-def check_tracing(spans: SpanExport) -> Iterator[HealthIssue]:
+def check_tracing(spans: BackgroundSpanExporter) -> Iterator[HealthIssue]:
     if spans.is_failing:
         advice = "start the collector, or correct tracing.endpoint"
         yield HealthIssue("tracing", "the OpenTelemetry collector does not accept spans", advice, may_wait=True)

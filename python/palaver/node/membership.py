@@ -8,7 +8,7 @@ from typing import Protocol
 
 from palaver.cluster import ClusterMember, Vitals
 from palaver.core import events
-from palaver.gossip.credential_keeper import CredentialKeeper
+from palaver.gossip.credential_keeper import NodeCredentialManager
 from palaver.links.port import Links, LinkTrafficStats
 from palaver.links.tcp import ClusterLinks
 from palaver.nats_client import require_client
@@ -21,7 +21,7 @@ class Membership(Protocol):
 
     node_id: str
     name: str
-    keeper: CredentialKeeper
+    keeper: NodeCredentialManager
 
     @property
     def address(self) -> str:

@@ -10,23 +10,27 @@ from typing import TYPE_CHECKING, Any
 from palaver.cluster import ClusterMember
 from palaver.gateway import ClientGateway
 from palaver.node.agents import AgentDispatcher
-from palaver.node.cluster_rooms import RoomRouterRunner
+from palaver.node.cluster_rooms import RoomRouterDriver
 from palaver.node.expiry import CredentialExpiry
 from palaver.node.gossip_cluster_admin import cluster_metrics
 from palaver.node.membership import Membership
 from palaver.node.nats_cluster_admin import nats_metrics
-from palaver.observe import Histogram, LoopLag, Metric, MetricSource, SpanExport, counters, gauges
+from palaver.observe import BackgroundSpanExporter, Histogram, LoopLag, Metric, MetricSource, counters, gauges
 from palaver.protocol.errors import REASONS
 from palaver.signaling.plane import SignalingPlane
 from palaver.version import VERSION, build
-from palaver.webhooks import Webhooks
+from palaver.webhooks import WebhookService
 
 if TYPE_CHECKING:
     from palaver.media import EmbeddedMediaNode
 
 
 def optional_sources(
-    *, spans: SpanExport | None, cluster: Membership | None, rooms: RoomRouterRunner | None, webhooks: Webhooks | None
+    *,
+    spans: BackgroundSpanExporter | None,
+    cluster: Membership | None,
+    rooms: RoomRouterDriver | None,
+    webhooks: WebhookService | None,
 ) -> dict[str, MetricSource]:
     """Return the metric sources of optional parts (tracing, cluster, shared rooms, webhooks) that this node has, by name."""
     sources: dict[str, MetricSource] = {}
@@ -150,7 +154,7 @@ def agent_metrics(agents: AgentDispatcher) -> list[Metric]:
     return [*gauges("agent", levels), *counters("agent", {"takeovers": (agents.takeovers, lost)})]
 
 
-def room_metrics(rooms: RoomRouterRunner) -> list[Metric]:
+def room_metrics(rooms: RoomRouterDriver) -> list[Metric]:
     if rooms.links is None:
         return []
     links, router = rooms.links, rooms.router

@@ -14,7 +14,7 @@ from typing import Final
 from palaver.node.event_delivery import start_event_delivery
 from palaver.node.reload import ReloadContext
 from palaver.node.wiring import TICK_SECONDS as TICK_SECONDS
-from palaver.node.wiring import NodeParts
+from palaver.node.wiring import NodeComponents
 from palaver.settings import Settings, Worker
 
 log = logging.getLogger(__name__)
@@ -41,7 +41,7 @@ class SignalingNode:
         `source` loads the settings for a `reload`. It is called in a thread and raises SettingsError. `worker` is set
         for one of several workers on a port. In this case, pass the result of `worker_settings` as settings.
         """
-        parts = self._parts = NodeParts(settings, source, worker)
+        parts = self._parts = NodeComponents(settings, source, worker)
         self.name = parts.name
         self.plane, self.media = parts.plane, parts.media
         self.gateway, self.side_port = parts.gateway, parts.side_port

@@ -25,7 +25,7 @@ from palaver.settings.load import CREDENTIALS_VARIABLE, credentials
 from palaver.signaling.plane import SignalingPlane
 
 if TYPE_CHECKING:
-    from palaver.http import SidePort
+    from palaver.http import SidePortHttpServer
 
 log = logging.getLogger(__name__)
 
@@ -47,7 +47,7 @@ class SettingsReloader:
         source: Callable[[], Settings] | None,
         plane: SignalingPlane,
         gateway: ClientGateway,
-        side_port: SidePort,
+        side_port: SidePortHttpServer,
         key_sets: KeySets,
         cluster: Membership | None,
         health: HealthReport,

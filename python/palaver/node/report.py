@@ -9,20 +9,20 @@ from typing import Any, Final
 
 import msgspec
 
-from palaver.admin import Attention, NodeReport, NodeView
+from palaver.admin import HealthIssueView, NodeSetupReport, NodeView
 from palaver.cluster import ClusterMember, Vitals
 from palaver.gateway import ClientGateway
 from palaver.node.health import HealthReport
 from palaver.node.membership import Membership
 from palaver.node.page_config import gateway_url
-from palaver.observe import LoopLag, SpanExport
+from palaver.observe import BackgroundSpanExporter, LoopLag
 from palaver.settings import Settings, remarks
 from palaver.settings.addresses import redacted_source, redacted_url
 from palaver.settings.describe import all_settings
 from palaver.settings.nats import redacted_servers
 from palaver.signaling.media import ice_servers
 from palaver.version import VERSION
-from palaver.webhooks import Webhooks
+from palaver.webhooks import WebhookService
 from palaver.webhooks.join_authorizer import JoinAuthorizer
 
 OPERATOR: Final = "palaver-operator"
@@ -41,10 +41,10 @@ def node_report(
     cluster: Membership | None,
     health: HealthReport,
     failing: dict[str, str],
-) -> NodeReport:
+) -> NodeSetupReport:
     """Return the report of a started node. `failing` is the result of `failing_services`."""
     member = cluster if isinstance(cluster, ClusterMember) and cluster.is_member else None
-    return NodeReport(
+    return NodeSetupReport(
         pid=os.getpid(),
         gateway=gateway_url(settings.gateway, gateway.address),
         gossip=member.address if member else "",
@@ -60,11 +60,15 @@ def node_report(
     )
 
 
-def _health_issues(health: HealthReport) -> list[Attention]:
-    return [Attention(issue.kind, issue.message, since, issue.may_wait) for issue, since in health.current_issues()]
+def _health_issues(health: HealthReport) -> list[HealthIssueView]:
+    return [
+        HealthIssueView(issue.kind, issue.message, since, issue.may_wait) for issue, since in health.current_issues()
+    ]
 
 
-def failing_services(webhooks: Webhooks | None, authorizer: JoinAuthorizer, spans: SpanExport | None) -> dict[str, str]:
+def failing_services(
+    webhooks: WebhookService | None, authorizer: JoinAuthorizer, spans: BackgroundSpanExporter | None
+) -> dict[str, str]:
     """Return the reasons why external services fail, by the setting that names the service."""
     reasons = {
         "events.nats": webhooks and webhooks.nats_waiting_reason,
@@ -98,7 +102,7 @@ def node_view(
         load=vitals.load,
         lag_ms=round(lag.seconds * 1000, 1),
         draining=vitals.draining,
-        attention=[*_health_issues(health), *(Attention("remark", remark) for remark in remarks(settings))],
+        attention=[*_health_issues(health), *(HealthIssueView("remark", remark) for remark in remarks(settings))],
     )
 
 

@@ -17,14 +17,14 @@ from typing import TYPE_CHECKING, Any, Final, cast
 
 from palaver.admin import NodeApi
 from palaver.cluster import Vitals
-from palaver.doors import Doors
+from palaver.doors import ProtocolAdapters
 from palaver.gateway import ClientGateway
-from palaver.http import KeySets, SidePort
-from palaver.ledger import MemoryLedger, SqliteLedger
+from palaver.http import KeySets, SidePortHttpServer
+from palaver.ledger import MemoryBanStorage, SqliteBanStorage
 from palaver.node import health_checks, metrics
 from palaver.node.admin import create_admin
 from palaver.node.agents import AgentDispatcher
-from palaver.node.cluster_rooms import RoomRouterRunner
+from palaver.node.cluster_rooms import RoomRouterDriver
 from palaver.node.drain import NodeDrain
 from palaver.node.event_delivery import create_webhooks
 from palaver.node.expiry import CredentialExpiry, find_expiries
@@ -36,11 +36,11 @@ from palaver.node.reload import SettingsReloader
 from palaver.node.report import failing_services, node_report, node_view, node_vitals
 from palaver.node.state_lock import StateLock
 from palaver.node.worker_handoff import WorkerHandoff
-from palaver.observe import LoopLag, MetricsExporter, MetricSource, SpanExport
+from palaver.observe import BackgroundSpanExporter, LoopLag, MetricsExporter, MetricSource
 from palaver.rooms.session_manager import RandomBytePool
 from palaver.settings import LiveSettings, Settings, Worker, rulings_file
-from palaver.sharing.router import RoomRouterFacade
-from palaver.signaling.media import T, TimeoutAwaiter
+from palaver.sharing.router import DeferredRoomRouter
+from palaver.signaling.media import T, WaitWithTimeout
 from palaver.signaling.plane import SignalingPlane
 from palaver.signaling.ports import MediaEventListener, MediaNode
 from palaver.signaling.tokens import mint_for_room
@@ -98,7 +98,7 @@ class SingleNodeRoomDirectory:
 class ClusterRoomDirectory(SingleNodeRoomDirectory):
     """RoomDirectory of a node in a cluster. The router determines the owner of a room."""
 
-    def __init__(self, node: str, wall: Callable[[], float], forwarding: RoomRouterFacade) -> None:
+    def __init__(self, node: str, wall: Callable[[], float], forwarding: DeferredRoomRouter) -> None:
         super().__init__(node, wall)
         self._forwarding = forwarding
 
@@ -136,7 +136,7 @@ class MediaRequestTasks:
         task.add_done_callback(self._done)
 
     @staticmethod
-    def within(seconds: Callable[[], float]) -> TimeoutAwaiter:
+    def within(seconds: Callable[[], float]) -> WaitWithTimeout:
         """Return a function that awaits an answer of a media node and raises TimeoutError after `seconds()`."""
 
         async def within(answer: Awaitable[T]) -> T:
@@ -157,7 +157,7 @@ class MediaRequestTasks:
             log.error("a media request failed", exc_info=task.exception())
 
 
-class NodeParts:
+class NodeComponents:
     """Parts of a node that SignalingNode starts, runs and closes."""
 
     def __init__(self, settings: Settings, source: Callable[[], Settings] | None, worker: Worker | None) -> None:
@@ -173,8 +173,8 @@ class NodeParts:
         lock = self.lock = StateLock.of(Path(state_dir)) if state_dir else None
         if lock is not None:
             lock.acquire()
-        ledger = self.ledger = SqliteLedger(rulings_file(settings, worker)) if state_dir else MemoryLedger()
-        spans = self.spans = SpanExport(settings.tracing, name) if settings.tracing.endpoint else None
+        ledger = self.ledger = SqliteBanStorage(rulings_file(settings, worker)) if state_dir else MemoryBanStorage()
+        spans = self.spans = BackgroundSpanExporter(settings.tracing, name) if settings.tracing.endpoint else None
         webhooks = self.webhooks = create_webhooks(live, name, worker)
         join_authorizer = self.join_authorizer = JoinAuthorizer(lambda: live.auth)
 
@@ -197,12 +197,12 @@ class NodeParts:
 
             return media_node(with_free_port(settings), name, events)
 
-        rooms: RoomRouterRunner | None = None
+        rooms: RoomRouterDriver | None = None
         media_nodes: dict[str, MediaNode] = {}
         directory = SingleNodeRoomDirectory(name, time.time)
         if settings.cluster.enabled:
             handoff = WorkerHandoff(worker, settings.gateway) if worker and worker.inboxes else None
-            rooms = RoomRouterRunner(create_engine, handoff, settings.cluster.weight)
+            rooms = RoomRouterDriver(create_engine, handoff, settings.cluster.weight)
             media_nodes = rooms.media_nodes
             directory = ClusterRoomDirectory(name, time.time, rooms.forwarding)
         plane = self.plane = SignalingPlane(
@@ -242,7 +242,7 @@ class NodeParts:
             may_read=None if rooms is None else rooms.forwarding.may_read,
             may_write=None if rooms is None else rooms.forwarding.may_write,
         )
-        doors = self.doors = Doors(
+        doors = self.doors = ProtocolAdapters(
             settings.doors,
             gateway,
             plane,
@@ -335,7 +335,7 @@ class NodeParts:
             "attention": lambda: [*health.metrics(), metrics.certificate_expiries(expiries())],
             **metrics.optional_sources(spans=spans, cluster=cluster, rooms=rooms, webhooks=webhooks),
         }
-        side_port = self.side_port = SidePort(
+        side_port = self.side_port = SidePortHttpServer(
             settings=settings.http,
             ready=health.why_not_ready,
             exporter=MetricsExporter(metric_sources),

@@ -10,7 +10,7 @@ RESOLUTION: Final = 100
 """Step to which the idle fraction is rounded, in thousandths. Smaller changes are not worth announcing to other nodes."""
 
 
-class IdleCpu:
+class IdleCpuMeter:
     """Meter of how much of one CPU core this process leaves unused. Starts at the first read of `share`, after the startup."""
 
     def __init__(self) -> None:

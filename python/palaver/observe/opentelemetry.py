@@ -1,6 +1,6 @@
 """Export of one span per request to an OpenTelemetry collector. Requires the extra `palaver-rtc[otel]`.
 
-OpenTelemetry is only imported when a SpanExport is created.
+OpenTelemetry is only imported when a BackgroundSpanExporter is created.
 """
 
 from __future__ import annotations
@@ -56,7 +56,7 @@ def require_library() -> None:
         ) from error
 
 
-class SpanExport:
+class BackgroundSpanExporter:
     """Exporter that creates spans and sends them in its own thread, without blocking the event loop. Call `close` at the end.
 
     At most `settings.queue_spans` spans are queued; further ones are lost. Raises StartError if the extra is not installed.

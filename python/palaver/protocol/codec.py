@@ -20,16 +20,16 @@ from typing import Any, Final, TypeVar
 import msgspec
 from msgspec import Raw, Struct
 
-from palaver.native import json_shape, mend_text
+from palaver.native import json_shape, replace_lone_surrogates
 from palaver.protocol.errors import ProtocolError
 from palaver.protocol.events import Event
 from palaver.protocol.request import (
     AnyRequest,
+    BigIntIdEnvelope,
     Envelope,
     InvalidRequestId,
-    RefusedRequest,
     Request,
-    UnboundedIdEnvelope,
+    UndecodableRequest,
     is_id,
 )
 from palaver.protocol.text import find_invalid_text, is_clean, normalize_fields
@@ -206,9 +206,9 @@ class Codec(ABC):
             return None
         return request if skip_text_check or is_clean(request.params) else None
 
-    def requests(self, message: bytes) -> tuple[list[Envelope | RefusedRequest], bool]:
+    def requests(self, message: bytes) -> tuple[list[Envelope | UndecodableRequest], bool]:
         """Split a message into requests, and return whether it is a batch (JSON-RPC 2.0 § 6)."""
-        message = mend_text(message, self._is_msgpack)
+        message = replace_lone_surrogates(message, self._is_msgpack)
         may_be_deep = self._may_nest_deeper(message, MAX_NESTING)
         if not self._is_batch(message):
             envelope = self._envelope_within_depth(message, MAX_NESTING) if may_be_deep else self._envelope(message)
@@ -216,10 +216,10 @@ class Codec(ABC):
         try:
             parts: list[Raw] = self._decode(message, list[Raw])
         except (msgspec.DecodeError, UnicodeDecodeError, RecursionError) as error:
-            return [RefusedRequest(None, _decode_error(error))], False
+            return [UndecodableRequest(None, _decode_error(error))], False
         if not 1 <= len(parts) <= MAX_BATCH:
             rule = f"a batch holds 1 to {MAX_BATCH} requests, this one {len(parts)}"
-            return [RefusedRequest(None, ProtocolError("invalid_request", rule))], False
+            return [UndecodableRequest(None, ProtocolError("invalid_request", rule))], False
         if may_be_deep:
             return [self._envelope_within_depth(bytes(part), MAX_NESTING - 1) for part in parts], True
         return [self._envelope(bytes(part)) for part in parts], True
@@ -240,7 +240,7 @@ class Codec(ABC):
 
     def decode_object(self, data: bytes, kind: type[P]) -> P:
         """Decode and validate data from another source than a client request, with the rules and errors of `decode_params`."""
-        return self.decode_params(Raw(mend_text(data, self._is_msgpack)), kind)
+        return self.decode_params(Raw(replace_lone_surrogates(data, self._is_msgpack)), kind)
 
     def reply(self, request: int | str, result: Any) -> bytes:
         return self._encode(_Reply("2.0", request, result))
@@ -252,7 +252,7 @@ class Codec(ABC):
         """Return an encoded request with its W3C `traceparent` field replaced. Batches are returned unchanged."""
         if self._is_batch(message):
             return message
-        fields: dict[str, Any] = self._decode(mend_text(message, self._is_msgpack), dict[str, Raw])
+        fields: dict[str, Any] = self._decode(replace_lone_surrogates(message, self._is_msgpack), dict[str, Raw])
         return self._encode(fields | {"traceparent": traceparent})
 
     @abstractmethod
@@ -289,31 +289,31 @@ class Codec(ABC):
     def event(self, method: str, epoch: int, seq: int, prev: int, body: bytes) -> bytes:
         """Return a JSON-RPC notification made of one recipient's sequence numbers and the event's pre-encoded `body`."""
 
-    def _envelope_within_depth(self, message: bytes, levels: int) -> Envelope | RefusedRequest:
+    def _envelope_within_depth(self, message: bytes, levels: int) -> Envelope | UndecodableRequest:
         """Decode the JSON-RPC envelope of a message, or return a refusal if the message is nested deeper than `levels`."""
         envelope = self._envelope(message)
-        if isinstance(envelope, RefusedRequest) or not self._nests_deeper(message, levels):
+        if isinstance(envelope, UndecodableRequest) or not self._nests_deeper(message, levels):
             return envelope
         rule = f"a message nests at most {MAX_NESTING} levels deep"
         if self._nests_deeper(bytes(envelope.params) or self._null, levels - 1):
-            return RefusedRequest(envelope.id, ProtocolError("invalid_params", rule, path="$"))
-        return RefusedRequest(envelope.id, ProtocolError("invalid_request", rule))
+            return UndecodableRequest(envelope.id, ProtocolError("invalid_params", rule, path="$"))
+        return UndecodableRequest(envelope.id, ProtocolError("invalid_request", rule))
 
-    def _envelope(self, message: bytes) -> Envelope | RefusedRequest:
+    def _envelope(self, message: bytes) -> Envelope | UndecodableRequest:
         try:
             return self._decode_envelope(message)
         except msgspec.ValidationError as error:
             text, path = split_path(str(error))
             if path == "$.id" and (wide := self._envelope_with_large_id(message)) is not None:
                 return wide
-            return RefusedRequest(self._id_of(message), ProtocolError("invalid_request", text, path=path))
+            return UndecodableRequest(self._id_of(message), ProtocolError("invalid_request", text, path=path))
         except (msgspec.DecodeError, UnicodeDecodeError, RecursionError) as error:
-            return RefusedRequest(None, _decode_error(error))
+            return UndecodableRequest(None, _decode_error(error))
 
     def _envelope_with_large_id(self, message: bytes) -> Envelope | None:
         """Decode an envelope whose id needs all 64 bits, which msgspec cannot validate. Return None if the id is invalid."""
         try:
-            envelope: Envelope = self._decode(message, UnboundedIdEnvelope)
+            envelope: Envelope = self._decode(message, BigIntIdEnvelope)
         # ValueError: an integer with more digits than Python converts.
         except (msgspec.DecodeError, RecursionError, ValueError):
             return None

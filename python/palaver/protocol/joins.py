@@ -9,7 +9,7 @@ from msgspec import Meta
 from palaver.protocol.types import Attributes, Label, Params, Result, Role, Source, Text
 
 
-class JoinQuestion(Result):
+class JoinAuthorizationRequest(Result):
     """Request in which a node asks the application's server to authorize a join."""
 
     id: Annotated[str, Meta(description="Id of the request, unchanged when the node retries.")]
@@ -36,7 +36,7 @@ class JoinGrants(Params, forbid_unknown_fields=True):
     room_list: bool | None = None
 
 
-class JoinReply(Params, forbid_unknown_fields=True):
+class JoinAuthorizationResponse(Params, forbid_unknown_fields=True):
     """Decision of the application's server about a join. Omitted fields keep the values from the token or the join request.
 
     Unknown fields make the reply invalid, because a misspelt one could have been meant to remove a right.

@@ -14,7 +14,7 @@ MAX_ID: Final = 2**64 - 1
 """Largest numeric request id, which both JSON and MessagePack can represent. Clients in JavaScript are limited to 2**53."""
 MAX_ID_LENGTH: Final = 64
 Id = Annotated[int, Meta(ge=0, le=2**63 - 1)] | Annotated[str, Meta(max_length=MAX_ID_LENGTH)]
-"""JSON-RPC request id. msgspec only checks bounds of up to 63 bits, so larger ids are decoded as UnboundedIdEnvelope."""
+"""JSON-RPC request id. msgspec only checks bounds of up to 63 bits, so larger ids are decoded as BigIntIdEnvelope."""
 TraceParent = Annotated[str, Meta(max_length=64)]
 
 
@@ -67,7 +67,7 @@ def is_id(id: int | str | UnsetType) -> bool:
     return isinstance(id, str) and len(id) <= MAX_ID_LENGTH
 
 
-class UnboundedIdEnvelope(Envelope, frozen=True):
+class BigIntIdEnvelope(Envelope, frozen=True):
     """JSON-RPC envelope whose id has no bounds, for ids above 63 bits. `is_id` validates the id afterwards."""
 
     id: int | str | UnsetType = UNSET
@@ -79,7 +79,7 @@ class InvalidRequestId(Struct):
     id: int | str | UnsetType = UNSET
 
 
-class RefusedRequest(Struct):
+class UndecodableRequest(Struct):
     """Request that could not be decoded, with the error for the reply.
 
     `id` is None if it could not be read, and UNSET for a notification, which gets no reply.

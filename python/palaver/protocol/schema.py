@@ -11,9 +11,9 @@ from palaver.protocol.close_codes import CloseCode
 from palaver.protocol.errors import REASONS
 from palaver.protocol.events import Event
 from palaver.protocol.methods.table import METHODS
+from palaver.protocol.schema_names import REFERENCE, with_published_names
 
 OPENRPC: Final = "1.3.2"
-_REF: Final = "#/components/schemas/{name}"
 
 
 def events() -> dict[str, type[Event]]:
@@ -22,10 +22,14 @@ def events() -> dict[str, type[Event]]:
 
 def openrpc(version: str) -> dict[str, Any]:
     """Return the OpenRPC document. It lists events as `x-events`, errors as `x-errors` and close codes as `x-closeCodes`."""
+    return dict(with_published_names(openrpc_with_class_names(version)))
+
+
+def openrpc_with_class_names(version: str) -> dict[str, Any]:
     event_types = events()
     structs = {struct for method in METHODS.values() for struct in (method.params, *_alternatives(method.result))}
     ordered = sorted(structs, key=lambda struct: struct.__name__)
-    _, components = msgspec.json.schema_components([*ordered, *event_types.values()], ref_template=_REF)
+    _, components = msgspec.json.schema_components([*ordered, *event_types.values()], ref_template=REFERENCE)
     components = to_ecma_pattern(components)
     return {
         "openrpc": OPENRPC,
@@ -58,7 +62,7 @@ def _alternatives(result: Any) -> tuple[Any, ...]:
 
 
 def _reference(struct: Any) -> dict[str, Any]:
-    return {"$ref": _REF.format(name=struct.__name__)}
+    return {"$ref": REFERENCE.format(name=struct.__name__)}
 
 
 def _result(result: Any) -> dict[str, Any]:

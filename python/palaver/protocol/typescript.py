@@ -9,7 +9,8 @@ from typing import Any
 import msgspec
 
 from palaver.protocol.methods.table import METHODS
-from palaver.protocol.schema import openrpc, to_ecma_pattern
+from palaver.protocol.schema import openrpc_with_class_names, to_ecma_pattern
+from palaver.protocol.schema_names import PUBLISHED_NAMES, REFERENCE
 
 Schema = dict[str, Any]
 
@@ -35,9 +36,11 @@ def declarations(*others: type[msgspec.Struct]) -> str:
 
     `others` are further Structs to declare, such as the bodies of webhooks.
     """
-    document = openrpc("")
-    _, other_schemas = msgspec.json.schema_components(others, ref_template="#/components/schemas/{name}")
+    document = openrpc_with_class_names("")
+    _, other_schemas = msgspec.json.schema_components(others, ref_template=REFERENCE)
     structs = document["components"]["schemas"] | to_ecma_pattern(other_schemas)
+    for name in structs.keys() & PUBLISHED_NAMES.keys():
+        structs[PUBLISHED_NAMES[name]] = structs[name] | {"description": f"@deprecated Use `{name}`."}
     return "\n".join(
         [
             _HEAD,

@@ -96,7 +96,7 @@ class WebhookMute(Result):
     all_except: Annotated[list[str], Meta(description="Identities excluded from a mute of everybody.")] = []
 
 
-class WebhookRuling(Result):
+class WebhookBanOrRevocation(Result):
     """Ban of a participant, or revocation of their tokens."""
 
     id: str
@@ -147,6 +147,6 @@ class WebhookEvent(Result):
     changes: Annotated[int, Meta(description="Number of changes that this `participant_updated` summarizes.")] = 1
     lock: WebhookLock | None = None
     mute: WebhookMute | None = None
-    ruling: WebhookRuling | None = None
+    ruling: WebhookBanOrRevocation | None = None
     message: WebhookMessage | None = None
     invitation: WebhookInvitation | None = None

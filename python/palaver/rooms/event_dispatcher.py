@@ -8,7 +8,7 @@ from typing import TYPE_CHECKING, Final
 
 import msgspec
 
-from palaver.native import tell_all
+from palaver.native import broadcast_event
 from palaver.protocol.codec import JSON, Codec
 from palaver.protocol.events import Event, LossyMessage, Message, ProducerClosed
 from palaver.rooms.fault_injection import FaultInjector
@@ -192,7 +192,7 @@ class EventDispatcher:
         else:
             excluded = None if entry.but is None else self._sessions.get(entry.but)
             recipients = self._recipients(entry)
-            tell_all(
+            broadcast_event(
                 self._send_lossy(entry, recipients) if entry.kind is LossyMessage else recipients,
                 excluded,
                 entry.seq,

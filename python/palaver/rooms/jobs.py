@@ -9,7 +9,7 @@ import msgspec
 from msgspec import Struct
 
 from palaver.protocol.events import Message
-from palaver.protocol.methods.agent import OfferStatus
+from palaver.protocol.methods.agent import JobOfferStatus
 
 if TYPE_CHECKING:
     from palaver.rooms.participant import Participant
@@ -86,7 +86,7 @@ class AgentHeartbeat(Struct):
     """Number of additional jobs that the agent worker can accept."""
     offered: int = 0
     """Number of jobs offered to the agent worker since this report arrived. Counts against `free` until the next report."""
-    offers: dict[str, OfferStatus] = {}
+    offers: dict[str, JobOfferStatus] = {}
     """Progress of accepted job offers whose agent has not joined its room, by job id."""
 
 
@@ -180,7 +180,7 @@ def list_live_workers(registry: Room, now: float) -> list[tuple[Participant, Age
     ]
 
 
-def find_offer_status(registry: Room, now: float, job: str, void_number: int) -> OfferStatus | None:
+def find_offer_status(registry: Room, now: float, job: str, void_number: int) -> JobOfferStatus | None:
     """Return how far an agent worker has got with starting the agent for a job that it accepted, or None if none reports it.
 
     `registry` is the room that the workers join to receive job offers. Offers numbered `void_number` or lower belong to earlier

@@ -8,15 +8,15 @@ from typing import Final, Literal
 from msgspec import Struct
 
 from palaver.protocol.methods.producer import ProducerInfo
-from palaver.protocol.methods.session import PeerInfo, RoomHead
+from palaver.protocol.methods.session import PeerInfo, RoomProperties
 from palaver.protocol.webhooks import (
     EventName,
     WebhookActor,
+    WebhookBanOrRevocation,
     WebhookInvitation,
     WebhookLock,
     WebhookMessage,
     WebhookMute,
-    WebhookRuling,
 )
 
 
@@ -80,11 +80,11 @@ ObservedEventName = EventName | Literal["moved_here", "moved_away"]
 """Names of webhook events, and of two internal events for a room that has moved to or from this node."""
 
 
-EventDetails = RoomHead | WebhookLock | WebhookMute | WebhookRuling | WebhookMessage | WebhookInvitation
+EventDetails = RoomProperties | WebhookLock | WebhookMute | WebhookBanOrRevocation | WebhookMessage | WebhookInvitation
 """Payload of a webhook event beyond its participant and track, such as the new lock or the ban."""
 
 
-class ObservedEvent(Struct, frozen=True):
+class RoomChangeEvent(Struct, frozen=True):
     """Change in a room, as reported to webhooks and the event stream."""
 
     event: ObservedEventName
@@ -106,5 +106,5 @@ class ObservedEvent(Struct, frozen=True):
     """Whether the event, such as a ban, concerns a room that need not be open. An empty room name means all rooms."""
 
 
-Observer = Callable[[ObservedEvent], None]
+Observer = Callable[[RoomChangeEvent], None]
 """Callback that receives the webhook events of all rooms, in order. Runs in the middle of a change, so it must not raise."""

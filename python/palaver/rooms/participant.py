@@ -14,7 +14,7 @@ from msgspec import Struct, field
 
 from palaver.protocol.events import Event, ProducerClosed
 from palaver.protocol.methods.consumer import CreateConsumerResult
-from palaver.protocol.methods.producer import CreateProducerResult, PauseBits, ProducerInfo
+from palaver.protocol.methods.producer import CreateProducerResult, ProducerInfo, ProducerPauseFlags
 from palaver.protocol.methods.session import PeerInfo
 from palaver.protocol.methods.transport import SdpOfferResult
 from palaver.protocol.types import Candidate, Encoding, Kind, Params, Resolution, Role, Source, layer_sizes
@@ -94,7 +94,7 @@ MAX_LAYER: Final = 7
 """Highest spatial layer: a producer has at most eight encodings."""
 
 
-class TransportHandle(Struct, frozen=True):
+class SfuTransportId(Struct, frozen=True):
     """Identifier of one WebRTC transport at a media node."""
 
     node: str
@@ -104,7 +104,7 @@ class TransportHandle(Struct, frozen=True):
     transport: str
 
 
-class SfuControl(Protocol):
+class SfuCommands(Protocol):
     """Control interface of the SFU, as a room uses it. The methods only queue a command, and ignore unknown ids."""
 
     def pause_producer(self, room: str, producer: str, paused: bool) -> None: ...
@@ -121,16 +121,16 @@ class SfuControl(Protocol):
 
     def close_consumer(self, room: str, consumer: str) -> None: ...
 
-    def close_transport(self, handle: TransportHandle) -> None: ...
+    def close_transport(self, handle: SfuTransportId) -> None: ...
 
     def send_data(
         self,
         room: str,
-        to: Sequence[TransportHandle],
+        to: Sequence[SfuTransportId],
         label: str,
         data: bytes,
         is_text: bool,
-        sender: TransportHandle | None = None,
+        sender: SfuTransportId | None = None,
     ) -> None:
         """Send a message to all of these transports that have a data channel with this label.
 
@@ -208,8 +208,8 @@ class Producer(Struct, eq=False):
         return f"{self.peer}/{'screen' if self.source in ('screen', 'screenAudio') else 'camera'}"
 
     @property
-    def pause_bits(self) -> PauseBits:
-        return PauseBits(self.paused_by_self, self.paused_by_moderator)
+    def pause_bits(self) -> ProducerPauseFlags:
+        return ProducerPauseFlags(self.paused_by_self, self.paused_by_moderator)
 
     @property
     def info(self) -> ProducerInfo:

@@ -14,7 +14,7 @@ from palaver.protocol.events import Event, Message
 from palaver.protocol.methods.consumer import CreateConsumerResult
 from palaver.protocol.methods.conversation import SendMessageResult
 from palaver.protocol.methods.producer import ChangeEncodingResult, CreateProducerResult
-from palaver.protocol.methods.room_admin import KickUserResult, VersionResult
+from palaver.protocol.methods.room_admin import KickUserResult, RoomVersionResult
 from palaver.protocol.types import CallKind, Encoding, Kind, Role, Source
 from palaver.rooms.event_dispatcher import RetainedMessages
 from palaver.rooms.jobs import Job
@@ -159,7 +159,7 @@ class ParticipantRecord(Record, frozen=True):
     consumers: list[ConsumerRecord]
     sent_messages: dict[str, int] = {}
     kicks: dict[str, KickUserResult] = {}
-    changed: dict[str, VersionResult] = {}
+    changed: dict[str, RoomVersionResult] = {}
     unreported_changes: int = 0
     encodings: dict[str, ChangeEncodingResult] = {}
 
@@ -286,7 +286,7 @@ def participant_record(participant: Participant) -> ParticipantRecord:
         participant,
         sent_messages={id: reply.at for id, reply in cache.replies(SendMessageResult).items()},
         kicks=cache.replies(KickUserResult),
-        changed=cache.replies(VersionResult),
+        changed=cache.replies(RoomVersionResult),
         encodings=cache.replies(ChangeEncodingResult),
         session=record_of(SessionRecord, participant.session),
         transports=[

@@ -15,7 +15,7 @@ from palaver.protocol.errors import ProtocolError
 from palaver.protocol.methods.conversation import SendMessageResult
 from palaver.protocol.methods.lease import Lease
 from palaver.protocol.methods.room_admin import MAX_ADMITTED, LockRoom
-from palaver.protocol.methods.session import PeerInfo, RoomHead
+from palaver.protocol.methods.session import PeerInfo, RoomProperties
 from palaver.protocol.types import CallKind, Role
 from palaver.protocol.webhooks import WebhookActor, WebhookLock
 from palaver.rooms.event_dispatcher import EventDispatcher, MessageListener, RoomChat
@@ -25,10 +25,10 @@ from palaver.rooms.observer import (
     EXTERNAL_ACTOR,
     OPERATOR,
     EventDetails,
-    ObservedEvent,
     ObservedEventName,
     Observer,
     RemovalCause,
+    RoomChangeEvent,
     RoomIncarnation,
     UndeliveredEvents,
 )
@@ -412,8 +412,8 @@ class Room:
         self.timers.clear()
 
     @property
-    def head(self) -> RoomHead:
-        return RoomHead(
+    def head(self) -> RoomProperties:
+        return RoomProperties(
             self.id,
             self.log.epoch,
             self.lock is not None,
@@ -472,7 +472,7 @@ class Room:
         # The successor continues the numbering of events from this record.
         self.mark_changed(participant.peer if participant else "")
         self._observer(
-            ObservedEvent(
+            RoomChangeEvent(
                 event,
                 self.id,
                 self.log.epoch,

@@ -15,8 +15,8 @@ from palaver.rooms.participant import (
     Participant,
     Producer,
     ProducerRegistry,
-    SfuControl,
-    TransportHandle,
+    SfuCommands,
+    SfuTransportId,
     WebRtcTransport,
 )
 from palaver.rooms.session import LogEntry, SignalingSession
@@ -33,20 +33,20 @@ class RoomMedia:
         self._room = room
         self._timers = timers
         self.producers = ProducerRegistry()
-        self.commands: SfuControl | None = None
+        self.commands: SfuCommands | None = None
         self.media_node = ""
         self.media_at = ""
         """Cluster-wide id of the media node (SFU) that serves the room; empty until one is assigned."""
-        self._data_channels: dict[str, dict[str, TransportHandle]] = {}
+        self._data_channels: dict[str, dict[str, SfuTransportId]] = {}
         """Transports with an open data channel, by label and peer id."""
 
     # --- data channels ---
 
-    def data_channels(self, label: str) -> Mapping[str, TransportHandle]:
+    def data_channels(self, label: str) -> Mapping[str, SfuTransportId]:
         """Return the transports with an open data channel of this label, by peer id."""
         return self._data_channels.get(label, {})
 
-    def set_data_channel(self, handle: TransportHandle, label: str, is_open: bool) -> None:
+    def set_data_channel(self, handle: SfuTransportId, label: str, is_open: bool) -> None:
         """Record that a participant has opened or closed a data channel. Only their newest channel with each label is used."""
         if is_open and handle.peer in self._room.participants:
             self._data_channels.setdefault(label, {})[handle.peer] = handle
@@ -123,8 +123,8 @@ class RoomMedia:
         if self.commands is not None:
             self.commands.close_transport(self.handle(participant, transport.id))
 
-    def handle(self, participant: Participant, transport: str) -> TransportHandle:
-        return TransportHandle(self.media_node, self._room.id, participant.peer, transport)
+    def handle(self, participant: Participant, transport: str) -> SfuTransportId:
+        return SfuTransportId(self.media_node, self._room.id, participant.peer, transport)
 
     def announce_transport_state(self, peer: str, transport: WebRtcTransport) -> None:
         self._room.notify(events.TransportState(transport.id, transport.state), to=peer)

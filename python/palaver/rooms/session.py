@@ -8,7 +8,7 @@ from typing import TYPE_CHECKING, Final, Literal, Protocol
 
 from msgspec import Struct
 
-from palaver.native import Listener, LogTail
+from palaver.native import EventLogTail, RoomEventListener
 from palaver.protocol.close_codes import CloseCode
 from palaver.protocol.codec import JSON, MSGPACK, Codec, codec_of
 from palaver.protocol.events import (
@@ -91,7 +91,7 @@ class LogEntry(Struct, eq=False, gc=False):
         self.shared = None
 
 
-class RoomLog(LogTail):
+class RoomLog(EventLogTail):
     """Event log of a room, from which resuming clients get missed events. Limited by number of events and total size."""
 
     __slots__ = ("old",)
@@ -168,7 +168,7 @@ class MessageSink(Protocol):
     def close(self, code: int, reason: str = "") -> None: ...
 
 
-class SignalingSession(Listener):
+class SignalingSession(RoomEventListener):
     """State of one client, with the position of the client in the room's event log.
 
     `last_seq` is the number of the last event that was sent. The next event contains it as `prev`, so that the client detects

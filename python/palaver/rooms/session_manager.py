@@ -18,7 +18,7 @@ from palaver.protocol.types import LIVEKIT_METADATA, CallKind, Role
 from palaver.rooms.event_dispatcher import EventDispatcher, MessageListener
 from palaver.rooms.fault_injection import FaultInjector
 from palaver.rooms.jobs import MAX_JOBS, REGISTRY, ROOM_AGENT, Job, has_callers, keep_messages
-from palaver.rooms.observer import ObservedEvent, Observer, RemovalCause
+from palaver.rooms.observer import Observer, RemovalCause, RoomChangeEvent
 from palaver.rooms.participant import Participant
 from palaver.rooms.rights import AgentDispatchClaim, ClaimOverrides, Claims, RoomConfigClaim
 from palaver.rooms.room import (
@@ -674,7 +674,7 @@ class SessionManager:
         if expiry is not None:
             self.set_timer(room, "speakers", expiry)
 
-    def observe(self, event: ObservedEvent) -> None:
+    def observe(self, event: RoomChangeEvent) -> None:
         """Report a webhook event that belongs to no open room, such as a ban from all rooms."""
         if self._observer is not None:
             self._observer(event)

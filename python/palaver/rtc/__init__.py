@@ -7,7 +7,7 @@ tens of megabytes, so import it only where a peer connection is needed.
 from palaver.rtc.addresses import addresses_with_loopback
 from palaver.rtc.connection import (
     CODECS,
-    AnyCandidate,
+    IceCandidateLike,
     IceServer,
     add_candidates,
     apply_description,
@@ -16,8 +16,8 @@ from palaver.rtc.connection import (
     reaches_peer,
 )
 from palaver.rtc.fanout import FanOut, SenderTrack
-from palaver.rtc.timeline import Timeline
-from palaver.sdp.agreement import EngineSection, NegotiatedSections
+from palaver.rtc.timeline import MediaTimeline
+from palaver.sdp.agreement import MediaEngineSection, NegotiatedSections
 from palaver.sdp.answer import complete_answer, reject_all
 from palaver.sdp.codecs import Codec
 from palaver.sdp.description import Description, SdpError, Section
@@ -25,19 +25,19 @@ from palaver.sdp.offer import NoUsableMedia, Offer
 
 __all__ = [
     "CODECS",
-    "AnyCandidate",
     "Codec",
     "Description",
-    "EngineSection",
     "FanOut",
+    "IceCandidateLike",
     "IceServer",
+    "MediaEngineSection",
+    "MediaTimeline",
     "NegotiatedSections",
     "NoUsableMedia",
     "Offer",
     "SdpError",
     "Section",
     "SenderTrack",
-    "Timeline",
     "add_candidates",
     "addresses_with_loopback",
     "apply_description",

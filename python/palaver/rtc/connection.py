@@ -37,7 +37,7 @@ MAX_CANDIDATE_BYTES = 1024
 """Maximum length of a candidate, in bytes. RFC 8839 § 5.1 has no limit; actual candidates are below 300 bytes."""
 
 
-class AnyCandidate(Protocol):
+class IceCandidateLike(Protocol):
     """Object with the fields of RTCIceCandidateInit."""
 
     @property
@@ -67,7 +67,7 @@ def parse_candidate(text: str) -> RTCIceCandidate | None:
     return candidate
 
 
-def mline_of(candidate: AnyCandidate, mids: list[str]) -> int | None:
+def mline_of(candidate: IceCandidateLike, mids: list[str]) -> int | None:
     """Return the index of the media section that a trickled candidate belongs to, by its mid or, if unknown, by its index."""
     if candidate.sdpMid is not None and candidate.sdpMid in mids:
         return mids.index(candidate.sdpMid)
@@ -93,8 +93,8 @@ def watch_tasks(on_start: Callable[[Task], None]) -> Iterator[None]:
     """
     loop = asyncio.get_running_loop()
     factory = loop.get_task_factory()
-    if not isinstance(factory, _WatchingTaskFactory):
-        loop.set_task_factory(_WatchingTaskFactory(factory))
+    if not isinstance(factory, _ReportingTaskFactory):
+        loop.set_task_factory(_ReportingTaskFactory(factory))
     token = _watching.set((asyncio.current_task(), on_start))
     try:
         yield
@@ -102,7 +102,7 @@ def watch_tasks(on_start: Callable[[Task], None]) -> Iterator[None]:
         _watching.reset(token)
 
 
-class _WatchingTaskFactory:
+class _ReportingTaskFactory:
     """Task factory that reports new tasks to `watch_tasks`, and delegates their creation to the previous factory."""
 
     def __init__(self, inner: Any) -> None:
@@ -224,7 +224,7 @@ async def apply_description(pc: RTCPeerConnection, description: Description, kin
 
 
 async def add_candidates(
-    pc: RTCPeerConnection, candidates: Iterable[AnyCandidate], mids: Sequence[str], sections: Collection[int] = (0,)
+    pc: RTCPeerConnection, candidates: Iterable[IceCandidateLike], mids: Sequence[str], sections: Collection[int] = (0,)
 ) -> int:
     """Add trickled candidates to a connection with a remote description, and return the number of usable ones.
 

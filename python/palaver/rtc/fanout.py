@@ -17,7 +17,7 @@ from aiortc.mediastreams import MediaStreamError
 from av import VideoFrame
 from av.filter import Graph
 
-from palaver.rtc.timeline import VIDEO_BASE, Media, Timeline, TimelineConverter
+from palaver.rtc.timeline import VIDEO_BASE, FrameTimestampConverter, Media, MediaTimeline
 
 _CROP_TO_EVEN = "iw-mod(iw\\,2):ih-mod(ih\\,2):0:0"
 
@@ -115,7 +115,7 @@ class FanOut:
     def __init__(
         self,
         track: MediaStreamTrack,
-        timeline: Timeline,
+        timeline: MediaTimeline,
         *,
         remembers: bool = False,
         repeats: bool = False,
@@ -129,7 +129,7 @@ class FanOut:
         self.done = asyncio.Event()
         self._track = track
         self._downtracks: frozenset[SenderTrack] = frozenset()
-        self._converter = TimelineConverter(track.kind, timeline)
+        self._converter = FrameTimestampConverter(track.kind, timeline)
         self._copier = FrameCopier()
         self._remembers = remembers
         self._repeats = repeats

@@ -54,7 +54,7 @@ MAX_DRIFT_SECONDS = 1.0
 """Maximum distance of a frame's converted timestamp from the current time before the source is resynchronized, in seconds."""
 
 
-class Timeline:
+class MediaTimeline:
     """Common clock for the timestamps of all media of a node or client, in seconds since the clock was created."""
 
     def __init__(self, clock: Callable[[], float] = time.monotonic) -> None:
@@ -65,14 +65,14 @@ class Timeline:
         return self._clock() - self._start
 
 
-class TimelineConverter:
+class FrameTimestampConverter:
     """Converter that moves the frames of one source to a timeline and keeps their intervals.
 
     Audio is converted to 48 kHz 16-bit stereo, the only format that the Opus encoder accepts. A change of the format
     would break it.
     """
 
-    def __init__(self, kind: str, timeline: Timeline) -> None:
+    def __init__(self, kind: str, timeline: MediaTimeline) -> None:
         self._rate = AUDIO_RATE if kind == "audio" else VIDEO_RATE
         self._base = Fraction(1, self._rate)
         self._timeline = timeline
@@ -131,4 +131,4 @@ def _trimmed(frame: AudioFrame) -> AudioFrame:
     return trimmed
 
 
-__all__ = ["AudioFrame", "Media", "Timeline", "TimelineConverter", "VideoFrame"]
+__all__ = ["AudioFrame", "FrameTimestampConverter", "Media", "MediaTimeline", "VideoFrame"]

@@ -1,6 +1,6 @@
 """Parsing, checking and negotiation of SDP for clients and media engines. Does not import an engine."""
 
-from palaver.sdp.agreement import EngineSection, NegotiatedSections
+from palaver.sdp.agreement import MediaEngineSection, NegotiatedSections
 from palaver.sdp.answer import complete_answer, reject_all
 from palaver.sdp.codecs import Codec
 from palaver.sdp.description import Description, Section
@@ -10,7 +10,7 @@ from palaver.sdp.text import SdpError
 __all__ = [
     "Codec",
     "Description",
-    "EngineSection",
+    "MediaEngineSection",
     "NegotiatedSections",
     "NoUsableMedia",
     "Offer",

@@ -31,7 +31,7 @@ MAX_FORWARDED_LINES = 128
 """Maximum number of attribute lines per media section that are passed to the engine. Browsers write fewer than 50."""
 
 
-class EngineSection(Struct, frozen=True):
+class MediaEngineSection(Struct, frozen=True):
     mid: str
     kind: str
     is_live: bool = True
@@ -42,7 +42,7 @@ class NegotiatedSections(Struct, frozen=True):
 
     client_sections: tuple[tuple[str, str, bool], ...] = ()
     """Sections of the client: mid, kind, and whether the section was accepted."""
-    engine: tuple[EngineSection, ...] = ()
+    engine: tuple[MediaEngineSection, ...] = ()
     tag: str = ""
     """Mid of the BUNDLE-tagged section, which established the transport."""
 
@@ -52,7 +52,7 @@ class NegotiatedSections(Struct, frozen=True):
         return self.client_sections == tuple((s.mid, s.kind, s.is_live) for s in self.engine)
 
     @staticmethod
-    def of(sections: Iterable[EngineSection]) -> NegotiatedSections:
+    def of(sections: Iterable[MediaEngineSection]) -> NegotiatedSections:
         """Return a negotiation result in which client and media engine have the same sections, as after the engine's offer."""
         engine = tuple(sections)
         tag = next((section.mid for section in engine if section.is_live), "")
@@ -61,7 +61,7 @@ class NegotiatedSections(Struct, frozen=True):
     @staticmethod
     def from_description(description: Description) -> NegotiatedSections:
         """Return a negotiation result in which the client and the media engine both have exactly the sections of an SDP."""
-        return NegotiatedSections.of(EngineSection(s.mid, s.kind, not s.is_stopped) for s in description.sections)
+        return NegotiatedSections.of(MediaEngineSection(s.mid, s.kind, not s.is_stopped) for s in description.sections)
 
     def extend(self, offer: Offer) -> NegotiatedSections | None:
         """Return the sections after this offer, or None if the engine cannot apply the offer and needs a new connection.
@@ -72,12 +72,12 @@ class NegotiatedSections(Struct, frozen=True):
         live = {section.mid: section.text.kind for section in offer.accepted}
         offered = tuple((s.mid, s.text.kind, s.mid in live) for s in offer.sections)
         known = {section.mid: section for section in self.engine}
-        if any(known[mid] != EngineSection(mid, kind) for mid, kind in live.items() if mid in known):
+        if any(known[mid] != MediaEngineSection(mid, kind) for mid, kind in live.items() if mid in known):
             return None
         if self.engine and self.tag not in live:  # browsers then connect again with the same credentials
             return None
         engine = [replace(section, is_live=section.is_live and section.mid in live) for section in self.engine]
-        engine += [EngineSection(mid, kind) for mid, kind, _ in offered if mid in live and mid not in known]
+        engine += [MediaEngineSection(mid, kind) for mid, kind, _ in offered if mid in live and mid not in known]
         if len(engine) > MAX_ENGINE_SECTIONS or any(s.kind == "application" and not s.is_live for s in engine):
             return None  # aiortc supports one data section and cannot stop it
         return NegotiatedSections(offered, tuple(engine), self.tag or offer.accepted[0].mid)

@@ -10,10 +10,10 @@ from functools import partial
 from typing import Any
 
 from palaver.links.port import Links, NodeIncarnation
-from palaver.native import ClientLink
+from palaver.native import ClientTrafficLink
 
 
-class ClientTrafficLinks(dict[NodeIncarnation, ClientLink]):
+class ClientTrafficLinks(dict[NodeIncarnation, ClientTrafficLink]):
     """Native handlers of the links to other nodes, by member, which pass on client traffic without running Python code.
 
     The handlers append replicated SDP and ICE candidates directly to `replicas`.
@@ -26,7 +26,7 @@ class ClientTrafficLinks(dict[NodeIncarnation, ClientLink]):
 
     def add(self, member: NodeIncarnation) -> None:
         pipe = self._links.pipe(member)
-        link = self[member] = ClientLink(member, partial(self._links.send, member), pipe, self._replicas)
+        link = self[member] = ClientTrafficLink(member, partial(self._links.send, member), pipe, self._replicas)
         if pipe is not None:
             pipe.client_link = link
 

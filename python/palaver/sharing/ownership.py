@@ -29,7 +29,7 @@ MAX_CACHED_OWNERS: Final = 100_000
 """Maximum number of cached owners. The oldest are dropped first."""
 
 
-class LocalRoomControl(Protocol):
+class OwnershipCallbacks(Protocol):
     """Interface through which Ownership opens, merges and gives up the rooms of this node."""
 
     @property
@@ -89,7 +89,7 @@ class Ownership:
     def __init__(
         self,
         links: Links,
-        rooms: LocalRoomControl,
+        rooms: OwnershipCallbacks,
         replicas: ReplicaStore,
         later: CallLater,
         clock: Callable[[], float],
@@ -271,20 +271,20 @@ class Ownership:
         known = {room: self._answer_claim(member, room) for room in rooms}
         self._links.send(member, wire.encode(wire.ClaimReply(known, self._rooms.epoch)))
 
-    def _answer_claim(self, claimant: NodeIncarnation, room: str) -> wire.KnownRoomOwnership:
+    def _answer_claim(self, claimant: NodeIncarnation, room: str) -> wire.RoomOwnershipInfo:
         if room in self._owned_terms:
-            return wire.KnownRoomOwnership(self._me, self._owned_terms[room])
+            return wire.RoomOwnershipInfo(self._me, self._owned_terms[room])
         if room in self._claims:  # Both members consider themselves first. The greater id wins.
             if self._me > claimant:
-                return wire.KnownRoomOwnership(self._me, 0)
+                return wire.RoomOwnershipInfo(self._me, 0)
             del self._claims[room]
             self._search_again_later(room)
         replica = self._replicas.get(room)
         if replica is None:
-            return wire.KnownRoomOwnership(self._cached_owners.get(room), 0)
+            return wire.RoomOwnershipInfo(self._cached_owners.get(room), 0)
         # The replica of a room that this node has suspended names this node, which is no longer the owner.
         has_owner = replica.owner != self._me and self._is_reachable(replica.owner)
-        return wire.KnownRoomOwnership(replica.owner if has_owner else None, replica.term, replica.seq)
+        return wire.RoomOwnershipInfo(replica.owner if has_owner else None, replica.term, replica.seq)
 
     def handle_claim_reply(self, member: NodeIncarnation, reply: wire.ClaimReply) -> None:
         """Process a member's answer to this node's ownership claim.

@@ -89,7 +89,7 @@ PIECE_BYTES: Final = 64 * 1024
 """Approximate size of the records in one message, in bytes. Applying and writing them takes about 10 ms of CPU time."""
 
 
-class SyncMessageConstructors(NamedTuple):
+class AntiEntropyMessageTypes(NamedTuple):
     """Constructors of the three anti-entropy messages for one kind of records: checksums, request, and records."""
 
     sums: Callable[[dict[int, int]], wire.Message]
@@ -104,7 +104,7 @@ class RecordSync(Generic[R]):
     """
 
     def __init__(
-        self, links: Links, digests: RecordDigests[R], messages: SyncMessageConstructors, clock: Callable[[], float]
+        self, links: Links, digests: RecordDigests[R], messages: AntiEntropyMessageTypes, clock: Callable[[], float]
     ) -> None:
         self._links = links
         self._digests = digests
@@ -233,8 +233,8 @@ class BanReplication:
         self._unconfirmed_skews: set[NodeIncarnation] = set()
         """Members whose clock seemed wrong in one message only. A stall of this node may have delayed that message."""
         digests = RecordDigests(rulings.records())
-        messages = SyncMessageConstructors(
-            sums=lambda sums: wire.BanDigestSums(sums, administration.wall()),
+        messages = AntiEntropyMessageTypes(
+            sums=lambda sums: wire.BanChecksums(sums, administration.wall()),
             request=wire.BanRecordsRequest,
             records=lambda records, is_last: wire.BanRecords(administration.wall(), records, is_last),
         )
@@ -251,10 +251,10 @@ class BanReplication:
             self._rulings.sweep(self._administration.wall())
 
     def handle_message(
-        self, member: NodeIncarnation, message: wire.BanDigestSums | wire.BanRecordsRequest | wire.BanRecords
+        self, member: NodeIncarnation, message: wire.BanChecksums | wire.BanRecordsRequest | wire.BanRecords
     ) -> None:
         match message:
-            case wire.BanDigestSums(sums=sums, now=now):
+            case wire.BanChecksums(sums=sums, now=now):
                 self._compare_clocks(member, now)
                 self.sync.compare_sums(member, sums)
             case wire.BanRecordsRequest(digests=digests):
@@ -291,9 +291,7 @@ class RoomSetupReplication:
     def __init__(self, links: Links, register: ReplicatedEntryStore, clock: Callable[[], float]) -> None:
         self._register = register
         digests = RecordDigests(register.records())
-        messages = SyncMessageConstructors(
-            wire.RoomSetupDigestSums, wire.RoomSetupRecordsRequest, wire.RoomSetupRecords
-        )
+        messages = AntiEntropyMessageTypes(wire.RoomSetupChecksums, wire.RoomSetupRecordsRequest, wire.RoomSetupRecords)
         self.sync = RecordSync(links, digests, messages, clock)
         register.connect_replication(digests.toggle, self.sync.broadcast)
 
@@ -305,10 +303,10 @@ class RoomSetupReplication:
     def handle_message(
         self,
         member: NodeIncarnation,
-        message: wire.RoomSetupDigestSums | wire.RoomSetupRecordsRequest | wire.RoomSetupRecords,
+        message: wire.RoomSetupChecksums | wire.RoomSetupRecordsRequest | wire.RoomSetupRecords,
     ) -> None:
         match message:
-            case wire.RoomSetupDigestSums(sums=sums):
+            case wire.RoomSetupChecksums(sums=sums):
                 self.sync.compare_sums(member, sums)
             case wire.RoomSetupRecordsRequest(digests=digests):
                 self.sync.send_missing(member, digests)

@@ -21,7 +21,7 @@ PROBE_NUMBER: Final = 0
 
 MembershipCallback = Callable[[frozenset[NodeIncarnation], dict[str, int], bool], None]
 """Callback for a membership change. Arguments: the linked members, the weights of the nodes that may own rooms, and whether
-this node may own rooms yet (`Roster.is_settled`)."""
+this node may own rooms yet (`NodeRoster.is_settled`)."""
 
 
 class StallDetector:
@@ -48,7 +48,7 @@ class StallDetector:
         return self._clock() - self._woke_at < STALL_SECONDS
 
 
-class Roster:
+class NodeRoster:
     """List of the members that this node has links with. Decides when this node may own rooms.
 
     After a start or a stall, other members may own any room. So the node owns none until it has a link with every member that

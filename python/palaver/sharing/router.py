@@ -2,7 +2,7 @@
 
 Also selects successors for replicas, and hands rooms over when this node drains.
 
-    forwarding = RoomRouterFacade()                   # for the SignalingPlane; clients wait until `start`
+    forwarding = DeferredRoomRouter()                   # for the SignalingPlane; clients wait until `start`
     router = RoomRouter(plane=plane, links=links, …)   # once the node has links
     forwarding.start(router, plane.messages)
     router.roster.expect(nodes)                        # after every change of the membership
@@ -25,7 +25,7 @@ from msgspec.structs import replace
 
 from palaver.links.indirect import IndirectLinks
 from palaver.links.port import NO_OWNER, CallLater, CallSoon, Links, NodeIncarnation
-from palaver.native import HeartbeatCaches
+from palaver.native import HeartbeatReplyContext
 from palaver.rooms.replica import Snapshot, take_snapshot
 from palaver.sharing import wire
 from palaver.sharing.client_links import ClientTrafficLinks
@@ -45,7 +45,7 @@ from palaver.sharing.ownership import Ownership
 from palaver.sharing.records import BanReplication, RoomSetupReplication
 from palaver.sharing.replica.replica_sender import ReplicaSender
 from palaver.sharing.replica.replica_store import Replica, ReplicaStore
-from palaver.sharing.roster import PROBE_NUMBER, Roster, StallDetector
+from palaver.sharing.roster import PROBE_NUMBER, NodeRoster, StallDetector
 from palaver.sharing.takeover import OrphanedReplicas, PartitionMerger, ReleaseReason, TakeoverLog, TakeoverReason
 from palaver.signaling.message_handler import SignalingMessageHandler
 from palaver.signaling.plane import SignalingPlane
@@ -88,7 +88,7 @@ class RoomRouter:
         client_url: str = "",
         name: str = "",
     ) -> None:
-        """Create a router, which `RoomRouterFacade.start` connects to the links.
+        """Create a router, which `DeferredRoomRouter.start` connects to the links.
 
         The router keeps `media_nodes` up to date for signaling. `next_id` numbers connections. `read` handles client messages
         that waited while `may_read` returned False, and `write` sends data that waited while `may_write` did. `answer` handles
@@ -121,7 +121,7 @@ class RoomRouter:
             soon=soon,
             term_of=self.ownership.term,
         )
-        self.roster = Roster(
+        self.roster = NodeRoster(
             links=links,
             later=later,
             clock=clock,
@@ -138,7 +138,7 @@ class RoomRouter:
             next_id=next_id,
             write=self.may_write,
         )
-        caches = HeartbeatCaches(
+        caches = HeartbeatReplyContext(
             lambda: self.roster.client_urls,
             clock,
             plane.wall,
@@ -508,9 +508,9 @@ class RoomRouter:
             wire.MediaReleased: lambda member, message: self.hosted_media.owner_left(member, message.room),
             wire.ForwardedApiRequest: self.owner_requests.handle_request,
             wire.ForwardedApiReply: self.owner_requests.handle_reply,
-            **dict.fromkeys((wire.BanDigestSums, wire.BanRecordsRequest, wire.BanRecords), self.rulings.handle_message),
+            **dict.fromkeys((wire.BanChecksums, wire.BanRecordsRequest, wire.BanRecords), self.rulings.handle_message),
             **dict.fromkeys(
-                (wire.RoomSetupDigestSums, wire.RoomSetupRecordsRequest, wire.RoomSetupRecords),
+                (wire.RoomSetupChecksums, wire.RoomSetupRecordsRequest, wire.RoomSetupRecords),
                 self.register.handle_message,
             ),
             **dict.fromkeys(wire.REPLICA_MESSAGES, self.replicas.apply),
@@ -539,7 +539,7 @@ class RoomRouter:
         self.links.send(member, wire.encode(message))
 
 
-class RoomRouterFacade:
+class DeferredRoomRouter:
     """Facade through which signaling and the gateway use the RoomRouter, which exists only once the node has joined its cluster.
 
     Until `start`, this node owns no rooms, and clients that ask for one wait in a queue.

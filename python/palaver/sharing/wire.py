@@ -194,7 +194,7 @@ class OwnershipClaim(Message, frozen=True, tag="Claim"):
     rooms: list[str]
 
 
-class KnownRoomOwnership(Struct, frozen=True, array_like=True):
+class RoomOwnershipInfo(Struct, frozen=True, array_like=True):
     """One member's knowledge about the owner and the replica of a room that another member claims."""
 
     owner: NodeIncarnation | None
@@ -215,7 +215,7 @@ class ClaimReply(Message, frozen=True, tag="Answer"):
     """Answer to an `OwnershipClaim`: what the sender knows about the owner and the replica of each claimed room."""
 
     route = "member", "first member"
-    rooms: dict[str, KnownRoomOwnership]
+    rooms: dict[str, RoomOwnershipInfo]
     epoch: int
     """Highest epoch that the sender has assigned to a room. The epoch tells a room from earlier rooms with the same name."""
 
@@ -393,7 +393,7 @@ class ForwardedApiReply(Message, frozen=True, tag="Reply"):
     body: bytes
 
 
-class BanDigestSums(Message, frozen=True, tag="RulingSums"):
+class BanChecksums(Message, frozen=True, tag="RulingSums"):
     """Checksums of the sender's bans and revocations by bucket. Nodes with equal sums have the same records."""
 
     route = "member", "member"
@@ -420,7 +420,7 @@ class BanRecords(Message, frozen=True, tag="Ruled"):
     """Whether this message is the last part of the answer to a `BanRecordsRequest`."""
 
 
-class RoomSetupDigestSums(Message, frozen=True, tag="EntrySums"):
+class RoomSetupChecksums(Message, frozen=True, tag="EntrySums"):
     """Checksums of the sender's pre-configured rooms and guest invitations by hash bucket, for anti-entropy."""
 
     route = "member", "member"

@@ -29,14 +29,14 @@ from palaver.protocol.methods.room_admin import (
     KickUser,
     KickUserResult,
     LockRoom,
+    RoomVersionResult,
     SetRole,
     SetRoleResult,
-    VersionResult,
 )
 from palaver.protocol.types import Source
-from palaver.protocol.webhooks import EventName, WebhookActor, WebhookInvitation, WebhookRuling
+from palaver.protocol.webhooks import EventName, WebhookActor, WebhookBanOrRevocation, WebhookInvitation
 from palaver.rooms import observer
-from palaver.rooms.observer import EXTERNAL_ACTOR, ObservedEvent, RemovalCause
+from palaver.rooms.observer import EXTERNAL_ACTOR, RemovalCause, RoomChangeEvent
 from palaver.rooms.participant import Participant, Producer
 from palaver.rooms.rights import RANK, SOURCES, ClaimOverrides, sources_of
 from palaver.rooms.room import Room, RoomLock, new_lock
@@ -124,11 +124,11 @@ class ModerationService:
 
     def set_lock(
         self, room: Room, lock: RoomLock | None, actor: Principal, if_version: int | None = None
-    ) -> VersionResult:
+    ) -> RoomVersionResult:
         """Lock a room, or unlock it (None). Participants stay. Raise ProtocolError conflict if `if_version` is outdated."""
         _check_version(room, if_version)
         has_changed = room.set_lock(lock, by=actor.peer)
-        return VersionResult(room.version, has_changed)
+        return RoomVersionResult(room.version, has_changed)
 
     def admit(self, room: Room, identity: str, actor: Principal) -> bool:
         """Admit a person from the waiting room, where they wait because of a room lock or an invitation that needs approval.
@@ -144,15 +144,15 @@ class ModerationService:
         lock_with_exception = new_lock(LockRoom(lock.mode, lock.message, [identity], keep_admitted=True), lock)
         return self.set_lock(room, lock_with_exception, actor).changed
 
-    def update_room(self, room: Room, params: UpdateRoom, actor: Principal) -> VersionResult:
+    def update_room(self, room: Room, params: UpdateRoom, actor: Principal) -> RoomVersionResult:
         """Change the attributes and maximum size of a room. Participants stay. Raise ProtocolError conflict or too_large."""
         _check_version(room, params.if_version)
         attributes = changed_attributes(room.attributes, params.attributes)
         max_peers = room.max_peers if params.max_peers is None else params.max_peers or None
         if (attributes, max_peers) == (room.attributes, room.max_peers):
-            return VersionResult(room.version, False)
+            return RoomVersionResult(room.version, False)
         room.update_settings(attributes, max_peers, actor.peer)
-        return VersionResult(room.version, True)
+        return RoomVersionResult(room.version, True)
 
     def update_peer(self, room: Room, target: Participant, params: UpdatePeer, actor: Principal) -> UpdatePeerResult:
         """Change the name and attributes of a participant. Raise ProtocolError forbidden or too_large."""
@@ -378,10 +378,12 @@ class ModerationService:
         return in_force
 
     def _observe_ruling(self, event: EventName, ruling: BanRecord, actor: Principal, room: Room | None) -> None:
-        details = WebhookRuling(ruling.id, ruling.identity, ruling.room, ruling.until, ruling.before, ruling.reason)
+        details = WebhookBanOrRevocation(
+            ruling.id, ruling.identity, ruling.room, ruling.until, ruling.before, ruling.reason
+        )
         by = _actor_in(room, actor)
         if room is None:
-            self._sessions.observe(ObservedEvent(event, ruling.room, 0, by=by, details=details, is_independent=True))
+            self._sessions.observe(RoomChangeEvent(event, ruling.room, 0, by=by, details=details, is_independent=True))
         else:
             room.observe(event, room.find_participant(ruling.identity), by=by, details=details)
 
@@ -393,7 +395,7 @@ class ModerationService:
         by = _actor_in(room, actor)
         if room is None:
             self._sessions.observe(
-                ObservedEvent(event, invitation.room, 0, by=by, details=details, is_independent=True)
+                RoomChangeEvent(event, invitation.room, 0, by=by, details=details, is_independent=True)
             )
         else:
             room.observe(event, by=by, details=details)

@@ -17,7 +17,7 @@ from palaver.native import RateLimit
 from palaver.observe.logs import remove_secrets
 from palaver.protocol.close_codes import CloseCode
 from palaver.protocol.errors import ProtocolError
-from palaver.protocol.joins import JoinQuestion
+from palaver.protocol.joins import JoinAuthorizationRequest
 from palaver.protocol.methods.conversation import MAX_DATA, SendMessage
 from palaver.protocol.methods.table import METHODS
 from palaver.protocol.types import MAX_ATTRIBUTES, Role, Source
@@ -25,7 +25,7 @@ from palaver.rooms.rights import ClaimOverrides, Claims, Grants, RequiredGrant, 
 from palaver.rooms.session import SignalingSession, State
 from palaver.rooms.session_manager import JoinRequest
 from palaver.settings import LimitSettings, LiveSettings
-from palaver.signaling.message import ClientConnectionState, Message, RateLimitState, RateLimitStates
+from palaver.signaling.message import ClientConnectionState, Message, RateLimitState, RateLimitTable
 from palaver.signaling.ports import Connection, JoinPolicy
 
 
@@ -201,8 +201,8 @@ class AdmissionController:
         self.shedding = 0
         """Load-shedding level: 0 accepts all requests, 1 refuses statistics and traces, 2 also refuses quality reports."""
         self._settings = settings
-        self._addresses = RateLimitStates(len(RATE_CLASSES), settings.limits.remembered_callers)
-        self._identities = RateLimitStates(_RECEIVED_BYTES + 1, settings.limits.remembered_callers)
+        self._addresses = RateLimitTable(len(RATE_CLASSES), settings.limits.remembered_callers)
+        self._identities = RateLimitTable(_RECEIVED_BYTES + 1, settings.limits.remembered_callers)
         self.configure()
 
     def configure(self) -> None:
@@ -395,7 +395,7 @@ MAX_REFUSALS: Final = 100
 """Consecutive requests over a rate limit after which the connection is closed with 4013."""
 
 
-class ErrorLimiter:
+class ClientErrorLimiter:
     """Counter of error replies that disconnects clients with too many invalid or rate-limited requests."""
 
     def __init__(self, settings: LiveSettings) -> None:
@@ -527,7 +527,7 @@ async def authorize_join(
     """
     claims = request.claims
     reply = await join_policy.ask(
-        JoinQuestion(
+        JoinAuthorizationRequest(
             id,
             node,
             request.room,

@@ -17,7 +17,7 @@ from palaver.protocol.errors import ProtocolError
 from palaver.rooms.rights import RANK, Claims, token_identity
 from palaver.rooms.session_manager import SortedKeys
 from palaver.settings import LiveSettings
-from palaver.signaling.ports import BanLedger
+from palaver.signaling.ports import BanStorage
 
 OPERATOR_RANK: Final = max(RANK.values()) + 1
 """Rank of the node's operator, above all roles."""
@@ -125,7 +125,7 @@ class BanStore:
     disconnected may have created several records, which are merged when read. Expired records are deleted from memory and disk.
     """
 
-    def __init__(self, ledger: BanLedger, settings: LiveSettings) -> None:
+    def __init__(self, ledger: BanStorage, settings: LiveSettings) -> None:
         self._ledger = ledger
         # Custom ledgers may not support tombstones.
         self._lift: Callable[[list[BanRecord]], object] = getattr(ledger, "lift", self._erase)

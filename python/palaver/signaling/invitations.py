@@ -318,7 +318,7 @@ class InvitationRecord(Struct, frozen=True, omit_defaults=True):
     revoked: bool = False
 
 
-class StoredInvitation(NamedTuple):
+class InvitationWithGuests(NamedTuple):
     """Stored invitation with its guests. The invitation may be revoked, expired or used up."""
 
     id: str
@@ -399,7 +399,7 @@ class Invitations:
         record = InvitationRecord(room, code, by, now, request.role, request.uses, request.knock, request.name)
         until = None if request.ttl_s is None else now + request.ttl_s
         self._register.put(ENTRY_KIND, id, _encode(record), until)
-        return self._to_wire(StoredInvitation(id, record, until, frozenset()), rank)
+        return self._to_wire(InvitationWithGuests(id, record, until, frozenset()), rank)
 
     def count(self, room: str) -> int:
         """Return the number of a room's invitations. Rooms with the same hash prefix are included."""
@@ -517,7 +517,7 @@ class Invitations:
 
     # --- records ---
 
-    def _add_guest(self, invitation: StoredInvitation, guest: str) -> bool:
+    def _add_guest(self, invitation: InvitationWithGuests, guest: str) -> bool:
         if guest in invitation.guests:
             return False
         if (why := invitation.unavailable_reason(self._wall())) is not None:
@@ -530,13 +530,13 @@ class Invitations:
         self._register.put(ENTRY_KIND, entry_id, guests.encode(), until)
         return True
 
-    def _find(self, id: str) -> StoredInvitation | None:
+    def _find(self, id: str) -> InvitationWithGuests | None:
         entry = self._register.get(ENTRY_KIND, id)
         return None if entry is None or entry.gone or id.endswith(GUESTS_SUFFIX) else self._stored(entry)
 
-    def _stored(self, entry: VersionedEntry) -> StoredInvitation:
+    def _stored(self, entry: VersionedEntry) -> InvitationWithGuests:
         guests = {guest for admitted in self._guest_entries(entry.id) for guest in admitted.body.decode().split()}
-        return StoredInvitation(entry.id, _record_of(entry.body), entry.until, frozenset(guests))
+        return InvitationWithGuests(entry.id, _record_of(entry.body), entry.until, frozenset(guests))
 
     def _guest_entries(self, id: str) -> Iterator[VersionedEntry]:
         """Return the guest lists of an invitation from all nodes."""
@@ -551,7 +551,7 @@ class Invitations:
             if not entry.id.endswith(GUESTS_SUFFIX):
                 yield entry
 
-    def _to_wire(self, invitation: StoredInvitation, rank: int) -> Invitation:
+    def _to_wire(self, invitation: InvitationWithGuests, rank: int) -> Invitation:
         record = invitation.record
         return Invitation(
             id=invitation.id,

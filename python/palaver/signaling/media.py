@@ -14,7 +14,7 @@ from typing import Final, Protocol, TypeVar
 from palaver.native import first_bad_sdp_line
 from palaver.protocol.errors import ProtocolError
 from palaver.protocol.events import ConsumerLayers
-from palaver.protocol.methods.producer import CreateProducer, CreateProducerResult, OwnProducer
+from palaver.protocol.methods.producer import CreateProducer, CreateProducerResult, OwnProducerInfo
 from palaver.protocol.methods.session import JoinOffer
 from palaver.protocol.methods.transport import SdpOfferResult
 from palaver.protocol.types import CallKind, IceServer, Kind, Role, Source
@@ -32,9 +32,9 @@ from palaver.signaling.ports import (
     DataChannelHandler,
     LayerReason,
     MediaNode,
-    MediaNodeSdp,
     MediaUnavailable,
-    TransportHandle,
+    SdpWithConsumerMids,
+    SfuTransportId,
     TransportState,
 )
 
@@ -197,7 +197,7 @@ class StreamRouter:
         """Return whether clients may offer data channels to the room's media node."""
         return room.call == "node" and bool(self._nodes) and self.choose_node(room.id).data_channels
 
-    def get_transport_for_session(self, session_id: str) -> list[TransportHandle]:
+    def get_transport_for_session(self, session_id: str) -> list[SfuTransportId]:
         """Return the transports between a session and its room's media node. Raise KeyError for an unknown session."""
         session = self._sessions.sessions[session_id]
         room, participant = session.room, session.participant
@@ -248,7 +248,7 @@ def require_media(sdp: str, rights: MediaRights) -> None:
 T = TypeVar("T")
 
 
-class TimeoutAwaiter(Protocol):
+class WaitWithTimeout(Protocol):
     """Function that awaits a media node's reply, and cancels the request and raises TimeoutError after a time limit."""
 
     def __call__(self, request: Awaitable[T], /) -> Awaitable[T]: ...
@@ -257,7 +257,7 @@ class TimeoutAwaiter(Protocol):
 class MediaNegotiator:
     """Validation of SDP, and offer/answer requests to media nodes, with a timeout and errors in the protocol's form."""
 
-    def __init__(self, streams: StreamRouter, settings: LiveSettings, with_timeout: TimeoutAwaiter) -> None:
+    def __init__(self, streams: StreamRouter, settings: LiveSettings, with_timeout: WaitWithTimeout) -> None:
         self._with_timeout = with_timeout
         self._streams = streams
         self._settings = settings
@@ -281,7 +281,7 @@ class MediaNegotiator:
         except (BadSdp, MediaUnavailable) as error:
             raise to_protocol_error(error) from None
 
-    def result(self, answer: MediaNodeSdp, generation: int, identity: str) -> SdpOfferResult:
+    def result(self, answer: SdpWithConsumerMids, generation: int, identity: str) -> SdpOfferResult:
         return SdpOfferResult(answer.sdp, generation, self._streams.ice_servers(identity), answer.consumers)
 
 
@@ -389,10 +389,10 @@ class ProducerManager:
         )
         return producer.first_result
 
-    def own_producers(self, owner: Participant) -> list[OwnProducer]:
+    def own_producers(self, owner: Participant) -> list[OwnProducerInfo]:
         """Return the current state of a participant's producers, oldest first."""
         return [
-            OwnProducer(
+            OwnProducerInfo(
                 producer.id,
                 producer.paused,
                 producer.encodings,
@@ -445,7 +445,7 @@ class MediaEventHandler:
                 room.media.announce_transport_state(participant.peer, transport)
         self._sessions.deliver_all()
 
-    def transport_state(self, handle: TransportHandle, state: TransportState) -> None:
+    def transport_state(self, handle: SfuTransportId, state: TransportState) -> None:
         """Update the state of a transport and notify its owner. Ignore media nodes that no longer serve the room."""
         room = self._sessions.rooms.get(handle.room)
         if room is None or room.media.media_node != handle.node:
@@ -484,7 +484,7 @@ class MediaEventHandler:
             open_room.notify(ConsumerLayers(id, spatial, temporal, reason), to=peer)
             self._sessions.deliver_all()
 
-    def data_channel(self, handle: TransportHandle, label: str, is_open: bool) -> None:
+    def data_channel(self, handle: SfuTransportId, label: str, is_open: bool) -> None:
         """Record whether a client has a data channel with this label, and notify the handler of an open one."""
         room = self._sessions.rooms.get(handle.room)
         handler = self.data_handlers.get(label)
@@ -496,7 +496,7 @@ class MediaEventHandler:
             handler.opened(room, participant, label)
             self._sessions.deliver_all()
 
-    def data(self, handle: TransportHandle, label: str, data: bytes, is_text: bool) -> None:
+    def data(self, handle: SfuTransportId, label: str, data: bytes, is_text: bool) -> None:
         """Pass a data channel message to the handler of its label. A lossy message is handled as if received by WebSocket."""
         room = self._sessions.rooms.get(handle.room)
         participant = room.participants.get(handle.peer) if room is not None else None

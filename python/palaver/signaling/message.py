@@ -12,7 +12,7 @@ from msgspec import UNSET, Raw, Struct, UnsetType
 from palaver.protocol.codec import Codec
 from palaver.protocol.errors import ProtocolError
 from palaver.protocol.methods.conversation import UpdateRoom
-from palaver.protocol.methods.room_admin import LockRoom, UnlockRoom, VersionResult
+from palaver.protocol.methods.room_admin import LockRoom, RoomVersionResult, UnlockRoom
 from palaver.protocol.methods.session import MAX_NODES
 from palaver.protocol.methods.table import METHODS
 from palaver.rooms.participant import Participant, request_key
@@ -52,7 +52,7 @@ class RateLimitState:
         self.times = [0.0] * classes
 
 
-class RateLimitStates:
+class RateLimitTable:
     """Rate-limit states by IP address or identity, which all connections of that address or identity share.
 
     The `idle` most recently used states are remembered, so that a client cannot reset its limits by reconnecting. Older states
@@ -224,8 +224,8 @@ class BatchReplies:
 
 
 def apply_idempotently(
-    message: Message, params: LockRoom | UnlockRoom | UpdateRoom, change: Callable[[], VersionResult]
-) -> VersionResult:
+    message: Message, params: LockRoom | UnlockRoom | UpdateRoom, change: Callable[[], RoomVersionResult]
+) -> RoomVersionResult:
     """Apply a conditional change (`ifVersion`) to the room, or return the cached result if the request is a retry.
 
     Without the cache, a retry would fail with a version conflict. Raise what `change` raises.
@@ -233,7 +233,7 @@ def apply_idempotently(
     if params.if_version is None:
         return change()
     room, actor = message.room_and_participant
-    key, cached = request_key(params), actor.reply_cache.replies(VersionResult)
+    key, cached = request_key(params), actor.reply_cache.replies(RoomVersionResult)
     if key in cached:
         return cached[key]
     result = change()

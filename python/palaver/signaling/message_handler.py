@@ -22,12 +22,12 @@ from palaver.protocol.methods.conversation import SendMessage
 from palaver.protocol.methods.session import Join
 from palaver.protocol.methods.table import METHODS
 from palaver.protocol.methods.transport import IceCandidate, SdpAnswer, SdpOffer
-from palaver.protocol.request import Envelope, RefusedRequest, Request
+from palaver.protocol.request import Envelope, Request, UndecodableRequest
 from palaver.protocol.types import Params
 from palaver.rooms.session import SignalingSession
 from palaver.rooms.session_manager import SessionManager
 from palaver.settings import LiveSettings
-from palaver.signaling.admission import LARGE_BYTES, RELAYED, AdmissionController, ErrorLimiter, RefusedJoins
+from palaver.signaling.admission import LARGE_BYTES, RELAYED, AdmissionController, ClientErrorLimiter, RefusedJoins
 from palaver.signaling.handlers.auth import AuthHandler
 from palaver.signaling.message import BatchReplies, ClientConnectionState, Message
 from palaver.signaling.ports import (
@@ -74,7 +74,7 @@ class SignalingMessageHandler:
         directory: RoomDirectory,
         refused_joins: RefusedJoins,
     ) -> None:
-        self._error_limiter = ErrorLimiter(settings)
+        self._error_limiter = ClientErrorLimiter(settings)
         self._refused_joins = refused_joins
         self.errors = self._error_limiter.by_reason
         """Number of error replies by reason, for metrics."""
@@ -260,7 +260,7 @@ class SignalingMessageHandler:
         requests, is_batch = codec.requests(message)
         batch = self._begin_batch(caller, codec, len(requests)) if is_batch else None
         for entry in requests:
-            if isinstance(entry, RefusedRequest):
+            if isinstance(entry, UndecodableRequest):
                 self._error_limiter.count(caller, entry.error, self._clock())
                 reply = None if entry.id is UNSET else codec.failure(entry.id, entry.error)
                 self._respond(caller, reply, None, batch)

@@ -37,12 +37,12 @@ from palaver.signaling.media import (
     ProducerManager,
     StreamRouter,
     T,
-    TimeoutAwaiter,
+    WaitWithTimeout,
     mark_transports_failed,
 )
 from palaver.signaling.message_handler import SignalingMessageHandler
 from palaver.signaling.ports import (
-    BanLedger,
+    BanStorage,
     ClientForwarder,
     JoinPolicy,
     MediaNode,
@@ -79,7 +79,7 @@ class SignalingPlane:
         version: str,
         directory: RoomDirectory,
         media: Mapping[str, MediaNode],
-        ledger: BanLedger,
+        ledger: BanStorage,
         clock: Callable[[], float],
         wall: Callable[[], float],
         entropy: Callable[[int], bytes],
@@ -88,7 +88,7 @@ class SignalingPlane:
         observer: Observer | None = None,
         tracer: Tracer | None = None,
         forwarding: ClientForwarder | None = None,
-        within: TimeoutAwaiter = _without_timeout,
+        within: WaitWithTimeout = _without_timeout,
         join_policy: JoinPolicy | None = None,
         expects_media: bool = False,
         refetch_keys: RefetchKeys = lambda: None,

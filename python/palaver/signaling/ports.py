@@ -13,13 +13,13 @@ from msgspec import Struct
 
 from palaver.errors import PalaverError
 from palaver.native import ClientProxy, FastPath
-from palaver.protocol.joins import JoinQuestion, JoinReply
+from palaver.protocol.joins import JoinAuthorizationRequest, JoinAuthorizationResponse
 from palaver.protocol.types import Candidate as Candidate
 from palaver.protocol.types import Kind as Kind
 from palaver.protocol.types import LayerReason as LayerReason
 from palaver.protocol.types import Restart as Restart
-from palaver.rooms.participant import SfuControl
-from palaver.rooms.participant import TransportHandle as TransportHandle
+from palaver.rooms.participant import SfuCommands
+from palaver.rooms.participant import SfuTransportId as SfuTransportId
 
 if TYPE_CHECKING:
     from palaver.rooms.participant import Participant
@@ -119,7 +119,7 @@ class Tracer(Protocol):
         ...
 
 
-class MediaNodeSdp(Struct, frozen=True):
+class SdpWithConsumerMids(Struct, frozen=True):
     """SDP of a media node, answer or offer, with the assignment of consumers to its media sections."""
 
     sdp: str
@@ -134,7 +134,7 @@ class MediaNodeSdp(Struct, frozen=True):
 class MediaEventListener(Protocol):
     """Receiver of a media node's reports. Called on the event loop, in order, never from within a call of MediaNode."""
 
-    def transport_state(self, handle: TransportHandle, state: TransportState) -> None: ...
+    def transport_state(self, handle: SfuTransportId, state: TransportState) -> None: ...
 
     def speakers(self, room: str, peers: Sequence[str]) -> None:
         """Report a change of the active speakers or their order, loudest first."""
@@ -142,10 +142,10 @@ class MediaEventListener(Protocol):
     def consumer_layers(self, room: str, consumer: str, spatial: int, temporal: int, reason: LayerReason) -> None:
         """Report the simulcast layers that a consumer now receives. `spatial` is -1 if the bandwidth suffices for none."""
 
-    def data_channel(self, handle: TransportHandle, label: str, is_open: bool) -> None:
+    def data_channel(self, handle: SfuTransportId, label: str, is_open: bool) -> None:
         """Report that a client has opened or closed a data channel. A closed transport closes its data channels, too."""
 
-    def data(self, handle: TransportHandle, label: str, data: bytes, is_text: bool) -> None:
+    def data(self, handle: SfuTransportId, label: str, data: bytes, is_text: bool) -> None:
         """Report a message from a client's data channel with this label."""
 
 
@@ -172,7 +172,7 @@ class DataChannelHandler(Protocol):
         """
 
 
-class MediaNode(SfuControl, Protocol):
+class MediaNode(SfuCommands, Protocol):
     """SFU that signaling controls.
 
     The synchronous methods only queue a command and ignore unknown ids. Commands for one transport are executed in order.
@@ -182,15 +182,15 @@ class MediaNode(SfuControl, Protocol):
     """
 
     node: str
-    """Id of the media node, as in `TransportHandle.node`."""
+    """Id of the media node, as in `SfuTransportId.node`."""
     data_channels: bool
     """Whether the media node supports data channels. If not, it rejects the data section of an offer."""
 
-    async def accept_offer(self, handle: TransportHandle, direction: Direction, sdp: str) -> MediaNodeSdp:
+    async def accept_offer(self, handle: SfuTransportId, direction: Direction, sdp: str) -> SdpWithConsumerMids:
         """Apply a client's offer, creating the transport if needed. Return the complete answer with all candidates."""
         ...
 
-    async def make_offer(self, handle: TransportHandle, restart: Restart | None = None) -> MediaNodeSdp:
+    async def make_offer(self, handle: SfuTransportId, restart: Restart | None = None) -> SdpWithConsumerMids:
         """Create an offer with a section for each consumer, creating the transport if needed. The result's `sdp` is the offer.
 
         Without consumers, the first offer only lets the client connect in advance. An offer that the client has not answered
@@ -199,14 +199,14 @@ class MediaNode(SfuControl, Protocol):
         """
         ...
 
-    async def accept_answer(self, handle: TransportHandle, sdp: str) -> None:
+    async def accept_answer(self, handle: SfuTransportId, sdp: str) -> None:
         """Apply the client's answer to the last offer from `make_offer`."""
         ...
 
-    def add_candidates(self, handle: TransportHandle, candidates: Sequence[Candidate]) -> None: ...
+    def add_candidates(self, handle: SfuTransportId, candidates: Sequence[Candidate]) -> None: ...
 
     def produce(
-        self, handle: TransportHandle, producer: str, kind: Kind, mid: str | None, paused: bool, is_voice: bool = False
+        self, handle: SfuTransportId, producer: str, kind: Kind, mid: str | None, paused: bool, is_voice: bool = False
     ) -> None:
         """Register a track that the client sends on this transport as a producer, so that others can consume it.
 
@@ -217,7 +217,7 @@ class MediaNode(SfuControl, Protocol):
         """
 
     def consume(
-        self, handle: TransportHandle, consumer: str, producer: str, kind: Kind, paused: bool, sync_group: str = ""
+        self, handle: SfuTransportId, consumer: str, producer: str, kind: Kind, paused: bool, sync_group: str = ""
     ) -> str | None:
         """Let the transport receive a producer of the same room. Tracks of one sync group are played in sync.
 
@@ -226,7 +226,7 @@ class MediaNode(SfuControl, Protocol):
         ...
 
     def keep_only(
-        self, room: str, transports: Sequence[TransportHandle], producers: Sequence[str], consumers: Sequence[str]
+        self, room: str, transports: Sequence[SfuTransportId], producers: Sequence[str], consumers: Sequence[str]
     ) -> None:
         """Resynchronize a room at the media node after another signaling node has taken the room over.
 
@@ -246,12 +246,12 @@ class JoinPolicy(Protocol):
     def is_configured(self) -> bool:
         """Whether the settings name an application that must authorize joins."""
 
-    async def ask(self, question: JoinQuestion) -> JoinReply:
+    async def ask(self, question: JoinAuthorizationRequest) -> JoinAuthorizationResponse:
         """Return the application's decision on a join, or the configured fallback. Raise ProtocolError unavailable."""
         ...
 
 
-class BanLedger(Protocol):
+class BanStorage(Protocol):
     """Durable storage of bans and token revocations."""
 
     def load(self) -> Iterable[BanRecord]:
@@ -287,7 +287,7 @@ class BanLedger(Protocol):
 
 
 class RoomSetupStore(Protocol):
-    """Durable storage of invitations and prepared rooms, which a BanLedger offers as its attribute `entries`."""
+    """Durable storage of invitations and prepared rooms, which a BanStorage offers as its attribute `entries`."""
 
     def load(self) -> Iterable[VersionedEntry]: ...
 

@@ -18,8 +18,8 @@ from msgspec.structs import replace
 
 from palaver.protocol.errors import ProtocolError
 from palaver.protocol.methods.conversation import UpdateRoom
-from palaver.protocol.methods.prepared import ChangeRoom, PrepareRoom
-from palaver.protocol.methods.room_admin import VersionResult
+from palaver.protocol.methods.prepared import ChangeRoomSettings, PrepareRoom
+from palaver.protocol.methods.room_admin import RoomVersionResult
 from palaver.rooms.room import PreparedRoomSettings, Room, new_lock
 from palaver.rooms.session_manager import SessionManager
 from palaver.rooms.timers import Timer
@@ -92,7 +92,7 @@ class PreparedRooms:
         )
         return self._put(request.id, plan)
 
-    def change(self, id: str, request: ChangeRoom) -> VersionResult:
+    def change(self, id: str, request: ChangeRoomSettings) -> RoomVersionResult:
         """Change a room, whether open or only prepared.
 
         Raise ProtocolError not_found, conflict for an outdated version, wrong_state for fields that only prepared rooms
@@ -114,13 +114,13 @@ class PreparedRooms:
         if has_changed:
             prepared = self._put(id, plan)
         if room is None:
-            return VersionResult(prepared.version, has_changed)
+            return RoomVersionResult(prepared.version, has_changed)
         update.if_version = None
         # Moderators may have changed the open room.
         self._administration.update_room(room, update, OPERATOR)
         if request.lock is not UNSET:
             self._administration.set_lock(room, plan.lock, OPERATOR)
-        return VersionResult(room.version, has_changed or room.version != version)
+        return RoomVersionResult(room.version, has_changed or room.version != version)
 
     def close(self, id: str, reason: str) -> int:
         """Close a room and delete its prepared settings, even if its closing time has passed.
@@ -245,7 +245,7 @@ def _prepared(entry: VersionedEntry) -> PreparedRoom:
     return PreparedRoom(entry.id, entry.version, _decode_plan(entry))
 
 
-def _apply_changes(plan: PreparedRoomSettings, request: ChangeRoom) -> PreparedRoomSettings:
+def _apply_changes(plan: PreparedRoomSettings, request: ChangeRoomSettings) -> PreparedRoomSettings:
     lock = request.lock
     requested = {
         "max_peers": UNSET if request.max_peers is None else request.max_peers or None,

@@ -9,7 +9,7 @@ from typing import Any, Final, Protocol
 import msgspec
 from msgspec import UNSET, Raw, Struct
 
-from palaver.native import FastPath, FastPaths
+from palaver.native import FastPath, FastPathContext
 from palaver.observe import Histogram
 from palaver.protocol.codec import MSGPACK
 from palaver.protocol.errors import ProtocolError
@@ -92,7 +92,7 @@ class FastPathFactory:
         self._admission = admission
         self._settings = settings
         self._heartbeats = seconds["heartbeat"]
-        self._shared = FastPaths(clock, calls, seconds, unless=[sessions.faults.active, sessions.undelivered])
+        self._shared = FastPathContext(clock, calls, seconds, unless=[sessions.faults.active, sessions.undelivered])
         self._wall = wall
         self._has_news = has_news
         self.configure()

@@ -20,7 +20,7 @@ import jwt
 import msgspec
 from msgspec import Meta, Raw, Struct
 
-from palaver.native import hs256, mend_text, token_parts
+from palaver.native import hs256, replace_lone_surrogates, token_parts
 from palaver.protocol import events
 from palaver.protocol.close_codes import CloseCode
 from palaver.protocol.codec import split_path
@@ -524,7 +524,7 @@ class TokenVerifier:
         try:
             # `jwt.decode` would parse the token twice and prepare the key each time, which takes 90 of 116 µs.
             header, payload, signature = parts_of(token)
-            payload = mend_text(payload, False)
+            payload = replace_lone_surrogates(payload, False)
             issuer = _read_issuer(payload).iss
         except (jwt.PyJWTError, msgspec.DecodeError, ValueError, RecursionError):
             why = explain_malformed_token(token.decode())

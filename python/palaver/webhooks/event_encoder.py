@@ -10,12 +10,13 @@ import msgspec
 from msgspec import Struct
 
 from palaver.protocol.methods.producer import ProducerInfo
-from palaver.protocol.methods.session import PeerInfo, RoomHead
+from palaver.protocol.methods.session import PeerInfo, RoomProperties
 from palaver.protocol.types import Kind
 from palaver.protocol.webhooks import SOURCES as SOURCES
 from palaver.protocol.webhooks import (
     EventName,
     TrackType,
+    WebhookBanOrRevocation,
     WebhookEvent,
     WebhookInvitation,
     WebhookLock,
@@ -23,17 +24,16 @@ from palaver.protocol.webhooks import (
     WebhookMute,
     WebhookParticipant,
     WebhookRoom,
-    WebhookRuling,
     WebhookTrack,
 )
-from palaver.rooms.observer import ObservedEvent
+from palaver.rooms.observer import RoomChangeEvent
 from palaver.rooms.observer import RoomIncarnation as RoomIncarnation
 
 TRACK_TYPES: Final[dict[Kind, TrackType]] = {"audio": "AUDIO", "video": "VIDEO", "data": "DATA"}
 _FIELDS: Final[dict[object, str]] = {
     WebhookLock: "lock",
     WebhookMute: "mute",
-    WebhookRuling: "ruling",
+    WebhookBanOrRevocation: "ruling",
     WebhookMessage: "message",
     WebhookInvitation: "invitation",
 }
@@ -67,7 +67,7 @@ class EventEncoder:
         self._no_room = RoomIncarnation(self._new_id("ND"), "", 0)
         """Stand-in room incarnation, which provides the `sid` and sequence numbers of events that belong to no open room."""
 
-    def encode(self, observed: ObservedEvent) -> JournalRecord:
+    def encode(self, observed: RoomChangeEvent) -> JournalRecord:
         incarnation = self._no_room if observed.is_independent else self._incarnations.get(observed.room)
         if incarnation is None:
             incarnation = observed.incarnation or RoomIncarnation("", observed.room, observed.epoch)
@@ -110,7 +110,7 @@ class EventEncoder:
         return [
             self._record(
                 incarnation,
-                ObservedEvent("room_finished", incarnation.room, incarnation.epoch, reason=reason),
+                RoomChangeEvent("room_finished", incarnation.room, incarnation.epoch, reason=reason),
                 "room_finished",
                 ends=True,
             )
@@ -129,10 +129,10 @@ class EventEncoder:
         return moves + self.end(ending, reason)
 
     def _record(
-        self, incarnation: RoomIncarnation, observed: ObservedEvent, event: EventName, ends: bool
+        self, incarnation: RoomIncarnation, observed: RoomChangeEvent, event: EventName, ends: bool
     ) -> JournalRecord:
         room = WebhookRoom(incarnation.sid, observed.room, incarnation.epoch)
-        if isinstance(observed.details, RoomHead):
+        if isinstance(observed.details, RoomProperties):
             room.attributes, room.max_peers = observed.details.attributes, observed.details.max_peers or None
         field = _FIELDS.get(type(observed.details))
         details: dict[str, Any] = {} if field is None else {field: observed.details}

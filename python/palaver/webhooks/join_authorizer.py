@@ -13,7 +13,7 @@ import msgspec
 
 from palaver.protocol.codec import JSON
 from palaver.protocol.errors import ProtocolError
-from palaver.protocol.joins import JoinQuestion, JoinReply
+from palaver.protocol.joins import JoinAuthorizationRequest, JoinAuthorizationResponse
 from palaver.settings import AuthSettings
 from palaver.settings.groups import receiver_names
 from palaver.shared_secrets import secret_variants
@@ -67,7 +67,7 @@ class JoinAuthorizer:
         is_recent = time.monotonic() - self._failed_at < FAILURE_REPORT_SECONDS
         return self._failure if is_recent and self.is_configured else ""
 
-    async def ask(self, question: JoinQuestion) -> JoinReply:
+    async def ask(self, question: JoinAuthorizationRequest) -> JoinAuthorizationResponse:
         """Return the application's decision, or the fallback `auth.ask_away` if no attempt succeeds.
 
         Raises ProtocolError unavailable if the fallback is to refuse, or too many joins are waiting.
@@ -81,7 +81,7 @@ class JoinAuthorizer:
         finally:
             self._waiting -= 1
 
-    async def _ask(self, question: JoinQuestion) -> JoinReply:
+    async def _ask(self, question: JoinAuthorizationRequest) -> JoinAuthorizationResponse:
         settings, body = self._settings(), msgspec.json.encode(question)
         for attempt in range(settings.ask_attempts):
             if attempt:
@@ -89,12 +89,12 @@ class JoinAuthorizer:
             status, answer = await self._post(settings, body)
             if status == HTTPStatus.FORBIDDEN:
                 self._record_result("")
-                return JoinReply(admit=False)
+                return JoinAuthorizationResponse(admit=False)
             if 200 <= status < 300:
                 return self._decode_reply(answer)
             self._record_result(f"status {status}" if status else answer.decode())
         if settings.ask_away == "admit":
-            return JoinReply(admit=True)
+            return JoinAuthorizationResponse(admit=True)
         message = "the application that authorizes joins does not answer"
         raise ProtocolError("unavailable", message, after_ms=RETRY_MS)
 
@@ -123,12 +123,12 @@ class JoinAuthorizer:
         except (aiohttp.ClientError, OSError, ValueError) as error:
             return 0, type(error).__name__.encode()
 
-    def _decode_reply(self, answer: bytes) -> JoinReply:
+    def _decode_reply(self, answer: bytes) -> JoinAuthorizationResponse:
         """Decode a reply. Raises ProtocolError unavailable if it is invalid, so that nobody is admitted by mistake."""
         try:
             if len(answer) > MAX_REPLY_BYTES:
                 raise ProtocolError("too_large", f"the answer has more than {MAX_REPLY_BYTES} bytes")
-            reply = JSON.decode_object(answer, JoinReply)
+            reply = JSON.decode_object(answer, JoinAuthorizationResponse)
         except ProtocolError as error:
             self._record_result(f"the answer is invalid: {error} ({error.extra.get('path', '$')})")
             message = "the application that authorizes joins has sent an invalid answer"

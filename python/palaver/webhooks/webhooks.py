@@ -17,7 +17,7 @@ from msgspec import Struct
 
 from palaver.observe import Metric, counters, gauges
 from palaver.protocol.errors import ProtocolError
-from palaver.rooms.observer import ObservedEvent, UndeliveredEvents
+from palaver.rooms.observer import RoomChangeEvent, UndeliveredEvents
 from palaver.settings import EventSettings, WebhookSettings
 from palaver.settings.groups import receiver_names
 from palaver.shared_secrets import secret_variants
@@ -155,7 +155,7 @@ class ReceiverStatus(NamedTuple):
     """Reason why the last event was not accepted; empty if it was."""
 
 
-class Webhooks:
+class WebhookService:
     """Service that stores a node's room events and delivers them to webhook URLs and NATS. Events come in through `observe`.
 
     `secret()` returns the secret of the signing key and is called for each attempt. Without a state directory, events are kept in
@@ -214,14 +214,16 @@ class Webhooks:
         self._retention = UndeliveredEventRetainer(len(self._deliveries))
         self._tasks: list[asyncio.Task[None]] = []
         self._former_workers = [
-            Webhooks(settings=settings, state_dir=directory, node=node, secret=secret, events=events, convert=convert)
+            WebhookService(
+                settings=settings, state_dir=directory, node=node, secret=secret, events=events, convert=convert
+            )
             for directory in left
         ]
 
     def _signatures(self, body: bytes) -> list[str]:
         return [sign(body, self._key, secret, time.time()) for secret in secret_variants(self._secret())]
 
-    def observe(self, observed: ObservedEvent) -> None:
+    def observe(self, observed: RoomChangeEvent) -> None:
         """Queue a room event for the journal and the receivers, without blocking."""
         if (interrupted := self._interrupted.get(observed.room)) is not None and not observed.is_independent:
             is_continued = observed.incarnation is not None and observed.incarnation.sid == interrupted.sid

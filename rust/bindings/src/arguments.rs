@@ -42,9 +42,9 @@ impl<'a, 'py, T: FromPyObject<'a, 'py>> FromPyObject<'a, 'py> for BytesArgument<
 }
 
 /// Argument that must be an instance of the native class `T`.
-pub(crate) struct InstanceArgument<'a, T>(&'a T);
+pub(crate) struct NativeObjectArgument<'a, T>(&'a T);
 
-impl<T> Deref for InstanceArgument<'_, T> {
+impl<T> Deref for NativeObjectArgument<'_, T> {
     type Target = T;
 
     fn deref(&self) -> &T {
@@ -52,7 +52,7 @@ impl<T> Deref for InstanceArgument<'_, T> {
     }
 }
 
-impl<'a, 'py, T: PyClass<Frozen = True> + Sync> FromPyObject<'a, 'py> for InstanceArgument<'a, T> {
+impl<'a, 'py, T: PyClass<Frozen = True> + Sync> FromPyObject<'a, 'py> for NativeObjectArgument<'a, T> {
     type Error = PyErr;
 
     fn extract(object: Borrowed<'a, 'py, PyAny>) -> PyResult<Self> {

@@ -3,14 +3,14 @@
 /// Encrypted link to a peer's latest epoch (process start). After the peer restarts, the link to its previous process is kept until a
 /// packet of the new process has been decrypted.
 #[derive(Debug, Clone)]
-pub(crate) struct PeerLinksByEpoch<L> {
+pub(crate) struct LinksAcrossPeerRestarts<L> {
     pub(crate) latest: L,
     earlier: Option<Box<L>>,
     /// Whether outgoing packets use the link to the peer's previous process, from before its unconfirmed restart.
     sends_to_earlier: bool,
 }
 
-impl<L> PeerLinksByEpoch<L> {
+impl<L> LinksAcrossPeerRestarts<L> {
     pub(crate) fn of(link: L) -> Self {
         Self { latest: link, earlier: None, sends_to_earlier: false }
     }
@@ -57,7 +57,7 @@ mod tests {
 
     #[test]
     fn an_earlier_life_counts_until_a_packet_of_the_later_is_opened() {
-        let mut epochs = PeerLinksByEpoch::of(1).add_later(2);
+        let mut epochs = LinksAcrossPeerRestarts::of(1).add_later(2);
         assert_eq!((*epochs.selected(), epochs.latest), (2, 2));
         assert!(epochs.select(|epoch| *epoch == 1) && *epochs.selected() == 1);
         epochs.confirm(|epoch| *epoch == 1);
@@ -69,7 +69,7 @@ mod tests {
 
     #[test]
     fn of_lives_that_only_greeted_the_last_is_kept_beside_the_proven_one() {
-        let mut epochs = PeerLinksByEpoch::of(1).add_later(2).add_later(3);
+        let mut epochs = LinksAcrossPeerRestarts::of(1).add_later(2).add_later(3);
         assert!([1, 3].iter().all(|epoch| epochs.select(|other| other == epoch)));
         assert!(!epochs.select(|epoch| *epoch == 2));
     }

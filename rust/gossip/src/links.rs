@@ -15,7 +15,7 @@ use zeroize::Zeroizing;
 
 use crate::dropped_links::{DroppedLink, DroppedLinks};
 use crate::envelope::{HEAD, PAIRWISE};
-use crate::link_runs::PeerLinksByEpoch;
+use crate::link_runs::LinksAcrossPeerRestarts;
 use crate::packet_key::{PacketKey, TAG};
 use crate::replay::ReplayWindow;
 use crate::{ClusterTag, Error, GossipEnvelope, Hello, IdHashBuilder, KeyManager, NodeId, PacketHeader};
@@ -34,7 +34,7 @@ pub struct DecryptedPacket {
 }
 
 #[derive(Clone)]
-struct Link {
+struct LinkCryptoState {
     hello: Hello,
     send_key: PacketKey,
     receive_key: PacketKey,
@@ -51,7 +51,7 @@ pub struct PairwiseLinks {
     cluster: ClusterTag,
     next_seq: u64,
     max_peers: usize,
-    links: HashMap<NodeId, PeerLinksByEpoch<Link>, IdHashBuilder>,
+    links: HashMap<NodeId, LinksAcrossPeerRestarts<LinkCryptoState>, IdHashBuilder>,
     dropped: DroppedLinks,
 }
 
@@ -142,10 +142,10 @@ impl PairwiseLinks {
         let (send_key, receive_key) = (key(&self.hello, theirs), key(theirs, &self.hello));
         let before = self.dropped.recall(&node_id).filter(|link| link.epoch == theirs.epoch());
         let (received, forged) = before.map_or((None, 0), |link| (link.received, link.forged));
-        let link = Link { hello: theirs.clone(), send_key, receive_key, received, forged };
+        let link = LinkCryptoState { hello: theirs.clone(), send_key, receive_key, received, forged };
         let epochs = match self.links.remove(&node_id).filter(|_| keep_previous) {
             Some(epochs) => epochs.add_later(link),
-            None => PeerLinksByEpoch::of(link),
+            None => LinksAcrossPeerRestarts::of(link),
         };
         self.links.insert(node_id, epochs);
         Ok(())
@@ -226,7 +226,7 @@ impl PairwiseLinks {
     /// invalid after a new handshake.
     pub fn forget(&mut self, peer: &NodeId) -> bool {
         let Some(epochs) = self.links.remove(peer) else { return false };
-        let Link { hello, received, forged, .. } = epochs.latest;
+        let LinkCryptoState { hello, received, forged, .. } = epochs.latest;
         self.dropped.remember(*peer, DroppedLink { epoch: hello.epoch(), received, forged });
         true
     }

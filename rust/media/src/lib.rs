@@ -4,11 +4,11 @@ mod batch_send;
 mod engine;
 mod events;
 mod framing;
-mod moderation;
 mod reactor;
 mod send_pool;
 mod sockets;
 mod tcp;
+mod wakeups;
 
 use pyo3::prelude::*;
 

@@ -15,10 +15,10 @@ use palaver_sfu::{Datagram, Protocol, Sfu};
 
 use crate::batch_send;
 use crate::events::{EngineEvent, EventQueue};
-use crate::moderation::WakeupModeration;
 use crate::send_pool::SendPool;
-use crate::sockets::AddressSockets;
+use crate::sockets::UdpTcpSocketPair;
 use crate::tcp::TcpConnections;
+use crate::wakeups::WakeupCoalescing;
 
 pub(crate) const WAKER: Token = Token(0);
 /// `mio` token of the first UDP socket. Each local address has two tokens: UDP, then TCP.
@@ -51,9 +51,9 @@ pub(crate) struct Reactor {
     pub(crate) event_queue: Arc<EventQueue>,
     pub(crate) is_closed: bool,
     poll: Poll,
-    sockets: Vec<AddressSockets>,
+    sockets: Vec<UdpTcpSocketPair>,
     inbox: Inbox,
-    moderation: WakeupModeration,
+    wakeups: WakeupCoalescing,
     connections: TcpConnections,
     send_pool: SendPool,
     jobs: Receiver<Job>,
@@ -65,7 +65,7 @@ impl Reactor {
         sfu: Sfu,
         event_queue: Arc<EventQueue>,
         poll: Poll,
-        mut sockets: Vec<AddressSockets>,
+        mut sockets: Vec<UdpTcpSocketPair>,
         jobs: Receiver<Job>,
         counts: Arc<ReactorCounters>,
     ) -> io::Result<Self> {
@@ -83,7 +83,7 @@ impl Reactor {
             poll,
             sockets,
             inbox: Inbox::default(),
-            moderation: WakeupModeration::new(Instant::now()),
+            wakeups: WakeupCoalescing::new(Instant::now()),
             connections,
             send_pool,
             jobs,
@@ -143,7 +143,7 @@ impl Reactor {
                 }
             }
             while let Ok(job) = self.jobs.try_recv() {
-                self.moderation.record(false);
+                self.wakeups.record(false);
                 job(self);
             }
             self.send();
@@ -161,7 +161,7 @@ impl Reactor {
                 swept = now;
                 self.connections.sweep(now);
             }
-            let pause = self.moderation.end_round(self.sfu.peer_count(), now);
+            let pause = self.wakeups.end_round(self.sfu.peer_count(), now);
             if !pause.is_zero() && !waiting.contains(&true) {
                 let until_packets = self.sfu.send_deadline().map_or(pause, |due| due.saturating_duration_since(now));
                 std::thread::sleep(pause.min(until_packets));
@@ -182,7 +182,7 @@ impl Reactor {
             for ReceivedDatagram { from, to, bytes } in self.inbox.iter() {
                 let to = SocketAddr::new(to, socket.bound().port());
                 let datagram = Datagram { protocol: Protocol::Udp, from, to, bytes };
-                self.moderation.record(datagram.is_control());
+                self.wakeups.record(datagram.is_control());
                 self.sfu.receive(&datagram, Instant::now());
             }
             if !self.inbox.is_full() {
@@ -197,7 +197,7 @@ impl Reactor {
         self.connections.ready(token, now, |from, to, bytes| {
             counts.packets.fetch_add(1, Relaxed);
             let datagram = Datagram { protocol: Protocol::Tcp, from, to, bytes };
-            self.moderation.record(datagram.is_control());
+            self.wakeups.record(datagram.is_control());
             sfu.receive(&datagram, now);
         });
     }

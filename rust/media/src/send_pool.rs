@@ -13,7 +13,7 @@ use palaver_datagrams::DatagramSocket;
 use palaver_sfu::{Outbox, SendBatch, Sfu};
 
 use crate::batch_send;
-use crate::sockets::AddressSockets;
+use crate::sockets::UdpTcpSocketPair;
 
 /// Maximum number of threads. With more, the reactor spends its time on waiting for them.
 const MAX_THREADS: usize = 7;
@@ -43,7 +43,7 @@ struct Worker {
 
 impl SendPool {
     /// Start one thread for each processor except the reactor's.
-    pub(crate) fn new(sockets: &[AddressSockets]) -> io::Result<Self> {
+    pub(crate) fn new(sockets: &[UdpTcpSocketPair]) -> io::Result<Self> {
         let (queue, (sender, finished)) = (Arc::<Queue>::default(), channel());
         let new_worker = || -> io::Result<Worker> {
             let sockets = sockets.iter().map(|pair| pair.udp.try_clone()).collect::<io::Result<_>>()?;

@@ -15,7 +15,7 @@ const BACKLOG: i32 = 128;
 const TRIES: usize = 16;
 
 /// UDP and TCP socket of one local address.
-pub(crate) struct AddressSockets {
+pub(crate) struct UdpTcpSocketPair {
     pub(crate) udp: DatagramSocket,
     pub(crate) tcp: TcpListener,
     /// Addresses that are advertised to peers as ICE candidates for these sockets.
@@ -23,7 +23,7 @@ pub(crate) struct AddressSockets {
 }
 
 /// Bind UDP and TCP sockets to `port` at each of `addresses`, or at the wildcard address if `advertised` names public addresses (NAT).
-pub(crate) fn open(addresses: &[IpAddr], advertised: &[IpAddr], port: u16) -> io::Result<Vec<AddressSockets>> {
+pub(crate) fn open(addresses: &[IpAddr], advertised: &[IpAddr], port: u16) -> io::Result<Vec<UdpTcpSocketPair>> {
     let wanted: Vec<(IpAddr, Vec<IpAddr>)> = if advertised.is_empty() {
         addresses.iter().map(|&address| (address, vec![address])).collect()
     } else {
@@ -41,7 +41,7 @@ pub(crate) fn open(addresses: &[IpAddr], advertised: &[IpAddr], port: u16) -> io
     }
 }
 
-fn open_all(wanted: &[(IpAddr, Vec<IpAddr>)], mut port: u16) -> io::Result<Vec<AddressSockets>> {
+fn open_all(wanted: &[(IpAddr, Vec<IpAddr>)], mut port: u16) -> io::Result<Vec<UdpTcpSocketPair>> {
     let mut sockets = Vec::new();
     for (at, advertised) in wanted {
         let udp = bound(SocketAddr::new(*at, port), Type::DGRAM, Protocol::UDP)?;
@@ -52,7 +52,7 @@ fn open_all(wanted: &[(IpAddr, Vec<IpAddr>)], mut port: u16) -> io::Result<Vec<A
         let tcp = bound(SocketAddr::new(*at, port), Type::STREAM, Protocol::TCP)?;
         tcp.listen(BACKLOG)?;
         let advertised = advertised.iter().map(|&ip| SocketAddr::new(ip, port)).collect();
-        sockets.push(AddressSockets { udp, tcp: TcpListener::from_std(tcp.into()), advertised });
+        sockets.push(UdpTcpSocketPair { udp, tcp: TcpListener::from_std(tcp.into()), advertised });
     }
     Ok(sockets)
 }
@@ -71,7 +71,7 @@ fn bound(at: SocketAddr, kind: Type, protocol: Protocol) -> io::Result<Socket> {
 }
 
 /// Return the ICE candidates of the node: UDP first, then TCP for peers that UDP does not reach.
-pub(crate) fn candidates(sockets: &[AddressSockets]) -> Vec<Candidate> {
+pub(crate) fn candidates(sockets: &[UdpTcpSocketPair]) -> Vec<Candidate> {
     let advertised = || sockets.iter().flat_map(|pair| pair.advertised.iter().copied());
     let udp = advertised().filter_map(|address| Candidate::host(address, "udp").ok());
     let tcp = advertised()

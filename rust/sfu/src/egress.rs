@@ -22,7 +22,7 @@ use crate::pacer::Pacer;
 use crate::packet::Packet;
 use crate::rtcp::{self, RtcpFeedbackItem};
 use crate::srtp::{SrtcpDecryptor, SrtpEncryptor, ciphers};
-use crate::stream::{OutgoingRtpStream, WrittenPacket};
+use crate::stream::{OutgoingRtpStream, SentPacketRecord};
 
 /// Maximum number of pending retransmissions. A receiver that has lost more is better off with a key frame.
 const MAX_RETRANSMISSIONS: usize = 256;
@@ -85,7 +85,7 @@ struct ProbePadding {
 
 /// Actions that an RTCP packet of the peer calls for.
 #[derive(Default)]
-pub(crate) struct RtcpFeedbackActions {
+pub(crate) struct ReactionsToRtcp {
     /// Sections that need a key frame.
     pub(crate) keyframes: Vec<Mid>,
     /// Whether packets are pending for retransmission.
@@ -224,7 +224,7 @@ impl Egress {
     }
 
     /// Keep a large recent packet as padding for bandwidth probes, which then need fewer packets.
-    fn keep_for_probes(&mut self, mid: Mid, written: &WrittenPacket) {
+    fn keep_for_probes(&mut self, mid: Mid, written: &SentPacketRecord) {
         let Some(number) = written.kept else { return };
         let is_old = |padding: ProbePadding| padding.mid == mid && padding.number + OutgoingRtpStream::FRESH < number;
         if self.probe_padding.is_none_or(|padding| written.size >= padding.size || is_old(padding)) {
@@ -259,10 +259,10 @@ impl Egress {
     // --- feedback ---
 
     /// Decrypt and process an SRTCP packet. Return None if authentication fails, or while there are no keys.
-    pub(crate) fn receive_rtcp(&mut self, encrypted: &[u8], now: Instant) -> Option<RtcpFeedbackActions> {
+    pub(crate) fn receive_rtcp(&mut self, encrypted: &[u8], now: Instant) -> Option<ReactionsToRtcp> {
         let (_, decryptor) = self.ciphers.as_mut()?;
         let bytes = decryptor.report(encrypted)?;
-        let mut feedback = RtcpFeedbackActions::default();
+        let mut feedback = ReactionsToRtcp::default();
         let streams = &mut self.streams;
         rtcp::read(&bytes, |report| match report {
             RtcpFeedbackItem::Lost(ssrc, numbers) => {

@@ -86,7 +86,7 @@ struct RetransmittablePacket {
 }
 
 /// A packet that has been written to the outbox.
-pub(crate) struct WrittenPacket {
+pub(crate) struct SentPacketRecord {
     /// Size in bytes, without the UDP and IP headers.
     pub(crate) size: usize,
     /// Sequence number, if the packet can be retransmitted.
@@ -155,7 +155,7 @@ impl OutgoingRtpStream {
         encryptor: &mut SrtpEncryptor,
         scratch: &mut Vec<u8>,
         out: &mut Vec<u8>,
-    ) -> Option<WrittenPacket> {
+    ) -> Option<SentPacketRecord> {
         match action {
             ForwardingAction::Skip => {
                 self.rewriter.skip(&packet);
@@ -198,7 +198,7 @@ impl OutgoingRtpStream {
                 resent_at: None,
             });
         }
-        Some(WrittenPacket { size: out.len() - start, kept })
+        Some(SentPacketRecord { size: out.len() - start, kept })
     }
 
     /// Drop all packets kept for retransmission.

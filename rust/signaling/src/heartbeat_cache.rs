@@ -13,7 +13,7 @@ pub struct HeartbeatIntervals {
 
 /// Record of what the room's owner knows about one client, for deciding which of its heartbeats this node can answer itself.
 #[derive(Clone, Debug)]
-pub struct HeartbeatCache {
+pub struct HeartbeatReplyCache {
     intervals: HeartbeatIntervals,
     /// Latest event acknowledged by the client, and latest event sent to it, as the owner knows them.
     owner_state: Option<(Option<u64>, u64)>,
@@ -21,7 +21,7 @@ pub struct HeartbeatCache {
     last_heartbeat: f64,
 }
 
-impl HeartbeatCache {
+impl HeartbeatReplyCache {
     /// Create the cache for a client none of whose heartbeats has been forwarded yet.
     pub fn new(intervals: HeartbeatIntervals) -> Self {
         let never = f64::NEG_INFINITY;
@@ -46,11 +46,11 @@ impl HeartbeatCache {
 
 #[cfg(test)]
 mod tests {
-    use super::{HeartbeatCache, HeartbeatIntervals};
+    use super::{HeartbeatIntervals, HeartbeatReplyCache};
 
     #[test]
     fn the_owner_hears_what_is_new_and_each_client_now_and_then() {
-        let mut cache = HeartbeatCache::new(HeartbeatIntervals { max_interval: 30.0, min_interval: 1.0 });
+        let mut cache = HeartbeatReplyCache::new(HeartbeatIntervals { max_interval: 30.0, min_interval: 1.0 });
         assert!(!cache.may_answer(0.0, Some(4), 5), "the first one");
         cache.record_forwarded(0.0, Some(4), 5);
         assert!(cache.may_answer(5.0, Some(4), 5));

@@ -7,7 +7,7 @@ use crate::frame_tail::FrameRingBuffer;
 /// Bounded log of a room's newest events, for replay to clients that resume. An entry is an event object (`E`), or an event that is already
 /// encoded as a WebSocket frame for one recipient (`R`).
 #[derive(Debug)]
-pub struct LogTail<R, E> {
+pub struct EventLogTail<R, E> {
     epoch: u64,
     seq: u64,
     entries: VecDeque<StoredLogEntry<R, E>>,
@@ -20,22 +20,22 @@ pub struct LogTail<R, E> {
 
 #[derive(Debug)]
 enum StoredLogEntry<R, E> {
-    /// Event that is stored as an encoded WebSocket frame in `LogTail::frames`. The value is the event's only recipient.
+    /// Event that is stored as an encoded WebSocket frame in `EventLogTail::frames`. The value is the event's only recipient.
     Frame(R),
     /// Event that is stored as an object instead of a WebSocket frame, with the bytes that it counts towards the log's size limit.
     Other(E, usize),
 }
 
-/// Borrowed view of one event in a room's log, as [`LogTail::newest`] returns it.
+/// Borrowed view of one event in a room's log, as [`EventLogTail::newest`] returns it.
 #[derive(Debug, PartialEq, Eq)]
 pub enum LogEntryView<'a, R, E> {
     /// Recipient of an encoded event, and its WebSocket frame as two slices of the ring buffer.
     Frame(&'a R, (&'a [u8], &'a [u8])),
-    /// Event that was appended as an object with [`LogTail::push`], instead of as a WebSocket frame.
+    /// Event that was appended as an object with [`EventLogTail::push`], instead of as a WebSocket frame.
     Other(&'a E),
 }
 
-impl<R, E> LogTail<R, E> {
+impl<R, E> EventLogTail<R, E> {
     /// Create an empty log whose first entry will have the sequence number `seq + 1`.
     pub fn new(epoch: u64, seq: u64, max_entries: usize, max_bytes: usize) -> Self {
         let (entries, frames) = (VecDeque::new(), FrameRingBuffer::default());
@@ -126,9 +126,9 @@ impl<R, E> LogTail<R, E> {
 
 #[cfg(test)]
 mod tests {
-    use super::{LogEntryView, LogTail};
+    use super::{EventLogTail, LogEntryView};
 
-    fn shown(log: &LogTail<&str, char>, count: usize) -> Vec<String> {
+    fn shown(log: &EventLogTail<&str, char>, count: usize) -> Vec<String> {
         log.newest(count)
             .map(|kept| match kept {
                 LogEntryView::Frame(receiver, (front, rest)) => {
@@ -141,7 +141,7 @@ mod tests {
 
     #[test]
     fn the_oldest_entries_go_first_by_number_and_by_bytes() {
-        let mut log = LogTail::new(7, 10, 3, 20);
+        let mut log = EventLogTail::new(7, 10, 3, 20);
         assert!(log.push('a', 1));
         log.push_frame(b"two", "peer");
         assert!(log.push('c', 1) && log.push('d', 1));
@@ -156,7 +156,7 @@ mod tests {
 
     #[test]
     fn a_copy_gets_each_frame_until_it_lacks_an_entry() {
-        let mut log = LogTail::new(1, 0, 9, 99);
+        let mut log = EventLogTail::new(1, 0, 9, 99);
         assert!(!log.push_frame(b"1", ""));
         log.set_replicated(true);
         assert!(log.push_frame(b"2", "") && log.push_frame(b"3", ""));

@@ -8,7 +8,7 @@ use crate::sdp::utf16_unit;
 
 /// Return the message with U+FFFD for each lone surrogate, or None if there is none. The message keeps its length, and other encoding
 /// errors are not repaired. Takes O(bytes) time.
-pub fn mend_text(message: &[u8], encoding: Encoding) -> Option<Vec<u8>> {
+pub fn replace_lone_surrogates(message: &[u8], encoding: Encoding) -> Option<Vec<u8>> {
     let (offsets, replacement): (Vec<usize>, &[u8]) = match encoding {
         Encoding::Json => (lone_json_surrogates(message), br"\ufffd"),
         Encoding::MessagePack => (lone_msgpack_surrogates(message).unwrap_or_default(), "\u{fffd}".as_bytes()),
@@ -76,7 +76,7 @@ fn lone_msgpack_surrogates(message: &[u8]) -> Option<Vec<usize>> {
 mod tests {
     use proptest::prelude::*;
 
-    use super::{Encoding, mend_text};
+    use super::{Encoding, replace_lone_surrogates};
 
     #[test]
     fn halves_of_pairs_are_replaced_in_json() {
@@ -87,10 +87,10 @@ mod tests {
             (r"\\\ud83d\n", r"\\\ufffd\n"),
             (r"\ud83d\\ude00", r"\ufffd\\ude00"),
         ] {
-            assert_eq!(mend_text(text.as_bytes(), Encoding::Json), Some(mended.into()), "{text}");
+            assert_eq!(replace_lone_surrogates(text.as_bytes(), Encoding::Json), Some(mended.into()), "{text}");
         }
         for text in [r"\ud83d\ude00", r"\\ud83d", r"\ud83", r"\u00e9", "\\", "😀"] {
-            assert_eq!(mend_text(text.as_bytes(), Encoding::Json), None, "{text}");
+            assert_eq!(replace_lone_surrogates(text.as_bytes(), Encoding::Json), None, "{text}");
         }
     }
 
@@ -99,10 +99,10 @@ mod tests {
         let half = [0xed, 0xa0, 0xbd];
         for head in [&[0x92, 0xa3][..], &[0xcb, 0, 0, 0, 0, 0, 0, 0, 0, 0xd9, 3], &[0xda, 0, 3], &[0xdb, 0, 0, 0, 3]] {
             let mended = [head, "\u{fffd}".as_bytes(), &[7]].concat();
-            assert_eq!(mend_text(&[head, &half, &[7]].concat(), Encoding::MessagePack), Some(mended));
+            assert_eq!(replace_lone_surrogates(&[head, &half, &[7]].concat(), Encoding::MessagePack), Some(mended));
         }
         for head in [&[0xc4, 3][..], &[0xc7, 3, 0], &[0xcb, 0, 0, 0, 0, 0], &[0xce, 0], &[0xd6, 0, 0], &[0xa4]] {
-            assert_eq!(mend_text(&[head, &half].concat(), Encoding::MessagePack), None, "{head:?}");
+            assert_eq!(replace_lone_surrogates(&[head, &half].concat(), Encoding::MessagePack), None, "{head:?}");
         }
     }
 
@@ -112,9 +112,9 @@ mod tests {
             any::<u8>(), Just(b'\\'), Just(b'u'), Just(b'd'), Just(b'8'), Just(0xed), Just(0xa0), Just(0xbf),
         ], 0..40)) {
             for encoding in [Encoding::Json, Encoding::MessagePack] {
-                if let Some(mended) = mend_text(&bytes, encoding) {
+                if let Some(mended) = replace_lone_surrogates(&bytes, encoding) {
                     prop_assert_eq!(mended.len(), bytes.len());
-                    prop_assert_eq!(mend_text(&mended, encoding), None);
+                    prop_assert_eq!(replace_lone_surrogates(&mended, encoding), None);
                 }
             }
         }

@@ -17,7 +17,7 @@ const ARRAY_OF_ONE: u8 = 0x91;
 /// Message from another node that the fast path can handle.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum NodeMessage<'a> {
-    /// Relayed offers, answers and candidates for a room's replica: see [`ReplicatedRelay::read`](crate::ReplicatedRelay::read).
+    /// Relayed offers, answers and candidates for a room's replica: see [`ReplicatedRelayMessage::read`](crate::ReplicatedRelayMessage::read).
     Relays(&'a [u8]),
     /// Message from a client, with the id that the client's own node has assigned to the client.
     ClientMessageKind(u64, &'a [u8]),

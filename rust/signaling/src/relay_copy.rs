@@ -9,7 +9,7 @@ const FIXED_BYTES: usize = 18;
 
 /// Relayed offer, answer or ICE candidates, as the owner of a room sends them to the room's replica.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub struct ReplicatedRelay<'a> {
+pub struct ReplicatedRelayMessage<'a> {
     /// Id of the room.
     pub room: &'a str,
     /// Event number in the room's log.
@@ -24,7 +24,7 @@ pub struct ReplicatedRelay<'a> {
     pub progress: [u8; OfferAnswer::BYTES],
 }
 
-impl<'a> ReplicatedRelay<'a> {
+impl<'a> ReplicatedRelayMessage<'a> {
     /// Append the record's header and names to `into`; the caller appends the frame. Panics if a name has 64 KiB or the frame 4 GiB.
     pub fn write_head(&self, into: &mut Vec<u8>) {
         let size = |name: &str| u16::try_from(name.len()).expect("names have at most 128 characters").to_le_bytes();
@@ -85,7 +85,7 @@ const MAX_MESSAGE: usize = 60 << 10;
 
 impl RelayBatcher {
     /// Add a record to the current batch.
-    pub fn push(&mut self, relay: &ReplicatedRelay<'_>) {
+    pub fn push(&mut self, relay: &ReplicatedRelayMessage<'_>) {
         if self.last.len() >= MAX_MESSAGE {
             self.full.push(mem::take(&mut self.last));
         }
@@ -121,7 +121,7 @@ mod tests {
         ) {
             let relays: Vec<_> = relays
                 .iter()
-                .map(|(room, seq, to, link, frame)| ReplicatedRelay {
+                .map(|(room, seq, to, link, frame)| ReplicatedRelayMessage {
                     room,
                     seq: *seq,
                     to,
@@ -137,22 +137,22 @@ mod tests {
             }
             let mut rest = &written[..];
             for relay in &relays {
-                prop_assert_eq!(ReplicatedRelay::read(&mut rest), Ok(Some(*relay)));
+                prop_assert_eq!(ReplicatedRelayMessage::read(&mut rest), Ok(Some(*relay)));
             }
-            prop_assert_eq!(ReplicatedRelay::read(&mut rest), Ok(None));
+            prop_assert_eq!(ReplicatedRelayMessage::read(&mut rest), Ok(None));
         }
 
         #[test]
         fn copies_go_in_messages_of_some_60_kib(sizes in prop::collection::vec(0_usize..30_000, 0..9)) {
             let mut copies = RelayBatcher::default();
             let frames: Vec<_> = sizes.iter().map(|size| vec![7; *size]).collect();
-            let relay = |frame| ReplicatedRelay { room: "r", seq: 1, to: "p", frame, link: "", progress: [0; OfferAnswer::BYTES] };
+            let relay = |frame| ReplicatedRelayMessage { room: "r", seq: 1, to: "p", frame, link: "", progress: [0; OfferAnswer::BYTES] };
             frames.iter().for_each(|frame| copies.push(&relay(frame)));
             let (messages, mut read) = (copies.take(), Vec::new());
             for message in &messages {
                 prop_assert!(message.len() < MAX_MESSAGE + 30_100);
                 let Some(NodeMessage::Relays(mut relays)) = NodeMessage::read(message) else { panic!("{message:?}") };
-                while let Some(relay) = ReplicatedRelay::read(&mut relays).unwrap() {
+                while let Some(relay) = ReplicatedRelayMessage::read(&mut relays).unwrap() {
                     read.push(relay.frame);
                 }
             }
@@ -163,7 +163,7 @@ mod tests {
         #[test]
         fn no_bytes_make_it_panic(bytes in prop::collection::vec(0_u8..4, 0..80)) {
             let mut rest = &bytes[..];
-            while let Ok(Some(_)) = ReplicatedRelay::read(&mut rest) {}
+            while let Ok(Some(_)) = ReplicatedRelayMessage::read(&mut rest) {}
         }
     }
 }

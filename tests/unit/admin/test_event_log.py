@@ -12,7 +12,7 @@ from palaver.admin.event_log import read_new_events
 from palaver.admin.event_schemas import EventPollReply, StreamQuery
 from palaver.admin.stream_position import SINGLE_NODE, EventCursor, decode_header, format_position, parse_position
 from palaver.protocol.errors import ProtocolError
-from palaver.rooms.observer import ObservedEvent
+from palaver.rooms.observer import RoomChangeEvent
 from palaver.webhooks.event_encoder import EventEncoder
 from palaver.webhooks.journal import Journal
 
@@ -27,7 +27,7 @@ class Log:
         self._narrator = EventEncoder("node", 0, lambda: 0.0, self.chance.randbytes)
 
     def happen(self, room: str, length: int) -> None:
-        seen = ObservedEvent("participant_left", room, 1, reason="x" * length)
+        seen = RoomChangeEvent("participant_left", room, 1, reason="x" * length)
         self._journal.write([self._narrator.encode(seen)], [])
         self.newest += 1
 

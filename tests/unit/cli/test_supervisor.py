@@ -14,7 +14,7 @@ import pytest
 
 from harness.node import wait_until
 from palaver.cli import workers
-from palaver.cli.service_manager import ServiceManager
+from palaver.cli.service_manager import SystemdNotifier
 from palaver.node.state_lock import StateLock
 from palaver.settings import Worker
 
@@ -26,7 +26,7 @@ async def supervised(program: Path, script: str, manager: str = "") -> AsyncIter
     program.chmod(0o700)
     told = [Worker(number, 1, (2, 3), (4, 5)) for number in (1, 2)]
     supervisor = workers._Supervisor(
-        told, [str(program)], lambda _: None, StateLock.of(program.parent), ServiceManager({"NOTIFY_SOCKET": manager})
+        told, [str(program)], lambda _: None, StateLock.of(program.parent), SystemdNotifier({"NOTIFY_SOCKET": manager})
     )
     running = asyncio.create_task(supervisor.run())
     try:

@@ -7,7 +7,7 @@ import time
 
 import pytest
 
-from palaver.cli.service_manager import ServiceManager
+from palaver.cli.service_manager import SystemdNotifier
 from palaver.cli.workers import MAX_MISSED_MESSAGES, WorkerWatchdog
 
 TICK = 0.05
@@ -19,7 +19,7 @@ def watch() -> WorkerWatchdog:
 
 
 async def test_silence_is_that_after_the_last_beat(watch: WorkerWatchdog) -> None:
-    beats = asyncio.create_task(ServiceManager(watch.environ).send_heartbeat(str))
+    beats = asyncio.create_task(SystemdNotifier(watch.environ).send_heartbeat(str))
     silence = asyncio.create_task(watch.wait_for_stall())
     await asyncio.wait({silence}, timeout=2 * MAX_MISSED_MESSAGES * TICK)
     assert not silence.done()
@@ -34,7 +34,7 @@ async def test_a_machine_that_stood_still_is_no_silence(watch: WorkerWatchdog) -
     silence = asyncio.create_task(watch.wait_for_stall())
     await asyncio.sleep(0)
     time.sleep(2 * MAX_MISSED_MESSAGES * TICK)  # all processes stand, this one too
-    beats = asyncio.create_task(ServiceManager(watch.environ).send_heartbeat(str))
+    beats = asyncio.create_task(SystemdNotifier(watch.environ).send_heartbeat(str))
     await asyncio.wait({silence}, timeout=MAX_MISSED_MESSAGES * TICK)
     assert not silence.done()
     for each in (beats, silence):

@@ -19,32 +19,32 @@ from palaver.core import ArgumentError, CoreError, StoppedError, _native
 MANUAL = ast.parse(Path(_native.__file__).with_name("_native.pyi").read_text())
 
 HOT = {
-    "HeartbeatCaches",
-    "Dialogue",
+    "HeartbeatReplyContext",
+    "RequestTracker",
     "FastPath",
-    "FastPaths",
+    "FastPathContext",
     "FrameParser",
-    "ClientLink",
+    "ClientTrafficLink",
     "Histogram",
-    "LinkPipe",
-    "Listener",
+    "EncryptedLinkPipe",
+    "RoomEventListener",
     "LoadRun",
-    "LogTail",
+    "EventLogTail",
     "OfferAnswer",
     "Outbox",
     "Outboxes",
     "ClientProxy",
-    "HeartbeatCache",
+    "HeartbeatReplyCache",
     "RateLimit",
-    "RelayCopies",
+    "RelayReplicationQueue",
     "first_bad_sdp_line",
     "hs256",
     "json_shape",
     "media_of_sdp",
-    "mend_text",
+    "replace_lone_surrogates",
     "narrow_sdp",
     "take_messages",
-    "tell_all",
+    "broadcast_event",
     "token_parts",
     "upgrade_request",
 }
@@ -224,4 +224,4 @@ def test_a_number_is_finite_and_not_negative(argument: Argument, tmp_path: Path)
 
 
 def test_what_is_left_out_is_there() -> None:
-    assert set(palaver.core.__all__) >= HOT
+    assert set(_native.__all__) >= HOT

@@ -18,7 +18,7 @@ from harness.plane import Client, Stage
 from harness.slow_media import QuietMedia
 from palaver.doors.livekit.agent_sessions import MAX_STREAMS, TOPIC
 from palaver.doors.livekit.data_packets import LOSSY, RELIABLE, DataPacketRouter, data_of, payload_of
-from palaver.rooms.participant import TransportHandle
+from palaver.rooms.participant import SfuTransportId
 
 
 class PacketMedia(QuietMedia):
@@ -32,11 +32,11 @@ class PacketMedia(QuietMedia):
     def send_data(
         self,
         room: str,
-        to: Sequence[TransportHandle],
+        to: Sequence[SfuTransportId],
         label: str,
         data: bytes,
         is_text: bool,
-        sender: TransportHandle | None = None,
+        sender: SfuTransportId | None = None,
     ) -> None:
         self.copies += len(to)
         self.sent.append(({handle.peer for handle in to}, label, DataPacket.FromString(data)))
@@ -58,12 +58,12 @@ class Packets:
 
     def open(self, client: Client) -> None:
         for label in (RELIABLE, LOSSY):
-            handle = TransportHandle("media", "room", client.peer, "t")
+            handle = SfuTransportId("media", "room", client.peer, "t")
             self.stage.plane.media_reports.data_channel(handle, label, True)
 
     def send(self, client: Client, packet: DataPacket | bytes, label: str = RELIABLE) -> None:
         data = packet if isinstance(packet, bytes) else packet.SerializeToString()
-        handle = TransportHandle("media", "room", client.peer, "t")
+        handle = SfuTransportId("media", "room", client.peer, "t")
         self.stage.plane.media_reports.data(handle, label, data, False)
 
 

@@ -23,7 +23,7 @@ from palaver.doors.livekit.media_sections import (
 from palaver.doors.livekit.room_view import RoomView
 from palaver.protocol import events
 from palaver.protocol.methods.producer import ProducerInfo
-from palaver.protocol.methods.session import JoinResult, PeerInfo, RoomHead, SessionInfo, You
+from palaver.protocol.methods.session import JoinResult, OwnPeerInfo, PeerInfo, RoomProperties, SessionInfo
 from palaver.protocol.types import Resolution
 
 
@@ -101,8 +101,8 @@ def view() -> RoomView:
     return RoomView(
         JoinResult(
             session=SessionInfo("s", "t", 10_000, 30_000),
-            you=You("me", "lena", "participant", {"canPublish": False, "canPublishSources": ["screen"]}, []),
-            room=RoomHead("garden", 7, False, {"lk.metadata": "roses"}, 1),
+            you=OwnPeerInfo("me", "lena", "participant", {"canPublish": False, "canPublishSources": ["screen"]}, []),
+            room=RoomProperties("garden", 7, False, {"lk.metadata": "roses"}, 1),
             peers=[PeerInfo("p1", "otto", "participant", "Otto", {"lk.metadata": "m", "hand": "up"})],
             producers=[ProducerInfo("mic", "p1", "audio", "microphone", paused=False)],
             ice_servers=[],

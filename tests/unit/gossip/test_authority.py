@@ -15,7 +15,7 @@ from palaver.cluster import Authority, read_invitation
 from palaver.core import KeyManager, node_id_of
 from palaver.errors import SettingsError
 from palaver.gossip import authority as module
-from palaver.gossip.credential_keeper import CredentialKeeper
+from palaver.gossip.credential_keeper import NodeCredentialManager
 from palaver.gossip.notice import AuthorityKeysUpdate, NoticeError, sign_notice
 from palaver.settings.groups import ClusterSettings
 
@@ -27,9 +27,9 @@ def authority(tmp_path: Path) -> Authority:
     return Authority.create(tmp_path / "authority", "test")
 
 
-def invited(authority: Authority, directory: Path) -> CredentialKeeper:
+def invited(authority: Authority, directory: Path) -> NodeCredentialManager:
     token = authority.invite(name="a", ttl_seconds=YEAR, seeds=["192.0.2.1:7882"]).token()
-    return CredentialKeeper(ClusterSettings(invitation=token), directory)
+    return NodeCredentialManager(ClusterSettings(invitation=token), directory)
 
 
 def test_the_authority_is_its_owners_only_and_is_never_replaced(authority: Authority) -> None:
@@ -71,7 +71,7 @@ def test_an_invitation_makes_a_node_that_stays_the_same(authority: Authority, tm
     assert keeper.cluster == "test"
     assert keeper.seeds == ("192.0.2.1:7882",)
     assert keeper.admission()["authorities"] == list(authority.trusted)
-    again = CredentialKeeper(ClusterSettings(admission="authorities"), tmp_path / "a")
+    again = NodeCredentialManager(ClusterSettings(admission="authorities"), tmp_path / "a")
     assert again.keys.node_id == keeper.keys.node_id
     assert again.admission() == keeper.admission()
     assert authority.ledger.nodes[0].node_id == keeper.keys.node_id
@@ -83,12 +83,12 @@ def test_a_token_file_may_be_deleted_once_it_was_used(authority: Authority, tmp_
     with pytest.raises(
         SettingsError, match=f"cannot be read: No such file.*{state} has no credentials from an earlier start"
     ):
-        CredentialKeeper(settings, state)
+        NodeCredentialManager(settings, state)
     token.write_text(authority.invite(name="a", ttl_seconds=YEAR).token())
-    first = CredentialKeeper(settings, state)
+    first = NodeCredentialManager(settings, state)
     for leave_it in (lambda: token.write_text("\n"), token.unlink):
         leave_it()
-        again = CredentialKeeper(settings, state)
+        again = NodeCredentialManager(settings, state)
         assert (again.keys.node_id, again.admission()) == (first.keys.node_id, first.admission())
 
 
@@ -96,31 +96,31 @@ def test_a_token_that_has_run_out_is_nothing_to_a_node_whose_ticket_was_renewed(
     authority: Authority, tmp_path: Path
 ) -> None:
     first = authority.invite(name="a", ttl_seconds=YEAR)
-    keeper = CredentialKeeper(ClusterSettings(invitation=first.token()), tmp_path)
+    keeper = NodeCredentialManager(ClusterSettings(invitation=first.token()), tmp_path)
     key = keeper.keys.public_key
     old = replace(authority.invite(name="a", ttl_seconds=-1, public_key=key), serial=first.serial + 1)
-    again = CredentialKeeper(ClusterSettings(invitation=old.token()), tmp_path)
+    again = NodeCredentialManager(ClusterSettings(invitation=old.token()), tmp_path)
     assert again.admission() == keeper.admission()
 
 
 def test_a_token_never_makes_a_second_node(authority: Authority, tmp_path: Path) -> None:
     token = authority.invite(name="a", ttl_seconds=YEAR).token()
     settings = ClusterSettings(invitation=token)
-    first, second = (CredentialKeeper(settings, tmp_path / name) for name in ("a", "b"))
+    first, second = (NodeCredentialManager(settings, tmp_path / name) for name in ("a", "b"))
     assert first.keys.node_id == second.keys.node_id
     other = authority.invite(name="c", ttl_seconds=YEAR).token()
     with pytest.raises(SettingsError, match="the invitation is for another node"):
-        CredentialKeeper(ClusterSettings(invitation=other), tmp_path / "a")
+        NodeCredentialManager(ClusterSettings(invitation=other), tmp_path / "a")
 
 
 def test_an_invited_public_key_needs_no_secret_in_the_token(authority: Authority, tmp_path: Path) -> None:
-    keys = CredentialKeeper(ClusterSettings(), tmp_path / "a").keys
+    keys = NodeCredentialManager(ClusterSettings(), tmp_path / "a").keys
     invitation = authority.invite(name="a", ttl_seconds=YEAR, public_key=keys.public_key)
     assert invitation.private_key == b""
-    keeper = CredentialKeeper(ClusterSettings(invitation=invitation.token()), tmp_path / "a")
+    keeper = NodeCredentialManager(ClusterSettings(invitation=invitation.token()), tmp_path / "a")
     assert keeper.keys.node_id == keys.node_id
     with pytest.raises(SettingsError, match="is for another node"):
-        CredentialKeeper(ClusterSettings(invitation=invitation.token()), tmp_path / "b")
+        NodeCredentialManager(ClusterSettings(invitation=invitation.token()), tmp_path / "b")
 
 
 def test_a_file_that_is_named_as_if_it_were_the_token_is_told_from_it(tmp_path: Path) -> None:
@@ -147,13 +147,13 @@ def test_a_damaged_authority_among_the_credentials_is_told_with_their_file(
     (known,) = keeper.authorities
     file.write_bytes(file.read_bytes().replace(known, bytes(32)))
     with pytest.raises(SettingsError, match=f"{file}: is damaged"):
-        CredentialKeeper(ClusterSettings(admission="authorities"), tmp_path)
+        NodeCredentialManager(ClusterSettings(admission="authorities"), tmp_path)
 
 
 def test_a_token_that_has_run_out_is_refused(authority: Authority, tmp_path: Path) -> None:
     token = authority.invite(name="a", ttl_seconds=-1).token()
     with pytest.raises(SettingsError, match="has expired"):
-        CredentialKeeper(ClusterSettings(invitation=token), tmp_path / "a")
+        NodeCredentialManager(ClusterSettings(invitation=token), tmp_path / "a")
 
 
 @pytest.mark.parametrize("cut", [0, 20, 100])
@@ -172,7 +172,7 @@ def test_rotation_reaches_a_running_node_and_the_disk(authority: Authority, tmp_
     assert keeper.authorities == authority.trusted
     assert keeper.authorities[1] == before
     assert keeper.admission()["ticket"] != old_ticket
-    again = CredentialKeeper(ClusterSettings(admission="authorities"), tmp_path / "a")
+    again = NodeCredentialManager(ClusterSettings(admission="authorities"), tmp_path / "a")
     assert again.admission() == keeper.admission()
 
 
@@ -234,7 +234,7 @@ def test_a_banned_node_is_not_invited_again(authority: Authority) -> None:
 
 def test_admission_by_authorities_without_an_invitation_says_what_to_do(tmp_path: Path) -> None:
     with pytest.raises(SettingsError, match=r"palaver cluster invite --key [0-9a-f]{64}"):
-        CredentialKeeper(ClusterSettings(admission="authorities"), tmp_path)
+        NodeCredentialManager(ClusterSettings(admission="authorities"), tmp_path)
 
 
 def test_a_ticket_that_has_run_out_says_what_to_do(authority: Authority, tmp_path: Path) -> None:
@@ -245,7 +245,7 @@ def test_a_ticket_that_has_run_out_says_what_to_do(authority: Authority, tmp_pat
     assert store is not None
     store.save(replace(keeper.credentials, ticket=past + keeper.credentials.ticket[8:]))
     with pytest.raises(SettingsError, match="ticket of this node has expired"):
-        CredentialKeeper(ClusterSettings(admission="authorities"), tmp_path / "a")
+        NodeCredentialManager(ClusterSettings(admission="authorities"), tmp_path / "a")
 
 
 def test_a_ticket_that_comes_before_the_key_that_signed_it_is_taken_later(authority: Authority, tmp_path: Path) -> None:
@@ -346,24 +346,24 @@ def test_a_ban_is_of_a_nodes_id_however_it_is_written(authority: Authority) -> N
 
 def test_an_invitation_takes_the_place_of_damaged_credentials(authority: Authority, tmp_path: Path) -> None:
     token = authority.invite(name="a", ttl_seconds=YEAR).token()
-    CredentialKeeper(ClusterSettings(invitation=token), tmp_path / "a")
+    NodeCredentialManager(ClusterSettings(invitation=token), tmp_path / "a")
     (tmp_path / "a" / "credentials").write_bytes(b"what a broken disk gives")
     with pytest.raises(SettingsError, match="start with an invitation again"):
-        CredentialKeeper(ClusterSettings(admission="authorities"), tmp_path / "a")
-    assert CredentialKeeper(ClusterSettings(invitation=token), tmp_path / "a").cluster == "test"
+        NodeCredentialManager(ClusterSettings(admission="authorities"), tmp_path / "a")
+    assert NodeCredentialManager(ClusterSettings(invitation=token), tmp_path / "a").cluster == "test"
 
 
 def test_a_node_with_a_newer_ticket_starts_with_its_first_invitation(
     authority: Authority, tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     settings = ClusterSettings(invitation=authority.invite(name="a", ttl_seconds=YEAR).token())
-    keeper = CredentialKeeper(settings, tmp_path / "a")
+    keeper = NodeCredentialManager(settings, tmp_path / "a")
     authority.invite(name="a", ttl_seconds=3 * YEAR, public_key=keeper.keys.public_key)
     for notice in authority.notices():
         keeper.take(notice)
     later = time.time() + 2 * YEAR
     monkeypatch.setattr(time, "time", lambda: later)
-    assert CredentialKeeper(settings, tmp_path / "a").credentials == keeper.credentials
+    assert NodeCredentialManager(settings, tmp_path / "a").credentials == keeper.credentials
 
 
 @pytest.mark.parametrize("seeds", [["http://x/"], ["host:0"], "host:7882 and more"])

@@ -11,7 +11,7 @@ import aiohttp
 import pytest
 
 from palaver.errors import StartError
-from palaver.http import SidePort
+from palaver.http import SidePortHttpServer
 from palaver.http.pages import CONSOLE_FILES, PAGE_FILES, load_page, security_headers
 from palaver.observe import MetricsExporter, counters
 from palaver.settings.groups import HttpSettings
@@ -34,7 +34,7 @@ async def side_port(
     demo: bool = True, node: Node | None = None, gateway: str = GATEWAY
 ) -> AsyncIterator[aiohttp.ClientSession]:
     exporter = MetricsExporter({"gateway": lambda: counters("gateway", {"frames": 5})})
-    port = SidePort(
+    port = SidePortHttpServer(
         settings=HttpSettings(port=0, demo=demo),
         ready=(node or Node()).ready,
         exporter=exporter,
@@ -265,7 +265,7 @@ async def test_a_taken_port_is_one_sentence_and_leaves_nothing_open() -> None:
         other.bind(("127.0.0.1", 0))
         other.listen()
         number = other.getsockname()[1]
-        port = SidePort(
+        port = SidePortHttpServer(
             settings=HttpSettings(port=number), ready=lambda: None, exporter=MetricsExporter({}), page_config=dict
         )
         with pytest.raises(StartError, match=rf"127\.0\.0\.1:{number}: the port is taken; .*http\.port"):
@@ -277,7 +277,7 @@ async def test_a_taken_port_is_one_sentence_and_leaves_nothing_open() -> None:
 
 
 async def test_a_foreign_address_is_one_sentence() -> None:
-    port = SidePort(
+    port = SidePortHttpServer(
         settings=HttpSettings(host="192.0.2.1", port=0),
         ready=lambda: None,
         exporter=MetricsExporter({}),
@@ -288,7 +288,9 @@ async def test_a_foreign_address_is_one_sentence() -> None:
 
 
 async def test_close_may_be_called_twice_and_before_start() -> None:
-    port = SidePort(settings=HttpSettings(port=0), ready=lambda: None, exporter=MetricsExporter({}), page_config=dict)
+    port = SidePortHttpServer(
+        settings=HttpSettings(port=0), ready=lambda: None, exporter=MetricsExporter({}), page_config=dict
+    )
     await port.close()
     await port.start()
     await port.close()
@@ -298,7 +300,9 @@ async def test_close_may_be_called_twice_and_before_start() -> None:
 
 
 async def test_close_does_not_wait_for_idle_connections() -> None:
-    port = SidePort(settings=HttpSettings(port=0), ready=lambda: None, exporter=MetricsExporter({}), page_config=dict)
+    port = SidePortHttpServer(
+        settings=HttpSettings(port=0), ready=lambda: None, exporter=MetricsExporter({}), page_config=dict
+    )
     await port.start()
     reader, writer = await asyncio.open_connection(*port.address)
     async with asyncio.timeout(5):

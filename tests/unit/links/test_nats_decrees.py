@@ -8,7 +8,7 @@ import pytest
 
 from palaver.core import KeyManager, sign_ban
 from palaver.errors import SettingsError, StartError
-from palaver.gossip.credential_keeper import CredentialKeeper
+from palaver.gossip.credential_keeper import NodeCredentialManager
 from palaver.links.nats.member import BANS, AuthorityNoticeReceiver, NatsMembership
 from palaver.settings import ClusterSettings
 
@@ -21,7 +21,7 @@ def settings(cluster: str) -> ClusterSettings:
 
 
 def decrees(directory: Path, cluster: str) -> AuthorityNoticeReceiver:
-    return AuthorityNoticeReceiver(CredentialKeeper(settings(cluster), directory), directory)
+    return AuthorityNoticeReceiver(NodeCredentialManager(settings(cluster), directory), directory)
 
 
 def test_bans_hold_in_the_cluster_that_they_are_from(tmp_path: Path) -> None:

@@ -9,23 +9,23 @@ import pytest
 
 from palaver.cluster import Authority
 from palaver.core import CoreError, KeyManager, PairwiseLinks, ProductionNode, sign_ticket
-from palaver.gossip.credential_keeper import CredentialKeeper
+from palaver.gossip.credential_keeper import NodeCredentialManager
 from palaver.links.nats.discovery import NatsSubjects
 from palaver.links.nats.handshake import Greeting, MemberAdmission
 from palaver.links.port import NodeIncarnation
 from palaver.settings.groups import ClusterSettings
 
 
-def invited(directory: Path, authority: Authority, name: str) -> CredentialKeeper:
+def invited(directory: Path, authority: Authority, name: str) -> NodeCredentialManager:
     token = authority.invite(name=name, ttl_seconds=3_600).token()
-    return CredentialKeeper(ClusterSettings(invitation=token), directory / name)
+    return NodeCredentialManager(ClusterSettings(invitation=token), directory / name)
 
 
 def test_a_greeting_says_whose_it_is(tmp_path: Path) -> None:
-    admission = MemberAdmission(CredentialKeeper(ClusterSettings(), tmp_path), 77)
-    keeper = CredentialKeeper(ClusterSettings(), tmp_path)
+    admission = MemberAdmission(NodeCredentialManager(ClusterSettings(), tmp_path), 77)
+    keeper = NodeCredentialManager(ClusterSettings(), tmp_path)
     assert admission.sender_of(admission.greeting) == NodeIncarnation(keeper.keys.node_id, 77)
-    other = MemberAdmission(CredentialKeeper(ClusterSettings(name="other"), None), 1)
+    other = MemberAdmission(NodeCredentialManager(ClusterSettings(name="other"), None), 1)
     with pytest.raises(CoreError):
         admission.sender_of(other.greeting)
 
@@ -58,9 +58,9 @@ def test_tickets_count_as_the_engine_counts_them(tmp_path: Path) -> None:
 
 
 def test_listed_keys_count_and_the_own_one(tmp_path: Path) -> None:
-    listed, stranger = (MemberAdmission(CredentialKeeper(ClusterSettings(), None), 1) for _ in range(2))
+    listed, stranger = (MemberAdmission(NodeCredentialManager(ClusterSettings(), None), 1) for _ in range(2))
     key = listed.greeting.hello[56:88].hex()
-    admission = MemberAdmission(CredentialKeeper(ClusterSettings(admission="keys", keys=(key,)), None), 1)
+    admission = MemberAdmission(NodeCredentialManager(ClusterSettings(admission="keys", keys=(key,)), None), 1)
     assert admission.refusal_reason(listed.greeting) is None
     assert admission.refusal_reason(admission.greeting) is None
     assert admission.refusal_reason(stranger.greeting) == "its key is not on the list"

@@ -3,11 +3,11 @@
 from __future__ import annotations
 
 from palaver.core import events as told
-from palaver.links.nats.roster import FIRST_REPORT_HEARTBEATS, FORGET_HEARTBEATS, NatsRoster
+from palaver.links.nats.roster import FIRST_REPORT_HEARTBEATS, FORGET_HEARTBEATS, NatsMemberList
 from palaver.links.port import NodeIncarnation
 
 
-class Heard(NatsRoster):
+class Heard(NatsMemberList):
     def __init__(self) -> None:
         self.events: list[told.Event] = []
         super().__init__(self.events.append)

@@ -12,9 +12,9 @@ from hypothesis import given
 from hypothesis import strategies as st
 
 from harness.clock import Clock
-from palaver.rtc import FanOut, SenderTrack, Timeline
+from palaver.rtc import FanOut, MediaTimeline, SenderTrack
 from palaver.rtc.patterns import TestTone
-from palaver.rtc.timeline import TimelineConverter
+from palaver.rtc.timeline import FrameTimestampConverter
 
 
 def picture(pts: int | None = 0, width: int = 16, height: int = 16) -> VideoFrame:
@@ -23,14 +23,14 @@ def picture(pts: int | None = 0, width: int = 16, height: int = 16) -> VideoFram
     return frame
 
 
-def stamped(stamper: TimelineConverter, frame: VideoFrame | AudioFrame) -> int:
+def stamped(stamper: FrameTimestampConverter, frame: VideoFrame | AudioFrame) -> int:
     (out,) = stamper.convert(frame)
     return out.pts
 
 
 def test_a_source_keeps_its_own_distances_from_the_moment_it_began() -> None:
     clock = Clock(0.0)
-    stamper = TimelineConverter("video", Timeline(clock))
+    stamper = FrameTimestampConverter("video", MediaTimeline(clock))
     clock.now = 5
     assert stamped(stamper, picture(1_000_000)) == 5 * 90_000
     clock.now = 5.5
@@ -39,7 +39,7 @@ def test_a_source_keeps_its_own_distances_from_the_moment_it_began() -> None:
 
 def test_a_source_whose_clock_stood_still_is_set_to_the_present() -> None:
     clock = Clock(0.0)
-    stamper = TimelineConverter("video", Timeline(clock))
+    stamper = FrameTimestampConverter("video", MediaTimeline(clock))
     stamped(stamper, picture(0))
     clock.now = 60
     assert stamped(stamper, picture(3000)) == 60 * 90_000
@@ -48,7 +48,7 @@ def test_a_source_whose_clock_stood_still_is_set_to_the_present() -> None:
 @given(st.lists(st.tuples(st.one_of(st.none(), st.integers(-(2**40), 2**40)), st.floats(0, 100)), max_size=50))
 def test_times_rise_whatever_the_source_says(steps: list[tuple[int | None, float]]) -> None:
     clock = Clock(0.0)
-    stamper = TimelineConverter("video", Timeline(clock))
+    stamper = FrameTimestampConverter("video", MediaTimeline(clock))
     last = -1
     for pts, wait in steps:
         clock.now += wait
@@ -59,7 +59,7 @@ def test_times_rise_whatever_the_source_says(steps: list[tuple[int | None, float
 
 def test_audio_of_any_format_becomes_what_the_encoder_takes() -> None:
     """One source may change it, as a telephone does that goes over from PCMU to G.722."""
-    stamper = TimelineConverter("audio", Timeline(Clock(0.0)))
+    stamper = FrameTimestampConverter("audio", MediaTimeline(Clock(0.0)))
     for number, rate in enumerate((8000, 16_000, 8000)):
         frame = AudioFrame("fltp", "mono", rate // 50)
         frame.sample_rate, frame.pts, frame.time_base = rate, number * rate // 50, Fraction(1, rate)
@@ -72,7 +72,7 @@ async def test_decoded_sound_has_no_room_left_in_its_frames(timed: bool) -> None
     """What a decoder left unused would count as sound when it is measured how loud that is."""
     encoder, decoder = CodecContext.create("libopus", "w"), CodecContext.create("libopus", "r")
     encoder.format, encoder.layout, encoder.sample_rate = "s16", "stereo", 48_000
-    tone, stamper = TestTone(), TimelineConverter("audio", Timeline(Clock(0.0)))
+    tone, stamper = TestTone(), FrameTimestampConverter("audio", MediaTimeline(Clock(0.0)))
     packets = [packet for _ in range(5) for packet in encoder.encode(await tone.recv())]
     received = packets if timed else [Packet(bytes(packet)) for packet in packets]
     decoded = [frame for packet in received for frame in decoder.decode(packet)]
@@ -102,7 +102,7 @@ class Script(MediaStreamTrack):
 
 
 async def test_every_outlet_gets_every_frame_until_it_is_unplugged() -> None:
-    source = FanOut(Script(3), Timeline())
+    source = FanOut(Script(3), MediaTimeline())
     a, b = SenderTrack("video"), SenderTrack("video")
     source.forward_to(frozenset([a, b]))
     assert (await a.recv()).pts == (await b.recv()).pts
@@ -117,7 +117,7 @@ async def test_every_outlet_gets_every_frame_until_it_is_unplugged() -> None:
 @pytest.mark.parametrize("codec", ["H264", "VP8"])
 async def test_an_encoder_takes_a_picture_of_any_size_and_changes_it_for_nobody_else(codec: str) -> None:
     encoder = get_encoder(RTCRtpCodecParameters(f"video/{codec}", clockRate=90_000, payloadType=96))
-    source = FanOut(Script(1, width=33, height=17), Timeline())
+    source = FanOut(Script(1, width=33, height=17), MediaTimeline())
     a, b = outlets = SenderTrack("video"), SenderTrack("video")
     source.forward_to(frozenset(outlets))
     mine, other = await a.recv(), await b.recv()
@@ -127,7 +127,7 @@ async def test_an_encoder_takes_a_picture_of_any_size_and_changes_it_for_nobody_
 
 
 async def test_a_picture_of_one_line_is_passed_over() -> None:
-    source = FanOut(Script(1, height=1), Timeline())
+    source = FanOut(Script(1, height=1), MediaTimeline())
     source.forward_to(frozenset([SenderTrack("video")]))
     await source.done.wait()
     assert (source.frames, source.forwarded) == (1, 0)
@@ -138,7 +138,7 @@ async def test_a_track_that_fails_is_told_in_the_log(caplog: pytest.LogCaptureFi
         async def recv(self) -> VideoFrame:
             raise OSError("no such device")
 
-    await FanOut(Unplugged(0), Timeline()).done.wait()
+    await FanOut(Unplugged(0), MediaTimeline()).done.wait()
     assert "no such device" in caplog.text
 
 
@@ -150,7 +150,7 @@ async def test_an_outlet_nobody_reads_keeps_only_the_latest_frames() -> None:
 
 
 async def test_unplugging_drops_what_waits() -> None:
-    source = FanOut(Script(1), Timeline())
+    source = FanOut(Script(1), MediaTimeline())
     outlet = SenderTrack("video")
     source.forward_to(frozenset([outlet]))
     await source.done.wait()
@@ -161,7 +161,7 @@ async def test_unplugging_drops_what_waits() -> None:
 
 async def test_who_is_plugged_in_late_has_the_last_picture_at_the_present() -> None:
     clock = Clock(0.0)
-    source = FanOut(Script(2), Timeline(clock), remembers=True)
+    source = FanOut(Script(2), MediaTimeline(clock), remembers=True)
     early, late, later = SenderTrack("video"), SenderTrack("video"), SenderTrack("video")
     source.forward_to(frozenset([early]))
     await source.done.wait()
@@ -177,7 +177,7 @@ async def test_who_is_plugged_in_late_has_the_last_picture_at_the_present() -> N
 
 
 async def test_a_picture_that_stands_still_comes_again_until_the_source_is_stopped() -> None:
-    source, viewer = FanOut(Script(1), Timeline(), remembers=True, repeats=True), SenderTrack("video")
+    source, viewer = FanOut(Script(1), MediaTimeline(), remembers=True, repeats=True), SenderTrack("video")
     source.forward_to(frozenset([viewer]))
     times = [(await viewer.recv()).pts for _ in range(3)]
     assert times == sorted(set(times))

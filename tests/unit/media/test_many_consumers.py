@@ -7,14 +7,14 @@ from typing import Any
 
 from harness.crowd import count_instructions
 from palaver.media.node import AiortcMediaNode
-from palaver.signaling.ports import TransportHandle
+from palaver.signaling.ports import SfuTransportId
 
 
 async def steps_for(consumers: int) -> int:
     """Of making so many of one camera, pausing and closing them, with all that follows at the end of the loop turn."""
     events: Any = None
     node = AiortcMediaNode("media", events)
-    sender, receiver = (TransportHandle("media", "room", peer, "t") for peer in ("alice", "bob"))
+    sender, receiver = (SfuTransportId("media", "room", peer, "t") for peer in ("alice", "bob"))
     node.produce(sender, "camera", "video", None, False)
 
     def work() -> None:

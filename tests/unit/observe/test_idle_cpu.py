@@ -13,7 +13,7 @@ from palaver.observe import idle_cpu
 def test_only_what_is_used_after_the_first_look_counts(monkeypatch: pytest.MonkeyPatch) -> None:
     time, cpu = Clock(100.0), Clock(30.0)
     monkeypatch.setattr(idle_cpu, "time", SimpleNamespace(monotonic=time, process_time=cpu))
-    left = idle_cpu.IdleCpu()
+    left = idle_cpu.IdleCpuMeter()
     time.now, cpu.now = 110.0, 40.0
     assert left.share == 1000
     time.now, cpu.now = 112.0, 40.6

@@ -18,7 +18,7 @@ from opentelemetry.trace import SpanKind, StatusCode
 
 from harness.nodes import Cluster
 from harness.plane import Client, Stage
-from palaver.observe import SpanExport
+from palaver.observe import BackgroundSpanExporter
 from palaver.settings import TracingSettings
 
 pytestmark = pytest.mark.usefixtures("own_logging")
@@ -31,7 +31,7 @@ class Traced:
 
     def __init__(self, exporter: SpanExporter | None = None, **settings: Any) -> None:
         self.kept = InMemorySpanExporter()
-        self.export = SpanExport(TracingSettings(**settings), "node-a", exporter or self.kept)
+        self.export = BackgroundSpanExporter(TracingSettings(**settings), "node-a", exporter or self.kept)
         self.stage = Stage(tracer=self.export)
 
     def spans(self) -> list[ReadableSpan]:
@@ -89,10 +89,10 @@ class TracedCluster(Cluster):
 
     def __init__(self) -> None:
         self.kept = {name: InMemorySpanExporter() for name in "ab"}
-        self.exports = {name: SpanExport(TracingSettings(), name, self.kept[name]) for name in "ab"}
+        self.exports = {name: BackgroundSpanExporter(TracingSettings(), name, self.kept[name]) for name in "ab"}
         super().__init__("a", "b")
 
-    def tracer_at(self, name: str) -> SpanExport:
+    def tracer_at(self, name: str) -> BackgroundSpanExporter:
         return self.exports[name]
 
     async def last_of(self, name: str) -> Any:
@@ -229,11 +229,11 @@ async def test_what_waits_for_a_slow_collector_is_bounded() -> None:
 def test_without_the_extra_a_node_that_shall_trace_says_what_to_install_and_another_starts() -> None:
     code = (
         "import sys; sys.modules['opentelemetry'] = None\n"
-        "from palaver.observe import SpanExport\n"
+        "from palaver.observe import BackgroundSpanExporter\n"
         "from palaver.settings import TracingSettings\n"
         "from palaver.errors import StartError\n"
         "import palaver.node\n"
-        "try: SpanExport(TracingSettings(endpoint='http://127.0.0.1:4318/v1/traces'), 'a')\n"
+        "try: BackgroundSpanExporter(TracingSettings(endpoint='http://127.0.0.1:4318/v1/traces'), 'a')\n"
         "except StartError as error: print(error)\n"
     )
     done = subprocess.run([sys.executable, "-c", code], capture_output=True, text=True, check=False)

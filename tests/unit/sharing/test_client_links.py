@@ -6,7 +6,7 @@ import pytest
 
 from harness.nodes import Cluster
 from harness.plane import SDP
-from palaver.native import ClientLink, ClientProxy, HeartbeatCache, HeartbeatCaches, Outbox, Outboxes
+from palaver.native import ClientProxy, ClientTrafficLink, HeartbeatReplyCache, HeartbeatReplyContext, Outbox, Outboxes
 from palaver.protocol.codec import BINARY, TEXT, data_frame
 from palaver.sharing import wire
 from palaver.sharing.clients.resume_point import ResumePoint
@@ -22,16 +22,16 @@ class Sink(Outbox):
         return super().__new__(cls, Outboxes(lambda: None, 1 << 20, 1 << 20))
 
 
-def proxy(link: ClientLink, client: int, sink: Sink, bookmark: ResumePoint) -> ClientProxy:
-    caches = HeartbeatCaches(tuple, lambda: 0.0, lambda: 0.0, {}, 1.0, 1.0)
-    return ClientProxy(link, client, sink, bookmark, HeartbeatCache(caches, bookmark, False))
+def proxy(link: ClientTrafficLink, client: int, sink: Sink, bookmark: ResumePoint) -> ClientProxy:
+    caches = HeartbeatReplyContext(tuple, lambda: 0.0, lambda: 0.0, {}, 1.0, 1.0)
+    return ClientProxy(link, client, sink, bookmark, HeartbeatReplyCache(caches, bookmark, False))
 
 
 @pytest.mark.parametrize("client", CLIENTS)
 @pytest.mark.parametrize("size", [100, 255, 256, 65_535, 65_536])
 def test_messages_are_written_as_the_long_way_writes_them(client: int, size: int) -> None:
     sent: list[bytes] = []
-    link = ClientLink("there", sent.append, None, {})
+    link = ClientTrafficLink("there", sent.append, None, {})
     message = REQUEST + b" " * (size - len(REQUEST))
     assert proxy(link, client, Sink(), ResumePoint("s", False)).pass_on(message)
     assert sent.pop() == wire.encode(wire.MessagesFromClient(client, [message]))
@@ -45,7 +45,7 @@ def test_messages_are_written_as_the_long_way_writes_them(client: int, size: int
 
 def test_what_is_not_plain_is_left_with_nothing_changed() -> None:
     sent: list[bytes] = []
-    link = ClientLink("there", sent.append, None, {})
+    link = ClientTrafficLink("there", sent.append, None, {})
     bookmark, sink = ResumePoint("s", False), Sink()
     way = link.proxies[5] = proxy(link, 5, sink, bookmark)
     for odd in (b'{"jsonrpc":"2.0","id":"7","method":"leave"}', b"[" + REQUEST + b"]"):

@@ -7,7 +7,7 @@ import pytest
 from harness.nodes import Cluster
 from harness.plane import Client, Stage
 from palaver.sharing.clients.proxies import MAX_BUFFERED_BYTES
-from palaver.sharing.router import RoomRouterFacade
+from palaver.sharing.router import DeferredRoomRouter
 from palaver.signaling.ports import ForwardedClient
 
 
@@ -31,7 +31,7 @@ def test_who_has_waited_is_answered_all_that_they_asked(home: str) -> None:
 
 
 def test_who_says_more_than_can_wait_is_sent_away() -> None:
-    client, early = Client(Stage(), 1, None, False), RoomRouterFacade()
+    client, early = Client(Stage(), 1, None, False), DeferredRoomRouter()
     early.forward(ForwardedClient(client, "room", "session", None, [b"join"]))
     message = b" " * (MAX_BUFFERED_BYTES // 16)
     early.received_together(client, [message] * 16)

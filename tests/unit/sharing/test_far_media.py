@@ -11,7 +11,7 @@ from harness.plane import SDP
 from harness.simulated_calls import SimulatedMeeting, node_of
 from harness.takeover import drain
 from palaver.links.port import NodeIncarnation
-from palaver.rooms.participant import Participant, TransportHandle
+from palaver.rooms.participant import Participant, SfuTransportId
 from palaver.rooms.room import Room
 from palaver.sharing import wire
 from palaver.sharing.media.hosted_media import OWNERLESS_SECONDS
@@ -188,7 +188,7 @@ def test_data_channel_messages_wait_for_the_next_owner(call: Call) -> None:
     for node in call.cluster.nodes.values():
         node.plane.media_reports.data_handlers["notes"] = handler
     media = call.cluster.nodes[call.home]
-    handle = TransportHandle(media.engine.node, "room", call.alice.peer, "send")
+    handle = SfuTransportId(media.engine.node, "room", call.alice.peer, "send")
 
     def send(number: int) -> None:
         for label in ("notes", "lossy"):

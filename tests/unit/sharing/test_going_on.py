@@ -116,7 +116,7 @@ def test_whoever_was_refused_one_room_does_not_depend_on_its_node_in_another() -
 
 @pytest.mark.xfail(
     strict=True,
-    reason="LogTail does not know whom the events were for that it has dropped, so that who missed none has to resume",
+    reason="EventLogTail does not know whom the events were for that it has dropped, so that who missed none has to resume",
 )
 def test_who_speaks_more_than_they_hear_keeps_the_socket() -> None:
     takeover = Takeover("killed")

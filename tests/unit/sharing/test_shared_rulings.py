@@ -9,7 +9,7 @@ import pytest
 from harness.memory_links import MemoryLinks
 from harness.nodes import Cluster
 from harness.plane import Refusal
-from palaver.ledger import MemoryLedger
+from palaver.ledger import MemoryBanStorage
 from palaver.protocol.close_codes import CloseCode
 from palaver.protocol.errors import ProtocolError
 from palaver.sharing import wire
@@ -214,7 +214,7 @@ def test_little_is_said_where_nodes_know_the_same(monkeypatch: pytest.MonkeyPatc
     assert sum(map(len, said)) < 50_000
 
 
-class FullDisk(MemoryLedger):
+class FullDisk(MemoryBanStorage):
     is_full = True
 
     def record(self, rulings: Any) -> None:

@@ -8,7 +8,7 @@ from harness.nodes import Cluster
 from harness.plane import Refusal
 from harness.takeover import Takeover
 from palaver.links.port import NodeIncarnation
-from palaver.rooms.observer import ObservedEvent, Observer
+from palaver.rooms.observer import Observer, RoomChangeEvent
 from palaver.signaling.administration import OPERATOR
 
 STALLS = (1.3, 1.6, 3.0, 60.0)
@@ -68,7 +68,7 @@ class Observed(Cluster):
         super().__init__(*names)
 
     def observer_at(self, name: str) -> Observer:
-        def observe(seen: ObservedEvent) -> None:
+        def observe(seen: RoomChangeEvent) -> None:
             if seen.event == "participant_left" and seen.participant is not None:
                 self.left.append(seen.participant.identity)
 

@@ -11,7 +11,7 @@ from pathlib import Path
 import pytest
 
 from harness.plane import Client, Stage
-from palaver.ledger import MemoryLedger, SqliteLedger
+from palaver.ledger import MemoryBanStorage, SqliteBanStorage
 
 
 @pytest.fixture
@@ -45,17 +45,17 @@ def carol(stage: Stage) -> Client:
 
 
 @pytest.fixture(params=["memory", "sqlite"])
-def ledger(request: pytest.FixtureRequest, tmp_path: Path) -> Iterator[MemoryLedger | SqliteLedger]:
+def ledger(request: pytest.FixtureRequest, tmp_path: Path) -> Iterator[MemoryBanStorage | SqliteBanStorage]:
     """The same suite for both."""
-    made = MemoryLedger() if request.param == "memory" else SqliteLedger(tmp_path / "rulings.sqlite")
+    made = MemoryBanStorage() if request.param == "memory" else SqliteBanStorage(tmp_path / "rulings.sqlite")
     yield made
     made.close()
 
 
 @pytest.fixture
-def ledgers(tmp_path: Path) -> Iterator[list[SqliteLedger]]:
+def ledgers(tmp_path: Path) -> Iterator[list[SqliteBanStorage]]:
     """Those of two workers, who have one file."""
-    ledgers = [SqliteLedger(tmp_path / "rulings.sqlite") for _ in range(2)]
+    ledgers = [SqliteBanStorage(tmp_path / "rulings.sqlite") for _ in range(2)]
     yield ledgers
     for ledger in ledgers:
         ledger.close()

@@ -8,7 +8,7 @@ import pytest
 
 from harness.plane import Client, Refusal, Stage
 from palaver.errors import StartError
-from palaver.ledger import MemoryLedger, SqliteLedger
+from palaver.ledger import MemoryBanStorage, SqliteBanStorage
 from palaver.protocol.close_codes import CloseCode
 
 
@@ -209,7 +209,7 @@ def test_a_ban_from_everywhere_also_holds_for_who_is_absent(stage: Stage, owner:
 
 def test_bans_and_revocations_survive_a_restart(tmp_path: Path) -> None:
     path = tmp_path / "state" / "rulings.sqlite"
-    ledger = SqliteLedger(path)
+    ledger = SqliteBanStorage(path)
     stage = Stage(ledger=ledger)
     owner, bob = stage.enter("olivia", role="owner"), stage.enter("bob")
     old = stage.token("carol")
@@ -220,7 +220,7 @@ def test_bans_and_revocations_survive_a_restart(tmp_path: Path) -> None:
     ledger.close()
     assert path.stat().st_mode & 0o777 == 0o600
 
-    reopened = SqliteLedger(path)
+    reopened = SqliteBanStorage(path)
     later = Stage(ledger=reopened)
     with pytest.raises(Refusal, match="banned"):
         later.enter("bob")
@@ -231,7 +231,7 @@ def test_bans_and_revocations_survive_a_restart(tmp_path: Path) -> None:
     reopened.close()
 
 
-def test_a_ban_at_another_worker_ends_the_stays_below_its_maker(ledgers: list[SqliteLedger]) -> None:
+def test_a_ban_at_another_worker_ends_the_stays_below_its_maker(ledgers: list[SqliteBanStorage]) -> None:
     here, there = (Stage(ledger=ledger) for ledger in ledgers)
     moderator = here.enter("mo", role="moderator")
     here.enter("bob"), here.enter("olivia")
@@ -250,7 +250,7 @@ def test_a_ban_at_another_worker_ends_the_stays_below_its_maker(ledgers: list[Sq
 
 
 def test_a_ban_that_is_over_when_another_worker_hears_of_it_ends_no_stay(
-    ledgers: list[SqliteLedger],
+    ledgers: list[SqliteBanStorage],
 ) -> None:
     here, there = (Stage(ledger=ledger) for ledger in ledgers)
     owner, bob = here.enter("olivia", role="owner"), there.enter("bob")
@@ -261,7 +261,7 @@ def test_a_ban_that_is_over_when_another_worker_hears_of_it_ends_no_stay(
 
 
 def test_what_cannot_be_kept_is_not_acknowledged_and_does_not_hold() -> None:
-    class FullDisk(MemoryLedger):
+    class FullDisk(MemoryBanStorage):
         def record(self, rulings: object) -> None:
             raise OSError(28, "No space left on device")
 
@@ -275,7 +275,7 @@ def test_what_cannot_be_kept_is_not_acknowledged_and_does_not_hold() -> None:
 
 def test_a_ledger_that_cannot_be_opened_says_what_to_do(tmp_path: Path) -> None:
     with pytest.raises(StartError, match=r"node\.state_dir"):
-        SqliteLedger(tmp_path)
+        SqliteBanStorage(tmp_path)
 
 
 def test_set_role_up_to_ones_own(owner: Client, moderator: Client, bob: Client) -> None:

@@ -11,7 +11,7 @@ from harness.plane import Client, Refusal, Stage
 from harness.settings import node_settings
 from palaver.settings import LimitSettings
 from palaver.signaling.admission import RATE_CLASSES, SHED_AFTER_MS
-from palaver.signaling.message import RateLimitStates
+from palaver.signaling.message import RateLimitTable
 
 
 def tight(**limits: int) -> Stage:
@@ -155,7 +155,7 @@ def test_classes_do_not_eat_from_one_another() -> None:
 
 
 def test_memory_is_flat_under_many_addresses() -> None:
-    meters = RateLimitStates(len(RATE_CLASSES), idle=100)
+    meters = RateLimitTable(len(RATE_CLASSES), idle=100)
     kept = meters.of("kept")
     for number in range(100_000):
         meters.of(f"address {number}")

@@ -11,7 +11,7 @@ import pytest
 
 from harness.plane import Client, Refusal, Stage, make_plane
 from palaver.protocol.errors import ProtocolError
-from palaver.protocol.joins import JoinGrants, JoinQuestion, JoinReply
+from palaver.protocol.joins import JoinAuthorizationRequest, JoinAuthorizationResponse, JoinGrants
 from palaver.signaling.ports import JoinPolicy
 
 
@@ -19,12 +19,12 @@ class Application(JoinPolicy):
     is_configured = True
 
     def __init__(self) -> None:
-        self.reply: JoinReply | ProtocolError = JoinReply(True)
-        self.questions: list[JoinQuestion] = []
+        self.reply: JoinAuthorizationResponse | ProtocolError = JoinAuthorizationResponse(True)
+        self.questions: list[JoinAuthorizationRequest] = []
         self.meanwhile: Callable[[], object] = lambda: None
         """What happens while it thinks."""
 
-    async def ask(self, question: JoinQuestion) -> JoinReply:
+    async def ask(self, question: JoinAuthorizationRequest) -> JoinAuthorizationResponse:
         self.questions.append(question)
         self.meanwhile()
         if isinstance(self.reply, ProtocolError):
@@ -89,13 +89,13 @@ def test_the_application_decides_on_guests_with_an_invitation_too(stage: Stage, 
 @pytest.mark.parametrize(
     ("reply", "reason", "message"),
     [
-        (JoinReply(False, "Your ticket is for tomorrow."), "forbidden", "Your ticket is for tomorrow."),
-        (JoinReply(False), "forbidden", "has refused your join"),
+        (JoinAuthorizationResponse(False, "Your ticket is for tomorrow."), "forbidden", "Your ticket is for tomorrow."),
+        (JoinAuthorizationResponse(False), "forbidden", "has refused your join"),
         (ProtocolError("unavailable", "it is away", after_ms=1000), "unavailable", "it is away"),
     ],
 )
 def test_a_refused_join_has_changed_nothing_and_is_listed(
-    stage: Stage, application: Application, reply: JoinReply | ProtocolError, reason: str, message: str
+    stage: Stage, application: Application, reply: JoinAuthorizationResponse | ProtocolError, reason: str, message: str
 ) -> None:
     application.reply = reply
     with pytest.raises(Refusal, match=message) as refused:
@@ -109,7 +109,7 @@ def test_a_refused_join_has_changed_nothing_and_is_listed(
 def test_what_the_application_gives_holds_over_a_resume_and_a_renewed_token(
     stage: Stage, application: Application
 ) -> None:
-    application.reply = JoinReply(
+    application.reply = JoinAuthorizationResponse(
         True,
         role="moderator",
         grants=JoinGrants(can_publish=False, can_subscribe=False),
@@ -135,7 +135,7 @@ def test_what_the_application_gives_holds_over_a_resume_and_a_renewed_token(
 
 
 def test_a_token_that_was_made_since_decides_anew(stage: Stage, application: Application) -> None:
-    application.reply = JoinReply(True, grants=JoinGrants(can_publish=False))
+    application.reply = JoinAuthorizationResponse(True, grants=JoinGrants(can_publish=False))
     alice = join(stage)
     stage.advance(10.0)
     alice.call("refreshToken", token=stage.token("alice"))
@@ -162,7 +162,7 @@ def test_a_client_that_has_gone_meanwhile_takes_no_seat(stage: Stage, applicatio
 
 
 def test_the_application_may_let_somebody_publish_whose_token_does_not(stage: Stage, application: Application) -> None:
-    application.reply = JoinReply(True, grants=JoinGrants(can_publish=True))
+    application.reply = JoinAuthorizationResponse(True, grants=JoinGrants(can_publish=True))
     producer = {"id": "cam", "transport": "t", "kind": "video", "source": "camera"}
     alice = join(stage, stage.token("alice", canPublish=False), producers=[producer])
     assert [each["id"] for each in alice.call("join", room="room")["you"]["producers"]] == ["cam"]

@@ -12,7 +12,7 @@ from harness.settings import node_settings
 from palaver.protocol.errors import ProtocolError
 from palaver.protocol.methods.conversation import SendMessage
 from palaver.signaling.administration import OPERATOR
-from palaver.signaling.ports import TransportHandle
+from palaver.signaling.ports import SfuTransportId
 
 
 def said(client: Client) -> list[Any]:
@@ -121,7 +121,7 @@ def test_a_slow_reader_may_miss_what_is_lossy(alice: Client, bob: Client) -> Non
 
 def by_data_channel(stage: Stage, speaker: Client, **params: Any) -> None:
     message = {"jsonrpc": "2.0", "method": "sendMessage", "params": {"topic": "cursor", "lossy": True} | params}
-    handle = TransportHandle("media", "room", speaker.peer, "t")
+    handle = SfuTransportId("media", "room", speaker.peer, "t")
     stage.plane.media_reports.data(handle, "lossy", msgspec.json.encode(message), True)
 
 

@@ -8,7 +8,7 @@ import pytest
 
 from harness.plane import Client, Stage
 from harness.slow_media import QuietMedia
-from palaver.rooms.participant import Participant, TransportHandle
+from palaver.rooms.participant import Participant, SfuTransportId
 from palaver.rooms.room import Room
 
 LABEL = "_reliable"
@@ -20,16 +20,16 @@ class DataMedia(QuietMedia):
 
     def __init__(self) -> None:
         self.sent: list[SENT] = []
-        self.senders: list[TransportHandle | None] = []
+        self.senders: list[SfuTransportId | None] = []
 
     def send_data(
         self,
         room: str,
-        to: Sequence[TransportHandle],
+        to: Sequence[SfuTransportId],
         label: str,
         data: bytes,
         is_text: bool,
-        sender: TransportHandle | None = None,
+        sender: SfuTransportId | None = None,
     ) -> None:
         self.sent.append(([handle.peer for handle in to], label, data, is_text))
         self.senders.append(sender)
@@ -69,8 +69,8 @@ def echo(stage: Stage) -> Echo:
     return handler
 
 
-def at(client: Client, transport: str = "t") -> TransportHandle:
-    return TransportHandle("media", "room", client.peer, transport)
+def at(client: Client, transport: str = "t") -> SfuTransportId:
+    return SfuTransportId("media", "room", client.peer, transport)
 
 
 def open_channel(stage: Stage, client: Client, transport: str = "t", is_open: bool = True) -> None:

@@ -8,7 +8,7 @@ import pytest
 
 from harness.plane import Client, Refusal, Stage
 from harness.settings import node_settings
-from palaver.ledger import MemoryLedger
+from palaver.ledger import MemoryBanStorage
 from palaver.protocol.errors import ProtocolError
 from palaver.protocol.methods.invitation import CreateInvitation
 from palaver.protocol.types import Role
@@ -221,7 +221,7 @@ def test_a_guest_whose_use_cannot_be_written_down_is_not_let_in(stage: Stage, mo
     def fails(entries: object) -> None:
         raise OSError(28, "No space left on device")
 
-    assert isinstance(stage.ledger, MemoryLedger)
+    assert isinstance(stage.ledger, MemoryBanStorage)
     with monkeypatch.context() as patch:
         patch.setattr(stage.ledger.entries, "record", fails)
         with pytest.raises(Refusal, match=r"unavailable: .*No space left"):

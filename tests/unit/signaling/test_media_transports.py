@@ -9,9 +9,9 @@ import pytest
 
 from harness.plane import SDP, Client, Refusal, Stage
 from harness.slow_media import PendingOffer, QuietMedia
-from palaver.rooms.participant import TransportHandle
+from palaver.rooms.participant import SfuTransportId
 from palaver.settings import LimitSettings
-from palaver.signaling.ports import BadSdp, MediaNodeSdp
+from palaver.signaling.ports import BadSdp, SdpWithConsumerMids
 
 CAP = LimitSettings().media_transports_per_peer
 
@@ -20,19 +20,19 @@ class CountingMedia(QuietMedia):
     """A media node that answers in the next turn, and knows which transports it has."""
 
     def __init__(self) -> None:
-        self.open: set[TransportHandle] = set()
+        self.open: set[SfuTransportId] = set()
         self.most = 0
 
-    async def accept_offer(self, handle: TransportHandle, direction: str, sdp: str) -> MediaNodeSdp:
+    async def accept_offer(self, handle: SfuTransportId, direction: str, sdp: str) -> SdpWithConsumerMids:
         self.open.add(handle)
         self.most = max(self.most, len(self.open))
         await PendingOffer()
         if "bad" in sdp:
             self.open.discard(handle)
             raise BadSdp("bad")
-        return MediaNodeSdp(SDP, {})
+        return SdpWithConsumerMids(SDP, {})
 
-    def close_transport(self, handle: TransportHandle) -> None:
+    def close_transport(self, handle: SfuTransportId) -> None:
         self.open.discard(handle)
 
 
@@ -98,7 +98,7 @@ def test_a_failed_transport_that_carries_nothing_gives_way(stage: Stage, media: 
         answered(stage, client, f"t{n}")
     client.call("createProducer", transport="t0", id="mic", kind="audio", source="microphone")
     for n in (0, 1):
-        handle = TransportHandle("media", "room", client.peer, f"t{n}")
+        handle = SfuTransportId("media", "room", client.peer, f"t{n}")
         stage.plane.media_reports.transport_state(handle, "failed")
     assert answered(stage, client, "anew") == 1
     assert {each.transport for each in media.open} == {f"t{n}" for n in range(CAP) if n != 1} | {"anew"}

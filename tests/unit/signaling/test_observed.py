@@ -12,17 +12,17 @@ from harness.plane import Refusal, Stage
 from harness.settings import node_settings
 from palaver.protocol.methods.invitation import CreateInvitation
 from palaver.protocol.webhooks import WebhookInvitation, WebhookMessage
-from palaver.rooms.observer import ObservedEvent, Observer
+from palaver.rooms.observer import Observer, RoomChangeEvent
 from palaver.rooms.timers import UPDATES_AT_ONCE, UPDATES_PER_SECOND
 from palaver.signaling.administration import OPERATOR
 
 
-def updates(seen: list[ObservedEvent]) -> list[ObservedEvent]:
+def updates(seen: list[RoomChangeEvent]) -> list[RoomChangeEvent]:
     return [each for each in seen if each.event == "participant_updated"]
 
 
 def test_the_changes_of_a_crowd_are_told_at_a_rate_and_none_is_forgotten() -> None:
-    seen: list[ObservedEvent] = []
+    seen: list[RoomChangeEvent] = []
     stage = Stage(observer=seen.append)
     people = [stage.enter(f"guest {number}") for number in range(UPDATES_AT_ONCE + 20)]
     for name in "abc":
@@ -40,7 +40,7 @@ def test_the_changes_of_a_crowd_are_told_at_a_rate_and_none_is_forgotten() -> No
 
 
 def test_a_moderators_change_does_not_wait_for_those_of_a_crowd() -> None:
-    seen: list[ObservedEvent] = []
+    seen: list[RoomChangeEvent] = []
     stage = Stage(observer=seen.append)
     owner, bob = stage.enter("olivia", role="owner"), stage.enter("bob")
     for number in range(UPDATES_AT_ONCE + 1):
@@ -53,7 +53,7 @@ def test_a_moderators_change_does_not_wait_for_those_of_a_crowd() -> None:
 
 
 def test_who_has_invited_let_in_and_revoked_is_told_without_the_code() -> None:
-    seen: list[ObservedEvent] = []
+    seen: list[RoomChangeEvent] = []
     stage = Stage(observer=seen.append)
     stage.plane.administration.invite("room", CreateInvitation(), OPERATOR)
     olivia = stage.enter("olivia", role="owner")
@@ -77,7 +77,7 @@ def test_who_has_invited_let_in_and_revoked_is_told_without_the_code() -> None:
 
 class Observed(Cluster):
     def __init__(self, *names: str) -> None:
-        self.seen: list[ObservedEvent] = []
+        self.seen: list[RoomChangeEvent] = []
         super().__init__(*names)
 
     def observer_at(self, name: str) -> Observer:
@@ -101,7 +101,7 @@ def test_what_an_owner_had_still_to_tell_is_told_by_its_successor() -> None:
 
 @pytest.mark.parametrize("topics", [("chat",), ("*",), ()])
 def test_messages_are_told_where_a_setting_has_their_topic(topics: tuple[str, ...]) -> None:
-    seen: list[ObservedEvent] = []
+    seen: list[RoomChangeEvent] = []
     stage = Stage(node_settings(events={"messages": topics, "message_bytes": 100}), observer=seen.append)
     alice, bob = stage.enter("alice"), stage.enter("bob")
     said: list[dict[str, Any]] = [

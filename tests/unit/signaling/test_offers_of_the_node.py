@@ -6,8 +6,8 @@ import pytest
 
 from harness.plane import SDP, Client, Refusal, Stage
 from harness.slow_media import QuietMedia
-from palaver.rooms.participant import TransportHandle
-from palaver.signaling.ports import BadSdp, MediaNodeSdp
+from palaver.rooms.participant import SfuTransportId
+from palaver.signaling.ports import BadSdp, SdpWithConsumerMids
 
 
 class OfferingMedia(QuietMedia):
@@ -19,15 +19,17 @@ class OfferingMedia(QuietMedia):
         """Requested restarts."""
         self.answers: list[str] = []
 
-    def consume(self, handle: TransportHandle, consumer: str, *_: object) -> str | None:
+    def consume(self, handle: SfuTransportId, consumer: str, *_: object) -> str | None:
         self.consumers.append(consumer)
         return None
 
-    async def make_offer(self, handle: TransportHandle, restart: str | None = None) -> MediaNodeSdp:
+    async def make_offer(self, handle: SfuTransportId, restart: str | None = None) -> SdpWithConsumerMids:
         self.offered.append(restart)
-        return MediaNodeSdp(SDP, {consumer: str(mid) for mid, consumer in enumerate(dict.fromkeys(self.consumers))})
+        return SdpWithConsumerMids(
+            SDP, {consumer: str(mid) for mid, consumer in enumerate(dict.fromkeys(self.consumers))}
+        )
 
-    async def accept_answer(self, handle: TransportHandle, sdp: str) -> None:
+    async def accept_answer(self, handle: SfuTransportId, sdp: str) -> None:
         if "bad" in sdp:
             raise BadSdp("bad")
         self.answers.append(sdp)

@@ -11,7 +11,7 @@ from hypothesis import strategies as st
 
 from harness.nodes import Cluster
 from harness.plane import Refusal, Stage
-from palaver.admin.schemas import PrepareBody, RoomBody
+from palaver.admin.schemas import PrepareRoomBody, RoomBody
 from palaver.protocol.close_codes import CloseCode
 from palaver.protocol.errors import ProtocolError
 from palaver.signaling.administration import OPERATOR
@@ -21,7 +21,7 @@ WALL = 1_700_000_000
 
 
 def prepare(plane: SignalingPlane, id: str = "room", **how: Any) -> None:
-    plane.administration.prepared.prepare(msgspec.convert({"id": id, **how}, PrepareBody))
+    plane.administration.prepared.prepare(msgspec.convert({"id": id, **how}, PrepareRoomBody))
 
 
 def change(plane: SignalingPlane, **how: Any) -> Any:

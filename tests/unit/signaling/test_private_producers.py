@@ -8,7 +8,7 @@ import pytest
 
 from harness.plane import Client, Refusal, Stage
 from harness.slow_media import QuietMedia
-from palaver.signaling.ports import MediaNodeSdp
+from palaver.signaling.ports import SdpWithConsumerMids
 
 CAMERA = {"transport": "t", "kind": "video", "source": "camera"}
 
@@ -19,8 +19,8 @@ class NotingMedia(QuietMedia):
     def __init__(self) -> None:
         self.calls: list[tuple[str, Any]] = []
 
-    async def accept_offer(self, *_: Any) -> MediaNodeSdp:
-        return MediaNodeSdp("", {})
+    async def accept_offer(self, *_: Any) -> SdpWithConsumerMids:
+        return SdpWithConsumerMids("", {})
 
     def produce(self, handle: Any, producer: str, *_: Any) -> None:
         self.calls.append(("produce", producer))

@@ -9,7 +9,7 @@ import pytest
 from harness.plane import Client, Refusal, Stage, make_plane
 from harness.settings import node_settings
 from harness.slow_media import SlowMedia
-from palaver.rooms.observer import ObservedEvent
+from palaver.rooms.observer import RoomChangeEvent
 from palaver.rooms.replica import restore_room, take_snapshot
 
 SETTINGS: Any = {"recording": {"folder": "recordings"}}
@@ -119,7 +119,7 @@ def test_what_cannot_be_recorded_is_refused_with_the_reason(stage: Stage) -> Non
 
 
 def test_observers_hear_of_it() -> None:
-    seen: list[ObservedEvent] = []
+    seen: list[RoomChangeEvent] = []
     stage = Stage(node_settings(**SETTINGS), observer=seen.append)
     stage.enter("alice")
     recorder(stage).call("stopRecording", reason="the disk is full")

@@ -12,7 +12,7 @@ import pytest
 from harness.clock import Clock
 from harness.settings import node_settings
 from palaver.errors import StartError
-from palaver.ledger import MemoryLedger, SqliteLedger
+from palaver.ledger import MemoryBanStorage, SqliteBanStorage
 from palaver.protocol.errors import ProtocolError
 from palaver.settings import LiveSettings
 from palaver.signaling.invitations import (
@@ -23,7 +23,7 @@ from palaver.signaling.invitations import (
     VersionedEntry,
 )
 
-Ledger = MemoryLedger | SqliteLedger
+Ledger = MemoryBanStorage | SqliteBanStorage
 
 
 @pytest.fixture
@@ -91,7 +91,7 @@ def test_what_holds_no_more_is_remembered_for_a_day_after_the_last_end_it_had(le
 
 
 def test_of_what_was_dropped_as_much_is_remembered_as_may_be_prepared(clock: Clock) -> None:
-    ledger = MemoryLedger()
+    ledger = MemoryBanStorage()
     register = register_of(ledger, clock, prepared=10)
     for number in range(MAX_EXCESS_ENTRIES + 100):
         clock.now += 0.001
@@ -104,7 +104,7 @@ def test_of_what_was_dropped_as_much_is_remembered_as_may_be_prepared(clock: Clo
 
 
 def test_what_cannot_be_kept_does_not_hold(clock: Clock, monkeypatch: pytest.MonkeyPatch) -> None:
-    ledger = MemoryLedger()
+    ledger = MemoryBanStorage()
     register = register_of(ledger, clock)
 
     def fail(entries: object) -> None:
@@ -131,7 +131,7 @@ def test_a_ledger_of_a_program_that_keeps_no_entries_refuses_them(clock: Clock) 
 
 
 def test_workers_who_share_a_file_know_the_same_and_the_later_change_stays(
-    ledgers: list[SqliteLedger], clock: Clock
+    ledgers: list[SqliteBanStorage], clock: Clock
 ) -> None:
     first, second = (register_of(each, clock) for each in ledgers)
     heard: list[bytes] = []
@@ -148,12 +148,12 @@ def test_workers_who_share_a_file_know_the_same_and_the_later_change_stays(
 
 def test_an_entry_that_is_not_as_it_was_written_keeps_the_node_from_starting(tmp_path: Path, clock: Clock) -> None:
     path = tmp_path / "rulings.sqlite"
-    ledger = SqliteLedger(path)
+    ledger = SqliteBanStorage(path)
     register_of(ledger, clock).put("room", "a", b"abc")
     ledger.close()
     with closing(sqlite3.connect(path)) as database, database:
         database.execute("UPDATE entries SET record = CAST(replace(record, 'abc', 'abd') AS BLOB)")
-    ledger = SqliteLedger(path)
+    ledger = SqliteBanStorage(path)
     with pytest.raises(StartError, match="is damaged"):
         register_of(ledger, clock)
     ledger.close()

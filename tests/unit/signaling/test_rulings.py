@@ -16,7 +16,7 @@ from hypothesis import strategies as st
 from harness.plane import Client, Refusal, Stage
 from harness.settings import node_settings
 from palaver.database import LOCKED_SECONDS
-from palaver.ledger import MemoryLedger, SqliteLedger
+from palaver.ledger import MemoryBanStorage, SqliteBanStorage
 from palaver.ledger.sqlite import CHANGES_KEPT
 from palaver.protocol.errors import ProtocolError
 from palaver.settings import LiveSettings
@@ -25,7 +25,7 @@ from palaver.signaling.bans import BanRecord, BanStore
 NOW = 1_700_000_000.0
 
 
-def rulings_of(ledger: MemoryLedger | SqliteLedger, **limits: int) -> BanStore:
+def rulings_of(ledger: MemoryBanStorage | SqliteBanStorage, **limits: int) -> BanStore:
     return BanStore(ledger, LiveSettings(node_settings(limits=limits)))
 
 
@@ -33,7 +33,7 @@ def ban(id: str, until: float | None, identity: str = "bob", room: str = "room",
     return BanRecord(id, "ban", identity, at, "olivia", room, until)
 
 
-def test_a_longer_ban_prolongs_and_a_shorter_one_changes_nothing(ledger: MemoryLedger | SqliteLedger) -> None:
+def test_a_longer_ban_prolongs_and_a_shorter_one_changes_nothing(ledger: MemoryBanStorage | SqliteBanStorage) -> None:
     far = 4e9  # later than any clock that the ledger looks at
     rulings = rulings_of(ledger)
     assert rulings.add([ban("b1", far)]) == [ban("b1", far)]
@@ -51,7 +51,7 @@ def test_a_longer_ban_prolongs_and_a_shorter_one_changes_nothing(ledger: MemoryL
     later.check_ban("bob", "room", NOW)
 
 
-def test_a_ban_applies_to_all_viewers_who_share_the_token(ledger: MemoryLedger | SqliteLedger) -> None:
+def test_a_ban_applies_to_all_viewers_who_share_the_token(ledger: MemoryBanStorage | SqliteBanStorage) -> None:
     rulings = rulings_of(ledger)
     rulings.add([ban("b1", None)])
     for identity in ("bob", "bob~5f1c09a2b4"):
@@ -62,7 +62,7 @@ def test_a_ban_applies_to_all_viewers_who_share_the_token(ledger: MemoryLedger |
 
 def test_whether_it_can_be_written_again_is_found_out_without_waiting(tmp_path: Path) -> None:
     """Some other program has locked the file, and load balancers ask every second."""
-    ledger = SqliteLedger(tmp_path / "rulings.sqlite")
+    ledger = SqliteBanStorage(tmp_path / "rulings.sqlite")
     ledger._file.record_error(OSError("locked"))
     with closing(sqlite3.connect(tmp_path / "rulings.sqlite")) as other:
         other.execute("BEGIN IMMEDIATE")
@@ -74,7 +74,7 @@ def test_whether_it_can_be_written_again_is_found_out_without_waiting(tmp_path: 
     ledger.close()
 
 
-def test_bans_of_other_rooms_and_identities_are_their_own(ledger: MemoryLedger | SqliteLedger) -> None:
+def test_bans_of_other_rooms_and_identities_are_their_own(ledger: MemoryBanStorage | SqliteBanStorage) -> None:
     rulings = rulings_of(ledger)
     rulings.add([ban("b1", None), ban("b2", None, room=""), ban("b3", None, identity="carol")])
     assert len(rulings) == 3
@@ -84,7 +84,7 @@ def test_bans_of_other_rooms_and_identities_are_their_own(ledger: MemoryLedger |
     rulings.check_ban("bob", "elsewhere", NOW)
 
 
-def test_what_is_over_is_forgotten_on_disk_too(ledger: MemoryLedger | SqliteLedger) -> None:
+def test_what_is_over_is_forgotten_on_disk_too(ledger: MemoryBanStorage | SqliteBanStorage) -> None:
     soon = 4e9
     rulings = rulings_of(ledger)
     rulings.add([ban(f"b{n}", soon + n, identity=f"i{n}") for n in range(50)])
@@ -93,14 +93,14 @@ def test_what_is_over_is_forgotten_on_disk_too(ledger: MemoryLedger | SqliteLedg
     assert [each.id for each in ledger.load()] == ["last"]
 
 
-def test_a_ban_after_one_that_is_over_begins_afresh(ledger: MemoryLedger | SqliteLedger) -> None:
+def test_a_ban_after_one_that_is_over_begins_afresh(ledger: MemoryBanStorage | SqliteBanStorage) -> None:
     rulings = rulings_of(ledger)
     rulings.add([ban("b1", 4e9)])
     assert rulings.add([ban("b2", 4e9 + 60, at=4e9 + 1)])[0].id == "b2"
     assert [each.id for each in ledger.load()] == ["b2"]
 
 
-def test_rulings_are_capped_and_what_is_over_makes_room(ledger: MemoryLedger | SqliteLedger) -> None:
+def test_rulings_are_capped_and_what_is_over_makes_room(ledger: MemoryBanStorage | SqliteBanStorage) -> None:
     rulings = rulings_of(ledger, rulings=5, rulings_per_room=3)
     rulings.add([ban(f"b{n}", 4e9, identity=f"i{n}") for n in range(3)])
     with pytest.raises(ProtocolError, match="at most 3"):
@@ -114,7 +114,7 @@ def test_rulings_are_capped_and_what_is_over_makes_room(ledger: MemoryLedger | S
     assert len(rulings) == 4
 
 
-def test_doubles_hold_as_one_and_are_lifted_as_one(ledger: MemoryLedger | SqliteLedger) -> None:
+def test_doubles_hold_as_one_and_are_lifted_as_one(ledger: MemoryBanStorage | SqliteBanStorage) -> None:
     ledger.record([ban("b1", 4e9), ban("b2", None, at=NOW + 1), ban("b3", 4e9 + 5, at=NOW + 2)])
     rulings = rulings_of(ledger)
     assert [(each.id, each.until) for each in rulings.bans(NOW)] == [("b1", None)]
@@ -122,7 +122,9 @@ def test_doubles_hold_as_one_and_are_lifted_as_one(ledger: MemoryLedger | Sqlite
     assert list(ledger.load()) == rulings.bans(NOW) == []
 
 
-def test_what_was_lifted_is_remembered_for_as_long_as_it_would_have_held(ledger: MemoryLedger | SqliteLedger) -> None:
+def test_what_was_lifted_is_remembered_for_as_long_as_it_would_have_held(
+    ledger: MemoryBanStorage | SqliteBanStorage,
+) -> None:
     rulings = rulings_of(ledger, rulings=3, rulings_per_room=3)
     held = [ban("b1", 4e9), *(ban(f"c{number}", None, identity=str(number)) for number in range(4))]
     for each in held:
@@ -137,7 +139,7 @@ def test_what_was_lifted_is_remembered_for_as_long_as_it_would_have_held(ledger:
 def test_an_earlier_release_reads_what_this_one_writes(tmp_path: Path) -> None:
     """Its statements, and the fields that it knows."""
     path = tmp_path / "rulings.sqlite"
-    ledger = SqliteLedger(path)
+    ledger = SqliteBanStorage(path)
     rulings = rulings_of(ledger)
     rulings.add([ban("b1", 4e9), ban("b2", None, identity="carol")])
     rulings.lift("b2")
@@ -152,12 +154,12 @@ def test_an_earlier_release_reads_what_this_one_writes(tmp_path: Path) -> None:
 
 def test_a_file_of_an_earlier_release_remembers_what_is_lifted_from_then_on(tmp_path: Path) -> None:
     path = tmp_path / "rulings.sqlite"
-    ledger = SqliteLedger(path)
+    ledger = SqliteBanStorage(path)
     ledger.record([ban("b1", 4e9), ban("b2", None, identity="carol")])
     ledger.close()
     with closing(sqlite3.connect(path)) as database:
         database.execute("DROP TABLE lifted")
-    ledger = SqliteLedger(path)
+    ledger = SqliteBanStorage(path)
     rulings_of(ledger).lift("b1")
     assert ([each.id for each in ledger.load()], [each.id for each in ledger.lifted()]) == (["b2"], ["b1"])
     ledger.close()
@@ -168,7 +170,7 @@ def test_a_ledger_that_forgets_what_is_lifted_will_do() -> None:
         """With what the port had in the first release."""
 
         def __init__(self) -> None:
-            kept = MemoryLedger()
+            kept = MemoryBanStorage()
             self.load, self.record, self.erase = kept.load, kept.record, kept.erase
             self.purge, self.news = kept.purge, kept.read_changes
 
@@ -184,7 +186,7 @@ def test_a_ledger_that_forgets_what_is_lifted_will_do() -> None:
 
 
 @pytest.fixture
-def workers(ledgers: list[SqliteLedger]) -> list[BanStore]:
+def workers(ledgers: list[SqliteBanStorage]) -> list[BanStore]:
     return [rulings_of(ledger) for ledger in ledgers]
 
 
@@ -227,7 +229,7 @@ def test_a_worker_that_is_far_behind_reads_all_again(workers: list[BanStore], tm
 
 
 def test_few_changes_are_kept(tmp_path: Path) -> None:
-    ledger = SqliteLedger(tmp_path / "rulings.sqlite")
+    ledger = SqliteBanStorage(tmp_path / "rulings.sqlite")
     ledger.record([ban(f"b{number}", NOW, identity=str(number)) for number in range(CHANGES_KEPT)])
     ledger.purge(NOW)
     with closing(sqlite3.connect(tmp_path / "rulings.sqlite")) as database:
@@ -240,12 +242,12 @@ def test_few_changes_are_kept(tmp_path: Path) -> None:
 
 def test_a_file_of_an_earlier_version_is_shared_as_well(tmp_path: Path) -> None:
     path = tmp_path / "rulings.sqlite"
-    SqliteLedger(path).close()
+    SqliteBanStorage(path).close()
     with closing(sqlite3.connect(path)) as database:
         database.executescript(
             "DROP TRIGGER rulings_insert; DROP TRIGGER rulings_delete; DROP TABLE changes; PRAGMA user_version = 1"
         )
-    ledgers = [SqliteLedger(path) for _ in range(2)]
+    ledgers = [SqliteBanStorage(path) for _ in range(2)]
     first, second = (rulings_of(ledger) for ledger in ledgers)
     first.add([ban("b1", None)])
     assert second.catch_up() == [ban("b1", None)]
@@ -258,7 +260,7 @@ times = st.none() | st.integers(1, 10).map(lambda n: NOW + n)
 
 @given(untils=st.lists(times, min_size=1, max_size=6))
 def test_joined_bans_end_with_the_last_of_them(untils: list[float | None]) -> None:
-    rulings = rulings_of(MemoryLedger())
+    rulings = rulings_of(MemoryBanStorage())
     for number, until in enumerate(untils):
         rulings.add([ban(f"b{number}", until)])
     (held,) = rulings.bans(NOW)
@@ -268,7 +270,7 @@ def test_joined_bans_end_with_the_last_of_them(untils: list[float | None]) -> No
 
 @given(befores=st.lists(st.floats(1, 1e9), min_size=1, max_size=6))
 def test_joined_revocations_void_what_each_of_them_voids(befores: list[float]) -> None:
-    rulings = rulings_of(MemoryLedger())
+    rulings = rulings_of(MemoryBanStorage())
     held: list[BanRecord] = []
     for number, before in enumerate(befores):
         held = rulings.add([BanRecord(f"r{number}", "revoke", "bob", NOW, "olivia", before=before)])
@@ -339,10 +341,10 @@ def test_nobody_kicks_above_their_role_in_another_room(stage: Stage, more: dict[
 def test_a_start_forgets_what_is_over_at_once(tmp_path: Path) -> None:
     """A transaction for each would wait for the disk as often, and write some pages again each time."""
     path = tmp_path / "rulings.sqlite"
-    ledger = SqliteLedger(path)
+    ledger = SqliteBanStorage(path)
     ledger.record([ban(f"b{number}", NOW, identity=f"i{number}") for number in range(500)])
     ledger.close()
-    ledger = SqliteLedger(path)
+    ledger = SqliteBanStorage(path)
     assert list(ledger.load()) == []
     assert path.with_name("rulings.sqlite-wal").stat().st_size < 1 << 20
     ledger.close()

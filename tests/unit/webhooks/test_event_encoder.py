@@ -8,7 +8,7 @@ from typing import Any
 import msgspec
 
 from harness.plane import Stage
-from palaver.rooms.observer import ObservedEvent
+from palaver.rooms.observer import RoomChangeEvent
 from palaver.webhooks.event_encoder import EventEncoder, JournalRecord, RoomIncarnation
 
 NOW = 1_700_000_000.5
@@ -24,7 +24,7 @@ def body(record: JournalRecord) -> dict[str, Any]:
 
 
 def test_a_call_from_its_beginning_to_its_end() -> None:
-    seen: list[ObservedEvent] = []
+    seen: list[RoomChangeEvent] = []
     stage = Stage(observer=seen.append)
     alice = stage.enter("alice", name="Alice", attributes={"team": "red"})
     alice.call("createProducer", id="cam", transport="t", kind="video", source="screen", label="slides")
@@ -58,7 +58,7 @@ def test_a_call_from_its_beginning_to_its_end() -> None:
 def test_a_room_that_begins_again_is_another_life() -> None:
     tell = narrator(last=41)
     records = [
-        tell.encode(ObservedEvent(event, "room", 1)) for event in ("room_started", "room_finished", "room_started")
+        tell.encode(RoomChangeEvent(event, "room", 1)) for event in ("room_started", "room_finished", "room_started")
     ]
     first, end, second = map(body, records)
     assert first["room"]["sid"] == end["room"]["sid"] != second["room"]["sid"]
@@ -75,7 +75,7 @@ def test_a_life_that_a_crash_cut_off_is_ended() -> None:
 
 
 def test_a_kick_and_a_replaced_session_have_their_reasons() -> None:
-    seen: list[ObservedEvent] = []
+    seen: list[RoomChangeEvent] = []
     stage = Stage(observer=seen.append)
     owner = stage.enter("olivia", role="owner")
     bob = stage.enter("bob")

@@ -8,20 +8,20 @@ from pathlib import Path
 import msgspec
 
 from palaver.node.event_delivery import abandoned_journals
-from palaver.rooms.observer import ObservedEvent, RoomIncarnation
+from palaver.rooms.observer import RoomChangeEvent, RoomIncarnation
 from palaver.settings import EventSettings, NodeSettings, Settings, WebhookSettings, Worker, worker_settings
-from palaver.webhooks import Webhooks
+from palaver.webhooks import WebhookService
 from palaver.webhooks.event_encoder import JournalRecord
 from palaver.webhooks.journal import Journal
 
 
-async def told(webhooks: Webhooks) -> list[tuple[str, str, int]]:
+async def told(webhooks: WebhookService) -> list[tuple[str, str, int]]:
     rows, _ = await webhooks.events(0, 100)
     events = [msgspec.json.decode(body) for _, body in rows]
     return [(each["event"], each.get("reason", ""), each["seq"]) for each in events]
 
 
-async def told_of(webhooks: Webhooks, count: int) -> list[tuple[str, str, int]]:
+async def told_of(webhooks: WebhookService, count: int) -> list[tuple[str, str, int]]:
     """Once there are so many."""
     async with asyncio.timeout(5):
         while len(found := await told(webhooks)) < count:
@@ -29,8 +29,8 @@ async def told_of(webhooks: Webhooks, count: int) -> list[tuple[str, str, int]]:
     return found
 
 
-def begin(state_dir: Path) -> Webhooks:
-    return Webhooks(
+def begin(state_dir: Path) -> WebhookService:
+    return WebhookService(
         settings=WebhookSettings(), state_dir=str(state_dir), node="node", secret=lambda: "", events=EventSettings()
     )
 
@@ -38,7 +38,7 @@ def begin(state_dir: Path) -> Webhooks:
 async def test_a_crash_ends_the_rooms_at_the_next_start(tmp_path: Path) -> None:
     crashed = begin(tmp_path)
     await crashed.start()
-    crashed.observe(ObservedEvent("room_started", "room", 1))
+    crashed.observe(RoomChangeEvent("room_started", "room", 1))
     await told_of(crashed, 1)
     for task in crashed._tasks:  # nothing else is left of it
         task.cancel()
@@ -56,7 +56,7 @@ async def test_a_ban_says_nothing_of_a_room_that_a_crash_has_left_behind(tmp_pat
     journal.write([JournalRecord(1, RoomIncarnation("RM_a", "room", 1, 1), 0.0, b"{}")], [])
     journal.close()
     again = begin(tmp_path)
-    again.observe(ObservedEvent("participant_banned", "room", 0, is_independent=True))
+    again.observe(RoomChangeEvent("participant_banned", "room", 0, is_independent=True))
     assert again._interrupted.keys() == {"room"}
     await again.close()
 
@@ -64,7 +64,7 @@ async def test_a_ban_says_nothing_of_a_room_that_a_crash_has_left_behind(tmp_pat
 async def test_a_stop_ends_the_rooms(tmp_path: Path) -> None:
     webhooks = begin(tmp_path)
     await webhooks.start()
-    webhooks.observe(ObservedEvent("room_started", "room", 1))
+    webhooks.observe(RoomChangeEvent("room_started", "room", 1))
     await webhooks.close()
     await webhooks.close()
     again = begin(tmp_path)
@@ -79,7 +79,7 @@ async def test_rooms_that_go_on_elsewhere_end_neither_with_a_stop_nor_after_a_cr
     webhooks = begin(tmp_path)
     await webhooks.start()
     for room in ("elsewhere", "here"):
-        webhooks.observe(ObservedEvent("room_started", room, 1))
+        webhooks.observe(RoomChangeEvent("room_started", room, 1))
     await webhooks.close(lambda room: room == "elsewhere")
     again = begin(tmp_path)
     began = [("room_started", "", 1), ("room_started", "", 1)]
@@ -87,7 +87,7 @@ async def test_rooms_that_go_on_elsewhere_end_neither_with_a_stop_nor_after_a_cr
 
     await again.start()
     for room in ("elsewhere", "here"):
-        again.observe(ObservedEvent("room_started", room, 2))
+        again.observe(RoomChangeEvent("room_started", room, 2))
     await told_of(again, 5)
     for task in again._tasks:  # it has crashed
         task.cancel()

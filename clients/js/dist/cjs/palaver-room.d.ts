@@ -1,6 +1,6 @@
 /** The client's mirror of the room state, kept up to date from events, replies and snapshots. */
 import { Leases } from "./palaver-leases.js";
-import type { Events, JoinResult, PeerInfo, ProducerInfo, RoomHead, You } from "./protocol.js";
+import type { Events, JoinResult, PeerInfo, ProducerInfo, RoomProperties, OwnPeerInfo } from "./protocol.js";
 /**
  * Another participant of the room. `peer` is an alias of `id`. `muted` lists the sources that a moderator muted before they had a producer.
  */
@@ -11,13 +11,13 @@ export type Peer = PeerInfo & {
     muted: Source[];
 };
 /** The local participant. `peer` is an alias of `id`. */
-export type Myself = You & {
+export type Myself = OwnPeerInfo & {
     id: string;
 };
 type Source = ProducerInfo["source"];
 export type Producer = ProducerInfo;
 /** Properties of the room. `locked` is a Boolean after a snapshot, and the lock mode after a `roomLocked` event. */
-export type Head = Omit<RoomHead, "locked" | "maxPeers" | "leases"> & {
+export type Head = Omit<RoomProperties, "locked" | "maxPeers" | "leases"> & {
     locked: boolean | "closed" | "knock";
     maxPeers?: number | null;
 };

@@ -10,9 +10,32 @@ export interface ActiveSpeakers {
 export interface Admit {
     identity: string;
 }
+export interface AdmitResult {
+    /** Whether the person was waiting for admission. */
+    changed: boolean;
+}
+/** @deprecated Use `AdmitResult`. */
 export interface Admitted {
     /** Whether the person was waiting for admission. */
     changed: boolean;
+}
+export interface AgentReportParams {
+    /** Number of jobs that the worker has. */
+    jobs?: number | undefined;
+    /** Number of further jobs that the worker accepts. */
+    free?: number | undefined;
+    /** State of the agent's job, which the next agent gets if this one fails. */
+    state?: string | null | undefined;
+    /** Offers that the worker has accepted without joining. */
+    offers?: JobOfferStatus[] | undefined;
+    /** Last event that the agent has received. The next agent gets later messages. */
+    seqSeen?: number | null | undefined;
+}
+export interface AgentWorkerView {
+    /** Number of agents that the worker runs. */
+    jobs: number;
+    /** Number of further agents that it can run. */
+    free: number;
 }
 export interface AudioLevel {
     /** Level of the microphone, from 0 (silence) to 1 (maximum). */
@@ -61,9 +84,11 @@ export interface BanView {
     until?: number | null | undefined;
     reason?: string | undefined;
 }
+/** @deprecated Use `ProducerIdParams`. */
 export interface ById {
     id: string;
 }
+/** @deprecated Use `ConsumerIdsParams`. */
 export interface ByIds {
     id?: string | null | undefined;
     ids?: string[] | null | undefined;
@@ -91,9 +116,7 @@ export interface ChangeEncodingResult {
     applied: Encoding[];
     version: number;
 }
-/** Admin API request that changes a room. null resets a setting.
-
-The lock, call topology and times can only be changed for rooms that were configured in advance. */
+/** @deprecated Use `ChangeRoomSettings`. */
 export interface ChangeRoom {
     /** Attributes to set, or to remove with null. Others stay unchanged. */
     attributes?: Record<string, string | null> | undefined;
@@ -109,7 +132,29 @@ export interface ChangeRoom {
     /** Time that the empty room stays open, in seconds. Default: `rooms.empty_seconds`. */
     emptyS?: number | null | undefined;
 }
+/** Admin API request that changes a room. null resets a setting.
+
+The lock, call topology and times can only be changed for rooms that were configured in advance. */
+export interface ChangeRoomSettings {
+    /** Attributes to set, or to remove with null. Others stay unchanged. */
+    attributes?: Record<string, string | null> | undefined;
+    /** Maximum number of participants; 0: the node's limit. */
+    maxPeers?: number | null | undefined;
+    ifVersion?: number | null | undefined;
+    lock?: LockRoom | null | undefined;
+    call?: "node" | "p2p" | null | undefined;
+    /** Opening time in seconds since the Unix epoch. Earlier joins are refused (`room_not_open`). */
+    opensAt?: number | null | undefined;
+    /** Closing time in seconds since the Unix epoch. The room then stays closed for a day (`room_over`). */
+    endsAt?: number | null | undefined;
+    /** Time that the empty room stays open, in seconds. Default: `rooms.empty_seconds`. */
+    emptyS?: number | null | undefined;
+}
+/** @deprecated Use `ChangedFlagResult`. */
 export interface Changed {
+    changed: boolean;
+}
+export interface ChangedFlagResult {
     changed: boolean;
 }
 export interface ChaosInject {
@@ -125,8 +170,15 @@ export interface ChaosInjectResult {
     /** Milliseconds since the Unix epoch. */
     until: number;
 }
-/** Request to acquire or extend a lease, a named lock that one participant of a room holds at a time. */
+/** @deprecated Use `ClaimLease`. */
 export interface Claim {
+    /** Name of the lease, chosen by the application. */
+    name: string;
+    /** Lifetime in milliseconds, which a new claim extends. Omitted: until the connection is lost. */
+    ttlMs?: number | null | undefined;
+}
+/** Request to acquire or extend a lease, a named lock that one participant of a room holds at a time. */
+export interface ClaimLease {
     /** Name of the lease, chosen by the application. */
     name: string;
     /** Lifetime in milliseconds, which a new claim extends. Omitted: until the connection is lost. */
@@ -145,6 +197,10 @@ export interface CloseProducer {
     id: string;
     reason?: string | undefined;
 }
+export interface CloseRoomResult {
+    /** Number of ended sessions. */
+    closed: number;
+}
 export interface ConnectTransport {
     transport: string;
     dtls: DtlsParameters;
@@ -152,11 +208,26 @@ export interface ConnectTransport {
 export interface ConnectTransportResult {
     state: "closed" | "connected" | "connecting" | "failed" | "new";
 }
+export interface ConsumerBatchItem {
+    producer: string;
+    transport?: string | null | undefined;
+    id?: string | null | undefined;
+    layers?: Record<string, number> | null | undefined;
+    priority?: number | null | undefined;
+    paused?: boolean | undefined;
+    /** Whether to receive the track in one stream with others of the participant, for lip sync. */
+    sync?: boolean | undefined;
+}
 export interface ConsumerClosed {
     id: string;
     producer: string;
     reason?: string | undefined;
 }
+export interface ConsumerIdsParams {
+    id?: string | null | undefined;
+    ids?: string[] | null | undefined;
+}
+/** @deprecated Use `ConsumerBatchItem`. */
 export interface ConsumerItem {
     producer: string;
     transport?: string | null | undefined;
@@ -183,7 +254,7 @@ export interface CreateConsumer {
     paused?: boolean | undefined;
     /** Whether to receive the track in one stream with others of the participant, for lip sync. */
     sync?: boolean | undefined;
-    items?: ConsumerItem[] | null | undefined;
+    items?: ConsumerBatchItem[] | null | undefined;
 }
 export interface CreateConsumerResult {
     id: string;
@@ -239,6 +310,7 @@ export interface DebugPingResult {
     load: Record<string, number>;
     path?: Record<string, unknown>[] | undefined;
 }
+/** @deprecated Use `RelayDeliveryResult`. */
 export interface Delivered {
     delivered: boolean;
 }
@@ -323,9 +395,17 @@ export interface Invitation {
 export interface InvitationList {
     invitations: Invitation[];
 }
+/** @deprecated Use `RevokeInvitationResult`. */
 export interface InvitationRevoked {
     /** False if the invitation had already expired or been revoked. */
     changed: boolean;
+}
+/** Progress of a job offer that an agent worker has accepted, while the agent has not joined the room yet. */
+export interface JobOfferStatus {
+    job: string;
+    /** Number of the offer. */
+    number: number;
+    state: "done" | "failed" | "starting";
 }
 /** Offer of a job, which only one agent worker receives. To accept the offer, join the room with the token. */
 export interface JobOffered {
@@ -366,29 +446,14 @@ export interface Join {
     /** Kind of call, if this join creates the room. */
     call?: "node" | "p2p" | null | undefined;
 }
+/** @deprecated Use `JoinSdpAnswer`. */
 export interface JoinAnswer {
     transport: string;
     sdp: string;
     generation: number;
 }
-/** Permissions of a participant that the application's server can override. null keeps the value from the token. */
-export interface JoinGrants {
-    canPublish?: boolean | null | undefined;
-    canPublishData?: boolean | null | undefined;
-    canPublishSources?: ("camera" | "data" | "microphone" | "screen" | "screenAudio")[] | null | undefined;
-    canSubscribe?: boolean | null | undefined;
-    canUpdateOwnMetadata?: boolean | null | undefined;
-    hidden?: boolean | null | undefined;
-    roomList?: boolean | null | undefined;
-}
-export interface JoinOffer {
-    transport: string;
-    sdp: string;
-    generation?: number | undefined;
-    direction?: "recv" | "send" | undefined;
-}
 /** Request in which a node asks the application's server to authorize a join. */
-export interface JoinQuestion {
+export interface JoinAuthorizationRequest {
     /** Id of the request, unchanged when the node retries. */
     id: string;
     /** Node that owns the room and sends the request. */
@@ -408,6 +473,51 @@ export interface JoinQuestion {
 /** Decision of the application's server about a join. Omitted fields keep the values from the token or the join request.
 
 Unknown fields make the reply invalid, because a misspelt one could have been meant to remove a right. */
+export interface JoinAuthorizationResponse {
+    admit: boolean;
+    /** Reason for a refusal, shown to the client. */
+    reason?: string | undefined;
+    role?: "moderator" | "observer" | "owner" | "participant" | "presenter" | null | undefined;
+    grants?: JoinGrants | null | undefined;
+    name?: string | null | undefined;
+    /** Attributes to add or replace. */
+    attributes?: Record<string, string> | undefined;
+}
+/** Permissions of a participant that the application's server can override. null keeps the value from the token. */
+export interface JoinGrants {
+    canPublish?: boolean | null | undefined;
+    canPublishData?: boolean | null | undefined;
+    canPublishSources?: ("camera" | "data" | "microphone" | "screen" | "screenAudio")[] | null | undefined;
+    canSubscribe?: boolean | null | undefined;
+    canUpdateOwnMetadata?: boolean | null | undefined;
+    hidden?: boolean | null | undefined;
+    roomList?: boolean | null | undefined;
+}
+export interface JoinOffer {
+    transport: string;
+    sdp: string;
+    generation?: number | undefined;
+    direction?: "recv" | "send" | undefined;
+}
+/** @deprecated Use `JoinAuthorizationRequest`. */
+export interface JoinQuestion {
+    /** Id of the request, unchanged when the node retries. */
+    id: string;
+    /** Node that owns the room and sends the request. */
+    node: string;
+    room: string;
+    identity: string;
+    /** IP address of the client. */
+    address: string;
+    role: "moderator" | "observer" | "owner" | "participant" | "presenter";
+    /** All grants, in the format of a token's `video`. */
+    grants: Record<string, unknown>;
+    name?: string | undefined;
+    attributes?: Record<string, string> | undefined;
+    /** Invitation id of a guest. Omitted for others. */
+    invitation?: string | undefined;
+}
+/** @deprecated Use `JoinAuthorizationResponse`. */
 export interface JoinReply {
     admit: boolean;
     /** Reason for a refusal, shown to the client. */
@@ -420,21 +530,26 @@ export interface JoinReply {
 }
 export interface JoinResult {
     session: SessionInfo;
-    you: You;
-    room: RoomHead;
+    you: OwnPeerInfo;
+    room: RoomProperties;
     peers: PeerInfo[];
     producers: ProducerInfo[];
     iceServers: IceServer[];
     seq: number;
     resumed: boolean;
     missed?: unknown[] | "snapshot" | null | undefined;
-    answer?: JoinAnswer | null | undefined;
+    answer?: JoinSdpAnswer | null | undefined;
     /** WebSocket URLs of other nodes that could continue the session, best first, up to 8. */
     nodes?: string[] | null | undefined;
     /** Stored messages, the oldest first. */
     messages?: Message[] | undefined;
     /** Whether the media node supports data channels. */
     dataChannels?: boolean | undefined;
+}
+export interface JoinSdpAnswer {
+    transport: string;
+    sdp: string;
+    generation: number;
 }
 export interface KickUser {
     peer?: string | null | undefined;
@@ -449,6 +564,11 @@ export interface KickUserResult {
     converged: boolean;
     banId?: string | null | undefined;
 }
+export interface LayerIndices {
+    spatial: number;
+    temporal: number;
+}
+/** @deprecated Use `LayerIndices`. */
 export interface Layers {
     spatial: number;
     temporal: number;
@@ -474,7 +594,7 @@ export interface LeaseTaken {
 export interface Leave {
     reason?: string | undefined;
 }
-/** A transport between a participant and the media node. */
+/** @deprecated Use `MediaTransportView`. */
 export interface LineView {
     id: string;
     state: "closed" | "connected" | "connecting" | "failed" | "new";
@@ -495,7 +615,15 @@ export interface LockView {
     message?: string | undefined;
     admit?: string[] | undefined;
 }
+/** @deprecated Use `MediaErrorReport`. */
 export interface MediaError {
+    where: string;
+    name: string;
+    message?: string | undefined;
+    transport?: string | null | undefined;
+    generation?: number | null | undefined;
+}
+export interface MediaErrorReport {
     where: string;
     name: string;
     message?: string | undefined;
@@ -511,6 +639,12 @@ export interface MediaMuted {
     producers: string[];
     by: string;
     sources?: ("camera" | "data" | "microphone" | "screen" | "screenAudio")[] | undefined;
+}
+/** A transport between a participant and the media node. */
+export interface MediaTransportView {
+    id: string;
+    state: "closed" | "connected" | "connecting" | "failed" | "new";
+    direction?: "recv" | "send" | null | undefined;
 }
 export interface MediaUnmuted {
     peer: string;
@@ -543,7 +677,17 @@ export interface MuteTarget {
     allExcept?: string[] | null | undefined;
     source?: "camera" | "data" | "microphone" | "screen" | "screenAudio" | null | undefined;
 }
+/** @deprecated Use `NetworkQualityParams`. */
 export interface NetworkQuality {
+    peer?: string | null | undefined;
+    rttMs?: number | null | undefined;
+    lossUp?: number | null | undefined;
+    lossDown?: number | null | undefined;
+    jitterMs?: number | null | undefined;
+    bitrateUp?: number | null | undefined;
+    bitrateDown?: number | null | undefined;
+}
+export interface NetworkQualityParams {
     peer?: string | null | undefined;
     rttMs?: number | null | undefined;
     lossUp?: number | null | undefined;
@@ -562,14 +706,28 @@ export interface NodeRef {
     id: string;
     name: string;
 }
-/** Progress of a job offer that an agent worker has accepted, while the agent has not joined the room yet. */
+export interface NotModifiedResult {
+    unchanged: boolean;
+}
+/** @deprecated Use `JobOfferStatus`. */
 export interface OfferStatus {
     job: string;
     /** Number of the offer. */
     number: number;
     state: "done" | "failed" | "starting";
 }
-/** Current state of one of the caller's own producers, in the result of a join. */
+/** The caller's own participant, in the result of a join. */
+export interface OwnPeerInfo {
+    peer: string;
+    identity: string;
+    role: "moderator" | "observer" | "owner" | "participant" | "presenter";
+    grants: Record<string, unknown>;
+    /** Your own producers, the oldest first. */
+    producers: OwnProducerInfo[];
+    name?: string | undefined;
+    attributes?: Record<string, string> | undefined;
+}
+/** @deprecated Use `OwnProducerInfo`. */
 export interface OwnProducer {
     id: string;
     paused: boolean;
@@ -578,7 +736,22 @@ export interface OwnProducer {
     transport: string;
     kind: "audio" | "data" | "video";
     source: "camera" | "data" | "microphone" | "screen" | "screenAudio";
-    pausedBy: PauseBits;
+    pausedBy: ProducerPauseFlags;
+    label?: string | undefined;
+    mid?: string | null | undefined;
+    /** Identities that may receive the track. Missing if everybody may. */
+    allow?: string[] | null | undefined;
+}
+/** Current state of one of the caller's own producers, in the result of a join. */
+export interface OwnProducerInfo {
+    id: string;
+    paused: boolean;
+    layers: Encoding[];
+    limits: Record<string, number>;
+    transport: string;
+    kind: "audio" | "data" | "video";
+    source: "camera" | "data" | "microphone" | "screen" | "screenAudio";
+    pausedBy: ProducerPauseFlags;
     label?: string | undefined;
     mid?: string | null | undefined;
     /** Identities that may receive the track. Missing if everybody may. */
@@ -604,21 +777,21 @@ export interface ParticipantView {
     /** Reported network quality, from 0 (unusable) to 5 (excellent). */
     quality?: number | null | undefined;
     /** Connections to the media node. */
-    lines?: LineView[] | undefined;
+    lines?: MediaTransportView[] | undefined;
     /** Number of direct connections to other participants. */
     links?: number | undefined;
     /** Current permissions of the participant, as in `youRole`. */
     grants?: Record<string, unknown> | undefined;
     /** Load of a worker for agents, in the room where it is registered. */
-    worker?: WorkerView | null | undefined;
+    worker?: AgentWorkerView | null | undefined;
 }
-/** Independent pause flags of a producer: that of its publisher (`self`), and that of the moderators. */
+/** @deprecated Use `ProducerPauseFlags`. */
 export interface PauseBits {
     self: boolean;
     moderator: boolean;
 }
 export interface PauseProducerResult {
-    paused: PauseBits;
+    paused: ProducerPauseFlags;
     changed: boolean;
 }
 export interface PeerInfo {
@@ -683,7 +856,7 @@ export interface PreferredLayers {
     priority?: number | null | undefined;
 }
 export interface PreferredLayersResult {
-    effective: Layers;
+    effective: LayerIndices;
 }
 export interface PrepareRoom {
     id: string;
@@ -701,6 +874,18 @@ export interface PrepareRoom {
     emptyS?: number | null | undefined;
 }
 /** Settings of a room that an operator has configured in advance. Times are seconds since the Unix epoch. */
+export interface PreparedRoomView {
+    id: string;
+    version: number;
+    attributes?: Record<string, string> | undefined;
+    maxPeers?: number | null | undefined;
+    lock?: LockView | null | undefined;
+    call?: "node" | "p2p" | null | undefined;
+    opensAt?: number | null | undefined;
+    endsAt?: number | null | undefined;
+    emptyS?: number | null | undefined;
+}
+/** @deprecated Use `PreparedRoomView`. */
 export interface PreparedView {
     id: string;
     version: number;
@@ -726,6 +911,9 @@ export interface ProducerClosed {
     peer: string;
     reason?: string | undefined;
 }
+export interface ProducerIdParams {
+    id: string;
+}
 export interface ProducerInfo {
     id: string;
     peer: string;
@@ -743,6 +931,11 @@ export interface ProducerLayers {
     id: string;
     layers: Encoding[];
     version: number;
+}
+/** Independent pause flags of a producer: that of its publisher (`self`), and that of the moderators. */
+export interface ProducerPauseFlags {
+    self: boolean;
+    moderator: boolean;
 }
 export interface ProducerPaused {
     id: string;
@@ -778,6 +971,9 @@ export interface RefreshTokenResult {
     iceServers: IceServer[];
     token?: string | null | undefined;
 }
+export interface RelayDeliveryResult {
+    delivered: boolean;
+}
 export interface Release {
     name: string;
     /** Fencing token of the lease. Default: the current one. */
@@ -790,6 +986,7 @@ export interface ReplaceTrack {
     source?: "camera" | "data" | "microphone" | "screen" | "screenAudio" | null | undefined;
     label?: string | null | undefined;
 }
+/** @deprecated Use `AgentReportParams`. */
 export interface ReportAgent {
     /** Number of jobs that the worker has. */
     jobs?: number | undefined;
@@ -798,7 +995,7 @@ export interface ReportAgent {
     /** State of the agent's job, which the next agent gets if this one fails. */
     state?: string | null | undefined;
     /** Offers that the worker has accepted without joining. */
-    offers?: OfferStatus[] | undefined;
+    offers?: JobOfferStatus[] | undefined;
     /** Last event that the agent has received. The next agent gets later messages. */
     seqSeen?: number | null | undefined;
 }
@@ -829,11 +1026,16 @@ export interface Resume {
 export interface RevokeInvitation {
     id: string;
 }
+export interface RevokeInvitationResult {
+    /** False if the invitation had already expired or been revoked. */
+    changed: boolean;
+}
+/** @deprecated Use `CloseRoomResult`. */
 export interface RoomClosed {
     /** Number of ended sessions. */
     closed: number;
 }
-/** Properties of a room, without its participants and tracks. */
+/** @deprecated Use `RoomProperties`. */
 export interface RoomHead {
     id: string;
     epoch: number;
@@ -855,7 +1057,7 @@ export interface RoomInfo {
     ifVersion?: number | null | undefined;
 }
 export interface RoomInfoResult {
-    room: RoomHead;
+    room: RoomProperties;
     version: number;
     counts?: Record<string, number> | null | undefined;
     peers?: PeerInfo[] | null | undefined;
@@ -867,6 +1069,21 @@ export interface RoomLocked {
     mode: "closed" | "knock";
     message?: string | undefined;
 }
+/** Properties of a room, without its participants and tracks. */
+export interface RoomProperties {
+    id: string;
+    epoch: number;
+    locked: boolean;
+    attributes: Record<string, string>;
+    version: number;
+    maxPeers?: number | undefined;
+    lock?: "closed" | "knock" | undefined;
+    /** Kind of call: media node or peer to peer. */
+    call?: "node" | "p2p" | undefined;
+    leases?: Record<string, Lease> | undefined;
+    /** Whether the call is being recorded. */
+    recorded?: boolean | undefined;
+}
 export interface RoomUnlocked {
     by: string;
 }
@@ -875,6 +1092,10 @@ export interface RoomUpdated {
     by: string;
     attributes?: Record<string, string> | undefined;
     maxPeers?: number | null | undefined;
+}
+export interface RoomVersionResult {
+    version: number;
+    changed: boolean;
 }
 export interface RoomView {
     id: string;
@@ -903,7 +1124,7 @@ export interface RoomView {
     /** Kind of call: media node or peer to peer. */
     call?: "node" | "p2p" | null | undefined;
     /** Settings of a prepared room. `epoch` is 0 before it opens. */
-    prepared?: PreparedView | null | undefined;
+    prepared?: PreparedRoomView | null | undefined;
     /** Whether the call is being recorded. */
     recorded?: boolean | undefined;
     /** Folder of the recording, below `recording.folder`. */
@@ -964,7 +1185,13 @@ export interface SetRoleResult {
     version: number;
 }
 export type StartRecording = Record<string, never>;
+/** @deprecated Use `StatsParams`. */
 export interface Stats {
+    producer?: string | null | undefined;
+    consumer?: string | null | undefined;
+    samples?: (Record<string, number | boolean | string | Record<string, number> | null>)[] | null | undefined;
+}
+export interface StatsParams {
     producer?: string | null | undefined;
     consumer?: string | null | undefined;
     samples?: (Record<string, number | boolean | string | Record<string, number> | null>)[] | null | undefined;
@@ -1025,6 +1252,7 @@ export interface TransportState {
     transport: string;
     state: "closed" | "connected" | "connecting" | "failed" | "new";
 }
+/** @deprecated Use `NotModifiedResult`. */
 export interface Unchanged {
     unchanged: boolean;
 }
@@ -1062,6 +1290,7 @@ export interface ValidateTokenResult {
     /** Reason why the action is not allowed; null if it is. */
     why: string | null;
 }
+/** @deprecated Use `RoomVersionResult`. */
 export interface VersionResult {
     version: number;
     changed: boolean;
@@ -1071,6 +1300,18 @@ export interface WebhookActor {
     identity: string;
     /** Peer id. Omitted if the actor is not in the room. */
     sid?: string | undefined;
+}
+/** Ban of a participant, or revocation of their tokens. */
+export interface WebhookBanOrRevocation {
+    id: string;
+    identity: string;
+    /** Name of the room. Omitted if it applies to all rooms. */
+    room?: string | undefined;
+    /** Unix time when a ban expires. Omitted if permanent. */
+    until?: number | null | undefined;
+    /** Unix time. Tokens issued before are revoked. */
+    before?: number | null | undefined;
+    reason?: string | undefined;
 }
 export interface WebhookEvent {
     event: "ban_lifted" | "guest_admitted" | "invitation_created" | "invitation_revoked" | "message_sent" | "participant_banned" | "participant_joined" | "participant_left" | "participant_muted" | "participant_unmuted" | "participant_updated" | "recording_ended" | "recording_started" | "role_changed" | "room_finished" | "room_locked" | "room_muted" | "room_started" | "room_unlocked" | "room_unmuted" | "room_updated" | "tokens_revoked" | "track_published" | "track_unpublished";
@@ -1096,7 +1337,7 @@ export interface WebhookEvent {
     changes?: number | undefined;
     lock?: WebhookLock | null | undefined;
     mute?: WebhookMute | null | undefined;
-    ruling?: WebhookRuling | null | undefined;
+    ruling?: WebhookBanOrRevocation | null | undefined;
     message?: WebhookMessage | null | undefined;
     invitation?: WebhookInvitation | null | undefined;
 }
@@ -1157,7 +1398,7 @@ export interface WebhookRoom {
     /** Maximum number of participants; null: the node's limit. Only in `room_updated`. */
     maxPeers?: number | null | undefined;
 }
-/** Ban of a participant, or revocation of their tokens. */
+/** @deprecated Use `WebhookBanOrRevocation`. */
 export interface WebhookRuling {
     id: string;
     identity: string;
@@ -1177,20 +1418,21 @@ export interface WebhookTrack {
     name?: string | undefined;
     muted?: boolean | undefined;
 }
+/** @deprecated Use `AgentWorkerView`. */
 export interface WorkerView {
     /** Number of agents that the worker runs. */
     jobs: number;
     /** Number of further agents that it can run. */
     free: number;
 }
-/** The caller's own participant, in the result of a join. */
+/** @deprecated Use `OwnPeerInfo`. */
 export interface You {
     peer: string;
     identity: string;
     role: "moderator" | "observer" | "owner" | "participant" | "presenter";
     grants: Record<string, unknown>;
     /** Your own producers, the oldest first. */
-    producers: OwnProducer[];
+    producers: OwnProducerInfo[];
     name?: string | undefined;
     attributes?: Record<string, string> | undefined;
 }
@@ -1267,7 +1509,7 @@ export interface Verbs {
     /** Get the state of your room, or of any room with the grant roomList. */
     roomInfo: {
         params: RoomInfo;
-        result: RoomInfoResult | Unchanged;
+        result: RoomInfoResult | NotModifiedResult;
     };
     /** Publish a track. */
     createProducer: {
@@ -1277,22 +1519,22 @@ export interface Verbs {
     /** Close a producer and its consumers. */
     closeProducer: {
         params: CloseProducer;
-        result: Changed;
+        result: ChangedFlagResult;
     };
     /** Pause a producer. The owner and moderators pause it independently. */
     pauseProducer: {
-        params: ById;
+        params: ProducerIdParams;
         result: PauseProducerResult;
     };
     /** Withdraw your own pause of a producer. */
     resumeProducer: {
-        params: ById;
+        params: ProducerIdParams;
         result: PauseProducerResult;
     };
     /** Replace the track of a producer. */
     replaceTrack: {
         params: ReplaceTrack;
-        result: Changed;
+        result: ChangedFlagResult;
     };
     /** Change the simulcast layers of a producer. */
     changeEncoding: {
@@ -1306,18 +1548,18 @@ export interface Verbs {
     };
     /** Unsubscribe from producers. */
     closeConsumer: {
-        params: ByIds;
-        result: Changed;
+        params: ConsumerIdsParams;
+        result: ChangedFlagResult;
     };
     /** Pause consumers. */
     pauseConsumer: {
-        params: ByIds;
-        result: Changed;
+        params: ConsumerIdsParams;
+        result: ChangedFlagResult;
     };
     /** Resume consumers. */
     resumeConsumer: {
-        params: ByIds;
-        result: Changed;
+        params: ConsumerIdsParams;
+        result: ChangedFlagResult;
     };
     /** Set the preferred simulcast layers of a consumer. */
     preferredLayers: {
@@ -1327,7 +1569,7 @@ export interface Verbs {
     /** Send an SDP offer to the media node or a peer. */
     sdpOffer: {
         params: SdpOffer;
-        result: SdpOfferResult | Delivered;
+        result: SdpOfferResult | RelayDeliveryResult;
     };
     /** Request an SDP offer of the media node for a transport on which you receive. */
     requestOffer: {
@@ -1366,7 +1608,7 @@ export interface Verbs {
     };
     /** Report the quality of your connection, or get that of another participant. */
     networkQuality: {
-        params: NetworkQuality;
+        params: NetworkQualityParams;
         result: NetworkQualityResult;
     };
     /** Report that you are speaking, once a second. */
@@ -1376,17 +1618,17 @@ export interface Verbs {
     };
     /** Store or return video statistics. */
     videoStats: {
-        params: Stats;
+        params: StatsParams;
         result: Empty | StatsResult;
     };
     /** Store or return audio statistics. */
     audioStats: {
-        params: Stats;
+        params: StatsParams;
         result: Empty | StatsResult;
     };
     /** Report a media error and get advice. */
     mediaError: {
-        params: MediaError;
+        params: MediaErrorReport;
         result: MediaErrorResult;
     };
     /** Send a message to everybody or to some participants. */
@@ -1402,42 +1644,42 @@ export interface Verbs {
     /** Change the attributes or size limit of the room. */
     updateRoom: {
         params: UpdateRoom;
-        result: VersionResult;
+        result: RoomVersionResult;
     };
     /** Acquire or extend a lease, which one participant has at a time. */
     claim: {
-        params: Claim;
+        params: ClaimLease;
         result: ClaimResult;
     };
     /** Release a lease. Moderators can release those of others. */
     release: {
         params: Release;
-        result: Changed;
+        result: ChangedFlagResult;
     };
     /** Report that an agent or its worker is alive, twice a second. */
     reportAgent: {
-        params: ReportAgent;
+        params: AgentReportParams;
         result: Empty;
     };
     /** Lock the room against new participants. */
     lockRoom: {
         params: LockRoom;
-        result: VersionResult;
+        result: RoomVersionResult;
     };
     /** Unlock the room. */
     unlockRoom: {
         params: UnlockRoom;
-        result: VersionResult;
+        result: RoomVersionResult;
     };
     /** Start recording the call. All participants are notified. */
     startRecording: {
         params: StartRecording;
-        result: Changed;
+        result: ChangedFlagResult;
     };
     /** Stop the recording. */
     stopRecording: {
         params: StopRecording;
-        result: Changed;
+        result: ChangedFlagResult;
     };
     /** Remove a participant; can ban them and revoke tokens. */
     kickUser: {
@@ -1462,12 +1704,12 @@ export interface Verbs {
     /** Revoke an invitation. */
     revokeInvitation: {
         params: RevokeInvitation;
-        result: InvitationRevoked;
+        result: RevokeInvitationResult;
     };
     /** Admit a person from the waiting room. */
     admit: {
         params: Admit;
-        result: Admitted;
+        result: AdmitResult;
     };
     /** Measure the latency and load of the node. */
     debugPing: {

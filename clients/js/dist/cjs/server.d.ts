@@ -11,7 +11,7 @@
  * WebCrypto and fetch: Node, Deno, Bun and workers.
  */
 import { PalaverError } from "./palaver-errors.js";
-import type { BanBody, BanResult, BanView, ChangeRoom, CreateInvitation, Invitation, InvitationRevoked, JoinQuestion, KickUser, KickUserResult, LockRoom, MuteResult, MuteTarget, ParticipantView, PreparedView, PrepareRoom, RoomClosed, RoomView, VersionResult, WebhookEvent } from "./protocol.js";
+import type { BanBody, BanResult, BanView, ChangeRoomSettings, CreateInvitation, Invitation, RevokeInvitationResult, JoinAuthorizationRequest, KickUser, KickUserResult, LockRoom, MuteResult, MuteTarget, ParticipantView, PreparedRoomView, PrepareRoom, CloseRoomResult, RoomView, RoomVersionResult, WebhookEvent } from "./protocol.js";
 export type * from "./protocol.js";
 /** Clock skew that is tolerated when the validity period of a token or webhook is checked, in seconds. */
 export declare const LEEWAY_SECONDS = 60;
@@ -67,9 +67,9 @@ export declare function readToken(token: string | null | undefined, keys: Record
  * Verify a join authorization request, which a node sends to the URL in the setting `auth.ask`, and return the participant and room. Reject
  * with BadSignature.
  *
- * Reply with a `JoinReply` in JSON: `{ admit: true }`, or `{ admit: false, reason: "…" }`.
+ * Reply with a `JoinAuthorizationResponse` in JSON: `{ admit: true }`, or `{ admit: false, reason: "…" }`.
  */
-export declare function readQuestion(...request: SignedRequest): Promise<JoinQuestion>;
+export declare function readQuestion(...request: SignedRequest): Promise<JoinAuthorizationRequest>;
 /**
  * Verify a webhook and return its event. Rejects with BadSignature.
  *
@@ -104,17 +104,17 @@ export declare class Admin {
     /** Mute a `peer` or one `producer`, or everybody with `allExcept: []`. With `source: "microphone"` only that source is muted. */
     mute(room: string, target: MuteTarget): Promise<MuteResult>;
     unmute(room: string, target: MuteTarget): Promise<MuteResult>;
-    lock(room: string, options?: LockRoom): Promise<VersionResult>;
-    unlock(room: string): Promise<VersionResult>;
+    lock(room: string, options?: LockRoom): Promise<RoomVersionResult>;
+    unlock(room: string): Promise<RoomVersionResult>;
     /** Create an invitation, whose `code` guests use in place of a token. */
     invite(room: string, options?: CreateInvitation): Promise<Invitation>;
     invitations(room: string): Promise<Invitation[]>;
     /** Revoke an invitation by its `id`. Guests who have already joined stay. */
-    revoke(room: string, invitation: string): Promise<InvitationRevoked>;
+    revoke(room: string, invitation: string): Promise<RevokeInvitationResult>;
     /** Create a room that persists across restarts until `close`, with options such as `{ maxPeers: 12, lock: { mode: "knock" } }`. */
-    prepare(room: string, options?: Omit<PrepareRoom, "id">): Promise<PreparedView>;
+    prepare(room: string, options?: Omit<PrepareRoom, "id">): Promise<PreparedRoomView>;
     /** Change the `attributes` or `maxPeers` of a room. For a persistent room created with `prepare`, all options of `prepare` can change. */
-    update(room: string, changes: ChangeRoom): Promise<VersionResult>;
+    update(room: string, changes: ChangeRoomSettings): Promise<RoomVersionResult>;
     /** Close a room and remove all participants. */
-    close(room: string): Promise<RoomClosed>;
+    close(room: string): Promise<CloseRoomResult>;
 }

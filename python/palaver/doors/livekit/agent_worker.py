@@ -36,17 +36,17 @@ from livekit.protocol import agent
 from livekit.protocol.models import ParticipantInfo, Room
 
 from palaver.admin.operation import Operation, OperationCall
-from palaver.doors.client import ClientListener, InProcessClient, RequestRefused
+from palaver.doors.client import ClientEventListener, InProcessClient, RequestRefused
 from palaver.doors.livekit.participant import AGENT_STORE, SERVER_INFO
 from palaver.doors.livekit.room_service import AdminClient
 from palaver.doors.livekit.twirp import TwirpError
 from palaver.doors.requests import address_of, bearer_of, claims_of
-from palaver.doors.server import DoorConnection
+from palaver.doors.server import AdapterHttpConnection
 from palaver.gateway import ClientGateway
 from palaver.protocol import events
 from palaver.protocol.close_codes import CloseCode
 from palaver.protocol.errors import ProtocolError
-from palaver.protocol.methods.agent import ReportAgent
+from palaver.protocol.methods.agent import AgentReportParams
 from palaver.protocol.methods.conversation import UpdatePeer, UpdatePeerResult
 from palaver.protocol.methods.session import Empty, Join
 from palaver.protocol.types import LIVEKIT_METADATA, Result
@@ -92,7 +92,7 @@ class ChatHistoryResult(Result):
     messages: list[ChatMessage]
 
 
-class AcceptedJobOffer(Result):
+class CurrentJobOfferResult(Result):
     number: int = 0
     """Serial number of the job offer that the job's current agent accepted, or 0 if no agent of the job is in the room.
 
@@ -100,7 +100,7 @@ class AcceptedJobOffer(Result):
     """
 
 
-class AgentWorkerDoor:
+class AgentWorkerAdapter:
     PATHS: Final = ("/agent",)
 
     def __init__(
@@ -115,7 +115,7 @@ class AgentWorkerDoor:
             Operation("GET", "/v1/rooms/{room}/agents/{job}/chat", "getAgentChat",
                       "Get the conversation of an agent.", self._show_chat, ChatHistoryResult),
             Operation("GET", "/v1/rooms/{room}/agents/{job}/seat", "getAgentSeat",
-                      "Get the offer whose agent has the seat of a job.", self._show_seat, AcceptedJobOffer),
+                      "Get the offer whose agent has the seat of a job.", self._show_seat, CurrentJobOfferResult),
         )  # fmt: skip
         """Internal admin operations with which other nodes ask a room's owner for a job's conversation and its current agent."""
 
@@ -127,10 +127,10 @@ class AgentWorkerDoor:
         job = None if room is None else room.jobs.get(call.path["job"])
         return ChatHistoryResult([] if job is None else job.chat)
 
-    def _show_seat(self, call: OperationCall) -> AcceptedJobOffer:
+    def _show_seat(self, call: OperationCall) -> CurrentJobOfferResult:
         room = self._rooms.get(call.path["room"])
         seat = None if room is None else room.participants.get(room.peer_of.get(call.path["job"], ""))
-        return AcceptedJobOffer(0 if seat is None or seat.session.claims is None else seat.session.claims.job)
+        return CurrentJobOfferResult(0 if seat is None or seat.session.claims is None else seat.session.claims.job)
 
     async def _serve(self, request: web.Request) -> web.StreamResponse:
         refusal = self._gateway.capacity_refusal(address_of(self._gateway, request))
@@ -156,7 +156,7 @@ class AgentWorkerDoor:
         worker = AgentWorker(websocket, connect, self._admin, self._create_token)
         try:
             if await worker.register():
-                cast(DoorConnection, request.protocol).release()
+                cast(AdapterHttpConnection, request.protocol).release()
                 await worker.serve()
         except ConnectionError as error:
             log.debug("an agent worker has disconnected: %s", error)
@@ -171,7 +171,7 @@ class AgentWorker:
     def __init__(
         self,
         websocket: web.WebSocketResponse,
-        connect: Callable[[ClientListener], InProcessClient],
+        connect: Callable[[ClientEventListener], InProcessClient],
         admin: AdminClient,
         create_token: CreateToken,
     ) -> None:
@@ -315,9 +315,9 @@ class AgentWorker:
             is_full = status.status == agent.WS_FULL or status.draining
             load = max(0.0, min(1.0, status.load))  # in this order, NaN becomes 1
             free = 0 if is_full else max(1, math.ceil((1 - load) * MAX_JOBS))
-            self._start(_report(self._registration, ReportAgent(jobs=status.job_count, free=free)))
+            self._start(_report(self._registration, AgentReportParams(jobs=status.job_count, free=free)))
             for job in self._accepted.values():
-                self._start(_report(job.client, ReportAgent()))
+                self._start(_report(job.client, AgentReportParams()))
             await asyncio.sleep(REPORT_SECONDS)
 
     # --- jobs ---
@@ -389,7 +389,7 @@ class AgentWorker:
     async def _find_holder(self, room: str, job: str) -> int:
         """Ask the room's owner for the serial number of the offer that the job's current agent accepted. Return 0 if unknown."""
         try:
-            return (await self._admin("getAgentSeat", AcceptedJobOffer, room=room, job=job)).number
+            return (await self._admin("getAgentSeat", CurrentJobOfferResult, room=room, job=job)).number
         except TwirpError:
             return 0
 
@@ -417,7 +417,7 @@ class AcceptedJob:
     The client joins the room as the agent, and the agent process then resumes the client's session.
     """
 
-    def __init__(self, connect: Callable[[ClientListener], InProcessClient], released: Callable[[], None]) -> None:
+    def __init__(self, connect: Callable[[ClientEventListener], InProcessClient], released: Callable[[], None]) -> None:
         """Connect the in-process client that reserves the agent's session while the agent process starts.
 
         `released` is called when the agent process takes over the session, or the connection ends.
@@ -455,11 +455,11 @@ class AcceptedJob:
 async def report_agent(client: InProcessClient) -> None:
     """Report twice a second that an agent is alive, until the client's connection ends."""
     while client.is_open:
-        await _report(client, ReportAgent())
+        await _report(client, AgentReportParams())
         await asyncio.sleep(REPORT_SECONDS)
 
 
-async def _report(client: InProcessClient, report: ReportAgent) -> None:
+async def _report(client: InProcessClient, report: AgentReportParams) -> None:
     try:
         await client.call("reportAgent", report, Empty)
     except RequestRefused as error:  # the next report may succeed

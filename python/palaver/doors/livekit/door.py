@@ -17,7 +17,7 @@ from palaver.doors.livekit.participant import LiveKitParticipant
 from palaver.doors.livekit.seat import split_seat
 from palaver.doors.livekit.signal_socket import SignalSocket
 from palaver.doors.requests import HTTP_STATUS, address_of, bearer_of, claims_of
-from palaver.doors.server import DoorConnection
+from palaver.doors.server import AdapterHttpConnection
 from palaver.gateway import ClientGateway
 from palaver.protocol import events
 from palaver.protocol.methods.auth import Auth, AuthResult
@@ -31,7 +31,7 @@ CORS: Final = {"Access-Control-Allow-Origin": "*"}
 """CORS header that allows any origin. This is safe because requests need a token and cookies are ignored."""
 
 
-class LiveKitDoor:
+class LiveKitAdapter:
     PATHS: Final = ("/rtc",)
 
     def __init__(self, gateway: ClientGateway, plane: SignalingPlane) -> None:
@@ -66,7 +66,7 @@ class LiveKitDoor:
             may_stay = await participant.enter(claims.video.room, token, seat, join_request)
             await socket.open(request)
             if may_stay:
-                cast(DoorConnection, request.protocol).release()
+                cast(AdapterHttpConnection, request.protocol).release()
                 if is_agent:
                     reports = asyncio.create_task(report_agent(participant.client), name="reports of an agent")
                 await participant.serve(join_request)

@@ -49,7 +49,7 @@ class SubscribedTrack(NamedTuple):
         return f"{participant_sid(self.peer)}|{self.sync_group or self.sid}"
 
 
-class MissingSectionCounts(NamedTuple):
+class RequiredMediaSections(NamedTuple):
     """Numbers of audio and video sections that the client's next SDP offer must add in order to receive more tracks."""
 
     audio: int
@@ -179,7 +179,7 @@ class SubscriberSectionMap:
         self._may_request = True
         return self._shown
 
-    def needed(self, kind_of: Callable[[str], str]) -> MissingSectionCounts | None:
+    def needed(self, kind_of: Callable[[str], str]) -> RequiredMediaSections | None:
         """Return the sections that the next offer must add, or None if no offer is needed or one is already requested."""
         if not self._may_request:
             return None
@@ -189,7 +189,7 @@ class SubscriberSectionMap:
             return None
         self._requested += missing
         self._may_request = False
-        return MissingSectionCounts(missing["audio"], missing["video"])
+        return RequiredMediaSections(missing["audio"], missing["video"])
 
     def _current(self) -> dict[str, str]:
         return {mid: producer for producer, mid in self.assigned.items() if mid is not None}

@@ -47,15 +47,15 @@ from palaver.doors.requests import HTTP_STATUS, claims_of
 from palaver.gateway import ClientGateway
 from palaver.protocol import events
 from palaver.protocol.close_codes import CloseCode
-from palaver.protocol.methods.agent import ReportAgent
+from palaver.protocol.methods.agent import AgentReportParams
 from palaver.protocol.methods.conversation import UpdatePeer, UpdatePeerResult
 from palaver.protocol.methods.producer import (
-    ById,
-    Changed,
+    ChangedFlagResult,
     CloseProducer,
     CreateProducer,
     CreateProducerResult,
     PauseProducerResult,
+    ProducerIdParams,
 )
 from palaver.protocol.methods.session import Empty, Join, JoinResult, Resume
 from palaver.protocol.methods.transport import SdpOffer, SdpOfferResult
@@ -394,7 +394,7 @@ class LiveKitParticipant:
         if request.metadata:
             changes[LIVEKIT_METADATA] = request.metadata
         if self._is_agent and AGENT_STORE in changes:
-            await self.client.call("reportAgent", ReportAgent(state=changes.pop(AGENT_STORE) or ""), Empty)
+            await self.client.call("reportAgent", AgentReportParams(state=changes.pop(AGENT_STORE) or ""), Empty)
         update = UpdatePeer(name=request.name or None, attributes=changes)
         current = await self.client.call("updatePeer", update, UpdatePeerResult)
         me = self.view.participants[self.view.me]
@@ -423,7 +423,7 @@ class LiveKitParticipant:
                     announced.request.muted = request.muted
             return
         method = "pauseProducer" if request.muted else "resumeProducer"
-        result = await self.client.call(method, ById(id), PauseProducerResult)
+        result = await self.client.call(method, ProducerIdParams(id), PauseProducerResult)
         track.is_muted = result.paused.self
         if result.paused.moderator and not request.muted:
             self._socket.send(mute_request(id))  # participants cannot lift the mute of a moderator
@@ -455,7 +455,7 @@ class LiveKitParticipant:
         for mid, track in own.items():
             if mid is not None and (mid not in sent or announced[mid] is not None):
                 del view.tracks[track.id]
-                await self.client.call("closeProducer", CloseProducer(track.id), Changed)
+                await self.client.call("closeProducer", CloseProducer(track.id), ChangedFlagResult)
         for mid, announcement in announced.items():
             if announcement is None:
                 continue
@@ -493,7 +493,7 @@ class LiveKitParticipant:
             allow = self._allowed_for(track.id)
             if allow != track.allow:
                 track.allow = allow
-                await self.client.call("closeProducer", CloseProducer(track.id), Changed)
+                await self.client.call("closeProducer", CloseProducer(track.id), ChangedFlagResult)
                 try:
                     await self._create_producer(track)
                 except RequestRefused:

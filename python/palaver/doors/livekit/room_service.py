@@ -16,7 +16,7 @@ from msgspec.structs import replace
 from palaver.admin import AdminResponse
 from palaver.admin.operation import Operation, OperationCall
 from palaver.admin.requests import AdminRequest
-from palaver.admin.schemas import MAX_PAGE, MessageSent, ParticipantPage, ParticipantView, RoomPage, RoomView
+from palaver.admin.schemas import MAX_PAGE, MessageResult, ParticipantPage, ParticipantView, RoomPage, RoomView
 from palaver.doors.livekit.data_packets import DEFAULT_TOPIC, data_of
 from palaver.doors.livekit.ids import participant_sid, peer_of, producer_of, room_sid
 from palaver.doors.livekit.room_view import Track, permission_of, profile_of
@@ -86,7 +86,7 @@ class AdminClient:
         raise TwirpError(CODES.get(error.data.reason, "internal"), error.message)
 
 
-class AdminTokens:
+class AdminTokenVerifier:
     """Verifier of tokens for LiveKit's server APIs. The token of a demoted moderator loses the grant `roomAdmin`."""
 
     def __init__(self, plane: SignalingPlane, admin: AdminClient) -> None:
@@ -256,7 +256,7 @@ class RoomService:
             body["to"] = [*map(peer_of, request.destination_sids)]
         if request.kind == DataPacket.LOSSY:
             body["lossy"] = True
-        await self._call("sendMessage", MessageSent, room=request.room, body=body)
+        await self._call("sendMessage", MessageResult, room=request.room, body=body)
         return api.SendDataResponse()
 
     # --- admin API ---

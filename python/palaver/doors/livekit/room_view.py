@@ -35,7 +35,7 @@ from msgspec import Struct
 from palaver.doors.livekit.ids import participant_sid, room_sid, track_sid
 from palaver.doors.livekit.track_sources import TO_LIVEKIT
 from palaver.protocol import events
-from palaver.protocol.methods.producer import OwnProducer, ProducerInfo
+from palaver.protocol.methods.producer import OwnProducerInfo, ProducerInfo
 from palaver.protocol.methods.session import JoinResult, PeerInfo
 from palaver.protocol.types import LIVEKIT_KIND, LIVEKIT_METADATA, Encoding, Kind, Resolution, Source, layer_sizes
 
@@ -81,7 +81,7 @@ class Track(Struct):
         )
 
     @classmethod
-    def own(cls, peer: str, producer: OwnProducer) -> Track:
+    def own(cls, peer: str, producer: OwnProducerInfo) -> Track:
         return cls(
             producer.id,
             peer,
@@ -198,7 +198,7 @@ class RoomView:
 
     # --- events ---
 
-    def catch_up(self, missed: list[Any], own: list[OwnProducer]) -> Iterator[SignalResponse]:
+    def catch_up(self, missed: list[Any], own: list[OwnProducerInfo]) -> Iterator[SignalResponse]:
         """Yield the messages that bring a resuming client up to date.
 
         `missed` are the events that the client has missed, and `own` its producers. The view already has the current participants

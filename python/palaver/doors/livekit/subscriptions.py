@@ -16,14 +16,14 @@ from palaver.doors.livekit.media_sections import SubscriberSectionMap
 from palaver.doors.livekit.room_view import RoomView
 from palaver.protocol.methods.consumer import (
     MAX_CONSUMERS_PER_REQUEST,
-    ByIds,
-    ConsumerItem,
+    ConsumerBatchItem,
+    ConsumerIdsParams,
     CreateConsumer,
     CreateConsumersResult,
     PreferredLayers,
     PreferredLayersResult,
 )
-from palaver.protocol.methods.producer import Changed
+from palaver.protocol.methods.producer import ChangedFlagResult
 from palaver.protocol.types import Params
 from palaver.rooms.participant import MAX_LAYER
 
@@ -136,7 +136,7 @@ class Subscriptions:
             if surplus := [id for id in assigned if not self._wants(id)]:
                 for id in surplus:
                     self._sections.release(id)
-                await self._call("closeConsumer", ByIds(ids=surplus), Changed)
+                await self._call("closeConsumer", ConsumerIdsParams(ids=surplus), ChangedFlagResult)
             elif missing := [
                 id for id in self._view.tracks if id not in assigned and id not in refused and self._wants(id)
             ]:
@@ -150,7 +150,7 @@ class Subscriptions:
 
     async def _create_consumers(self, producers: list[str]) -> set[str]:
         """Create a consumer for each producer. Return the producers for which the node has refused one."""
-        items = [ConsumerItem(producer=id, id=id, paused=self._is_paused.get(id, False)) for id in producers]
+        items = [ConsumerBatchItem(producer=id, id=id, paused=self._is_paused.get(id, False)) for id in producers]
         request = CreateConsumer(transport=self._transport, items=items)
         created = await self._call("createConsumer", request, CreateConsumersResult)
         if created is None:
@@ -172,7 +172,7 @@ class Subscriptions:
                 await self._call("preferredLayers", layers, PreferredLayersResult)
         for method, is_paused in (("pauseConsumer", True), ("resumeConsumer", False)):
             if ids := [id for id in producers if self._is_paused.get(id) == is_paused]:
-                await self._call(method, ByIds(ids=ids), Changed)
+                await self._call(method, ConsumerIdsParams(ids=ids), ChangedFlagResult)
 
     async def _call(self, method: str, params: Params, result: type[R]) -> R | None:
         """Send a request. Return None if the node refuses it, for example because a producer has just been closed."""

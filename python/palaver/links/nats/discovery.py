@@ -13,7 +13,7 @@ from msgspec import Struct
 from msgspec.msgpack import decode, encode
 
 from palaver.core import Opened
-from palaver.gossip.credential_keeper import CredentialKeeper
+from palaver.gossip.credential_keeper import NodeCredentialManager
 from palaver.links.nats.handshake import (
     INTRODUCTION,
     Greeting,
@@ -67,7 +67,7 @@ class NatsDiscovery:
     """
 
     def __init__(
-        self, keeper: CredentialKeeper, banned: Container[str], me: NodeIncarnation, name: str, links: NatsLinks
+        self, keeper: NodeCredentialManager, banned: Container[str], me: NodeIncarnation, name: str, links: NatsLinks
     ) -> None:
         self.subjects = NatsSubjects(keeper.cluster)
         self.admission = MemberAdmission(keeper, me.life, banned)

@@ -15,7 +15,7 @@ from typing import Final
 from msgspec import Struct
 
 from palaver.core import PairwiseLinks, node_id_of
-from palaver.gossip.credential_keeper import CredentialKeeper
+from palaver.gossip.credential_keeper import NodeCredentialManager
 from palaver.gossip.invitation import TICKET_BYTES, is_signed
 from palaver.links.port import NodeIncarnation
 
@@ -55,7 +55,7 @@ class HandshakeProof(Struct, frozen=True):
 class MemberAdmission:
     """Admission of members by the same rules as in the gossip (rust/gossip/src/engine/admission.rs)."""
 
-    def __init__(self, keeper: CredentialKeeper, life: int, banned: Container[str] = ()) -> None:
+    def __init__(self, keeper: NodeCredentialManager, life: int, banned: Container[str] = ()) -> None:
         """Create the admission check. `life` is this process's incarnation number; `banned` contains the ids of banned nodes."""
         self._keeper = keeper
         self._banned = banned

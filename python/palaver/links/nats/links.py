@@ -24,7 +24,7 @@ from msgspec import DecodeError
 from msgspec.msgpack import decode, encode
 
 from palaver.core import CoreError
-from palaver.gossip.credential_keeper import CredentialKeeper
+from palaver.gossip.credential_keeper import NodeCredentialManager
 from palaver.links.nats.connection import NatsConnection
 from palaver.links.nats.discovery import NatsDiscovery
 from palaver.links.nats.handshake import (
@@ -36,7 +36,7 @@ from palaver.links.nats.handshake import (
     LinkRequest,
 )
 from palaver.links.nats.link import DATA, LINK_ABORTED, LINK_CLOSED, NODE_LEFT, NatsLink, PacketType
-from palaver.links.nats.roster import NatsRoster
+from palaver.links.nats.roster import NatsMemberList
 from palaver.links.open_links import OpenLinks
 from palaver.links.port import HEARTBEAT_SECONDS, MAX_QUEUED_BYTES, LinkListener, NodeIncarnation, check_size
 from palaver.settings.groups import ClusterSettings
@@ -54,10 +54,10 @@ class NatsLinks(OpenLinks[NatsLink]):
         self,
         *,
         settings: ClusterSettings,
-        keeper: CredentialKeeper,
+        keeper: NodeCredentialManager,
         life: int,
         name: str,
-        roster: NatsRoster,
+        roster: NatsMemberList,
         banned: Mapping[str, bytes],
         on_notice: Callable[[bytes], None],
         max_waiting: int = MAX_QUEUED_BYTES,

@@ -13,10 +13,10 @@ from typing import Final
 
 from palaver.core import CoreError, PairwiseLinks, StateStore, events
 from palaver.errors import SettingsError, StartError
-from palaver.gossip.credential_keeper import CredentialKeeper
+from palaver.gossip.credential_keeper import NodeCredentialManager
 from palaver.gossip.notice import NoticeError, is_notice
 from palaver.links.nats.links import NatsLinks
-from palaver.links.nats.roster import NatsRoster, as_gossip_member
+from palaver.links.nats.roster import NatsMemberList, as_gossip_member
 from palaver.private_file import read_private, write_private
 from palaver.settings.groups import ClusterSettings
 from palaver.settings.nats import redacted_servers
@@ -35,7 +35,7 @@ class AuthorityNoticeReceiver:
     Verifies the updates, and stores the bans on disk.
     """
 
-    def __init__(self, keeper: CredentialKeeper, directory: Path | None) -> None:
+    def __init__(self, keeper: NodeCredentialManager, directory: Path | None) -> None:
         """Load the bans from `directory`, if given. Raises SettingsError if they cannot be read."""
         self._keeper = keeper
         self._file = None if directory is None else directory.absolute() / BANS
@@ -100,14 +100,14 @@ class NatsMembership:
         `directory` stores the node's identity. `reached_at` is the address at which clients reach the node, if any.
         Raises SettingsError for invalid credentials.
         """
-        self.keeper = CredentialKeeper(settings, directory)
+        self.keeper = NodeCredentialManager(settings, directory)
         self.node_id = self.keeper.keys.node_id
         self.name = name
         self.advertised = reached_at
         self._settings = settings
         self._directory = directory
         self._watchers: list[Callable[[events.Event], None]] = []
-        self._roster = NatsRoster(self._notify_watchers)
+        self._roster = NatsMemberList(self._notify_watchers)
         self._notices = AuthorityNoticeReceiver(self.keeper, directory)
         self._links: NatsLinks | None = None
 

@@ -31,7 +31,7 @@ class _KnownMember(Struct):
     missing_heartbeats: int = 0
 
 
-class NatsRoster:
+class NatsMemberList:
     """Members of a cluster over NATS, derived from their links. Calls `changed` with the event types of the gossip driver."""
 
     def __init__(self, changed: Callable[[events.Event], None]) -> None:

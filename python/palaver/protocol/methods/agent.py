@@ -12,7 +12,7 @@ Document = Annotated[str, Meta(max_length=16 * 1024)]
 """Opaque text that the node stores for agents, such as a checkpoint in JSON."""
 
 
-class OfferStatus(Params):
+class JobOfferStatus(Params):
     """Progress of a job offer that an agent worker has accepted, while the agent has not joined the room yet."""
 
     job: Name
@@ -20,14 +20,14 @@ class OfferStatus(Params):
     state: Literal["starting", "done", "failed"]
 
 
-class ReportAgent(Params):
+class AgentReportParams(Params):
     jobs: Annotated[Count, Meta(description="Number of jobs that the worker has.")] = 0
     free: Annotated[Count, Meta(description="Number of further jobs that the worker accepts.")] = 0
     state: Annotated[
         Document | None, Meta(description="State of the agent's job, which the next agent gets if this one fails.")
     ] = None
     offers: Annotated[
-        list[OfferStatus], Meta(max_length=100, description="Offers that the worker has accepted without joining.")
+        list[JobOfferStatus], Meta(max_length=100, description="Offers that the worker has accepted without joining.")
     ] = []
     seq_seen: Annotated[
         Count | None, Meta(description="Last event that the agent has received. The next agent gets later messages.")

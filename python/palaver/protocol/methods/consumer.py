@@ -24,12 +24,12 @@ class ConsumerOptions(Params):
     ] = True
 
 
-class ConsumerItem(ConsumerOptions):
+class ConsumerBatchItem(ConsumerOptions):
     producer: Name
 
 
 class CreateConsumer(ConsumerOptions):
-    items: Annotated[list[ConsumerItem], Meta(min_length=1, max_length=MAX_CONSUMERS_PER_REQUEST)] | None = None
+    items: Annotated[list[ConsumerBatchItem], Meta(min_length=1, max_length=MAX_CONSUMERS_PER_REQUEST)] | None = None
 
 
 class CreateConsumerResult(Result):
@@ -45,7 +45,7 @@ class CreateConsumersResult(Result):
     items: list[Any]
 
 
-class ByIds(Params):
+class ConsumerIdsParams(Params):
     id: Name | None = None
     ids: Annotated[list[Name], Meta(min_length=1, max_length=1000)] | None = None
 
@@ -60,10 +60,10 @@ class PreferredLayers(Params):
     priority: Annotated[int, Meta(ge=0, le=255)] | None = None
 
 
-class Layers(Result, omit_defaults=False):
+class LayerIndices(Result, omit_defaults=False):
     spatial: int
     temporal: int
 
 
 class PreferredLayersResult(Result):
-    effective: Layers
+    effective: LayerIndices

@@ -61,7 +61,7 @@ class RevokeInvitation(Params):
     id: Name
 
 
-class InvitationRevoked(Result, omit_defaults=False):
+class RevokeInvitationResult(Result, omit_defaults=False):
     changed: Annotated[bool, Meta(description="False if the invitation had already expired or been revoked.")]
 
 
@@ -69,5 +69,5 @@ class Admit(Params):
     identity: Name
 
 
-class Admitted(Result, omit_defaults=False):
+class AdmitResult(Result, omit_defaults=False):
     changed: Annotated[bool, Meta(description="Whether the person was waiting for admission.")]

@@ -9,7 +9,7 @@ from msgspec import Meta
 from palaver.protocol.types import Count, Name, Params, Result
 
 
-class Claim(Params):
+class ClaimLease(Params):
     """Request to acquire or extend a lease, a named lock that one participant of a room holds at a time."""
 
     name: Annotated[Name, Meta(description="Name of the lease, chosen by the application.")]

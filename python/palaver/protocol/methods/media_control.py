@@ -37,7 +37,7 @@ class MuteResult(Result):
     asked: Annotated[int, Meta(description="Number of participants who were asked to unmute themselves.")]
 
 
-class NetworkQuality(Params):
+class NetworkQualityParams(Params):
     peer: Name | None = None
     rtt_ms: Millis | None = None
     loss_up: Ratio | None = None
@@ -64,7 +64,7 @@ class AudioLevel(Params):
     level: Annotated[Ratio, Meta(description="Level of the microphone, from 0 (silence) to 1 (maximum).")]
 
 
-class Stats(Params):
+class StatsParams(Params):
     producer: Name | None = None
     consumer: Name | None = None
     samples: Annotated[list[Sample], Meta(max_length=64)] | None = None
@@ -74,7 +74,7 @@ class StatsResult(Result):
     stats: list[dict[str, Any]]
 
 
-class MediaError(Params):
+class MediaErrorReport(Params):
     where: Text
     name: Label
     message: Text = ""

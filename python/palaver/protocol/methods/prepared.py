@@ -39,7 +39,7 @@ class PrepareRoom(Params):
     empty_s: EmptyS = None
 
 
-class ChangeRoom(UpdateRoom):
+class ChangeRoomSettings(UpdateRoom):
     """Admin API request that changes a room. null resets a setting.
 
     The lock, call topology and times can only be changed for rooms that were configured in advance.

@@ -44,20 +44,20 @@ class CreateProducerResult(Result):
     limits: dict[str, int]
 
 
-class PauseBits(Result):
+class ProducerPauseFlags(Result):
     """Independent pause flags of a producer: that of its publisher (`self`), and that of the moderators."""
 
     self: bool
     moderator: bool
 
 
-class OwnProducer(CreateProducerResult, kw_only=True):
+class OwnProducerInfo(CreateProducerResult, kw_only=True):
     """Current state of one of the caller's own producers, in the result of a join."""
 
     transport: str
     kind: Kind
     source: Source
-    paused_by: PauseBits
+    paused_by: ProducerPauseFlags
     label: str = ""
     mid: str | None = None
     allow: Annotated[
@@ -70,16 +70,16 @@ class CloseProducer(Params):
     reason: Text = ""
 
 
-class ById(Params):
+class ProducerIdParams(Params):
     id: Name
 
 
-class Changed(Result):
+class ChangedFlagResult(Result):
     changed: bool
 
 
 class PauseProducerResult(Result):
-    paused: PauseBits
+    paused: ProducerPauseFlags
     changed: bool
 
 

@@ -28,7 +28,7 @@ class UnlockRoom(Params):
     if_version: Count | None = None
 
 
-class VersionResult(Result):
+class RoomVersionResult(Result):
     version: int
     changed: bool
 

@@ -8,7 +8,7 @@ from msgspec import UNSET, Meta, UnsetType
 
 from palaver.protocol.events import Message
 from palaver.protocol.methods.lease import Lease
-from palaver.protocol.methods.producer import CreateProducer, OwnProducer, ProducerInfo
+from palaver.protocol.methods.producer import CreateProducer, OwnProducerInfo, ProducerInfo
 from palaver.protocol.types import (
     Attributes,
     CallKind,
@@ -80,14 +80,14 @@ class SessionInfo(Result):
     grace_ms: int
 
 
-class You(Result):
+class OwnPeerInfo(Result):
     """The caller's own participant, in the result of a join."""
 
     peer: str
     identity: str
     role: Role
     grants: dict[str, Any]
-    producers: Annotated[list[OwnProducer], Meta(description="Your own producers, the oldest first.")]
+    producers: Annotated[list[OwnProducerInfo], Meta(description="Your own producers, the oldest first.")]
     name: str = ""
     attributes: dict[str, str] = {}
 
@@ -103,7 +103,7 @@ class PeerInfo(Result):
     """Track sources (camera, microphone, …) that a moderator has muted, published or not. Only in the result of a join."""
 
 
-class RoomHead(Result, omit_defaults=False):
+class RoomProperties(Result, omit_defaults=False):
     """Properties of a room, without its participants and tracks."""
 
     id: str
@@ -123,7 +123,7 @@ class RoomHead(Result, omit_defaults=False):
     recorded: Annotated[bool | UnsetType, Meta(description="Whether the call is being recorded.")] = UNSET
 
 
-class JoinAnswer(Result):
+class JoinSdpAnswer(Result):
     transport: str
     sdp: str
     generation: int
@@ -131,15 +131,15 @@ class JoinAnswer(Result):
 
 class JoinResult(Result):
     session: SessionInfo
-    you: You
-    room: RoomHead
+    you: OwnPeerInfo
+    room: RoomProperties
     peers: list[PeerInfo]
     producers: list[ProducerInfo]
     ice_servers: list[IceServer]
     seq: int
     resumed: bool
     missed: list[Any] | Literal["snapshot"] | None = None
-    answer: JoinAnswer | None = None
+    answer: JoinSdpAnswer | None = None
     nodes: Nodes = None
     messages: Annotated[list[Message], Meta(description="Stored messages, the oldest first.")] = []
     data_channels: Annotated[bool, Meta(description="Whether the media node supports data channels.")] = False
@@ -178,7 +178,7 @@ class RoomInfo(Params):
 
 
 class RoomInfoResult(Result):
-    room: RoomHead
+    room: RoomProperties
     version: int
     counts: dict[str, int] | None = None
     peers: list[PeerInfo] | None = None
@@ -186,5 +186,5 @@ class RoomInfoResult(Result):
     cursor: str | None = None
 
 
-class Unchanged(Result):
+class NotModifiedResult(Result):
     unchanged: bool

@@ -60,7 +60,7 @@ METHODS: dict[str, Method] = {
         copied="never",
     ),
     "roomInfo": Method(
-        "SessionHandler", session.RoomInfo, session.RoomInfoResult | session.Unchanged,
+        "SessionHandler", session.RoomInfo, session.RoomInfoResult | session.NotModifiedResult,
         "Get the state of your room, or of any room with the grant roomList.", copied="never",
     ),
     "createProducer": Method(
@@ -68,19 +68,19 @@ METHODS: dict[str, Method] = {
         "Publish a track.",
     ),
     "closeProducer": Method(
-        "ProducerHandler", producer.CloseProducer, producer.Changed,
+        "ProducerHandler", producer.CloseProducer, producer.ChangedFlagResult,
         "Close a producer and its consumers.",
     ),
     "pauseProducer": Method(
-        "ProducerHandler", producer.ById, producer.PauseProducerResult,
+        "ProducerHandler", producer.ProducerIdParams, producer.PauseProducerResult,
         "Pause a producer. The owner and moderators pause it independently.",
     ),
     "resumeProducer": Method(
-        "ProducerHandler", producer.ById, producer.PauseProducerResult,
+        "ProducerHandler", producer.ProducerIdParams, producer.PauseProducerResult,
         "Withdraw your own pause of a producer.",
     ),
     "replaceTrack": Method(
-        "ProducerHandler", producer.ReplaceTrack, producer.Changed,
+        "ProducerHandler", producer.ReplaceTrack, producer.ChangedFlagResult,
         "Replace the track of a producer.",
     ),
     "changeEncoding": Method(
@@ -92,13 +92,16 @@ METHODS: dict[str, Method] = {
         consumer.CreateConsumerResult | consumer.CreateConsumersResult,
         "Subscribe to one or more producers.",
     ),
-    "closeConsumer": Method("ConsumerHandler", consumer.ByIds, producer.Changed, "Unsubscribe from producers."),
+    "closeConsumer": Method(
+        "ConsumerHandler", consumer.ConsumerIdsParams, producer.ChangedFlagResult,
+        "Unsubscribe from producers.",
+    ),
     "pauseConsumer": Method(
-        "ConsumerHandler", consumer.ByIds, producer.Changed,
+        "ConsumerHandler", consumer.ConsumerIdsParams, producer.ChangedFlagResult,
         "Pause consumers.",
     ),
     "resumeConsumer": Method(
-        "ConsumerHandler", consumer.ByIds, producer.Changed,
+        "ConsumerHandler", consumer.ConsumerIdsParams, producer.ChangedFlagResult,
         "Resume consumers.",
     ),
     "preferredLayers": Method(
@@ -106,7 +109,7 @@ METHODS: dict[str, Method] = {
         "Set the preferred simulcast layers of a consumer.",
     ),
     "sdpOffer": Method(
-        "TransportHandler", transport.SdpOffer, transport.SdpOfferResult | transport.Delivered,
+        "TransportHandler", transport.SdpOffer, transport.SdpOfferResult | transport.RelayDeliveryResult,
         "Send an SDP offer to the media node or a peer.",
     ),
     "requestOffer": Method(
@@ -138,7 +141,7 @@ METHODS: dict[str, Method] = {
         "Lift a mute. Other participants are asked to turn on their devices themselves.",
     ),
     "networkQuality": Method(
-        "MediaControlHandler", media_control.NetworkQuality, media_control.NetworkQualityResult,
+        "MediaControlHandler", media_control.NetworkQualityParams, media_control.NetworkQualityResult,
         "Report the quality of your connection, or get that of another participant.", "stats", copied="never",
     ),
     "audioLevel": Method(
@@ -146,15 +149,15 @@ METHODS: dict[str, Method] = {
         "Report that you are speaking, once a second.", "stats", copied="never",
     ),
     "videoStats": Method(
-        "MediaControlHandler", media_control.Stats, session.Empty | media_control.StatsResult,
+        "MediaControlHandler", media_control.StatsParams, session.Empty | media_control.StatsResult,
         "Store or return video statistics.", "stats", copied="never",
     ),
     "audioStats": Method(
-        "MediaControlHandler", media_control.Stats, session.Empty | media_control.StatsResult,
+        "MediaControlHandler", media_control.StatsParams, session.Empty | media_control.StatsResult,
         "Store or return audio statistics.", "stats", copied="never",
     ),
     "mediaError": Method(
-        "MediaControlHandler", media_control.MediaError, media_control.MediaErrorResult,
+        "MediaControlHandler", media_control.MediaErrorReport, media_control.MediaErrorResult,
         "Report a media error and get advice.",
     ),
     "sendMessage": Method(
@@ -166,35 +169,35 @@ METHODS: dict[str, Method] = {
         "Change your name and attributes, or those of another participant.",
     ),
     "updateRoom": Method(
-        "ConversationHandler", conversation.UpdateRoom, room_admin.VersionResult,
+        "ConversationHandler", conversation.UpdateRoom, room_admin.RoomVersionResult,
         "Change the attributes or size limit of the room.",
     ),
     "claim": Method(
-        "LeaseHandler", lease.Claim, lease.ClaimResult,
+        "LeaseHandler", lease.ClaimLease, lease.ClaimResult,
         "Acquire or extend a lease, which one participant has at a time.", copied="first",
     ),
     "release": Method(
-        "LeaseHandler", lease.Release, producer.Changed,
+        "LeaseHandler", lease.Release, producer.ChangedFlagResult,
         "Release a lease. Moderators can release those of others.", copied="first",
     ),
     "reportAgent": Method(
-        "AgentHandler", agent.ReportAgent, session.Empty,
+        "AgentHandler", agent.AgentReportParams, session.Empty,
         "Report that an agent or its worker is alive, twice a second.", "stats", copied="never",
     ),
     "lockRoom": Method(
-        "RoomAdminHandler", room_admin.LockRoom, room_admin.VersionResult,
+        "RoomAdminHandler", room_admin.LockRoom, room_admin.RoomVersionResult,
         "Lock the room against new participants.", copied="first",
     ),
     "unlockRoom": Method(
-        "RoomAdminHandler", room_admin.UnlockRoom, room_admin.VersionResult,
+        "RoomAdminHandler", room_admin.UnlockRoom, room_admin.RoomVersionResult,
         "Unlock the room.", copied="first",
     ),
     "startRecording": Method(
-        "RecordingHandler", recording.StartRecording, producer.Changed,
+        "RecordingHandler", recording.StartRecording, producer.ChangedFlagResult,
         "Start recording the call. All participants are notified.", copied="first",
     ),
     "stopRecording": Method(
-        "RecordingHandler", recording.StopRecording, producer.Changed,
+        "RecordingHandler", recording.StopRecording, producer.ChangedFlagResult,
         "Stop the recording.", copied="first",
     ),
     "kickUser": Method(
@@ -214,11 +217,11 @@ METHODS: dict[str, Method] = {
         "List the invitations of the room.", copied="never",
     ),
     "revokeInvitation": Method(
-        "InvitationHandler", invitation.RevokeInvitation, invitation.InvitationRevoked,
+        "InvitationHandler", invitation.RevokeInvitation, invitation.RevokeInvitationResult,
         "Revoke an invitation.", copied="first",
     ),
     "admit": Method(
-        "InvitationHandler", invitation.Admit, invitation.Admitted,
+        "InvitationHandler", invitation.Admit, invitation.AdmitResult,
         "Admit a person from the waiting room.", copied="first",
     ),
     "debugPing": Method(

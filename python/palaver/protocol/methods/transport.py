@@ -94,11 +94,11 @@ class RequestOfferResult(Result):
     consumers: Annotated[dict[str, str], Meta(description="Mid of the media section by consumer id.")] = {}
 
 
-class Delivered(Result):
+class RelayDeliveryResult(Result):
     delivered: bool
 
 
-DELIVERED: Final = Delivered(True)
+DELIVERED: Final = RelayDeliveryResult(True)
 
 
 class SdpAnswer(Params):

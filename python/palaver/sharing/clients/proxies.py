@@ -13,7 +13,7 @@ from typing import Final
 from msgspec import UNSET
 
 from palaver.links.port import CallSoon, Links, NodeIncarnation
-from palaver.native import ClientLink, ClientProxy, HeartbeatCache, HeartbeatCaches
+from palaver.native import ClientProxy, ClientTrafficLink, HeartbeatReplyCache, HeartbeatReplyContext
 from palaver.protocol.close_codes import CloseCode
 from palaver.protocol.codec import JSON, MSGPACK, split_frames
 from palaver.protocol.errors import ProtocolError, Retry
@@ -75,7 +75,7 @@ class _ProxiedClient:
         "token",
     )
 
-    def __init__(self, client: ForwardedClient, caches: HeartbeatCaches) -> None:
+    def __init__(self, client: ForwardedClient, caches: HeartbeatReplyContext) -> None:
         self.connection = client.connection
         self.room = client.room
         self.token = client.token
@@ -83,10 +83,10 @@ class _ProxiedClient:
         """Token that the client has sent most recently, which a new owner of the room must verify."""
         self.buffered = BufferedMessages(client.messages)
         self.resume_point = ResumePoint(client.session, client.connection.binary)
-        self.heartbeats = HeartbeatCache(caches, self.resume_point, self.connection.binary)
+        self.heartbeats = HeartbeatReplyCache(caches, self.resume_point, self.connection.binary)
         self.owner: NodeIncarnation | None = None
         """Node to which the client is forwarded; None during the search for the room's owner."""
-        self.link: ClientLink | None = None
+        self.link: ClientTrafficLink | None = None
         """Native link to the room's owner, which forwards the client's messages."""
         self.is_slow = False
         self.span = client.span
@@ -106,7 +106,7 @@ class ClientProxies:
         ownership: Ownership,
         signaling: SignalingMessageHandler,
         soon: CallSoon,
-        caches: HeartbeatCaches,
+        caches: HeartbeatReplyContext,
         hand_off: ProcessHandoff | None,
     ) -> None:
         self._soon = soon
@@ -251,7 +251,7 @@ class ClientProxies:
         proxy.owner = None
         proxy.buffered = BufferedMessages(proxy.resume_point.take_unanswered())
         proxy.token = proxy.last_token
-        proxy.heartbeats = HeartbeatCache(self._caches, proxy.resume_point, proxy.connection.binary)
+        proxy.heartbeats = HeartbeatReplyCache(self._caches, proxy.resume_point, proxy.connection.binary)
         proxy.room = proxy.resume_point.room or proxy.room  # the client may have asked for another room first
         self._ownership.find(proxy.room, partial(self._owner_found, proxy))
 

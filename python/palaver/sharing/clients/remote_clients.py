@@ -7,7 +7,7 @@ from collections.abc import Callable
 from typing import Final, Self
 
 from palaver.links.port import CallSoon, Links, NodeIncarnation
-from palaver.native import ClientLink, Outbox, Outboxes
+from palaver.native import ClientTrafficLink, Outbox, Outboxes
 from palaver.protocol.close_codes import CloseCode
 from palaver.protocol.codec import BINARY, TEXT, data_frame
 from palaver.rooms.room import Room
@@ -49,7 +49,7 @@ class RemoteClient(Outbox):
         *,
         outboxes: Outboxes[RemoteClient],
         links: Links,
-        link: ClientLink,
+        link: ClientTrafficLink,
         home: NodeIncarnation,
         id: int,
         attached: wire.ClientAttached,

@@ -7,7 +7,7 @@ from typing import Any, Final
 import msgspec
 from msgspec import UNSET, Struct, UnsetType
 
-from palaver.native import Dialogue
+from palaver.native import RequestTracker
 from palaver.protocol.codec import JSON, MSGPACK, payload_of
 from palaver.protocol.request import is_id
 
@@ -56,7 +56,7 @@ _READERS: Final[dict[bool, tuple[Any, Any]]] = {
 """Decoders for requests and for the owner's messages, for JSON (False) and MessagePack (True)."""
 
 
-class ResumePoint(Dialogue):
+class ResumePoint(RequestTracker):
     """Point from which a forwarded client continues when its room moves to another node.
 
     Consists of the session, the last event that the client has received, and the requests that must be repeated. The native base

@@ -15,7 +15,7 @@ from palaver.rooms.participant import LOSSY_CHANNEL
 from palaver.sharing import wire
 from palaver.sharing.media.rpc import COMMANDS, EVENTS, room_of
 from palaver.signaling.plane import SignalingPlane
-from palaver.signaling.ports import BadSdp, MediaEventListener, MediaNode, MediaUnavailable, TransportHandle
+from palaver.signaling.ports import BadSdp, MediaEventListener, MediaNode, MediaUnavailable, SfuTransportId
 
 log = logging.getLogger(__name__)
 
@@ -38,7 +38,7 @@ class _HostedRoom(Struct):
     owner: NodeIncarnation | None = None
     """Node that owns the room and controls its media; None until the next owner takes over."""
     term: int = 0
-    transports: set[TransportHandle] = field(default_factory=set)
+    transports: set[SfuTransportId] = field(default_factory=set)
     timer_generation: int = 0
     """Number of the current timer that closes the room's media if no owner uses the media. Older timers do nothing."""
 
@@ -116,7 +116,7 @@ class MediaRpcServer:
             hosted.transports = {*call.transports}  # type: ignore[attr-defined]
         elif method == "close_transport":
             hosted.transports.discard(first)
-        elif isinstance(first, TransportHandle):
+        elif isinstance(first, SfuTransportId):
             hosted.transports.add(first)
         if not hosted.transports:
             self._start_timeout(room, hosted)
@@ -167,7 +167,7 @@ class MediaRpcServer:
         for handle in () if hosted is None else hosted.transports:
             self._call_engine("close_transport", COMMANDS["close_transport"].arguments(handle))
 
-    def keep_room(self, room: str, transports: Iterable[TransportHandle]) -> None:
+    def keep_room(self, room: str, transports: Iterable[SfuTransportId]) -> None:
         """Keep the media of a room that this node has given up, for the next owner."""
         if self.engine is None:
             return

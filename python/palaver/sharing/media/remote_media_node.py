@@ -20,10 +20,10 @@ from palaver.signaling.ports import (
     CodecUnsupported,
     Direction,
     Kind,
-    MediaNodeSdp,
     MediaUnavailable,
     Restart,
-    TransportHandle,
+    SdpWithConsumerMids,
+    SfuTransportId,
 )
 
 ERROR_CLASSES: Final = {kind.__name__: kind for kind in (BadSdp, CodecUnsupported, MediaUnavailable)}
@@ -80,26 +80,26 @@ class RemoteMediaNode:
 
     # --- methods with local state ---
 
-    async def accept_offer(self, handle: TransportHandle, direction: Direction, sdp: str) -> MediaNodeSdp:
+    async def accept_offer(self, handle: SfuTransportId, direction: Direction, sdp: str) -> SdpWithConsumerMids:
         return await self._negotiate("accept_offer", handle, direction, sdp)
 
-    async def make_offer(self, handle: TransportHandle, restart: Restart | None = None) -> MediaNodeSdp:
+    async def make_offer(self, handle: SfuTransportId, restart: Restart | None = None) -> SdpWithConsumerMids:
         offer = await self._negotiate("make_offer", handle, restart)
         self._sections[handle.room].transport(handle).expect_changes()  # the client may reject sections
         return offer
 
-    async def _negotiate(self, command: str, handle: TransportHandle, *arguments: Any) -> MediaNodeSdp:
+    async def _negotiate(self, command: str, handle: SfuTransportId, *arguments: Any) -> SdpWithConsumerMids:
         transport = self._sections[handle.room].transport(handle)
         transport.offers += 1
         try:
-            answer: MediaNodeSdp = await self._call_and_wait(command, handle, *arguments)
+            answer: SdpWithConsumerMids = await self._call_and_wait(command, handle, *arguments)
         finally:
             transport.offers -= 1
         transport.apply_answer(answer)
         return answer
 
     def consume(
-        self, handle: TransportHandle, consumer: str, producer: str, kind: Kind, paused: bool, sync_group: str = ""
+        self, handle: SfuTransportId, consumer: str, producer: str, kind: Kind, paused: bool, sync_group: str = ""
     ) -> str | None:
         self._call("consume", handle, consumer, producer, kind, paused, sync_group)
         return self._sections[handle.room].consume(handle, consumer, producer, kind, sync_group)
@@ -112,7 +112,7 @@ class RemoteMediaNode:
         self._call("close_producer", room, producer)
         self._sections[room].close_producer(producer)
 
-    def close_transport(self, handle: TransportHandle) -> None:
+    def close_transport(self, handle: SfuTransportId) -> None:
         self._call("close_transport", handle)
         sections = self._sections[handle.room]
         sections.close_transport(handle)

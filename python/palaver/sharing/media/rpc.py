@@ -12,7 +12,7 @@ from typing import Any, Final, get_type_hints
 import msgspec
 from msgspec import Struct
 
-from palaver.signaling.ports import MediaEventListener, MediaNode, TransportHandle
+from palaver.signaling.ports import MediaEventListener, MediaNode, SfuTransportId
 
 
 class MethodSignature(Struct, frozen=True):
@@ -52,5 +52,5 @@ EVENTS: Final = method_signatures(MediaEventListener)
 
 
 def room_of(call: Struct) -> str:
-    first: str | TransportHandle = getattr(call, call.__struct_fields__[0])
+    first: str | SfuTransportId = getattr(call, call.__struct_fields__[0])
     return first if isinstance(first, str) else first.room

@@ -8,7 +8,7 @@ an offer, and the answer contains the actual assignment.
 from __future__ import annotations
 
 from palaver.sdp.streams import find_section
-from palaver.signaling.ports import Kind, MediaNodeSdp, TransportHandle
+from palaver.signaling.ports import Kind, SdpWithConsumerMids, SfuTransportId
 
 
 class TransportSections:
@@ -30,7 +30,7 @@ class TransportSections:
         self._sections: dict[str, Kind] = {}
         """Media kinds by mid, in the order in which the media node assigns the sections."""
 
-    def apply_answer(self, answer: MediaNodeSdp) -> None:
+    def apply_answer(self, answer: SdpWithConsumerMids) -> None:
         self._sections, self._streams = answer.sections, answer.streams
         self._is_uncertain = False
         for consumer, (kind, _) in self.consumers.items():
@@ -63,17 +63,17 @@ class RoomSectionAllocator:
     """Assignment of consumers to SDP media sections, for all transports of one room."""
 
     def __init__(self) -> None:
-        self.transports: dict[TransportHandle, TransportSections] = {}
+        self.transports: dict[SfuTransportId, TransportSections] = {}
         self._producers: dict[str, str] = {}
         """Id of the producer that each consumer receives, by consumer id."""
         self._consumers: dict[str, dict[str, TransportSections]] = {}
         """Consumers of each producer, by producer id. Each consumer id maps to the section assignment of the consumer's
         transport."""
 
-    def transport(self, handle: TransportHandle) -> TransportSections:
+    def transport(self, handle: SfuTransportId) -> TransportSections:
         return self.transports.setdefault(handle, TransportSections())
 
-    def consume(self, handle: TransportHandle, consumer: str, producer: str, kind: Kind, sync_group: str) -> str | None:
+    def consume(self, handle: SfuTransportId, consumer: str, producer: str, kind: Kind, sync_group: str) -> str | None:
         sections = self.transport(handle)
         self._producers[consumer] = producer
         self._consumers.setdefault(producer, {})[consumer] = sections
@@ -90,7 +90,7 @@ class RoomSectionAllocator:
         for consumer in [*self._consumers.get(producer, ())]:
             self.close_consumer(consumer)
 
-    def close_transport(self, handle: TransportHandle) -> None:
+    def close_transport(self, handle: SfuTransportId) -> None:
         sections = self.transports.pop(handle, None)
         if sections is not None:
             for consumer in [*sections.consumers]:

@@ -17,7 +17,7 @@ from msgspec.structs import replace
 
 from palaver.core import rendezvous
 from palaver.links.port import CallSoon, Links, NodeIncarnation
-from palaver.native import RelayCopies
+from palaver.native import RelayReplicationQueue
 from palaver.rooms import replica
 from palaver.rooms.room import Room
 from palaver.rooms.session_manager import SessionManager
@@ -128,7 +128,7 @@ class ReplicaSender:
         self._without_answers: frozenset[NodeIncarnation] = frozenset()
         self._changed: list[str] = []
         self._states: dict[str, _ReplicationState] = {}
-        self._relays: dict[NodeIncarnation, RelayCopies] = {}
+        self._relays: dict[NodeIncarnation, RelayReplicationQueue] = {}
         """Native buffers of relayed offers, answers and candidates that still have to be replicated, by successor."""
         self._unflushed: set[NodeIncarnation] = set()
         """Standby nodes (successors) for which replica changes are queued but not yet written to the socket."""
@@ -321,7 +321,7 @@ class ReplicaSender:
         wire.send_change(self._links, state.successor, messages)
         relays = self._relays.get(state.successor)
         if relays is None:
-            relays = self._relays[state.successor] = RelayCopies(self._client_links[state.successor])
+            relays = self._relays[state.successor] = RelayReplicationQueue(self._client_links[state.successor])
         log.follow(relays, room.id)
         if is_new and state.former_successors:
             self.confirmations.wait(room.id, partial(self._drop_previous, room.id, state.former_successors))

@@ -9,7 +9,7 @@ import msgspec
 from msgspec.structs import replace
 
 from palaver.links.port import Links, NodeIncarnation
-from palaver.native import LogTail
+from palaver.native import EventLogTail
 from palaver.protocol.events import Message
 from palaver.rooms.participant import MAX_REPLIES
 from palaver.rooms.peer_to_peer import Key
@@ -44,7 +44,7 @@ class Replica:
         self.progress: dict[str, bytes] = {}
         """Offer/answer state of peer-to-peer connections, where newer than their records in `peer_connections`. Written by the
         native core. Each key is the transport id and both peer ids, joined by newlines."""
-        self.log = LogTail(0, limits.log_events, limits.log_bytes)
+        self.log = EventLogTail(0, limits.log_events, limits.log_bytes)
         """Latest events of the room: relayed offers, answers and candidates in their original form, all others as encoded
         EventRecords."""
         self.old = 0

@@ -5,7 +5,7 @@ from __future__ import annotations
 from collections.abc import Mapping
 
 from palaver.protocol.errors import ProtocolError
-from palaver.protocol.methods.agent import ReportAgent
+from palaver.protocol.methods.agent import AgentReportParams
 from palaver.protocol.methods.session import EMPTY, Empty
 from palaver.rooms.jobs import AgentHeartbeat
 from palaver.rooms.session_manager import SessionManager
@@ -21,7 +21,7 @@ class AgentHandler:
     def routes(self) -> Mapping[str, HandlerMethod]:
         return {"reportAgent": self.report}
 
-    def report(self, message: Message, params: ReportAgent) -> Empty:
+    def report(self, message: Message, params: AgentReportParams) -> Empty:
         """Record the caller's heartbeat and load, and save the job's state if given. Only the job's state is replicated."""
         room, participant = message.room_and_participant
         job = room.jobs.get(participant.identity)

@@ -9,17 +9,17 @@ from typing import Any
 
 from palaver.protocol.errors import ProtocolError
 from palaver.protocol.methods.consumer import (
-    ByIds,
-    ConsumerItem,
+    ConsumerBatchItem,
+    ConsumerIdsParams,
     ConsumerOptions,
     CreateConsumer,
     CreateConsumerResult,
     CreateConsumersResult,
-    Layers,
+    LayerIndices,
     PreferredLayers,
     PreferredLayersResult,
 )
-from palaver.protocol.methods.producer import Changed
+from palaver.protocol.methods.producer import ChangedFlagResult
 from palaver.rooms.participant import MAX_LAYER, Consumer, Participant
 from palaver.rooms.room import Room
 from palaver.rooms.session_manager import SessionManager
@@ -58,7 +58,7 @@ class ConsumerHandler:
         return self._create(room, participant, params)
 
     def _create_item(
-        self, room: Room, participant: Participant, params: CreateConsumer, item: ConsumerItem, index: int
+        self, room: Room, participant: Participant, params: CreateConsumer, item: ConsumerBatchItem, index: int
     ) -> CreateConsumerResult | dict[str, Any]:
         """Create one consumer of a bulk request, and return its result or its error object."""
         item.transport = item.transport or params.transport
@@ -110,13 +110,13 @@ class ConsumerHandler:
         )
         return consumer.first_result
 
-    def close(self, message: Message, params: ByIds) -> Changed:
+    def close(self, message: Message, params: ConsumerIdsParams) -> ChangedFlagResult:
         room, participant = message.room_and_participant
         message.work = len(params.ids or ())
         consumers = self._named_consumers(participant, params)
         for consumer in consumers:
             room.media.close_consumer(participant, consumer)
-        return Changed(bool(consumers))
+        return ChangedFlagResult(bool(consumers))
 
     def prefer(self, message: Message, params: PreferredLayers) -> PreferredLayersResult:
         """Set the preferred simulcast layers. Return the effective ones, limited to what the producer offers."""
@@ -129,16 +129,18 @@ class ConsumerHandler:
         if spatial is None and (params.height is not None or params.width is not None):
             spatial = producer.layer_for(params.width, params.height)
         room.media.prefer_layers(consumer, spatial, params.temporal, params.priority)
-        return PreferredLayersResult(Layers(min(consumer.spatial, producer.top_layer), consumer.temporal))
+        return PreferredLayersResult(LayerIndices(min(consumer.spatial, producer.top_layer), consumer.temporal))
 
-    def _set_paused(self, message: Message, params: ByIds, paused: bool) -> Changed:
+    def _set_paused(self, message: Message, params: ConsumerIdsParams, paused: bool) -> ChangedFlagResult:
         room, participant = message.room_and_participant
         message.work = len(params.ids or ())
         consumers = self._named_consumers(participant, params, ignore_closed=False)
         changed = [room.media.pause_consumer(consumer, paused) for consumer in consumers]
-        return Changed(any(changed))
+        return ChangedFlagResult(any(changed))
 
-    def _named_consumers(self, participant: Participant, params: ByIds, ignore_closed: bool = True) -> list[Consumer]:
+    def _named_consumers(
+        self, participant: Participant, params: ConsumerIdsParams, ignore_closed: bool = True
+    ) -> list[Consumer]:
         """Return the consumers named in a request. Raise ProtocolError not_found for the first unknown id."""
         if params.ids is not None:
             named = {f"$.ids[{index}]": id for index, id in enumerate(params.ids)}

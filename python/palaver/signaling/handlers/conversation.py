@@ -17,7 +17,7 @@ from palaver.protocol.methods.conversation import (
     UpdatePeerResult,
     UpdateRoom,
 )
-from palaver.protocol.methods.room_admin import VersionResult
+from palaver.protocol.methods.room_admin import RoomVersionResult
 from palaver.protocol.webhooks import WebhookMessage
 from palaver.rooms.participant import Participant
 from palaver.rooms.room import Room
@@ -94,7 +94,7 @@ class ConversationHandler:
             raise ProtocolError("forbidden", rule, need="canUpdateOwnMetadata")
         return self.administration.update_peer(room, target, params, participant_as_principal(actor))
 
-    def update_room(self, message: Message, params: UpdateRoom) -> VersionResult:
+    def update_room(self, message: Message, params: UpdateRoom) -> RoomVersionResult:
         room, actor = caller_as_moderator(message)
         return apply_idempotently(message, params, lambda: self.administration.update_room(room, params, actor))
 

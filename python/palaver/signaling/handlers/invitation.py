@@ -6,13 +6,13 @@ from collections.abc import Mapping
 
 from palaver.protocol.methods.invitation import (
     Admit,
-    Admitted,
+    AdmitResult,
     CreateInvitation,
     Invitation,
     InvitationList,
-    InvitationRevoked,
     ListInvitations,
     RevokeInvitation,
+    RevokeInvitationResult,
 )
 from palaver.signaling.administration import ModerationService, caller_as_moderator
 from palaver.signaling.message import Message
@@ -44,10 +44,10 @@ class InvitationHandler:
         message.work = len(invitations)
         return InvitationList(invitations)
 
-    def revoke(self, message: Message, params: RevokeInvitation) -> InvitationRevoked:
+    def revoke(self, message: Message, params: RevokeInvitation) -> RevokeInvitationResult:
         room, actor = caller_as_moderator(message)
-        return InvitationRevoked(self._administration.revoke_invitation(room.id, params.id, actor))
+        return RevokeInvitationResult(self._administration.revoke_invitation(room.id, params.id, actor))
 
-    def admit(self, message: Message, params: Admit) -> Admitted:
+    def admit(self, message: Message, params: Admit) -> AdmitResult:
         room, actor = caller_as_moderator(message)
-        return Admitted(self._administration.admit(room, params.identity, actor))
+        return AdmitResult(self._administration.admit(room, params.identity, actor))

@@ -6,8 +6,8 @@ from collections.abc import Callable, Mapping
 from typing import Final
 
 from palaver.protocol.errors import ProtocolError
-from palaver.protocol.methods.lease import Claim, ClaimResult, Release
-from palaver.protocol.methods.producer import Changed
+from palaver.protocol.methods.lease import ClaimLease, ClaimResult, Release
+from palaver.protocol.methods.producer import ChangedFlagResult
 from palaver.rooms.room import MAX_LEASES
 from palaver.rooms.session_manager import SessionManager
 from palaver.signaling.admission import require_moderator, require_publishing
@@ -28,7 +28,7 @@ class LeaseHandler:
     def routes(self) -> Mapping[str, HandlerMethod]:
         return {"claim": self.claim, "release": self.release}
 
-    def claim(self, message: Message, params: Claim) -> ClaimResult:
+    def claim(self, message: Message, params: ClaimLease) -> ClaimResult:
         """Grant a free lease to the caller, or extend the caller's own lease, which keeps its fencing token.
 
         Raise ProtocolError held, limit, or unavailable on the smaller side of a network partition, because the lease
@@ -52,12 +52,12 @@ class LeaseHandler:
         self._sessions.expire_leases(room)
         return ClaimResult(lease.number)
 
-    def release(self, message: Message, params: Release) -> Changed:
+    def release(self, message: Message, params: Release) -> ChangedFlagResult:
         room, actor = message.room_and_participant
         lease = room.leases.held.get(params.name)
         if lease is None or params.number not in (None, lease.number):
-            return Changed(False)
+            return ChangedFlagResult(False)
         if lease.peer != actor.peer:
             require_moderator(actor.role)
         room.end_lease(params.name, "released", by=actor.peer)
-        return Changed(True)
+        return ChangedFlagResult(True)

@@ -11,11 +11,11 @@ from palaver.protocol import events
 from palaver.protocol.errors import ProtocolError
 from palaver.protocol.methods.media_control import (
     AudioLevel,
-    MediaError,
+    MediaErrorReport,
     MediaErrorResult,
-    NetworkQuality,
+    NetworkQualityParams,
     NetworkQualityResult,
-    Stats,
+    StatsParams,
     StatsResult,
 )
 from palaver.protocol.methods.session import Empty
@@ -71,7 +71,7 @@ class MediaControlHandler:
 
     # --- quality and statistics ---
 
-    def quality(self, message: Message, params: NetworkQuality) -> NetworkQualityResult:
+    def quality(self, message: Message, params: NetworkQualityParams) -> NetworkQualityResult:
         """Record the caller's connection quality, or (with `peer`) return that of another participant."""
         room, participant = message.room_and_participant
         if params.peer is not None and params.peer != participant.peer:
@@ -108,7 +108,7 @@ class MediaControlHandler:
             self._sessions.report_audio_level(room, participant.peer, params.level)
         return Empty()
 
-    def stats(self, kind: str, message: Message, params: Stats) -> Empty | StatsResult:
+    def stats(self, kind: str, message: Message, params: StatsParams) -> Empty | StatsResult:
         """Store WebRTC statistics of a producer or consumer. Without samples, return the stored ones of the last 5 minutes."""
         room, participant = message.room_and_participant
         if (params.producer is None) == (params.consumer is None):
@@ -126,7 +126,7 @@ class MediaControlHandler:
         return Empty()
 
     def _stats_subject(
-        self, room: Room, participant: Participant, params: Stats
+        self, room: Room, participant: Participant, params: StatsParams
     ) -> tuple[Participant, Producer | Consumer]:
         """Return the producer or consumer that a statistics request names, with its owner. Moderators may name any producer."""
         if params.consumer is not None:
@@ -139,7 +139,7 @@ class MediaControlHandler:
             raise ProtocolError("not_found", "you have no such producer", path="$.producer")
         return room.participants[producer.peer], producer
 
-    def error(self, message: Message, params: MediaError) -> MediaErrorResult:
+    def error(self, message: Message, params: MediaErrorReport) -> MediaErrorResult:
         """Log a client's media error and return what the client should try. Repeated errors lead to stronger measures."""
         _, participant = message.room_and_participant
         reference = self._sessions.new_id("e")
@@ -165,7 +165,7 @@ class MediaControlHandler:
         times.append(now)
         return True
 
-    def _advice(self, participant: Participant, params: MediaError, now: float) -> Advice:
+    def _advice(self, participant: Participant, params: MediaErrorReport, now: float) -> Advice:
         if params.name in DEVICE_ERRORS:
             return "none"
         failures = participant.media_error_times

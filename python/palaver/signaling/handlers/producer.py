@@ -7,14 +7,14 @@ from functools import partial
 
 from palaver.protocol.errors import ProtocolError
 from palaver.protocol.methods.producer import (
-    ById,
-    Changed,
+    ChangedFlagResult,
     ChangeEncoding,
     ChangeEncodingResult,
     CloseProducer,
     CreateProducer,
     CreateProducerResult,
     PauseProducerResult,
+    ProducerIdParams,
     ReplaceTrack,
 )
 from palaver.rooms.participant import Participant, Producer, request_key
@@ -43,29 +43,29 @@ class ProducerHandler:
         message.work = len(params.allow or ())
         return self._publishing.create(*message.room_and_participant, params)
 
-    def close(self, message: Message, params: CloseProducer) -> Changed:
+    def close(self, message: Message, params: CloseProducer) -> ChangedFlagResult:
         room, participant = message.room_and_participant
         if room.media.find_moderated(participant, params.id) is None and self._was_closed(room, participant, params.id):
-            return Changed(False)
+            return ChangedFlagResult(False)
         producer = self._find(room, participant, params.id)
         if producer.peer != participant.peer and not participant.is_moderator:
             raise ProtocolError("forbidden", "only its owner or a moderator can close a producer", need="roomAdmin")
         room.media.close_producer(producer, by=participant.peer, reason=params.reason or "closed")
-        return Changed(True)
+        return ChangedFlagResult(True)
 
-    def replace_track(self, message: Message, params: ReplaceTrack) -> Changed:
+    def replace_track(self, message: Message, params: ReplaceTrack) -> ChangedFlagResult:
         """Replace the track of a producer. Its consumers stay."""
         room, participant = message.room_and_participant
         producer = self._find_own(room, participant, params.id)
         if params.generation == producer.generation:
-            return Changed(False)
+            return ChangedFlagResult(False)
         if params.generation < producer.generation:
             raise ProtocolError("stale_generation", generation=producer.generation)
         source = params.source or producer.source
         if source != producer.source:
             check_source(participant.grants, participant.role, producer.kind, source)
         room.media.replace_track(producer, params.generation, source, params.label, params.mid)
-        return Changed(True)
+        return ChangedFlagResult(True)
 
     def change_encoding(self, message: Message, params: ChangeEncoding) -> ChangeEncodingResult:
         room, participant = message.room_and_participant
@@ -92,7 +92,7 @@ class ProducerHandler:
             raise ProtocolError("forbidden", "only its owner can change a producer")
         return producer
 
-    def _set_paused(self, message: Message, params: ById, paused: bool) -> PauseProducerResult:
+    def _set_paused(self, message: Message, params: ProducerIdParams, paused: bool) -> PauseProducerResult:
         """Pause or resume a producer. Its owner and the moderators have separate flags, and neither can clear the other's."""
         room, participant = message.room_and_participant
         producer = self._find(room, participant, params.id)

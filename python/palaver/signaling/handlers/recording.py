@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from collections.abc import Mapping
 
-from palaver.protocol.methods.producer import Changed
+from palaver.protocol.methods.producer import ChangedFlagResult
 from palaver.protocol.methods.recording import StartRecording, StopRecording
 from palaver.signaling.administration import RecordingController, caller_as_moderator
 from palaver.signaling.message import Message
@@ -19,14 +19,14 @@ class RecordingHandler:
     def routes(self) -> Mapping[str, HandlerMethod]:
         return {"startRecording": self.start, "stopRecording": self.stop}
 
-    def start(self, message: Message, params: StartRecording) -> Changed:
+    def start(self, message: Message, params: StartRecording) -> ChangedFlagResult:
         room, _ = caller_as_moderator(message)
-        return Changed(self._recordings.start(room))
+        return ChangedFlagResult(self._recordings.start(room))
 
-    def stop(self, message: Message, params: StopRecording) -> Changed:
+    def stop(self, message: Message, params: StopRecording) -> ChangedFlagResult:
         """Stop the recording of a room for a moderator. If a recorder calls, note why it stops, and start no replacement."""
         room, participant = message.room_and_participant
         if participant.grants.recorder:
             room.recording.note_end_reason(participant, params.reason)
-            return Changed(True)
-        return Changed(self._recordings.stop(*caller_as_moderator(message)))
+            return ChangedFlagResult(True)
+        return ChangedFlagResult(self._recordings.stop(*caller_as_moderator(message)))

@@ -8,10 +8,10 @@ from palaver.protocol.methods.room_admin import (
     KickUser,
     KickUserResult,
     LockRoom,
+    RoomVersionResult,
     SetRole,
     SetRoleResult,
     UnlockRoom,
-    VersionResult,
 )
 from palaver.rooms.participant import request_key
 from palaver.rooms.room import Room, RoomLock, new_lock
@@ -28,11 +28,11 @@ class RoomAdminHandler:
     def routes(self) -> Mapping[str, HandlerMethod]:
         return {"lockRoom": self.lock, "unlockRoom": self.unlock, "kickUser": self.kick, "setRole": self.set_role}
 
-    def lock(self, message: Message, params: LockRoom) -> VersionResult:
+    def lock(self, message: Message, params: LockRoom) -> RoomVersionResult:
         message.work = len(params.admit)
         return self._set_lock(message, params, lambda room: new_lock(params, room.lock))
 
-    def unlock(self, message: Message, params: UnlockRoom) -> VersionResult:
+    def unlock(self, message: Message, params: UnlockRoom) -> RoomVersionResult:
         return self._set_lock(message, params, lambda room: None)
 
     def kick(self, message: Message, params: KickUser) -> KickUserResult:
@@ -52,7 +52,7 @@ class RoomAdminHandler:
 
     def _set_lock(
         self, message: Message, params: LockRoom | UnlockRoom, lock: Callable[[Room], RoomLock | None]
-    ) -> VersionResult:
+    ) -> RoomVersionResult:
         room, actor = caller_as_moderator(message)
         set_lock = self._administration.set_lock
         return apply_idempotently(message, params, lambda: set_lock(room, lock(room), actor, params.if_version))

@@ -20,16 +20,16 @@ from palaver.protocol.methods.session import (
     Heartbeat,
     HeartbeatResult,
     Join,
-    JoinAnswer,
     JoinOffer,
     JoinResult,
+    JoinSdpAnswer,
     Leave,
+    NotModifiedResult,
+    OwnPeerInfo,
     Resume,
     RoomInfo,
     RoomInfoResult,
     SessionInfo,
-    Unchanged,
-    You,
 )
 from palaver.rooms.jobs import find_agent, has_agent, list_missed_messages
 from palaver.rooms.participant import Participant, Producer
@@ -54,7 +54,7 @@ from palaver.signaling.ports import (
     QueryNeedsOwnerError,
     RoomDirectory,
     RoomOwnedByOtherNode,
-    TransportHandle,
+    SfuTransportId,
 )
 from palaver.signaling.router import HandlerMethod
 
@@ -335,7 +335,7 @@ class SessionHandler:
         is_settled = False
         while not is_settled:
             media = self.streams.choose_node(request.room, message.caller.connection)
-            handle = TransportHandle(media.node, request.room, request.peer, offer.transport)
+            handle = SfuTransportId(media.node, request.room, request.peer, offer.transport)
             try:
                 with ProtocolError.prefix_path("offer"):
                     answer = await self.negotiation.ask(media.accept_offer(handle, offer.direction, offer.sdp))
@@ -353,7 +353,7 @@ class SessionHandler:
         transport = self.publishing.transport(room, participant, offer.transport)
         transport.direction, transport.generation = offer.direction, offer.generation
         transport.answer = self.negotiation.result(answer, offer.generation, participant.identity)
-        result.answer = JoinAnswer(offer.transport, answer.sdp, offer.generation)
+        result.answer = JoinSdpAnswer(offer.transport, answer.sdp, offer.generation)
         return result
 
     def _resume_session(self, message: Message, claims: Claims, room: str, resume: Resume) -> list[bytes] | None:
@@ -396,7 +396,7 @@ class SessionHandler:
             session=SessionInfo(
                 session.session_id, session.ticket, self.settings.gateway.ping_ms, self.settings.rooms.grace_ms
             ),
-            you=You(
+            you=OwnPeerInfo(
                 participant.peer,
                 participant.identity,
                 participant.role,
@@ -452,12 +452,12 @@ class SessionHandler:
 
     # --- room information ---
 
-    def room_info(self, message: Message, params: RoomInfo) -> RoomInfoResult | Unchanged:
+    def room_info(self, message: Message, params: RoomInfo) -> RoomInfoResult | NotModifiedResult:
         room, viewer = message.session.room, message.session.participant
         if room is None or params.room not in (None, room.id):
             room, viewer = self._find_other_room(message, params.room), None
         if params.if_version == room.version:
-            return Unchanged(True)
+            return NotModifiedResult(True)
         message.work = _snapshot_size(room)
         fields = params.fields or ["counts", "peers", "producers"]
         result = RoomInfoResult(room.head, room.version)

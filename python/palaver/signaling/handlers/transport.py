@@ -13,10 +13,10 @@ from palaver.protocol.methods.transport import (
     DELIVERED,
     ConnectTransport,
     ConnectTransportResult,
-    Delivered,
     IceCandidate,
     IceRestart,
     IceRestartResult,
+    RelayDeliveryResult,
     RequestOffer,
     RequestOfferResult,
     SdpAnswer,
@@ -31,7 +31,7 @@ from palaver.rooms.room import Room
 from palaver.settings import LiveSettings
 from palaver.signaling.media import MediaNegotiator, ProducerManager, StreamRouter, declare_media, require_media
 from palaver.signaling.message import Message
-from palaver.signaling.ports import Direction, MediaNode, MediaNodeSdp, TransportHandle
+from palaver.signaling.ports import Direction, MediaNode, SdpWithConsumerMids, SfuTransportId
 from palaver.signaling.router import HandlerMethod
 
 OFFERS_IN_FLIGHT: Final = 4
@@ -44,7 +44,7 @@ RESTART_WINDOW: Final = 60.0
 RESTART_PAUSE: Final = 5.0
 
 
-MediaRequest = Callable[[MediaNode, TransportHandle], Awaitable[MediaNodeSdp]]
+MediaRequest = Callable[[MediaNode, SfuTransportId], Awaitable[SdpWithConsumerMids]]
 """Function that asks a media node for an SDP answer or offer on a transport."""
 
 
@@ -72,7 +72,7 @@ class TransportHandler:
 
     def offer(
         self, message: Message, params: SdpOffer
-    ) -> Delivered | SdpOfferResult | Coroutine[Any, Any, SdpOfferResult]:
+    ) -> RelayDeliveryResult | SdpOfferResult | Coroutine[Any, Any, SdpOfferResult]:
         room, participant = message.room_and_participant
         self.negotiation.check(params.sdp, for_peer=params.direction == "p2p")
         if params.direction == "p2p":
@@ -96,12 +96,12 @@ class TransportHandler:
             raise ProtocolError("unavailable", "earlier offers are still being answered", after_ms=100)
         direction = params.direction
 
-        def request(media: MediaNode, handle: TransportHandle) -> Awaitable[MediaNodeSdp]:
+        def request(media: MediaNode, handle: SfuTransportId) -> Awaitable[SdpWithConsumerMids]:
             return media.accept_offer(handle, direction, params.sdp)
 
         return self._negotiate(room, participant, transport, direction, params.generation, media, request)
 
-    def _offer_to_peer(self, room: Room, participant: Participant, params: SdpOffer) -> Delivered:
+    def _offer_to_peer(self, room: Room, participant: Participant, params: SdpOffer) -> RelayDeliveryResult:
         other = self._target_peer(room, participant, params.to)
         require_media(params.sdp, participant.media_rights)
         connection = self._peer_connection(room, participant, other, params.transport)
@@ -125,7 +125,7 @@ class TransportHandler:
         message.work = len(participant.consumers)
         generation = transport.next_generation
 
-        def request(media: MediaNode, handle: TransportHandle) -> Awaitable[MediaNodeSdp]:
+        def request(media: MediaNode, handle: SfuTransportId) -> Awaitable[SdpWithConsumerMids]:
             return media.make_offer(handle, params.restart)
 
         work = self._negotiate(room, participant, transport, "recv", generation, media, request)
@@ -175,7 +175,7 @@ class TransportHandler:
         transport: WebRtcTransport,
         generation: int,
         media: MediaNode,
-        answer: MediaNodeSdp,
+        answer: SdpWithConsumerMids,
     ) -> SdpOfferResult:
         """Record the result of a negotiation, and return it for the client."""
         handle = room.media.handle(participant, transport.id)
@@ -200,7 +200,7 @@ class TransportHandler:
         transport: str,
         media: MediaNode,
         request: MediaRequest,
-    ) -> tuple[MediaNode, MediaNodeSdp]:
+    ) -> tuple[MediaNode, SdpWithConsumerMids]:
         """Send a request to the media node. Repeat the request with another media node if the first one is lost meanwhile."""
         while True:
             handle = room.media.handle(participant, transport)
@@ -235,7 +235,7 @@ class TransportHandler:
         return EMPTY
 
     async def _answer_media(
-        self, media: MediaNode, handle: TransportHandle, transport: WebRtcTransport, params: SdpAnswer
+        self, media: MediaNode, handle: SfuTransportId, transport: WebRtcTransport, params: SdpAnswer
     ) -> Empty:
         await self.negotiation.ask(media.accept_answer(handle, params.sdp))
         if transport.generation == params.generation:

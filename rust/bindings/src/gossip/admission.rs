@@ -5,7 +5,7 @@ use palaver_gossip::{ClusterTag, Error, NodeId};
 use pyo3::prelude::*;
 use pyo3::types::PyString;
 
-use crate::arguments::{BorrowedBytesArgument, InstanceArgument};
+use crate::arguments::{BorrowedBytesArgument, NativeObjectArgument};
 use crate::convert::TextArgument;
 use crate::error::CoreResult;
 use crate::gossip::keys::KeyManager;
@@ -16,7 +16,7 @@ use crate::names::{IdArgument, id_text};
 #[pyfunction]
 pub(crate) fn sign_ticket(
     py: Python<'_>,
-    authority: InstanceArgument<'_, KeyManager>,
+    authority: NativeObjectArgument<'_, KeyManager>,
     cluster: TextArgument<'_>,
     public_key: BorrowedBytesArgument<'_>,
     #[pyo3(from_py_with = integers::not_after)] not_after: u64,
@@ -29,7 +29,7 @@ pub(crate) fn sign_ticket(
 #[pyfunction]
 pub(crate) fn sign_ban(
     py: Python<'_>,
-    authority: InstanceArgument<'_, KeyManager>,
+    authority: NativeObjectArgument<'_, KeyManager>,
     cluster: TextArgument<'_>,
     node_id: IdArgument,
 ) -> Vec<u8> {

@@ -9,7 +9,7 @@ use palaver_gossip::{ClusterTag, Priority, Vitals};
 use pyo3::prelude::*;
 use pyo3::types::{PyDict, PyString};
 
-use crate::arguments::{BorrowedBytesArgument, BytesArgument, InstanceArgument, PathArgument, boolean};
+use crate::arguments::{BorrowedBytesArgument, BytesArgument, NativeObjectArgument, PathArgument, boolean};
 use crate::convert::{DictItems, NumberArgument, TextArgument, seconds, set_fields, status_text};
 use crate::error::{ArgumentError, CoreResult, StoppedError};
 use crate::gossip::cluster_arguments::{Address, PublicKeys, addresses, admission, admission_ticket, configure};
@@ -59,10 +59,10 @@ impl ClusterDriver {
     #[expect(clippy::too_many_arguments, reason = "by name in Python")]
     fn new(
         py: Python<'_>,
-        keys: InstanceArgument<'_, KeyManager>,
+        keys: NativeObjectArgument<'_, KeyManager>,
         cluster: TextArgument<'_>,
         name: TextArgument<'_>,
-        metadata: Option<InstanceArgument<'_, NodeMetadata>>,
+        metadata: Option<NativeObjectArgument<'_, NodeMetadata>>,
         state_dir: Option<PathArgument>,
         authorities: PublicKeys,
         allowed_keys: PublicKeys,
@@ -209,7 +209,7 @@ impl ClusterDriver {
         &self,
         py: Python<'_>,
         name: TextArgument<'_>,
-        metadata: InstanceArgument<'_, NodeMetadata>,
+        metadata: NativeObjectArgument<'_, NodeMetadata>,
     ) -> CoreResult<()> {
         self.command(py, Command::SetMetadata { name: name.0.to_owned(), place: metadata.0.clone() })
     }

@@ -5,7 +5,7 @@ use palaver_gossip::{ClusterTag, Error, PacketHeader};
 use pyo3::prelude::*;
 use pyo3::types::PyString;
 
-use crate::arguments::{BytesArgument, InstanceArgument, boolean};
+use crate::arguments::{BytesArgument, NativeObjectArgument, boolean};
 use crate::convert::TextArgument;
 use crate::error::CoreResult;
 use crate::gossip::keys::KeyManager;
@@ -25,7 +25,7 @@ impl GossipEnvelope {
         py: Python<'_>,
         #[pyo3(from_py_with = integers::type_)] r#type: u8,
         payload: BytesArgument,
-        keys: InstanceArgument<'_, KeyManager>,
+        keys: NativeObjectArgument<'_, KeyManager>,
         cluster: TextArgument<'_>,
         #[pyo3(from_py_with = integers::epoch)] epoch: u64,
         #[pyo3(from_py_with = integers::seq)] seq: u64,

@@ -16,7 +16,7 @@ use rustix::net::{RecvFlags, SendFlags, recv, send};
 use crate::error::CoreException;
 use crate::gossip::links::PairwiseLinks;
 use crate::names::IdArgument;
-use crate::signaling::client_link::ClientLink;
+use crate::signaling::client_link::ClientTrafficLink;
 
 const READ_BYTES: usize = 256 << 10;
 const FLAGS: SendFlags = SendFlags::DONTWAIT.union(SendFlags::NOSIGNAL);
@@ -28,7 +28,7 @@ thread_local! {
 
 /// Encrypted, batched message stream between this node and another one, with one socket for each direction.
 #[pyclass(module = "palaver.core")]
-pub(crate) struct LinkPipe {
+pub(crate) struct EncryptedLinkPipe {
     pairwise: Py<PairwiseLinks>,
     wake: Py<PyAny>,
     writer: LinkWriter,
@@ -37,7 +37,7 @@ pub(crate) struct LinkPipe {
     out: RawFd,
     into: RawFd,
     #[pyo3(get, set)]
-    client_link: Option<Py<ClientLink>>,
+    client_link: Option<Py<ClientTrafficLink>>,
     #[pyo3(get)]
     bytes_in: u64,
     #[pyo3(get)]
@@ -49,7 +49,7 @@ pub(crate) struct LinkPipe {
 }
 
 #[pymethods]
-impl LinkPipe {
+impl EncryptedLinkPipe {
     #[new]
     fn new(
         pairwise: Py<PairwiseLinks>,
@@ -112,12 +112,12 @@ impl LinkPipe {
 
     /// Return `client_link`, under its former name.
     #[getter]
-    fn ferry(&self, py: Python<'_>) -> Option<Py<ClientLink>> {
+    fn ferry(&self, py: Python<'_>) -> Option<Py<ClientTrafficLink>> {
         self.client_link.as_ref().map(|link| link.clone_ref(py))
     }
 
     #[setter]
-    fn set_ferry(&mut self, link: Option<Py<ClientLink>>) {
+    fn set_ferry(&mut self, link: Option<Py<ClientTrafficLink>>) {
         self.client_link = link;
     }
 
@@ -132,7 +132,7 @@ impl LinkPipe {
     }
 }
 
-impl LinkPipe {
+impl EncryptedLinkPipe {
     /// Queue a message that consists of these parts. The caller must then call `schedule_write` or `write` in this event loop iteration.
     pub(crate) fn put_parts(&mut self, py: Python<'_>, parts: &[&[u8]]) {
         if self.writer.is_closed() {
@@ -205,11 +205,11 @@ impl LinkPipe {
     }
 }
 
-/// Pass received messages to the fast path (`ClientLink`) until one needs the slow path. Return that message and all later ones for Python.
+/// Pass received messages to the fast path (`ClientTrafficLink`) until one needs the slow path. Return that message and all later ones for Python.
 /// An exception for one message is reported to `sys.unraisablehook`, and does not affect the others.
 fn dispatch<'py>(
     py: Python<'py>,
-    link: Option<&Bound<'py, ClientLink>>,
+    link: Option<&Bound<'py, ClientTrafficLink>>,
     found: &[ReceivedMessage],
     bytes: &[u8],
 ) -> Vec<Bound<'py, PyBytes>> {

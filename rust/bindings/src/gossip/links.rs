@@ -5,7 +5,7 @@ use palaver_gossip::{ClusterTag, Hello};
 use pyo3::prelude::*;
 use pyo3::types::PyString;
 
-use crate::arguments::{BorrowedBytesArgument, BytesArgument, InstanceArgument};
+use crate::arguments::{BorrowedBytesArgument, BytesArgument, NativeObjectArgument};
 use crate::convert::{TextArgument, count_or, hasher, random};
 use crate::error::{ArgumentError, CoreResult};
 use crate::gossip::keys::KeyManager;
@@ -44,7 +44,7 @@ impl PairwiseLinks {
     )]
     fn new(
         py: Python<'_>,
-        keys: InstanceArgument<'_, KeyManager>,
+        keys: NativeObjectArgument<'_, KeyManager>,
         cluster: TextArgument<'_>,
         #[pyo3(from_py_with = integers::epoch)] epoch: u64,
         max_peers: Option<&Bound<'_, PyAny>>,

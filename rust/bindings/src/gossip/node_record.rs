@@ -4,7 +4,7 @@ use palaver_gossip as gossip;
 use pyo3::prelude::*;
 use pyo3::types::PyString;
 
-use crate::arguments::InstanceArgument;
+use crate::arguments::NativeObjectArgument;
 use crate::convert::{IncarnationArgument, StatusArgument, TextArgument, status_text};
 use crate::error::CoreResult;
 use crate::gossip::keys::KeyManager;
@@ -28,13 +28,13 @@ impl NodeRecord {
     #[allow(clippy::too_many_arguments)] // the keywords of the Python call
     fn new(
         py: Python<'_>,
-        keys: InstanceArgument<'_, KeyManager>,
+        keys: NativeObjectArgument<'_, KeyManager>,
         incarnation: IncarnationArgument,
         #[pyo3(from_py_with = integers::issued_at)] issued_at: u64,
         status: StatusArgument,
         name: TextArgument<'_>,
         address: TextArgument<'_>,
-        metadata: Option<InstanceArgument<'_, NodeMetadata>>,
+        metadata: Option<NativeObjectArgument<'_, NodeMetadata>>,
     ) -> CoreResult<Self> {
         let place = metadata.map(|given| given.0.clone()).unwrap_or_default();
         let precedence = gossip::VersionedStatus::new(incarnation.0, status.0)?;

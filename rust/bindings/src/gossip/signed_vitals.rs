@@ -5,7 +5,7 @@ use palaver_gossip::Vitals;
 use pyo3::prelude::*;
 use pyo3::types::PyString;
 
-use crate::arguments::{InstanceArgument, boolean};
+use crate::arguments::{NativeObjectArgument, boolean};
 use crate::convert::IncarnationArgument;
 use crate::error::CoreResult;
 use crate::gossip::keys::KeyManager;
@@ -23,7 +23,7 @@ impl SignedVitals {
     #[pyo3(signature = (keys, incarnation, seq, *, load = 0, sessions = 0, draining = false))]
     fn new(
         py: Python<'_>,
-        keys: InstanceArgument<'_, KeyManager>,
+        keys: NativeObjectArgument<'_, KeyManager>,
         incarnation: IncarnationArgument,
         #[pyo3(from_py_with = integers::seq)] seq: u64,
         #[pyo3(from_py_with = integers::load)] load: u16,

@@ -5,7 +5,7 @@ use palaver_gossip as gossip;
 use palaver_gossip::SavedState;
 use pyo3::prelude::*;
 
-use crate::arguments::{InstanceArgument, PathArgument};
+use crate::arguments::{NativeObjectArgument, PathArgument};
 use crate::convert::{IncarnationArgument, NumberArgument, wall_clock};
 use crate::error::CoreResult;
 use crate::gossip::membership::MembershipTable;
@@ -34,7 +34,7 @@ impl StateStore {
     fn save_membership(
         &self,
         py: Python<'_>,
-        table: InstanceArgument<'_, MembershipTable>,
+        table: NativeObjectArgument<'_, MembershipTable>,
         #[pyo3(from_py_with = integers::seq)] seq: u64,
     ) -> CoreResult<()> {
         Ok(py.detach(|| {

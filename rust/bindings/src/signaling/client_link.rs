@@ -8,20 +8,20 @@ use pyo3::intern;
 use pyo3::prelude::*;
 use pyo3::types::{PyBytes, PyDict};
 
-use crate::gossip::link_pipe::LinkPipe;
+use crate::gossip::link_pipe::EncryptedLinkPipe;
 use crate::signaling::client_frames::{join, process_messages};
 use crate::signaling::fast_path::FastPath;
-use crate::signaling::heartbeat_cache::HeartbeatCache;
+use crate::signaling::heartbeat_cache::HeartbeatReplyCache;
 use crate::signaling::outbox::{FrameSink, Outbox};
-use crate::signaling::relay_copies::copy_relays;
+use crate::signaling::relay_replication::copy_relays;
 use crate::signaling::request_tracker::RequestTracker;
 
 /// Fast path of a link to another node, which forwards client messages in both directions and applies relayed events to room replicas.
 #[pyclass(frozen, subclass, module = "palaver.core")]
-pub(crate) struct ClientLink {
+pub(crate) struct ClientTrafficLink {
     member: Py<PyAny>,
     pub(crate) send: Py<PyAny>,
-    pub(crate) pipe: Option<Py<LinkPipe>>,
+    pub(crate) pipe: Option<Py<EncryptedLinkPipe>>,
     copies: Py<PyDict>,
     /// Clients connected to the other node whose rooms this node owns, by the client number that the other node assigned.
     #[pyo3(get)]
@@ -32,9 +32,15 @@ pub(crate) struct ClientLink {
 }
 
 #[pymethods]
-impl ClientLink {
+impl ClientTrafficLink {
     #[new]
-    fn new(py: Python<'_>, member: Py<PyAny>, send: Py<PyAny>, pipe: Option<Py<LinkPipe>>, copies: Py<PyDict>) -> Self {
+    fn new(
+        py: Python<'_>,
+        member: Py<PyAny>,
+        send: Py<PyAny>,
+        pipe: Option<Py<EncryptedLinkPipe>>,
+        copies: Py<PyDict>,
+    ) -> Self {
         let [remote_clients, proxies] = [(); 2].map(|()| PyDict::new(py).unbind());
         Self { member, send, pipe, copies, remote_clients, proxies }
     }
@@ -72,7 +78,7 @@ impl ClientLink {
     }
 }
 
-impl ClientLink {
+impl ClientTrafficLink {
     /// Process a message of the other node. Return false if it needs the slow path.
     pub(crate) fn take_bytes(&self, py: Python<'_>, message: &[u8]) -> PyResult<bool> {
         match NodeMessage::read(message) {
@@ -125,29 +131,29 @@ impl ClientLink {
     }
 
     fn schedule_write(&self, py: Python<'_>) -> PyResult<()> {
-        self.pipe.as_ref().map_or(Ok(()), |pipe| LinkPipe::schedule_write(pipe.bind(py)))
+        self.pipe.as_ref().map_or(Ok(()), |pipe| EncryptedLinkPipe::schedule_write(pipe.bind(py)))
     }
 }
 
 /// Fast path that forwards the messages of a client connected here to the node that owns the client's room.
 #[pyclass(frozen, subclass, module = "palaver.core")]
 pub(crate) struct ClientProxy {
-    link: Py<ClientLink>,
+    link: Py<ClientTrafficLink>,
     client: u64,
     sink: Py<PyAny>,
     dialogue: Py<RequestTracker>,
-    heartbeats: Py<HeartbeatCache>,
+    heartbeats: Py<HeartbeatReplyCache>,
 }
 
 #[pymethods]
 impl ClientProxy {
     #[new]
     const fn new(
-        link: Py<ClientLink>,
+        link: Py<ClientTrafficLink>,
         client: u64,
         sink: Py<PyAny>,
         dialogue: Py<RequestTracker>,
-        heartbeats: Py<HeartbeatCache>,
+        heartbeats: Py<HeartbeatReplyCache>,
     ) -> Self {
         Self { link, client, sink, dialogue, heartbeats }
     }

@@ -15,8 +15,8 @@ use pyo3::{PyTraverseError, intern};
 use crate::signaling::client_frames::{bytes_of, join};
 use crate::signaling::heartbeats::HeartbeatResponder;
 use crate::signaling::histogram::Histogram;
-use crate::signaling::listener::Listener;
-use crate::signaling::log_tail::LogTail;
+use crate::signaling::listener::RoomEventListener;
+use crate::signaling::log_tail::EventLogTail;
 use crate::signaling::offer_answer::OfferAnswer;
 use crate::signaling::outbox::FrameSink;
 use crate::signaling::rate_limit::{RateLimit, charge};
@@ -33,7 +33,7 @@ thread_local! {
 
 /// Limits, clock and counters that all fast paths of a node share.
 #[pyclass(module = "palaver.core")]
-pub(crate) struct FastPaths {
+pub(crate) struct FastPathContext {
     clock: Py<PyAny>,
     calls: Py<PyDict>,
     /// Request duration histogram for each [`RelayMethod`], indexed by the variant.
@@ -51,7 +51,7 @@ struct RelayLimits {
 }
 
 #[pymethods]
-impl FastPaths {
+impl FastPathContext {
     #[new]
     fn new(clock: Py<PyAny>, calls: Py<PyDict>, seconds: &Bound<'_, PyAny>, unless: Vec<Py<PyList>>) -> PyResult<Self> {
         let of = |method| -> PyResult<Py<Histogram>> {
@@ -91,7 +91,7 @@ impl FastPaths {
     }
 }
 
-impl FastPaths {
+impl FastPathContext {
     fn now(&self, py: Python<'_>) -> PyResult<f64> {
         self.clock.call0(py)?.extract(py)
     }
@@ -130,7 +130,7 @@ struct PeerRoute {
     receiver_id: Py<PyString>,
     by: GlareRole,
     link: Py<OfferAnswer>,
-    receiver: Py<Listener>,
+    receiver: Py<RoomEventListener>,
 }
 
 /// Cache of the peers to which a client relays SDP and candidates. On a miss, the Python function `find` looks the peer up in the room.
@@ -148,7 +148,7 @@ impl PeerRoutes {
             return Ok(Some(&self.known[at]));
         }
         let found = self.find.call1(py, (transport, to))?;
-        let Some((link, receiver)) = found.extract::<Option<(Py<OfferAnswer>, Py<Listener>)>>(py)? else {
+        let Some((link, receiver)) = found.extract::<Option<(Py<OfferAnswer>, Py<RoomEventListener>)>>(py)? else {
             return Ok(None);
         };
         let (by, key) = negotiation_key(transport, from, to);
@@ -162,11 +162,11 @@ impl PeerRoutes {
 /// Fast path for one client, which relays SDP and candidates and answers heartbeats without running Python code.
 #[pyclass(module = "palaver.core")]
 pub(crate) struct FastPath {
-    shared: Py<FastPaths>,
-    pub(crate) sender: Py<Listener>,
+    shared: Py<FastPathContext>,
+    pub(crate) sender: Py<RoomEventListener>,
     pub(crate) sink: Py<PyAny>,
     encoding: Encoding,
-    pub(crate) log: Py<LogTail>,
+    pub(crate) log: Py<EventLogTail>,
     peer: String,
     pub(crate) meters: Vec<Py<PyList>>,
     routes: PeerRoutes,
@@ -176,10 +176,10 @@ pub(crate) struct FastPath {
 impl FastPath {
     #[new]
     fn new(
-        shared: Py<FastPaths>,
-        sender: Py<Listener>,
+        shared: Py<FastPathContext>,
+        sender: Py<RoomEventListener>,
         sink: &Bound<'_, PyAny>,
-        log: Py<LogTail>,
+        log: Py<EventLogTail>,
         peer: String,
         meters: Vec<Py<PyList>>,
         find: Py<PyAny>,
@@ -247,7 +247,7 @@ impl FastPath {
     fn dispatch(
         &mut self,
         py: Python<'_>,
-        shared: &FastPaths,
+        shared: &FastPathContext,
         message: &[u8],
         now: &mut f64,
     ) -> PyResult<FastPathOutcome> {
@@ -268,7 +268,7 @@ impl FastPath {
     fn relay(
         &mut self,
         py: Python<'_>,
-        shared: &FastPaths,
+        shared: &FastPathContext,
         message: &[u8],
         now: &mut f64,
     ) -> PyResult<FastPathOutcome> {

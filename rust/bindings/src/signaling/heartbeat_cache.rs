@@ -10,9 +10,9 @@ use pyo3::types::{PyBytes, PyDict, PyString};
 use crate::signaling::heartbeats::reply;
 use crate::signaling::request_tracker::RequestTracker;
 
-/// Clocks, intervals and counters that all HeartbeatCache objects of a node share.
+/// Clocks, intervals and counters that all HeartbeatReplyCache objects of a node share.
 #[pyclass(frozen, subclass, module = "palaver.core")]
-pub(crate) struct HeartbeatCaches {
+pub(crate) struct HeartbeatReplyContext {
     doors: Py<PyAny>,
     clock: Py<PyAny>,
     wall: Py<PyAny>,
@@ -21,7 +21,7 @@ pub(crate) struct HeartbeatCaches {
 }
 
 #[pymethods]
-impl HeartbeatCaches {
+impl HeartbeatReplyContext {
     #[new]
     const fn new(
         doors: Py<PyAny>,
@@ -45,22 +45,22 @@ impl HeartbeatCaches {
 
 /// Cache that answers a client's heartbeats on behalf of the node that owns its room, except heartbeats that acknowledge new events.
 #[pyclass(subclass, module = "palaver.core")]
-pub(crate) struct HeartbeatCache {
-    caches: Py<HeartbeatCaches>,
+pub(crate) struct HeartbeatReplyCache {
+    caches: Py<HeartbeatReplyContext>,
     dialogue: Py<RequestTracker>,
     encoding: Encoding,
-    cache: signaling::HeartbeatCache,
+    cache: signaling::HeartbeatReplyCache,
     /// Request id of the latest heartbeat forwarded to the room's owner, and the URLs for reconnecting that clients were given at that
     /// time. Later heartbeats are answered locally only after that request has its reply, and while the URLs stay the same.
     forwarded: Option<(Py<PyAny>, Py<PyAny>)>,
 }
 
 #[pymethods]
-impl HeartbeatCache {
+impl HeartbeatReplyCache {
     #[new]
-    fn new(caches: Py<HeartbeatCaches>, dialogue: Py<RequestTracker>, binary: bool) -> Self {
+    fn new(caches: Py<HeartbeatReplyContext>, dialogue: Py<RequestTracker>, binary: bool) -> Self {
         let encoding = if binary { Encoding::MessagePack } else { Encoding::Json };
-        let cache = signaling::HeartbeatCache::new(caches.get().intervals);
+        let cache = signaling::HeartbeatReplyCache::new(caches.get().intervals);
         Self { caches, dialogue, encoding, cache, forwarded: None }
     }
 

@@ -5,7 +5,7 @@ use pyo3::intern;
 use pyo3::prelude::*;
 use pyo3::types::PyBytes;
 
-use crate::signaling::fast_path::{FastPath, FastPaths, IndexedLimit, SLOW_PATH};
+use crate::signaling::fast_path::{FastPath, FastPathContext, IndexedLimit, SLOW_PATH};
 use crate::signaling::histogram::Histogram;
 use crate::signaling::outbox::FrameSink;
 use crate::signaling::rate_limit::charge;
@@ -24,7 +24,7 @@ impl HeartbeatResponder {
     pub(crate) fn answer(
         &self,
         py: Python<'_>,
-        shared: &FastPaths,
+        shared: &FastPathContext,
         path: &FastPath,
         heartbeat: &Heartbeat<'_>,
         now: &mut f64,

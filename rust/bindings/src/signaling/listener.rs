@@ -13,7 +13,7 @@ use crate::signaling::outbox::FrameSink;
 /// Base class for a participant who receives the events of a room's log.
 #[pyclass(subclass, module = "palaver.core")]
 #[derive(Default)]
-pub(crate) struct Listener {
+pub(crate) struct RoomEventListener {
     #[pyo3(get, set)]
     pub(crate) sink: Option<Py<PyAny>>,
     #[pyo3(get, set)]
@@ -23,7 +23,7 @@ pub(crate) struct Listener {
 }
 
 #[pymethods]
-impl Listener {
+impl RoomEventListener {
     #[new]
     #[pyo3(signature = (*_arguments))]
     fn new(_arguments: &Bound<'_, PyTuple>) -> Self {
@@ -39,7 +39,7 @@ impl Listener {
     }
 }
 
-impl Listener {
+impl RoomEventListener {
     /// Return the connection that gets the listener's events, or None if it is disconnected or its events are held back (corked).
     fn open_sink<'py>(&self, py: Python<'py>) -> Option<Bound<'py, PyAny>> {
         Some(self.sink.as_ref().filter(|_| !self.corked)?.bind(py).clone())
@@ -49,15 +49,15 @@ impl Listener {
 /// Send room event `seq` to all listeners except `but` (0.05 µs each). Return the listeners that need the slow path instead.
 #[pyfunction]
 #[pyo3(signature = (listeners, but, seq, frame, droppable, frame_after=None, /))]
-pub(crate) fn tell_all<'py>(
+pub(crate) fn broadcast_event<'py>(
     py: Python<'py>,
-    listeners: Vec<Bound<'py, Listener>>,
-    but: Option<&Bound<'py, Listener>>,
+    listeners: Vec<Bound<'py, RoomEventListener>>,
+    but: Option<&Bound<'py, RoomEventListener>>,
     seq: u64,
     frame: &Bound<'py, PyAny>,
     droppable: bool,
     frame_after: Option<&Bound<'py, PyAny>>,
-) -> PyResult<Vec<Bound<'py, Listener>>> {
+) -> PyResult<Vec<Bound<'py, RoomEventListener>>> {
     let (mut frames, mut slow_path) = (BroadcastFrameCache::default(), Vec::new());
     for listener in listeners {
         if but.is_some_and(|but| but.is(&listener)) {

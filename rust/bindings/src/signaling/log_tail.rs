@@ -1,36 +1,36 @@
 //! Python base class for the bounded buffer of a room's newest events.
 
 use palaver_signaling as signaling;
-use palaver_signaling::{LogEntryView, OfferAnswer, ReplicatedRelay};
+use palaver_signaling::{LogEntryView, OfferAnswer, ReplicatedRelayMessage};
 use pyo3::IntoPyObjectExt;
 use pyo3::exceptions::PyValueError;
 use pyo3::prelude::*;
 use pyo3::types::{PyList, PyString};
 
 use crate::signaling::client_frames::join;
-use crate::signaling::relay_copies::RelayCopies;
+use crate::signaling::relay_replication::RelayReplicationQueue;
 
 /// Base class for a room's event log, which keeps its newest entries, limited by number and size.
 #[pyclass(subclass, module = "palaver.core")]
-pub(crate) struct LogTail {
-    pub(crate) tail: signaling::LogTail<Py<PyString>, Py<PyAny>>,
+pub(crate) struct EventLogTail {
+    pub(crate) tail: signaling::EventLogTail<Py<PyString>, Py<PyAny>>,
     news: Option<DirtyFlag>,
     /// Name of the room, and the queue that takes relayed events to the room's replica.
-    replica: Option<(String, Py<RelayCopies>)>,
+    replica: Option<(String, Py<RelayReplicationQueue>)>,
 }
 
 /// Offer/answer state of two peers for the room's replica: the key that identifies the pair, and the encoded state.
 pub(crate) type NegotiationUpdate<'a> = (&'a str, [u8; OfferAnswer::BYTES]);
 
 /// Marker for a room whose log has changes that are not replicated yet. The first change appends the room's `name` to `names`, the shared
-/// list of rooms to replicate. `LogTail::settle` clears the marker.
+/// list of rooms to replicate. `EventLogTail::settle` clears the marker.
 struct DirtyFlag {
     names: Py<PyList>,
     name: Py<PyString>,
     is_reported: bool,
 }
 
-impl LogTail {
+impl EventLogTail {
     /// Append an event frame for the peer `to`. If the room's replica is up to date, queue the event and the new offer/answer state
     /// `changed` for the replica, and return true. Otherwise mark the room for later replication, and return false.
     pub(crate) fn push_frame(
@@ -44,18 +44,18 @@ impl LogTail {
             return self.stir(to.py()).map(|()| false);
         };
         let (link, progress) = changed.unwrap_or_default();
-        let relay = ReplicatedRelay { room, seq: self.tail.seq(), to: to.to_str()?, frame, link, progress };
+        let relay = ReplicatedRelayMessage { room, seq: self.tail.seq(), to: to.to_str()?, frame, link, progress };
         copies.borrow_mut(to.py()).push(to.py(), &relay);
         Ok(true)
     }
 }
 
 #[pymethods]
-impl LogTail {
+impl EventLogTail {
     #[new]
     #[pyo3(signature = (epoch, max_entries, max_bytes, seq = 0))]
     fn new(epoch: u64, max_entries: usize, max_bytes: usize, seq: u64) -> Self {
-        let tail = signaling::LogTail::new(epoch, seq, max_entries, max_bytes);
+        let tail = signaling::EventLogTail::new(epoch, seq, max_entries, max_bytes);
         Self { tail, news: None, replica: None }
     }
 
@@ -89,7 +89,7 @@ impl LogTail {
     }
 
     #[pyo3(signature = (copies, name, /))]
-    fn follow(&mut self, copies: Option<Py<RelayCopies>>, name: String) {
+    fn follow(&mut self, copies: Option<Py<RelayReplicationQueue>>, name: String) {
         self.tail.set_replicated(copies.is_some());
         self.replica = copies.map(|copies| (name, copies));
     }

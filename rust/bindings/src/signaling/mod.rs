@@ -16,7 +16,7 @@ pub(crate) mod log_tail;
 pub(crate) mod offer_answer;
 pub(crate) mod outbox;
 pub(crate) mod rate_limit;
-pub(crate) mod relay_copies;
+pub(crate) mod relay_replication;
 pub(crate) mod request_tracker;
 pub(crate) mod sender;
 pub(crate) mod text;

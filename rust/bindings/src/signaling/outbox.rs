@@ -45,20 +45,20 @@ impl Outbox {
     }
 
     /// Empty the queue for one socket write. If there are several frames, they are concatenated at the end of `joined`.
-    fn take_all(&mut self, py: Python<'_>, joined: &mut Vec<u8>) -> SocketWriteBytes {
+    fn take_all(&mut self, py: Python<'_>, joined: &mut Vec<u8>) -> WriteBuffer {
         let start = joined.len();
         let single = self.frames.take_all(|frame| joined.extend_from_slice(frame.as_bytes(py)));
-        single.map_or_else(|| SocketWriteBytes::Joined(start..joined.len()), SocketWriteBytes::Frame)
+        single.map_or_else(|| WriteBuffer::Joined(start..joined.len()), WriteBuffer::Frame)
     }
 }
 
 /// Bytes for one socket write: a single frame, or a range in the buffer of concatenated frames.
-enum SocketWriteBytes {
+enum WriteBuffer {
     Frame(Py<PyBytes>),
     Joined(Range<usize>),
 }
 
-impl SocketWriteBytes {
+impl WriteBuffer {
     fn bytes<'a>(&'a self, py: Python<'a>, joined: &'a [u8]) -> &'a [u8] {
         match self {
             Self::Frame(frame) => frame.as_bytes(py),

@@ -1,11 +1,11 @@
-//! Python class `Dialogue`, which tracks the pending requests and the last event of a client whose room another node owns.
+//! Python class `RequestTracker`, which tracks the pending requests and the last event of a client whose room another node owns.
 
 use palaver_signaling::{ClientMessageKind, ServerMessageKind, next_frame};
 use pyo3::prelude::*;
 use pyo3::types::{PyBytes, PyDict, PyTuple};
 
 /// Base class that tracks the unanswered requests and the last event of a client whose room is on another node.
-#[pyclass(name = "Dialogue", subclass, module = "palaver.core")]
+#[pyclass(subclass, module = "palaver.core")]
 pub(crate) struct RequestTracker {
     #[pyo3(get, set)]
     pub(crate) last_seq: Option<u64>,

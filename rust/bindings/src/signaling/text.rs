@@ -49,9 +49,9 @@ pub(crate) fn json_shape(message: &[u8], levels: usize) -> u8 {
 /// Replace each lone surrogate in the strings of a JSON (or `binary`: MessagePack) message by U+FFFD.
 #[pyfunction]
 #[pyo3(signature = (message, binary, /))]
-pub(crate) fn mend_text<'py>(message: &Bound<'py, PyBytes>, binary: bool) -> Bound<'py, PyBytes> {
+pub(crate) fn replace_lone_surrogates<'py>(message: &Bound<'py, PyBytes>, binary: bool) -> Bound<'py, PyBytes> {
     let encoding = if binary { Encoding::MessagePack } else { Encoding::Json };
-    match signaling::mend_text(message.as_bytes(), encoding) {
+    match signaling::replace_lone_surrogates(message.as_bytes(), encoding) {
         Some(mended) => PyBytes::new(message.py(), &mended),
         None => message.clone(),
     }

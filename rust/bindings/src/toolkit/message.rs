@@ -5,7 +5,7 @@ use palaver_toolkit as toolkit;
 use pyo3::prelude::*;
 use pyo3::types::{PyDict, PyString};
 
-use crate::arguments::{BytesArgument, InstanceArgument, boolean};
+use crate::arguments::{BytesArgument, NativeObjectArgument, boolean};
 use crate::convert::{self, DictItems, TextArgument};
 use crate::error::CoreResult;
 use crate::gossip::envelope::GossipEnvelope;
@@ -25,7 +25,7 @@ impl GossipMessage {
     fn new(
         py: Python<'_>,
         membership_snapshot: DictItems<'_>,
-        keys: InstanceArgument<'_, KeyManager>,
+        keys: NativeObjectArgument<'_, KeyManager>,
         cluster: TextArgument<'_>,
         #[pyo3(from_py_with = integers::epoch)] epoch: u64,
         #[pyo3(from_py_with = integers::seq)] seq: u64,

@@ -4,7 +4,7 @@ use palaver_gossip::{NodeId, Status, Time, VersionedStatus};
 use pyo3::prelude::*;
 use pyo3::types::PyString;
 
-use crate::arguments::InstanceArgument;
+use crate::arguments::NativeObjectArgument;
 use crate::convert::{self, IncarnationArgument, NumberArgument, StatusArgument, seconds, status_text};
 use crate::error::CoreResult;
 use crate::gossip::metadata::NodeMetadata;
@@ -35,7 +35,7 @@ impl Node {
         incarnation: IncarnationArgument,
         status: StatusArgument,
         last_heartbeat: NumberArgument,
-        metadata: Option<InstanceArgument<'_, NodeMetadata>>,
+        metadata: Option<NativeObjectArgument<'_, NodeMetadata>>,
     ) -> CoreResult<Self> {
         node_id.keep(py)?;
         let metadata = metadata.map(|given| given.clone()).unwrap_or_default();

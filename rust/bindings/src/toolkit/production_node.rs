@@ -7,7 +7,7 @@ use palaver_toolkit::{self as toolkit, LocalMemberUpdate};
 use pyo3::prelude::*;
 use pyo3::types::{PyDict, PyString};
 
-use crate::arguments::{BorrowedBytesArgument, BytesArgument, InstanceArgument, boolean, optional_boolean};
+use crate::arguments::{BorrowedBytesArgument, BytesArgument, NativeObjectArgument, boolean, optional_boolean};
 use crate::convert::{self, DictItems, NumberArgument, StatusArgument, TextArgument, random, status_text, wall_clock};
 use crate::error::CoreResult;
 use crate::gossip::cluster_arguments::{Address, PublicKeys, addresses, admission, admission_ticket, configure};
@@ -68,9 +68,9 @@ impl ProductionNode {
     fn new(
         py: Python<'_>,
         name: TextArgument<'_>,
-        keys: Option<InstanceArgument<'_, KeyManager>>,
+        keys: Option<NativeObjectArgument<'_, KeyManager>>,
         address: Option<Address>,
-        metadata: Option<InstanceArgument<'_, NodeMetadata>>,
+        metadata: Option<NativeObjectArgument<'_, NodeMetadata>>,
         cluster: TextArgument<'_>,
         authorities: PublicKeys,
         allowed_keys: PublicKeys,
@@ -180,7 +180,7 @@ impl ProductionNode {
     fn gossip_to(
         &self,
         py: Python<'_>,
-        other: InstanceArgument<'_, Self>,
+        other: NativeObjectArgument<'_, Self>,
         now: Option<NumberArgument>,
     ) -> CoreResult<bool> {
         let now = convert::now(py, now)?;

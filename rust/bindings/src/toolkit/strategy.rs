@@ -5,7 +5,7 @@ use palaver_toolkit as toolkit;
 use pyo3::prelude::*;
 use pyo3::types::PyList;
 
-use crate::arguments::InstanceArgument;
+use crate::arguments::NativeObjectArgument;
 use crate::convert::{count, seed_or_random, with_rule};
 use crate::error::CoreResult;
 use crate::gossip::metadata::NodeMetadata;
@@ -52,7 +52,7 @@ impl GossipStrategy {
     #[new]
     #[pyo3(signature = (place = None, *, seed = None))]
     fn new(
-        place: Option<InstanceArgument<'_, NodeMetadata>>,
+        place: Option<NativeObjectArgument<'_, NodeMetadata>>,
         #[pyo3(from_py_with = integers::maybe_seed)] seed: Option<u64>,
     ) -> PyResult<Self> {
         let place = place.map(|given| given.0.clone()).unwrap_or_default();

@@ -14,11 +14,11 @@ use crate::convert::wrong_type;
 use crate::error::ArgumentError;
 
 /// Type that can be converted from an attribute of a Python load plan.
-trait FromPlanAttribute: Sized {
+trait FromLoadPlanField: Sized {
     fn read(given: &Bound<'_, PyAny>, name: &str) -> PyResult<Self>;
 }
 
-fn field<T: FromPlanAttribute>(object: &Bound<'_, PyAny>, name: &str) -> PyResult<T> {
+fn field<T: FromLoadPlanField>(object: &Bound<'_, PyAny>, name: &str) -> PyResult<T> {
     let py = object.py();
     match T::read(&object.getattr(name)?, name) {
         Err(error) if error.is_instance_of::<PyTypeError>(py) => {
@@ -31,10 +31,10 @@ fn field<T: FromPlanAttribute>(object: &Bound<'_, PyAny>, name: &str) -> PyResul
     }
 }
 
-/// Implement [`FromPlanAttribute`] for structs whose fields have the same names in Python.
+/// Implement [`FromLoadPlanField`] for structs whose fields have the same names in Python.
 macro_rules! read_by_name {
     ($($struct:ident { $($name:ident),+ })+) => {$(
-        impl FromPlanAttribute for load::$struct {
+        impl FromLoadPlanField for load::$struct {
             fn read(given: &Bound<'_, PyAny>, _: &str) -> PyResult<Self> {
                 Ok(Self { $($name: field(given, stringify!($name))?),+ })
             }
@@ -53,10 +53,10 @@ read_by_name! {
     Tls { name, roots, verified }
 }
 
-/// Implement [`FromPlanAttribute`] for each pair `type: extracted`: PyO3 extracts the second type, which is converted to the first.
+/// Implement [`FromLoadPlanField`] for each pair `type: extracted`: PyO3 extracts the second type, which is converted to the first.
 macro_rules! read_as {
     ($($type:ty: $extracted:ty),+) => {$(
-        impl FromPlanAttribute for $type {
+        impl FromLoadPlanField for $type {
             fn read(given: &Bound<'_, PyAny>, _: &str) -> PyResult<Self> {
                 let extracted: $extracted = given.extract()?;
                 Ok(extracted.into())
@@ -70,21 +70,21 @@ read_as! {
     Arc<str>: &str, Arc<[u8]>: Cow<'_, [u8]>, Vec<u8>: Cow<'_, [u8]>
 }
 
-impl<T: FromPlanAttribute> FromPlanAttribute for Option<T> {
+impl<T: FromLoadPlanField> FromLoadPlanField for Option<T> {
     fn read(given: &Bound<'_, PyAny>, name: &str) -> PyResult<Self> {
         if given.is_none() { Ok(None) } else { T::read(given, name).map(Some) }
     }
 }
 
-impl<T: FromPlanAttribute> FromPlanAttribute for Vec<T> {
+impl<T: FromLoadPlanField> FromLoadPlanField for Vec<T> {
     fn read(given: &Bound<'_, PyAny>, name: &str) -> PyResult<Self> {
         given.try_iter()?.map(|item| T::read(&item?, name)).collect()
     }
 }
 
-impl FromPlanAttribute for load::Part {
+impl FromLoadPlanField for load::Part {
     fn read(given: &Bound<'_, PyAny>, name: &str) -> PyResult<Self> {
-        if let Ok(bytes) = FromPlanAttribute::read(given, name) {
+        if let Ok(bytes) = FromLoadPlanField::read(given, name) {
             Ok(Self::Bytes(bytes))
         } else if let Ok(client) = given.extract() {
             Ok(Self::Captured(client))
@@ -101,14 +101,14 @@ impl FromPlanAttribute for load::Part {
     }
 }
 
-impl FromPlanAttribute for load::Keepalive {
+impl FromLoadPlanField for load::Keepalive {
     fn read(given: &Bound<'_, PyAny>, _: &str) -> PyResult<Self> {
         let (ping, pong): (Vec<u8>, Vec<u8>) = given.extract()?;
         Ok(Self { ping, pong })
     }
 }
 
-impl FromPlanAttribute for load::Stage {
+impl FromLoadPlanField for load::Stage {
     fn read(given: &Bound<'_, PyAny>, _: &str) -> PyResult<Self> {
         let pace = load::Pace::new(field(given, "window")?, field(given, "rate")?, field(given, "churn")?);
         let pace = pace.map_err(|error| ArgumentError::new_err(error.to_string()))?;
@@ -116,7 +116,7 @@ impl FromPlanAttribute for load::Stage {
     }
 }
 
-impl FromPlanAttribute for Duration {
+impl FromLoadPlanField for Duration {
     fn read(given: &Bound<'_, PyAny>, name: &str) -> PyResult<Self> {
         let value: f64 = given.extract()?;
         Self::try_from_secs_f64(value)
@@ -124,7 +124,7 @@ impl FromPlanAttribute for Duration {
     }
 }
 
-impl FromPlanAttribute for IpAddr {
+impl FromLoadPlanField for IpAddr {
     fn read(given: &Bound<'_, PyAny>, name: &str) -> PyResult<Self> {
         address(given.extract()?, &format!("a client's {name}"))
     }

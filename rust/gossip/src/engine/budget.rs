@@ -20,7 +20,7 @@ const MAX_STRANGERS: usize = 1_024;
 
 /// Sender that is charged for invalid signatures: an authenticated member, or the source address of a non-member.
 #[derive(Debug, Clone, Copy)]
-pub(super) enum ChargedSender {
+pub(super) enum SignatureBudgetKey {
     Member(NodeId),
     Stranger(SocketAddr),
 }
@@ -49,27 +49,27 @@ impl Default for SignatureBudget {
 }
 
 impl SignatureBudget {
-    fn allows(&self, source: ChargedSender, now: f64) -> bool {
+    fn allows(&self, source: SignatureBudgetKey, now: f64) -> bool {
         let has_budget = |due: Option<&f64>| self.per_source.admit(due.copied().unwrap_or(0.0), now, 1).is_some();
         match source {
-            ChargedSender::Member(id) => has_budget(self.members.get(&id)),
-            ChargedSender::Stranger(from) => {
+            SignatureBudgetKey::Member(id) => has_budget(self.members.get(&id)),
+            SignatureBudgetKey::Stranger(from) => {
                 has_budget(self.strangers.get(&from)) && self.shared_limit.admit(self.strangers_total, now, 1).is_some()
             }
         }
     }
 
-    fn charge(&mut self, source: ChargedSender, count: u64, now: f64) {
+    fn charge(&mut self, source: SignatureBudgetKey, count: u64, now: f64) {
         if count == 0 {
             return;
         }
         let later = |due: f64, rate: &Gcra| due.max(now) + count as f64 * rate.interval();
         match source {
-            ChargedSender::Member(id) => {
+            SignatureBudgetKey::Member(id) => {
                 let due = self.members.entry(id).or_default();
                 *due = later(*due, &self.per_source);
             }
-            ChargedSender::Stranger(from) => {
+            SignatureBudgetKey::Stranger(from) => {
                 self.strangers_total = later(self.strangers_total, &self.shared_limit);
                 if self.strangers.len() >= MAX_STRANGERS {
                     self.strangers.retain(|_, due| *due > now);
@@ -94,7 +94,7 @@ impl Engine {
     /// `act` if that limit is exceeded. A non-member is also charged for input that is rejected for any other reason.
     pub(super) fn with_budget<R>(
         &mut self,
-        source: ChargedSender,
+        source: SignatureBudgetKey,
         act: impl FnOnce(&mut Self) -> Result<R, Error>,
     ) -> Result<R, Error> {
         let now = self.clock.now.seconds();
@@ -106,7 +106,7 @@ impl Engine {
         let result = act(self);
         let invalid = self.checks.invalid() - before;
         self.counters.bad_signatures += invalid;
-        let refused = matches!((source, &result), (ChargedSender::Stranger(_), Err(_)));
+        let refused = matches!((source, &result), (SignatureBudgetKey::Stranger(_), Err(_)));
         self.budget.charge(source, invalid.max(u64::from(refused)), now);
         result
     }
@@ -116,12 +116,12 @@ impl Engine {
 mod tests {
     use super::*;
 
-    fn stranger(n: u32) -> ChargedSender {
-        ChargedSender::Stranger(SocketAddr::from((n.to_be_bytes(), 1)))
+    fn stranger(n: u32) -> SignatureBudgetKey {
+        SignatureBudgetKey::Stranger(SocketAddr::from((n.to_be_bytes(), 1)))
     }
 
     /// Return how many of `count` invalid signatures were verified at `now`.
-    fn checked(budget: &mut SignatureBudget, source: impl Fn(u32) -> ChargedSender, count: u32, now: f64) -> u32 {
+    fn checked(budget: &mut SignatureBudget, source: impl Fn(u32) -> SignatureBudgetKey, count: u32, now: f64) -> u32 {
         let mut checked = 0;
         for n in 0..count {
             if budget.allows(source(n), now) {
@@ -135,10 +135,10 @@ mod tests {
     #[test]
     fn a_source_may_be_wrong_fifty_times_at_once_and_then_ten_times_a_second() {
         let mut budget = SignatureBudget::default();
-        let liar = |_| ChargedSender::Member(NodeId::from_bytes([1; 16]));
+        let liar = |_| SignatureBudgetKey::Member(NodeId::from_bytes([1; 16]));
         assert_eq!(checked(&mut budget, liar, 1_000, 5.0), 50);
         assert_eq!(checked(&mut budget, liar, 1_000, 6.0), 10);
-        assert!(budget.allows(ChargedSender::Member(NodeId::from_bytes([2; 16])), 6.0));
+        assert!(budget.allows(SignatureBudgetKey::Member(NodeId::from_bytes([2; 16])), 6.0));
         assert_eq!(checked(&mut budget, |_| stranger(1), 1_000, 6.0), 50);
     }
 

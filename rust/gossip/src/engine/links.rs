@@ -6,7 +6,7 @@ use super::config::{EngineConfig, PacketEncryption};
 use super::contact::VerifiedNodeRecord;
 use super::identity::Identity;
 use crate::envelope::{HEAD, PAIRWISE};
-use crate::link_runs::PeerLinksByEpoch;
+use crate::link_runs::LinksAcrossPeerRestarts;
 use crate::replay::ReplayWindow;
 use crate::{
     ClusterTag, DecryptedPacket, Error, IdHashBuilder, KeyExchangeParams, NodeId, PacketHeader, PairwiseLinks,
@@ -14,7 +14,7 @@ use crate::{
 
 /// Encrypted links from this node to its peers, real or simulated.
 #[derive(Debug, Clone)]
-pub(super) enum EncryptedPeerLinks {
+pub(super) enum RealOrSimulatedLinks {
     /// Real encryption.
     Pairwise(Box<PairwiseLinks>),
     /// Checksums instead of encryption, for simulations.
@@ -24,7 +24,7 @@ pub(super) enum EncryptedPeerLinks {
 /// Bytes that encryption and header add to each payload.
 pub(super) const OVERHEAD: usize = PairwiseLinks::OVERHEAD;
 
-impl EncryptedPeerLinks {
+impl RealOrSimulatedLinks {
     pub(super) fn new(
         config: &EngineConfig,
         identity: &Identity,
@@ -113,7 +113,7 @@ pub(super) struct SimulatedLinks {
     next_seq: u64,
     max_peers: usize,
     replay_window: bool,
-    peers: HashMap<NodeId, PeerLinksByEpoch<SimulatedLink>, IdHashBuilder>,
+    peers: HashMap<NodeId, LinksAcrossPeerRestarts<SimulatedLink>, IdHashBuilder>,
 }
 
 #[derive(Debug, Clone)]
@@ -142,7 +142,7 @@ impl SimulatedLinks {
         let link = SimulatedLink { epoch: contact.epoch, received: None };
         let epochs = match self.peers.remove(&contact.id) {
             Some(epochs) => epochs.add_later(link),
-            None => PeerLinksByEpoch::of(link),
+            None => LinksAcrossPeerRestarts::of(link),
         };
         self.peers.insert(contact.id, epochs);
         Ok(())

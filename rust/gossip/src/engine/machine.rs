@@ -15,7 +15,7 @@ use super::heal::{SeedState, min_renewal_age};
 use super::health::LocalHealth;
 use super::identity::Identity;
 use super::leave::LeaveProgress;
-use super::links::EncryptedPeerLinks;
+use super::links::RealOrSimulatedLinks;
 use super::partition::PartitionDetector;
 use super::probe::ProbeTracker;
 use super::probe_order::ProbeOrder;
@@ -42,7 +42,7 @@ pub struct Engine {
     pub(super) timers: Timers,
     pub(super) checks: SignatureChecker,
     pub(super) budget: SignatureBudget,
-    pub(super) links: EncryptedPeerLinks,
+    pub(super) links: RealOrSimulatedLinks,
     pub(super) table: MembershipTable,
     pub(super) contacts: HashMap<NodeId, Arc<VerifiedNodeRecord>, IdHashBuilder>,
     pub(super) certificates: HashMap<NodeId, FailureCertificate, IdHashBuilder>,
@@ -123,7 +123,7 @@ impl Engine {
         let id = identity.keys.node_id();
         let cluster = ClusterTag::of(&config.cluster);
         let checks = SignatureChecker::new(config.rules.shared.clone(), config.rules.check_signatures);
-        let links = EncryptedPeerLinks::new(&config, &identity, cluster, hasher)?;
+        let links = RealOrSimulatedLinks::new(&config, &identity, cluster, hasher)?;
         let clock = EngineClock::new(moment.now, moment.unix_millis);
         let alive = VersionedStatus::new(identity.incarnation, Status::Alive)?;
         let contact = identity.sign(alive, moment.unix_millis, &links.handshake_info(&config))?;

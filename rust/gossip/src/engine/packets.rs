@@ -20,10 +20,10 @@
 use std::net::SocketAddr;
 use std::sync::Arc;
 
-use super::budget::ChargedSender;
+use super::budget::SignatureBudgetKey;
 use super::contact::VerifiedNodeRecord;
 use super::heal::REFUSAL_REPORT_INTERVAL;
-use super::links::{EncryptedPeerLinks, OVERHEAD};
+use super::links::{OVERHEAD, RealOrSimulatedLinks};
 use super::wire::Message;
 use super::{Engine, Event, OutgoingMessage};
 use crate::signed_body::SignedBody;
@@ -63,7 +63,7 @@ impl Engine {
     }
 
     fn receive_sealed(&mut self, packet: &[u8], stream: bool) -> Result<(), Error> {
-        let sender = EncryptedPeerLinks::claimed_sender(packet, self.cluster)?;
+        let sender = RealOrSimulatedLinks::claimed_sender(packet, self.cluster)?;
         if !self.links.contains(&sender) {
             let contact = Arc::clone(self.contacts.get(&sender).ok_or(Error::NoLink)?);
             self.links.establish(&contact, self.cluster)?;
@@ -77,7 +77,7 @@ impl Engine {
     /// Process a packet that is prefixed with its sender's record. `from` may be forged, so answers go to the address in the record.
     fn handle_introduction(&mut self, from: SocketAddr, bytes: &[u8], stream: bool) -> Result<(), Error> {
         let (flags, body, rest) = self.parse_introduction(bytes)?;
-        let stranger = ChargedSender::Stranger(from);
+        let stranger = SignatureBudgetKey::Stranger(from);
         if flags & BAN != 0 {
             return self.with_budget(stranger, |engine| engine.handle_own_ban(body));
         }
@@ -146,7 +146,7 @@ impl Engine {
     }
 
     /// Verify the record at the start of a packet, and check that its sender may join. Known records are not verified again.
-    fn check_newcomer(&mut self, stranger: ChargedSender, body: &[u8]) -> Result<Arc<VerifiedNodeRecord>, Error> {
+    fn check_newcomer(&mut self, stranger: SignatureBudgetKey, body: &[u8]) -> Result<Arc<VerifiedNodeRecord>, Error> {
         let id = SignedBody::signer_of(body)?;
         if let Some(known) = self.contacts.get(&id)
             && known.bytes() == body
@@ -298,7 +298,7 @@ impl Engine {
     }
 
     fn handle_opened(&mut self, opened: &DecryptedPacket, stream: bool) -> Result<(), Error> {
-        self.with_budget(ChargedSender::Member(opened.sender), |engine| engine.dispatch(opened, stream))
+        self.with_budget(SignatureBudgetKey::Member(opened.sender), |engine| engine.dispatch(opened, stream))
     }
 
     fn dispatch(&mut self, opened: &DecryptedPacket, stream: bool) -> Result<(), Error> {

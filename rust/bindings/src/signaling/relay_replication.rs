@@ -3,7 +3,7 @@
 use std::mem;
 
 use palaver_signaling as signaling;
-use palaver_signaling::ReplicatedRelay;
+use palaver_signaling::ReplicatedRelayMessage;
 use pyo3::PyTraverseError;
 use pyo3::gc::PyVisit;
 use pyo3::intern;
@@ -11,22 +11,22 @@ use pyo3::prelude::*;
 use pyo3::types::{PyBytes, PyDict, PyString};
 
 use crate::error::CoreException;
-use crate::signaling::client_link::ClientLink;
-use crate::signaling::log_tail::LogTail;
+use crate::signaling::client_link::ClientTrafficLink;
+use crate::signaling::log_tail::EventLogTail;
 
 /// Queue of relayed offers, answers and candidates for the room replicas on another node.
 #[pyclass(module = "palaver.core")]
-pub(crate) struct RelayCopies {
-    link: Py<ClientLink>,
-    /// Relayed events that wait to be sent in a batch through Python. Only used if the link to the replica's node has no native `LinkPipe`.
+pub(crate) struct RelayReplicationQueue {
+    link: Py<ClientTrafficLink>,
+    /// Relayed events that wait to be sent in a batch through Python. Only used if the link to the replica's node has no native `EncryptedLinkPipe`.
     waiting: signaling::RelayBatcher,
     /// Reusable buffer for the header of one replicated event.
     head: Vec<u8>,
     has_news: bool,
 }
 
-impl RelayCopies {
-    pub(crate) fn push(&mut self, py: Python<'_>, relay: &ReplicatedRelay<'_>) {
+impl RelayReplicationQueue {
+    pub(crate) fn push(&mut self, py: Python<'_>, relay: &ReplicatedRelayMessage<'_>) {
         self.has_news = true;
         let Some(pipe) = &self.link.get().pipe else { return self.waiting.push(relay) };
         self.head.clear();
@@ -36,10 +36,10 @@ impl RelayCopies {
 }
 
 #[pymethods]
-impl RelayCopies {
+impl RelayReplicationQueue {
     #[new]
     #[pyo3(signature = (link, /))]
-    fn new(link: Py<ClientLink>) -> Self {
+    fn new(link: Py<ClientTrafficLink>) -> Self {
         Self { link, waiting: signaling::RelayBatcher::default(), head: Vec::new(), has_news: false }
     }
 
@@ -62,12 +62,12 @@ impl RelayCopies {
 pub(crate) fn copy_relays(mut relays: &[u8], copies: &Bound<'_, PyDict>, owner: &Bound<'_, PyAny>) -> PyResult<()> {
     let py = copies.py();
     let (mut room, mut copy, mut to) = ("", None, PyString::new(py, ""));
-    while let Some(relay) = ReplicatedRelay::read(&mut relays).map_err(CoreException::from)? {
+    while let Some(relay) = ReplicatedRelayMessage::read(&mut relays).map_err(CoreException::from)? {
         if relay.room != room {
             room = relay.room;
             copy = match copies.get_item(room)? {
                 Some(copy) if copy.getattr(intern!(py, "owner"))?.eq(owner)? => {
-                    let log = copy.getattr(intern!(py, "log"))?.cast_into::<LogTail>()?;
+                    let log = copy.getattr(intern!(py, "log"))?.cast_into::<EventLogTail>()?;
                     Some((log, copy.getattr(intern!(py, "progress"))?))
                 }
                 _ => None,
