@@ -28,6 +28,7 @@ from palaver.client.room import Peer, Producer
 from palaver.client.stream_recorder import StreamRecorder
 from palaver.protocol.close_codes import CloseCode
 from palaver.protocol.methods.recording import WANTS_REPLACEMENT
+from palaver.tasks import cancel_and_wait
 
 Report = Callable[[str, Mapping[str, Any]], None]
 """Function called with the name and details of each reported event; see `RoomRecorder`."""
@@ -311,10 +312,7 @@ class RoomRecorder:
             self._end_reason.set_exception(error)
 
     async def _shut_down(self, reason: str) -> None:
-        tasks = list(self._tasks)
-        for task in tasks:
-            task.cancel()
-        await asyncio.gather(*tasks, return_exceptions=True)
+        await cancel_and_wait(*self._tasks)
         try:
             await self._in_thread(self._finish_files, reason, self._now())
         except OSError as error:

@@ -10,6 +10,7 @@ from palaver.doctor.finding import Finding
 from palaver.errors import StartError
 from palaver.nats_client import ConnectionEnd, require_client, stay_connected
 from palaver.settings.nats import NatsConnectionSettings, NatsServer, parse_servers
+from palaver.tasks import cancel_and_wait
 
 if TYPE_CHECKING:
     from nats.aio.client import Client
@@ -53,8 +54,7 @@ async def check_servers(
             raise
         return [_no_usable_server(group, reasons, consequence)]
     finally:
-        connecting.cancel()
-        await asyncio.gather(connecting, return_exceptions=True)
+        await cancel_and_wait(connecting)
 
 
 def _no_usable_server(group: str, reasons: dict[str, str], consequence: str) -> Finding:

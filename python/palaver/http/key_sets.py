@@ -13,6 +13,7 @@ from palaver.settings import AuthSettings
 from palaver.settings.addresses import redacted_source
 from palaver.settings.keys import decode
 from palaver.signaling.keys import Keys, VerificationKey, read_key_set
+from palaver.tasks import cancel_and_wait
 
 MAX_KEY_SET_BYTES: Final = 256 * 1024
 """Maximum size of a key set, in bytes. A 4096-bit RSA key takes 1 KiB, with certificates 10 KiB."""
@@ -103,11 +104,9 @@ class KeySets:
         return asyncio.shield(self._unknown_key_task)
 
     async def close(self) -> None:
-        tasks = [task for task in (self._task, self._unknown_key_task) if task is not None]
+        tasks = self._task, self._unknown_key_task
         self._task = self._unknown_key_task = None
-        for task in tasks:
-            task.cancel()
-        await asyncio.gather(*tasks, return_exceptions=True)
+        await cancel_and_wait(*tasks)
 
     async def _refresh_regularly(self) -> None:
         while True:

@@ -16,6 +16,7 @@ from palaver.node.reload import ReloadContext
 from palaver.node.wiring import TICK_SECONDS as TICK_SECONDS
 from palaver.node.wiring import NodeComponents
 from palaver.settings import Settings, Worker
+from palaver.tasks import cancel_and_wait
 
 log = logging.getLogger(__name__)
 
@@ -132,9 +133,7 @@ class SignalingNode:
             second_signal = asyncio.create_task(self._stop_at_once.wait(), name="second signal")
             await asyncio.wait({draining, second_signal}, return_when=asyncio.FIRST_COMPLETED)
             self._closes_quickly = True  # all clients were notified, or the operator does not want to wait
-            for task in (draining, second_signal):
-                task.cancel()
-            await asyncio.gather(draining, second_signal, return_exceptions=True)
+            await cancel_and_wait(draining, second_signal)
         finally:
             reload_task.cancel()
             self._stop.clear()

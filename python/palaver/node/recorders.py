@@ -36,6 +36,7 @@ from palaver.rooms.room import Room
 from palaver.rooms.session_manager import SessionManager
 from palaver.settings import LiveSettings
 from palaver.signaling.tokens import mint_for_room
+from palaver.tasks import cancel_and_wait
 
 log = logging.getLogger(__name__)
 
@@ -238,9 +239,7 @@ class RecorderManager:
         The recordings stay active, so the next owner of each room starts a new recorder.
         """
         tasks, processes = [*self._tasks.values()], [*self._processes.values()]
-        for task in tasks:
-            task.cancel()
-        await asyncio.gather(*tasks, return_exceptions=True)
+        await cancel_and_wait(*tasks)
         for process in processes:
             _send_signal(process, signal.SIGUSR1)
         if processes:

@@ -44,6 +44,7 @@ from palaver.signaling.media import T, WaitWithTimeout
 from palaver.signaling.plane import SignalingPlane
 from palaver.signaling.ports import MediaEventListener, MediaNode
 from palaver.signaling.tokens import mint_for_room
+from palaver.tasks import cancel_and_wait
 from palaver.version import VERSION
 from palaver.webhooks.join_authorizer import JoinAuthorizer
 
@@ -146,10 +147,7 @@ class MediaRequestTasks:
         return within
 
     async def close(self) -> None:
-        tasks = [*self._running]
-        for task in tasks:
-            task.cancel()
-        await asyncio.gather(*tasks, return_exceptions=True)
+        await cancel_and_wait(*self._running)
 
     def _done(self, task: asyncio.Task[None]) -> None:
         self._running.discard(task)

@@ -14,6 +14,7 @@ from typing import ClassVar, Final
 from palaver.errors import PalaverError
 from palaver.protocol.errors import ProtocolError
 from palaver.settings import WebhookSettings
+from palaver.tasks import cancel_and_wait
 from palaver.webhooks.schedule import DeliveryQueue
 
 log = logging.getLogger(__name__)
@@ -93,9 +94,7 @@ class EventSender(ABC):
                 self._start_due(now)
                 await self._wait_until_due(now)
         finally:
-            for task in self._tasks:
-                task.cancel()
-            await asyncio.gather(*self._tasks, return_exceptions=True)
+            await cancel_and_wait(*self._tasks)
 
     def _start_due(self, now: float) -> None:
         while len(self._tasks) < MAX_CONCURRENT_REQUESTS and now >= self._paused_until:

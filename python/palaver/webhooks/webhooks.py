@@ -21,6 +21,7 @@ from palaver.rooms.observer import RoomChangeEvent, UndeliveredEvents
 from palaver.settings import EventSettings, WebhookSettings
 from palaver.settings.groups import receiver_names
 from palaver.shared_secrets import secret_variants
+from palaver.tasks import cancel_and_wait
 from palaver.webhooks.delivery import DISCARDED_HELP, EventSender, MarkDone, ReadEvent
 from palaver.webhooks.event_encoder import EventEncoder, JournalRecord, RoomIncarnation
 from palaver.webhooks.http_delivery import EventConverter, HttpEventSender
@@ -320,9 +321,7 @@ class WebhookService:
         for record in self._encoder.end_all("shutdown", is_continued):
             self._journal_writer.add(record)
         tasks, self._tasks = self._tasks, []
-        for task in tasks:
-            task.cancel()
-        await asyncio.gather(*tasks, return_exceptions=True)
+        await cancel_and_wait(*tasks)
         await self._journal_writer.close()
         for webhooks in self._former_workers:
             await webhooks.close()

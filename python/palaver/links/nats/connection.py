@@ -20,6 +20,7 @@ from palaver.links.port import MAX_SILENT_HEARTBEATS, SILENCE_SECONDS
 from palaver.nats_client import ConnectionEnd, NatsConnectionError, end_connection, stay_connected
 from palaver.settings.groups import ClusterSettings
 from palaver.settings.nats import NatsServer
+from palaver.tasks import cancel_and_wait
 
 log = logging.getLogger(__name__)
 
@@ -91,9 +92,7 @@ class NatsConnection:
             with suppress(TimeoutError):
                 async with asyncio.timeout(CLOSE_SECONDS):
                     await self._all_confirmed.wait()
-        if self._connection_task is not None:
-            self._connection_task.cancel()
-            await asyncio.gather(self._connection_task, return_exceptions=True)
+        await cancel_and_wait(self._connection_task)
 
     def publish(self, subject: str, payload: bytes) -> None:
         """Queue a message. Queued messages are dropped if the connection breaks."""
@@ -148,8 +147,7 @@ class NatsConnection:
             await asyncio.wait({writing, ended}, return_when=asyncio.FIRST_COMPLETED)
             (writing if writing.done() else ended).result()
         finally:
-            writing.cancel()
-            await asyncio.gather(writing, return_exceptions=True)
+            await cancel_and_wait(writing)
 
     async def _write(self, client: Client) -> None:
         while True:
