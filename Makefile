@@ -109,7 +109,7 @@ bench: $(VENV)/.release ## measure the headline figures beside plain baselines, 
 bench-signaling: $(VENV)/.release ## what a message costs in the signaling plane, whole and part by part (pytest-benchmark)
 	$(MEASURE) $(BIN)/pytest $(SIGNALING_BENCHES) --benchmark-columns=min,median,mean,ops --benchmark-disable-gc $(ARGS)
 
-bench-gateway: $(VENV)/.release ## the gateway beside its rivals (C, Go, PeerJS, socket.io, protoo); writes docs/internals/benchmarks.md
+bench-gateway: $(VENV)/.release ## the gateway beside its rivals (C, Go, PeerJS); writes docs/internals/benchmarks.md
 	$(MEASURE) $(BIN)/python benches/compare_gateway.py $(ARGS)
 
 bench-media: $(VENV)/.release ## the native media engine beside pion and Janus; ARGS=--write writes docs/internals/benchmarks.md

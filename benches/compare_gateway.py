@@ -61,7 +61,6 @@ class Workload(NamedTuple):
     size: int
     option: str
     """Name of the preset's option that sets the size."""
-    replies: bool | None = None
     unit: str = "message"
     seconds: float = TIMING.measure
     """Duration of a burst, in seconds."""
@@ -69,20 +68,15 @@ class Workload(NamedTuple):
     def plan(self, node: LoadedNode) -> Plan:
         """Return the plan of the load generator for a palaver node, in rounds."""
         scenario = load_preset(self.preset)
-        changes = {self.option: self.size, "replies": self.replies}
+        changes = {self.option: self.size}
         return node.plan(with_options(scenario, self.preset, **changes), self.timing)
 
     @property
     def timing(self) -> PhaseDurations:
         return replace(TIMING, measure=self.seconds)
 
-    @property
-    def name(self) -> str:
-        return self.preset + (", with replies" if self.replies else "")
-
 
 RELAY = Workload("relay", 64, "pairs")
-REQUEST = Workload("relay", 64, "pairs", replies=True)
 TRICKLE = Workload("trickle", 64, "pairs", unit="candidate")
 JOIN = Workload("joins", 32, "clients", unit="client let in")
 FANOUT = Workload("fanout", 1000, "room_size", unit="delivery", seconds=0.35)  # about fifty complete fan-outs
@@ -98,7 +92,7 @@ class Row(NamedTuple):
 
     @property
     def name(self) -> str:
-        return f"{self.work.name} beside {self.rival}"
+        return f"{self.work.preset} beside {self.rival}"
 
     def figure(self, ratio: float) -> float:
         """Convert the ratio of CPU times into the ratio that the table shows."""
@@ -109,13 +103,8 @@ ROWS = (
     Row(RELAY, "C epoll relay", at_most=(2.6, 1.8)),
     Row(RELAY, "gorilla (Go)"),
     Row(RELAY, "PeerJS server", at_least=(1.5, 2.3)),
-    Row(RELAY, "socket.io", at_least=(2.2, 3.2)),
-    Row(RELAY, "protoo, notify", at_least=(2.4, 3.5)),
-    Row(REQUEST, "protoo, request + notify", at_least=(2.5, 4.0)),
     Row(TRICKLE, "C epoll relay", at_least=(0.8, 1.2)),
     Row(FANOUT, "C epoll relay"),
-    Row(FANOUT, "socket.io", at_least=(1.8, 2.3)),
-    Row(FANOUT, "protoo, notify", at_least=(4.0, 5.0)),
 )
 IDLE_ROW = ROWS[0]
 """Row whose maximum rates determine the message rate of the measurement among idle sessions."""
@@ -170,7 +159,7 @@ def side(plan: Plan, pid: int) -> MeasuredServer:
 def print_pair(row: Row, pair: Pair) -> None:
     ours, theirs = pair
     print_progress(
-        f"{row.work.name}, {row.rival}: {ours.cost:.2f} and {theirs.cost:.2f} µs, {pair.ratio:.3f}"
+        f"{row.work.preset}, {row.rival}: {ours.cost:.2f} and {theirs.cost:.2f} µs, {pair.ratio:.3f}"
         f" (load {ours.load:.0%} and {theirs.load:.0%} of its core; others {ours.foreign:.0%} and {theirs.foreign:.0%})"
     )
 
@@ -180,12 +169,12 @@ def verdicts(rows: list[Row], found: Outcomes, before: dict[str, float]) -> Iter
     for row in rows:
         outcome = found.get(row)
         if outcome is None:
-            yield [row.work.name, f"{row.rival}: skipped", *[""] * 9]
+            yield [row.work.preset, f"{row.rival}: skipped", *[""] * 9]
             continue
         ratio, (low, high) = row.figure(outcome.ratio), sorted(map(row.figure, outcome.spread))
         counted = f"{len(outcome.counted)} of {len(outcome.pairs)}{', **noisy**' if outcome.noisy else ''}"
         yield [
-            row.work.name,
+            row.work.preset,
             row.rival,
             f"{outcome.ours:.1f} µs",
             f"{outcome.theirs:.1f} µs",
@@ -256,11 +245,10 @@ def store_results(found: Outcomes) -> str:
         costs = [Bar(rival, outcome.theirs) for rival, outcome in outcomes.items()]
         costs.append(Bar(PALAVER, median(outcome.ours for outcome in outcomes.values())))
         costs.sort(key=lambda bar: bar.value)
-        title = f"{work.name}: server CPU per {work.unit}"
-        name = work.name.replace(", ", "-").replace(" ", "-")
-        plot = PLOTS / f"gateway-{name}.svg"
+        title = f"{work.preset}: server CPU per {work.unit}"
+        plot = PLOTS / f"gateway-{work.preset}.svg"
         plot.write_text(bar_chart(title, "µs", costs, PALAVER), "utf-8")
-        shown.append(f"![{work.name}]({plot.relative_to(BENCHMARKS.parent)})\n")
+        shown.append(f"![{work.preset}]({plot.relative_to(BENCHMARKS.parent)})\n")
     return "".join(shown)
 
 

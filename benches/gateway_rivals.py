@@ -11,7 +11,7 @@ from contextlib import ExitStack
 from pathlib import Path
 from typing import NamedTuple
 
-from gateway_wires import PEERJS, PROTOO, PROTOO_REQUEST, RAW, SOCKET_IO, ServerProtocol
+from gateway_wires import PEERJS, RAW, ServerProtocol
 from program import Skipped, compile_c, install
 from server import PEERS, Server
 
@@ -26,20 +26,13 @@ class Rival(NamedTuple):
     """Name of the required tool: gcc, go, node, or python, which is always available."""
 
 
-def _node(script: str) -> tuple[str | Path, ...]:
-    return ("node", SOURCES / script)
-
-
 RIVALS = {
     rival.name: rival
     for rival in (
         Rival("C epoll relay", RAW, (PEERS / "epoll_relay",), "gcc"),
         Rival("uvloop relay", RAW, (sys.executable, SOURCES / "uvloop_relay.py"), "python"),
         Rival("gorilla (Go)", RAW, (PEERS / "gorilla_relay",), "go"),
-        Rival("PeerJS server", PEERJS, _node("peerjs_relay.js"), "node"),
-        Rival("socket.io", SOCKET_IO, _node("socketio_relay.js"), "node"),
-        Rival("protoo, notify", PROTOO, _node("protoo_relay.js"), "node"),
-        Rival("protoo, request + notify", PROTOO_REQUEST, _node("protoo_relay.js"), "node"),
+        Rival("PeerJS server", PEERJS, ("node", SOURCES / "peerjs_relay.js"), "node"),
     )
 }
 

@@ -26,10 +26,7 @@ class ServerProtocol(NamedTuple):
     """Function that encodes a message, given the index of its receiver ("*" for all) and the JSON of its body without braces."""
     arrival: bytes
     opening: Callable[[str], tuple[JoinStep, ...]] = lambda id: ()
-    headers: str = ""
-    reply: bytes | None = None
     error: bytes = b""
-    keepalive: tuple[bytes, bytes] | None = None
 
 
 def _wrapped(before: str, after: str) -> Callable[[int | str, bytes], tuple[Part, ...]]:
@@ -44,34 +41,7 @@ def _query(id: str, room: str) -> str:
     return f"/?id={id}&room={room}"
 
 
-def _text_message(text: str) -> Message:
-    return Message((text.encode(),))
-
-
 RAW = ServerProtocol(_query, _wrapped('{"to":"TO",', "}"), b'"type":"x"')
-SOCKET_IO = ServerProtocol(
-    lambda id, room: f"/socket.io/?EIO=4&transport=websocket&id={id}&room={room}",
-    _wrapped('42["relay",{"to":"TO",', "}]"),
-    b'42["relay"',
-    opening=lambda id: (JoinStep(b'0{"sid"'), JoinStep(b'40{"sid"', _text_message("40"))),
-    error=b"44{",
-    keepalive=(b"2", b"3"),
-)
-PROTOO = ServerProtocol(
-    _query,
-    _wrapped('{"notification":true,"method":"relay","data":{"to":"TO",', "}}"),
-    b'"method":"relay"',
-    headers="Sec-WebSocket-Protocol: protoo\r\n",
-)
-PROTOO_REQUEST = PROTOO._replace(
-    relayed=lambda to, body: (
-        b'{"request":true,"id":',
-        ...,
-        *_wrapped(',"method":"relay","data":{"to":"TO",', "}}")(to, body),
-    ),
-    reply=b'"response":true',
-    error=b'"ok":false',
-)
 PEERJS = ServerProtocol(
     lambda id, room: f"/peerjs?key=peerjs&id={id}&token=t&version=1",
     _wrapped('{"type":"OFFER","dst":"TO","payload":{', "}}"),
@@ -102,7 +72,7 @@ def rival_plan(
     clients = tuple(
         Client(
             wire.target(str(index), str(0 if work == "fanout" else index // 2)),
-            wire.headers,
+            "",
             wire.opening(str(index)),
             # Other addresses than those of palaver's clients, because one address has too few ports for 30,000 clients.
             source=f"127.0.1.{index // PER_SOURCE + 1}",
@@ -123,13 +93,10 @@ def rival_plan(
             receivers=receivers,
             messages=(Message(wire.relayed(to, body)),),
             arrival=wire.arrival,
-            reply=wire.reply,
             burst=BURST if work == "trickle" else 1,
         )
         for sender, receivers, to in ends
     )
     stage = Stage(work, window=None if comes_and_goes or rate else 1, rate=rate, churn=comes_and_goes)
     authority = f"127.0.0.1:{port}"
-    return Plan(
-        "127.0.0.1", port, authority, clients, (stage,), flows, timing, error=wire.error, keepalive=wire.keepalive
-    )
+    return Plan("127.0.0.1", port, authority, clients, (stage,), flows, timing, error=wire.error)
