@@ -14,7 +14,7 @@ use palaver_gossip::engine::{AdmissionPolicy, Command, Engine, Identity, Member}
 use palaver_gossip::{AdmissionTicket, Error, NodeId, Status, Vitals, first_incarnation};
 
 use crate::clock;
-use crate::counts::DriverCounters;
+use crate::counters::DriverCounters;
 use crate::disk::{MembershipStorage, RestoredState};
 use crate::event_queue::{DriverEvent, EventQueue};
 use crate::reactor::{Reactor, WAKER};

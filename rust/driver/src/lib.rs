@@ -5,7 +5,7 @@
 #![forbid(unsafe_code)]
 
 mod clock;
-mod counts;
+mod counters;
 mod disk;
 mod driver;
 mod event_queue;
@@ -15,7 +15,7 @@ mod sockets;
 mod streams;
 mod watchdog;
 
-pub use counts::DriverCounters;
+pub use counters::DriverCounters;
 pub use driver::{Driver, JoinProgress, NodeStopped, Reachability};
 pub use event_queue::{DriverEvent, LinkSocket};
 pub use settings::{Settings, StartError};

@@ -13,7 +13,7 @@ use palaver_gossip::engine::{Command, Engine, Event, Input, LogRecord, Output};
 use palaver_gossip::{Error, Vitals};
 
 use crate::clock::{moment, monotonic, thread_cpu};
-use crate::counts::DriverCounters;
+use crate::counters::DriverCounters;
 use crate::disk::MembershipStorage;
 use crate::driver::{Job, JoinProgress, SharedState};
 use crate::event_queue::{DriverEvent, LinkSocket};

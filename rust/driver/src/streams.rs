@@ -13,7 +13,7 @@ use std::os::fd::OwnedFd;
 use mio::net::{TcpListener, TcpStream};
 use mio::{Interest, Registry, Token};
 
-use crate::counts::DriverCounters;
+use crate::counters::DriverCounters;
 
 /// Maximum size of a message in bytes: an anti-entropy reply with 256 KiB of records, and its headers.
 pub(crate) const MAX_MESSAGE: usize = 300 << 10;

@@ -4,9 +4,9 @@
 mod files;
 mod log;
 mod shared_log;
-mod store;
+mod state_directory;
 
 pub use files::{FileError, StorageError};
 pub use log::{Log, LogDamage, SyncPolicy};
 pub use shared_log::SharedLog;
-pub use store::StateDirectory;
+pub use state_directory::StateDirectory;

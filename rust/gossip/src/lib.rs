@@ -7,7 +7,7 @@
 //! | `membership`, `merge`, `digest` | the view of the cluster, and how two views are merged |
 //! | `broadcast_buffer`, `cache` | pending changes to gossip, and messages already seen |
 //! | `signature`, `keys`, `trusted_key`, `signed_body`, `envelope` | Ed25519 signatures, and the formats of signed data |
-//! | `hello`, `links`, `packet_key`, `link_runs`, `dropped_links`, `replay` | encrypted packets between two nodes |
+//! | `hello`, `links`, `packet_key`, `peer_restarts`, `replay` | encrypted packets between two nodes |
 //! | `link_pipe` | the connections between nodes that carry room traffic |
 //! | `wal`, `state` | the file formats |
 //! | `placement` | the owner of a key (rendezvous hashing) |
@@ -19,28 +19,26 @@
 mod broadcast_buffer;
 mod cache;
 mod digest;
-mod dropped_links;
 pub mod engine;
 mod envelope;
 mod hello;
 mod id;
 mod keys;
-mod rng;
-mod signed_vitals;
-
 mod link_pipe;
-mod link_runs;
 mod links;
 mod membership;
 mod merge;
 mod metadata;
 mod node_record;
 mod packet_key;
+mod peer_restarts;
 mod placement;
 pub mod record;
 mod replay;
+mod rng;
 mod signature;
 mod signed_body;
+mod signed_vitals;
 mod state;
 mod status;
 mod time;

@@ -8,15 +8,14 @@
 //! The X25519 keys are random for each epoch and stay in memory only: stealing a node's identity key does not reveal earlier traffic.
 //! docs/internals/pairwise-links.md describes the threat model.
 
-use std::collections::HashMap;
+use std::collections::{HashMap, VecDeque};
 
 use curve25519_dalek::montgomery::MontgomeryPoint;
 use zeroize::Zeroizing;
 
-use crate::dropped_links::{DroppedLink, DroppedLinks};
 use crate::envelope::{HEAD, PAIRWISE};
-use crate::link_runs::LinksAcrossPeerRestarts;
 use crate::packet_key::{PacketKey, TAG};
+use crate::peer_restarts::LinksAcrossPeerRestarts;
 use crate::replay::ReplayWindow;
 use crate::{ClusterTag, Error, GossipEnvelope, Hello, IdHashBuilder, KeyManager, NodeId, PacketHeader};
 
@@ -263,6 +262,53 @@ fn parts(packet: &[u8]) -> Result<PacketParts<'_>, Error> {
         .ok_or(Error::Decode("a pairwise packet must have 64 bytes and a payload of at most 1 MiB"))
 }
 
+/// Epoch, replay window and forgery count of an encrypted link at the time when it was dropped.
+#[derive(Debug, Clone)]
+struct DroppedLink {
+    epoch: u64,
+    received: Option<ReplayWindow>,
+    forged: u64,
+}
+
+/// Bounded store of the replay protection state of recently dropped links, so that replays of old packets are still rejected after a new
+/// handshake with the peer.
+#[derive(Debug, Clone)]
+struct DroppedLinks {
+    limit: usize,
+    count: u64,
+    peers: HashMap<NodeId, (u64, DroppedLink), IdHashBuilder>,
+    oldest_first: VecDeque<(u64, NodeId)>,
+}
+
+impl DroppedLinks {
+    fn new(limit: usize, hasher: IdHashBuilder) -> Self {
+        Self { limit, count: 0, peers: HashMap::with_hasher(hasher), oldest_first: VecDeque::new() }
+    }
+
+    /// Store the state of a dropped link, and evict the oldest one if the store is full.
+    fn remember(&mut self, peer: NodeId, link: DroppedLink) {
+        self.count += 1;
+        self.peers.insert(peer, (self.count, link));
+        self.oldest_first.push_back((self.count, peer));
+        // A peer whose link was dropped again has a later entry in `oldest_first`, and stays until that entry is evicted.
+        if self.oldest_first.len() > self.limit
+            && let Some((count, peer)) = self.oldest_first.pop_front()
+            && self.peers.get(&peer).is_some_and(|(latest, _)| *latest == count)
+        {
+            self.peers.remove(&peer);
+        }
+    }
+
+    fn get(&self, peer: &NodeId) -> Option<&DroppedLink> {
+        self.peers.get(peer).map(|(_, link)| link)
+    }
+
+    /// Remove and return the replay protection state of a peer's dropped link, so that a new link to that peer can continue from it.
+    fn recall(&mut self, peer: &NodeId) -> Option<DroppedLink> {
+        self.peers.remove(peer).map(|(_, link)| link)
+    }
+}
+
 #[cfg(test)]
 pub(crate) mod tests {
     use std::collections::HashSet;
@@ -459,5 +505,16 @@ pub(crate) mod tests {
             let hello = Hello::sign(&keys(3), ClusterTag::of("test"), 1, &weak);
             assert_eq!(links(1, 1, 2).establish(&hello), Err(Error::PublicKey));
         }
+    }
+
+    #[test]
+    fn only_the_latest_partings_are_remembered_whoever_comes_and_goes() {
+        let mut dropped = DroppedLinks::new(3, IdHashBuilder::new(1));
+        for n in [0, 1, 0, 2, 3, 0, 4, 5, 0] {
+            let _ = dropped.recall(&id(n));
+            dropped.remember(id(n), DroppedLink { epoch: u64::from(n), received: None, forged: 0 });
+            assert!(dropped.peers.len() <= 3 && dropped.oldest_first.len() <= 3);
+        }
+        assert_eq!((0..6).filter(|&n| dropped.get(&id(n)).is_some()).collect::<Vec<_>>(), [0, 4, 5]);
     }
 }

@@ -4,12 +4,9 @@ use std::collections::HashSet;
 
 use super::contact::VerifiedNodeRecord;
 use crate::signature::verify_with_key;
-use crate::signed_body::{MIN_BYTES, SignedBody};
-use crate::{AdmissionTicket, ClusterTag, Error, KeyManager, NodeId, record};
+use crate::{AdmissionTicket, ClusterTag, Error, KeyManager};
 
 const TICKET_CONTEXT: &[u8] = b"palaver admission v1\0";
-const BAN_CONTEXT: &[u8] = b"palaver ban v1\0";
-const BAN_CONTENT: usize = 24;
 
 /// Policy for which node keys may join the cluster, and which keys may sign bans.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -100,54 +97,6 @@ pub fn sign_ticket(
 
 fn ticket_data(cluster: ClusterTag, public_key: &[u8; 32], not_after: u64) -> Vec<u8> {
     [TICKET_CONTEXT, cluster.as_bytes(), public_key, &not_after.to_le_bytes()].concat()
-}
-
-/// Ban of a node, signed by an administrator. It never expires.
-///
-/// | bytes | field |
-/// |---|---|
-/// | 0–31 | public key of the administrator |
-/// | 32–47 | id of the banned node |
-/// | 48–55 | cluster tag |
-/// | 56–119 | Ed25519 signature over a context string and all before |
-#[derive(Debug, Clone, PartialEq, Eq)]
-pub struct Ban {
-    pub(super) body: SignedBody,
-}
-
-impl Ban {
-    /// Sign a ban.
-    pub fn sign(administrator: &KeyManager, cluster: ClusterTag, subject: &NodeId) -> Self {
-        let content = [&subject.as_bytes()[..], cluster.as_bytes()].concat();
-        Self { body: SignedBody::sign(BAN_CONTEXT, administrator, &content) }
-    }
-
-    /// Parse an encoded ban and check that it is for `cluster`, without verifying the signature.
-    pub fn decode(bytes: &[u8], cluster: ClusterTag) -> Result<Self, Error> {
-        if bytes.len() != MIN_BYTES + BAN_CONTENT {
-            return Err(Error::Decode("a ban must have 120 bytes"));
-        }
-        let body = SignedBody::unchecked(BAN_CONTEXT, bytes);
-        if body.content()[16..] != *cluster.as_bytes() {
-            return Err(Error::Decode("the ban is for another cluster"));
-        }
-        Ok(Self { body })
-    }
-
-    /// Return the id of the banned node.
-    pub fn subject(&self) -> NodeId {
-        NodeId::from_bytes(*self.body.content().first_chunk().expect("24 is more than 16"))
-    }
-
-    /// Return the encoded ban, without a record header.
-    pub fn as_bytes(&self) -> &[u8] {
-        self.body.as_bytes()
-    }
-
-    /// Append the ban to `out` as a gossip record.
-    pub fn write(&self, out: &mut Vec<u8>) {
-        record::write(out, record::KIND_BAN, self.body.as_bytes());
-    }
 }
 
 #[cfg(test)]

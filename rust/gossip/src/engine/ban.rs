@@ -7,8 +7,60 @@
 use super::contact::VerifiedNodeRecord;
 use super::gossip::NO_LIMIT;
 use super::packets::BAN;
-use super::{Ban, Engine, Event};
-use crate::{Error, MAX_INCARNATION, Priority, Status, VersionedStatus, record};
+use super::{Engine, Event};
+use crate::signed_body::{MIN_BYTES, SignedBody};
+use crate::{ClusterTag, Error, KeyManager, MAX_INCARNATION, NodeId, Priority, Status, VersionedStatus, record};
+
+const CONTEXT: &[u8] = b"palaver ban v1\0";
+const CONTENT: usize = 24;
+
+/// Ban of a node, signed by an administrator. It never expires.
+///
+/// | bytes | field |
+/// |---|---|
+/// | 0–31 | public key of the administrator |
+/// | 32–47 | id of the banned node |
+/// | 48–55 | cluster tag |
+/// | 56–119 | Ed25519 signature over a context string and all before |
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct Ban {
+    body: SignedBody,
+}
+
+impl Ban {
+    /// Sign a ban.
+    pub fn sign(administrator: &KeyManager, cluster: ClusterTag, subject: &NodeId) -> Self {
+        let content = [&subject.as_bytes()[..], cluster.as_bytes()].concat();
+        Self { body: SignedBody::sign(CONTEXT, administrator, &content) }
+    }
+
+    /// Parse an encoded ban and check that it is for `cluster`, without verifying the signature.
+    pub fn decode(bytes: &[u8], cluster: ClusterTag) -> Result<Self, Error> {
+        if bytes.len() != MIN_BYTES + CONTENT {
+            return Err(Error::Decode("a ban must have 120 bytes"));
+        }
+        let body = SignedBody::unchecked(CONTEXT, bytes);
+        if body.content()[16..] != *cluster.as_bytes() {
+            return Err(Error::Decode("the ban is for another cluster"));
+        }
+        Ok(Self { body })
+    }
+
+    /// Return the id of the banned node.
+    pub fn subject(&self) -> NodeId {
+        NodeId::from_bytes(*self.body.content().first_chunk().expect("24 is more than 16"))
+    }
+
+    /// Return the encoded ban, without a record header.
+    pub fn as_bytes(&self) -> &[u8] {
+        self.body.as_bytes()
+    }
+
+    /// Append the ban to `out` as a gossip record.
+    pub fn write(&self, out: &mut Vec<u8>) {
+        record::write(out, record::KIND_BAN, self.body.as_bytes());
+    }
+}
 
 impl Engine {
     /// Verify and apply an administrator's ban.

@@ -1,7 +1,7 @@
 //! Flap damping: a recovered member is shown as alive after a short hold time, and one that fails repeatedly only after it has been stable
 //! for a while. The idea is BGP's route flap damping (RFC 2439), whose penalty also decays more slowly while a route is down (§ 4.2).
 
-use std::collections::{HashMap, HashSet};
+use std::collections::HashMap;
 
 use super::Engine;
 use super::timers::Timer;
@@ -11,7 +11,6 @@ use crate::{IdHashBuilder, NodeId, Status, Time};
 #[derive(Debug, Clone)]
 pub(super) struct FlapDamping {
     by_member: HashMap<NodeId, FlapState, IdHashBuilder>,
-    reported: HashSet<NodeId, IdHashBuilder>,
 }
 
 #[derive(Debug, Clone, Copy)]
@@ -27,7 +26,6 @@ struct FlapState {
 
 /// Time in seconds of stability that removes one failure from the penalty.
 const PENALTY_DECAY: f64 = 60.0;
-const MAX_REPORTED: usize = 1 << 10;
 
 impl FlapState {
     fn penalty(&self, now: Time) -> f64 {
@@ -38,7 +36,7 @@ impl FlapState {
 
 impl FlapDamping {
     pub(super) fn new(hasher: IdHashBuilder) -> Self {
-        Self { by_member: HashMap::with_hasher(hasher), reported: HashSet::with_hasher(hasher) }
+        Self { by_member: HashMap::with_hasher(hasher) }
     }
 
     /// Return the status that the application sees: a flapping member is shown as unreachable although it is alive.
@@ -49,11 +47,6 @@ impl FlapDamping {
     /// Return whether a member is shown as unreachable although it answers.
     pub(super) fn is_hidden(&self, id: &NodeId) -> bool {
         self.by_member.get(id).is_some_and(|flap| flap.is_hidden)
-    }
-
-    /// Return whether to report that this member has signed conflicting records. True once per member, for a limited number of members.
-    pub(super) fn may_report(&mut self, id: &NodeId) -> bool {
-        self.reported.len() < MAX_REPORTED && self.reported.insert(*id)
     }
 
     pub(super) fn forget(&mut self, id: &NodeId) {

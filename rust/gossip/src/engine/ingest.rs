@@ -23,6 +23,9 @@ use crate::{ChangeKey, Error, MemberEntry, NodeId, NodeRecord, Priority, SignedV
 /// for one in 200 changes, and anti-entropy does not repair lost broadcasts.
 const MIN_ASSUMED_MEMBERS: usize = 1_000;
 
+/// Maximum number of members that are reported for signing conflicting records.
+const MAX_EQUIVOCATORS: usize = 1 << 10;
+
 impl Engine {
     /// Validate and merge received records. Stop with an error at the first malformed record, for which the sender is at fault.
     pub(super) fn ingest(&mut self, records: &[u8]) -> Result<(), Error> {
@@ -78,7 +81,7 @@ impl Engine {
         }
         if let Some(before) = self.contacts.get(&id) {
             let (stored, new) = (before.stored.order, contact.stored.order);
-            if new.equivocates(&stored) && self.flaps.may_report(&id) {
+            if new.equivocates(&stored) && self.equivocators.len() < MAX_EQUIVOCATORS && self.equivocators.insert(id) {
                 let pair = (NodeRecord::decode(before.bytes())?, NodeRecord::decode(contact.bytes())?);
                 self.output.events.push(Event::Equivocation(Box::new(pair)));
             }
@@ -251,7 +254,7 @@ impl Engine {
     pub(super) fn status_changed(&mut self, id: &NodeId, before: Option<VersionedStatus>) {
         let Some(after) = self.precedence_of(id) else { return };
         if before.is_none_or(|before| before.incarnation() < after.incarnation()) {
-            self.suspicions.by_subject.remove(id);
+            self.suspicions.remove(id);
             self.certificates.remove(id);
             for kind in [record::KIND_CERTIFICATE, record::KIND_STATUS] {
                 self.buffer.withdraw(&ChangeKey { kind, subject: *id });
@@ -263,7 +266,7 @@ impl Engine {
             self.order.add(*id);
         } else {
             self.order.remove(id);
-            self.suspicions.by_subject.remove(id);
+            self.suspicions.remove(id);
         }
         let least = if self.is_other_protocol() { 1 } else { MIN_ASSUMED_MEMBERS };
         self.buffer.set_members(self.size().max(least));

@@ -6,7 +6,7 @@ use super::config::{EngineConfig, PacketEncryption};
 use super::contact::VerifiedNodeRecord;
 use super::identity::Identity;
 use crate::envelope::{HEAD, PAIRWISE};
-use crate::link_runs::LinksAcrossPeerRestarts;
+use crate::peer_restarts::LinksAcrossPeerRestarts;
 use crate::replay::ReplayWindow;
 use crate::{
     ClusterTag, DecryptedPacket, Error, IdHashBuilder, KeyExchangeParams, NodeId, PacketHeader, PairwiseLinks,

@@ -1,7 +1,6 @@
 //! State of the gossip engine, its construction, and the dispatch of inputs to its parts.
 
-use std::collections::HashMap;
-use std::net::SocketAddr;
+use std::collections::{HashMap, HashSet};
 use std::sync::Arc;
 
 use super::application::BroadcastTracker;
@@ -9,18 +8,18 @@ use super::budget::SignatureBudget;
 use super::checks::SignatureChecker;
 use super::config::{DetectionProtocol, EngineConfig};
 use super::contact::VerifiedNodeRecord;
+use super::expiry::{SWEEP_INTERVAL, Tombstone, min_renewal_age};
 use super::flap::FlapDamping;
 use super::gossip::GossipSchedule;
-use super::heal::{SeedState, min_renewal_age};
-use super::health::LocalHealth;
 use super::identity::Identity;
+use super::join::SeedState;
 use super::leave::LeaveProgress;
 use super::links::RealOrSimulatedLinks;
 use super::partition::PartitionDetector;
-use super::probe::ProbeTracker;
+use super::probe::{LocalHealth, ProbeTracker};
 use super::probe_order::ProbeOrder;
 use super::round_trip::RttEstimator;
-use super::suspicions::Suspicions;
+use super::suspicion::Suspicions;
 use super::sync::AntiEntropyState;
 use super::timers::{EngineClock, Timer, Timers};
 use super::{Ban, ClockReading, Command, Counters, Event, FailureCertificate, Input, LogRecord, Output};
@@ -51,6 +50,10 @@ pub struct Engine {
     pub(super) vitals: HashMap<NodeId, Vitals, IdHashBuilder>,
     /// Time at which each node was last sent a rate-limited reply, such as the answer to a handshake.
     pub(super) last_replies: HashMap<NodeId, Time, IdHashBuilder>,
+    /// Time at which a refused node or an identity conflict was last reported.
+    pub(super) last_refusal_report: Option<Time>,
+    /// Members that have been reported for signing conflicting records. Each is reported once.
+    pub(super) equivocators: HashSet<NodeId, IdHashBuilder>,
     pub(super) own: LocalNodeState,
     pub(super) order: ProbeOrder,
     pub(super) probes: ProbeTracker,
@@ -95,25 +98,6 @@ pub(super) struct LocalNodeState {
     ceiling: Option<u64>,
 }
 
-/// Data kept about a forgotten member, so that old records cannot bring it back.
-#[derive(Debug, Clone, Copy)]
-pub(super) struct Tombstone {
-    pub(super) precedence: VersionedStatus,
-    /// Unix time at which the member was removed, in milliseconds.
-    pub(super) removed_at: u64,
-    pub(super) since: Time,
-}
-
-impl Tombstone {
-    /// Return whether the tombstone invalidates a record: one of the same or an earlier incarnation, signed before the member's removal.
-    pub(super) fn covers(&self, contact: &VerifiedNodeRecord) -> bool {
-        self.precedence >= contact.precedence && contact.issued_at <= self.removed_at
-    }
-}
-
-/// Interval for removing old tombstones, suspicions and the like, in seconds.
-const SWEEP_INTERVAL: f64 = 10.0;
-
 impl Engine {
     /// Create a node that knows only itself. [`Command::Restore`] and [`Command::Join`] come next.
     pub fn new(config: EngineConfig, identity: Identity, seed: u64, moment: ClockReading) -> Result<Self, Error> {
@@ -135,6 +119,8 @@ impl Engine {
             tombstones: HashMap::with_hasher(hasher),
             vitals: HashMap::with_hasher(hasher),
             last_replies: HashMap::with_hasher(hasher),
+            last_refusal_report: None,
+            equivocators: HashSet::with_hasher(hasher),
             own: LocalNodeState {
                 contact,
                 vitals: Vitals::default(),
@@ -250,10 +236,7 @@ impl Engine {
             Timer::Heal => self.heal(),
             Timer::Renewal => self.renew_record(),
             Timer::ViewReport => self.report_view(),
-            Timer::Sweep => {
-                self.sweep();
-                self.schedule(SWEEP_INTERVAL, Timer::Sweep);
-            }
+            Timer::Sweep => self.sweep(),
             Timer::Join => self.contact_seeds(),
             Timer::Leave => self.repeat_leave(),
             Timer::FlapHoldEnd(subject, returns) => self.end_flap_hold(subject, returns),
@@ -332,10 +315,6 @@ impl Engine {
             self.own.ceiling = Some(ceiling);
             self.output.log.push(LogRecord::Ceiling(ceiling));
         }
-    }
-
-    pub(super) fn address(&self, id: &NodeId) -> Option<SocketAddr> {
-        self.contacts.get(id)?.address
     }
 
     /// Return all counters.

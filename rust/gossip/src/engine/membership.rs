@@ -1,8 +1,13 @@
-//! Queries for the members of the cluster, as the application sees them.
+//! Queries for the members of the cluster, and reports of their changes to the application.
+//!
+//! Changes are batched, so that the failure of a rack is one event for the application and not forty.
 
 use std::net::SocketAddr;
+use std::sync::Arc;
 
-use super::Engine;
+use super::contact::VerifiedNodeRecord;
+use super::timers::Timer;
+use super::{Engine, Event, MemberChange};
 use crate::{NodeId, NodeMetadata, NodeRecord, Status, Time, VersionedStatus, Vitals};
 
 /// One member as the application sees it.
@@ -53,6 +58,11 @@ impl Engine {
         self.order.members().len() + 1
     }
 
+    /// Return the status of a member for the application. A member that has returned is shown as unreachable until it is stable.
+    pub fn status(&self, id: &NodeId) -> Option<Status> {
+        Some(self.flaps.visible(id, self.precedence_of(id)?.status()))
+    }
+
     /// Iterate over ids and statuses of all known members, in no particular order.
     pub fn statuses(&self) -> impl Iterator<Item = (NodeId, Status)> + '_ {
         self.table.iter().map(|entry| (entry.id, self.flaps.visible(&entry.id, entry.precedence.status())))
@@ -84,6 +94,24 @@ impl Engine {
         self.precedence_of(id).is_some_and(|stored| stored.status() == status)
     }
 
+    /// Return the latest record of a member, or of this node.
+    pub(super) fn contact_of(&self, id: &NodeId) -> Option<&Arc<VerifiedNodeRecord>> {
+        if *id == self.id { Some(&self.own.contact) } else { self.contacts.get(id) }
+    }
+
+    pub(super) fn address(&self, id: &NodeId) -> Option<SocketAddr> {
+        self.contacts.get(id)?.address
+    }
+
+    pub(super) fn zone_hash(&self, id: &NodeId) -> u64 {
+        self.contact_of(id).map_or(0, |contact| contact.zone)
+    }
+
+    /// Return whether a member is alive and not suspected by this node.
+    pub(super) fn is_reachable(&self, id: &NodeId) -> bool {
+        self.has_status(id, Status::Alive) && !self.suspicions.is_own(id)
+    }
+
     /// Return one member.
     pub fn member(&self, id: &NodeId) -> Option<Member> {
         let entry = self.table.get(id)?;
@@ -110,5 +138,35 @@ impl Engine {
         let mut ids: Vec<NodeId> = self.table.iter().map(|entry| entry.id).collect();
         ids.sort_unstable();
         ids.iter().filter_map(|id| self.member(id)).collect()
+    }
+
+    /// Add a member to the next batch of membership changes for the application. `before` is its previous status.
+    pub(super) fn record_view_change(&mut self, id: &NodeId, before: Option<Status>) {
+        if self.status_before.is_empty() {
+            self.schedule(self.config.view_window, Timer::ViewReport);
+        }
+        let before = before.map(|status| self.flaps.visible(id, status));
+        self.status_before.entry(*id).or_insert(before);
+    }
+
+    /// Report the batch of membership changes to the application.
+    pub(super) fn report_view(&mut self) {
+        let mut moved: Vec<_> = self.status_before.drain().collect();
+        moved.sort_unstable_by_key(|(id, _)| *id);
+        let changes: Vec<MemberChange> = moved
+            .into_iter()
+            .map(|(node, before)| MemberChange {
+                node,
+                before,
+                after: self.status(&node),
+                incarnation: self.incarnation_of(&node).unwrap_or(0),
+            })
+            .filter(|change| {
+                change.before != change.after || change.after.is_some() && !self.flaps.is_hidden(&change.node)
+            })
+            .collect();
+        if !changes.is_empty() {
+            self.output.events.push(Event::View(changes));
+        }
     }
 }

@@ -22,7 +22,6 @@ use std::sync::Arc;
 
 use super::budget::SignatureBudgetKey;
 use super::contact::VerifiedNodeRecord;
-use super::heal::REFUSAL_REPORT_INTERVAL;
 use super::links::{OVERHEAD, RealOrSimulatedLinks};
 use super::wire::Message;
 use super::{Engine, Event, OutgoingMessage};
@@ -40,6 +39,9 @@ const GREETING_BYTES: usize = 768;
 
 /// Minimum interval between rate-limited replies to one node, such as handshake answers and ban notices, in seconds.
 pub(super) const ANSWER_INTERVAL: f64 = 1.0;
+
+/// Minimum interval between reports of refused nodes, in seconds.
+const REFUSAL_REPORT_INTERVAL: f64 = 60.0;
 
 /// Time after the start during which packets are prefixed with this node's record, because members may not have it yet, in seconds.
 const RECORD_PROPAGATION: f64 = 10.0;
@@ -100,7 +102,7 @@ impl Engine {
         if contact.id == self.id {
             let own = &self.own.contact;
             let is_other_process = contact.exchange != own.exchange && contact.epoch >= own.epoch;
-            if is_other_process && self.clock.allows(&mut self.seeds.refusal_reported, REFUSAL_REPORT_INTERVAL) {
+            if is_other_process && self.clock.allows(&mut self.last_refusal_report, REFUSAL_REPORT_INTERVAL) {
                 self.output.events.push(Event::IdentityConflict);
             }
             return Err(Error::StaleHello);
@@ -178,7 +180,7 @@ impl Engine {
             return Ok(());
         };
         // Records from the log may be of any age.
-        if !self.restoring && self.clock.allows(&mut self.seeds.refusal_reported, REFUSAL_REPORT_INTERVAL) {
+        if !self.restoring && self.clock.allows(&mut self.last_refusal_report, REFUSAL_REPORT_INTERVAL) {
             self.output.events.push(Event::Refused { node: contact.id, why });
         }
         Err(error)

@@ -4,12 +4,19 @@
 //!    observers, the members that rendezvous hashing selects to verify the suspicion. Nothing is gossiped yet.
 //! 2. The observers probe at once, also indirectly and over TCP. Each observer whose probe fails, too, signs and shares an accusation.
 //! 3. A node with a quorum of accusations combines them into a certificate and gossips it: the subject is unreachable.
+//!
+//! A packet from a member does not show that the member receives packets, because links can fail in one direction. So a packet from a
+//! suspected member only triggers a ping, and the ack clears the suspicion. One ack also triggers pings to the other suspected members,
+//! because this node itself may have been disconnected. A member that a quorum has declared unreachable may not know, so it is sent the
+//! failure certificate to refute.
 
-use super::recheck::MAX_EXTRA_PINGS;
-use super::timers::Timer;
+use std::collections::HashMap;
+
+use super::probe::NO_PROBE;
+use super::timers::{EngineClock, Timer};
 use super::wire::Message;
 use super::{Accusation, Engine, Event, FailureCertificate};
-use crate::{Error, NodeId, Status, VersionedStatus, record, rendezvous};
+use crate::{Error, IdHashBuilder, NodeId, Status, Time, VersionedStatus, record, rendezvous};
 
 /// Minimum interval for sending the same accusations to the observers again, in seconds.
 const NOTIFY_INTERVAL: f64 = 2.0;
@@ -23,15 +30,127 @@ const ZONE_WAIT: f64 = 1.0;
 /// Maximum size of the accusations in one message in bytes, so that it fits into a packet.
 const MAX_ACCUSATION_BYTES: usize = 8 * (3 + Accusation::LENGTH);
 
+/// Minimum interval between two pings to a suspected member, in seconds.
+const EXTRA_PING_INTERVAL: f64 = 1.0;
+
+/// Number of other suspected members that are pinged at once when one suspected member has answered.
+const MAX_EXTRA_PINGS: usize = 8;
+
+/// Accusations by accused member.
+#[derive(Debug, Clone)]
+pub(super) struct Suspicions {
+    by_subject: HashMap<NodeId, Suspicion, IdHashBuilder>,
+}
+
+#[derive(Debug, Clone, Default)]
+struct Suspicion {
+    incarnation: u64,
+    accusations: Vec<Accusation>,
+    /// Whether this node's own probe of the member has failed.
+    own: bool,
+    /// Time of the latest ping to the member outside of the probe schedule.
+    pinged_at: Option<Time>,
+    started_at: Time,
+    /// Time at which the accusations were last sent to the member's observers.
+    notified_at: Option<Time>,
+    /// Whether a quorum from a single zone accuses the member, and the node is waiting for confirmation from another zone.
+    awaits_second_zone: bool,
+}
+
+/// Maximum number of accused members that are tracked, which bounds the memory that other members can make this node use.
+const MAX_SUBJECTS: usize = 1 << 14;
+/// Maximum number of accusations that are kept against one member.
+const MAX_ACCUSERS: usize = 16;
+
+/// Time in seconds after which accusations without a quorum are dropped, and this node's own suspicions verified again.
+const SUSPICION_AGE: f64 = 30.0;
+
+impl Suspicions {
+    pub(super) fn new(hasher: IdHashBuilder) -> Self {
+        Self { by_subject: HashMap::with_hasher(hasher) }
+    }
+
+    /// Return whether this node's own probe of `subject` has failed.
+    pub(super) fn is_own(&self, subject: &NodeId) -> bool {
+        self.by_subject.get(subject).is_some_and(|suspicion| suspicion.own)
+    }
+
+    /// Iterate over the members that this node itself suspects.
+    pub(super) fn own(&self) -> impl Iterator<Item = &NodeId> {
+        self.by_subject.iter().filter(|(_, suspicion)| suspicion.own).map(|(subject, _)| subject)
+    }
+
+    /// Return up to `count` members suspected by this node, starting with those whose latest ping is the oldest.
+    fn longest_unpinged(&self, count: usize) -> Vec<NodeId> {
+        let mut suspects: Vec<NodeId> = self.own().copied().collect();
+        suspects.sort_unstable_by_key(|subject| (self.by_subject[subject].pinged_at, *subject));
+        suspects.truncate(count);
+        suspects
+    }
+
+    /// Return whether this node suspects `subject` and has not pinged it again for `interval` seconds. If so, record a ping now.
+    fn may_ping(&mut self, subject: &NodeId, clock: &EngineClock, interval: f64) -> bool {
+        let suspicion = self.by_subject.get_mut(subject).filter(|suspicion| suspicion.own);
+        suspicion.is_some_and(|suspicion| clock.allows(&mut suspicion.pinged_at, interval))
+    }
+
+    pub(super) fn remove(&mut self, subject: &NodeId) {
+        self.by_subject.remove(subject);
+    }
+
+    pub(super) fn accusers(&self, subject: &NodeId) -> usize {
+        self.by_subject.get(subject).map_or(0, |suspicion| suspicion.accusations.len())
+    }
+
+    /// Append the accusations against `subject` to `out` as gossip records.
+    pub(super) fn write(&self, subject: &NodeId, out: &mut Vec<u8>) {
+        let accusations = self.by_subject.get(subject).into_iter().flat_map(|suspicion| &suspicion.accusations);
+        accusations.for_each(|accusation| accusation.write(out));
+    }
+
+    /// Add an accusation with a valid signature. Return whether it is new.
+    pub(super) fn add(&mut self, accusation: Accusation, now: Time) -> bool {
+        let subject = accusation.subject();
+        if self.by_subject.len() >= MAX_SUBJECTS && !self.by_subject.contains_key(&subject) {
+            return false;
+        }
+        let suspicion = self.by_subject.entry(subject).or_insert_with(|| Suspicion {
+            incarnation: accusation.incarnation(),
+            started_at: now,
+            ..Suspicion::default()
+        });
+        let accuser = accusation.accuser();
+        let known = suspicion.accusations.iter().any(|stored| stored.accuser() == accuser);
+        if known || suspicion.incarnation != accusation.incarnation() || suspicion.accusations.len() >= MAX_ACCUSERS {
+            return false;
+        }
+        suspicion.accusations.push(accusation);
+        true
+    }
+
+    /// Drop other members' accusations after [`SUSPICION_AGE`]. Return the members that this node has suspected for that long, by id.
+    fn sweep(&mut self, own: &NodeId, now: Time) -> Vec<NodeId> {
+        let mut again = Vec::new();
+        self.by_subject.retain(|subject, suspicion| {
+            if now.since(suspicion.started_at) < SUSPICION_AGE {
+                return true;
+            }
+            if suspicion.own {
+                suspicion.accusations.retain(|accusation| accusation.accuser() == *own);
+                suspicion.started_at = now;
+                again.push(*subject);
+            }
+            suspicion.own
+        });
+        again.sort_unstable();
+        again
+    }
+}
+
 impl Engine {
     /// Return the number of accusers needed for a failure certificate: the configured quorum, but at most half of a small cluster.
     pub(super) fn quorum(&self) -> usize {
         self.config.quorum.min(self.size().div_ceil(2)).max(1)
-    }
-
-    /// Return whether a member is alive and not suspected by this node.
-    pub(super) fn is_reachable(&self, id: &NodeId) -> bool {
-        self.has_status(id, Status::Alive) && !self.suspicions.is_own(id)
     }
 
     /// Suspect a member after its direct and indirect probes have failed: sign an accusation, and send it to the member's observers.
@@ -59,9 +178,37 @@ impl Engine {
     /// End this node's suspicion against a member that has answered.
     pub(super) fn clear_suspicion(&mut self, subject: &NodeId) {
         if !self.is_other_protocol() && self.suspicions.is_own(subject) {
-            self.suspicions.by_subject.remove(subject);
+            self.suspicions.remove(subject);
             self.output.events.push(Event::Suspected { node: *subject, suspect: false });
             self.ping_suspects(&self.suspicions.longest_unpinged(MAX_EXTRA_PINGS));
+        }
+    }
+
+    /// Ping a suspected member again after a packet from `sender`. If `sender` counts as unreachable or dead, also send it the failure
+    /// reports about itself, unless `uninformed` is false: for a ping or ack, whose exchange already carries those reports.
+    pub(super) fn recheck_sender(&mut self, sender: &NodeId, uninformed: bool) {
+        if self.is_other_protocol() {
+            return;
+        }
+        let status = self.precedence_of(sender).map(VersionedStatus::status);
+        if uninformed && matches!(status, Some(Status::Unreachable | Status::Dead)) && self.may_answer(sender) {
+            let mut records = Vec::new();
+            self.write_evidence(sender, &mut records);
+            self.send(sender, &Message::Gossip { records: &records });
+        }
+        if self.suspicions.is_own(sender) {
+            self.ping_suspects(&[*sender]);
+        } else if self.last_extra_ping.is_none_or(|last| self.clock.now.since(last) >= EXTRA_PING_INTERVAL) {
+            self.ping_suspects(&self.suspicions.longest_unpinged(1));
+        }
+    }
+
+    fn ping_suspects(&mut self, suspects: &[NodeId]) {
+        for subject in suspects {
+            if self.suspicions.may_ping(subject, &self.clock, EXTRA_PING_INTERVAL) {
+                self.last_extra_ping = Some(self.clock.now);
+                self.ping(subject, NO_PROBE, false, false);
+            }
         }
     }
 

@@ -6,9 +6,7 @@
 //! when many members have been unreachable.
 
 use std::collections::HashMap;
-use std::sync::Arc;
 
-use super::contact::VerifiedNodeRecord;
 use super::timers::Timer;
 use super::wire::Message;
 use super::{Engine, Event, FailureCertificate};
@@ -171,11 +169,6 @@ impl Engine {
             self.send_stream(peer, &Message::SyncPush { records: &records });
         }
         rows.len()
-    }
-
-    /// Return the latest record of a member, or of this node.
-    pub(super) fn contact_of(&self, id: &NodeId) -> Option<&Arc<VerifiedNodeRecord>> {
-        if *id == self.id { Some(&self.own.contact) } else { self.contacts.get(id) }
     }
 
     /// Return the members in the hash buckets whose bits are set in `buckets`, in ascending order of id.

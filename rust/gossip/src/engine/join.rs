@@ -1,13 +1,12 @@
-//! Joining the cluster, at the start and after a partition, and the removal of members that have left or died.
+//! Joining the cluster, at the start and after a partition.
 
 use std::collections::HashMap;
 use std::net::SocketAddr;
 
-use super::machine::Tombstone;
 use super::probe::NO_PROBE;
 use super::timers::Timer;
-use super::{Engine, Event};
-use crate::{Error, NodeId, Status, Time, record};
+use super::{Engine, EngineConfig, Event};
+use crate::{Error, NodeId, Status, record};
 
 /// Seed addresses, and the progress of joining the cluster through them.
 #[derive(Debug, Clone, Default)]
@@ -20,7 +19,6 @@ pub(super) struct SeedState {
     /// Number of join attempts since the latest packet from a member.
     pub(super) attempts: u32,
     pub(super) joining: bool,
-    pub(super) refusal_reported: Option<Time>,
 }
 
 /// Number of unanswered join attempts after which [`Event::Alone`] is reported.
@@ -29,21 +27,10 @@ const ALONE_AFTER: u32 = 3;
 /// Maximum delay between join attempts, in seconds. The delay starts at one second.
 const MAX_BACKOFF: f64 = 10.0;
 
-/// Minimum interval between reports of refused nodes, in seconds.
-pub(super) const REFUSAL_REPORT_INTERVAL: f64 = 60.0;
-
-/// Minimum age at which the own record is re-signed, in seconds. A cluster that starts or recovers has more urgent records to send.
-const MIN_RENEWAL_AGE: f64 = 60.0;
-
-/// Return the age in seconds below which this node skips the renewal of its signed record: at most half of `resign_interval`.
-pub(super) fn min_renewal_age(resign_interval: f64) -> f64 {
-    MIN_RENEWAL_AGE.min(resign_interval / 2.0)
-}
-
 impl Engine {
     pub(super) fn join(&mut self, mut seeds: Vec<SocketAddr>) {
         seeds.retain(|address| *address != self.identity.address);
-        seeds.truncate(super::EngineConfig::MAX_SEEDS);
+        seeds.truncate(EngineConfig::MAX_SEEDS);
         self.seeds.given = seeds;
         self.seeds.occupants.clear();
         self.seeds.attempts = 0;
@@ -90,7 +77,7 @@ impl Engine {
             }
         }
         self.restoring = false;
-        let keep = self.fanout.select(addresses.len(), super::EngineConfig::MAX_SEEDS);
+        let keep = self.fanout.select(addresses.len(), EngineConfig::MAX_SEEDS);
         self.seeds.occupants.clear();
         self.seeds.remembered = keep.into_iter().map(|index| addresses[index]).collect();
         Ok(())
@@ -133,67 +120,5 @@ impl Engine {
             .occupants
             .get(seed)
             .is_some_and(|id| self.address(id) == Some(*seed) && self.order.members().binary_search(id).is_ok())
-    }
-
-    /// Re-sign this node's record before it expires, unless it was signed recently. All nodes re-sign after a partition, and further
-    /// renewals, gossiped at low priority, would delay the convergence of the membership tables.
-    pub(super) fn renew_record(&mut self) {
-        let interval = self.config.resign_interval;
-        let jitter = 0.9 + 0.2 * self.rng.unit();
-        self.schedule(interval * jitter, Timer::Renewal);
-        self.renew_if_older(min_renewal_age(interval));
-    }
-
-    /// Sign this node's record again if it is at least `age` seconds old.
-    fn renew_if_older(&mut self, age: f64) {
-        let millis = self.clock.unix_millis.saturating_sub(self.own.contact.issued_at);
-        if !self.leaving.is_leaving() && millis as f64 >= age * 1000.0 {
-            let _ = self.publish_record(self.incarnation(), Status::Alive); // cannot fail, because the same fields were signed before
-        }
-    }
-
-    /// Remove dead and departed members whose records have expired, and other outdated state.
-    pub(super) fn sweep(&mut self) {
-        let now = self.clock.now;
-        self.renew_if_older(2.0 * self.config.resign_interval); // timers do not advance while a machine sleeps
-        self.budget.sweep(now);
-        let is_old = |id: &NodeId| self.contacts.get(id).is_none_or(|contact| self.is_old(contact.issued_at));
-        let departed = self.proven_statuses().filter(|(_, status)| matches!(status, Status::Dead | Status::Left));
-        let mut old: Vec<NodeId> = departed.map(|(id, _)| id).filter(|id| *id != self.id && is_old(id)).collect();
-        old.sort_unstable();
-        for id in old {
-            self.replace_with_tombstone(&id);
-        }
-        let age = self.config.tombstone_age;
-        self.tombstones.retain(|_, tombstone| now.since(tombstone.since) < age);
-        let interval = super::packets::ANSWER_INTERVAL;
-        self.last_replies.retain(|id, answered_at| {
-            let keep = now.since(*answered_at) < interval;
-            if !keep && !self.contacts.contains_key(id) {
-                self.links.forget(id); // exchanged a greeting, but never joined
-            }
-            keep
-        });
-        self.flaps.sweep(now);
-        self.probes.sweep(now);
-        self.sweep_suspicions();
-        self.check_partition();
-    }
-
-    fn replace_with_tombstone(&mut self, id: &NodeId) {
-        let Some(precedence) = self.precedence_of(id) else { return };
-        self.record_view_change(id, Some(precedence.status()));
-        self.partition.count(Some(precedence.status()), None);
-        self.table.forget(id);
-        self.contacts.remove(id);
-        self.certificates.remove(id);
-        self.vitals.remove(id);
-        self.flaps.forget(id);
-        self.broadcasts.replay_guard.forget(id);
-        self.links.forget(id);
-        if self.tombstones.len() < self.config.max_members {
-            let (removed_at, since) = (self.clock.unix_millis, self.clock.now);
-            self.tombstones.insert(*id, Tombstone { precedence, removed_at, since });
-        }
     }
 }

@@ -1,0 +1,98 @@
+//! Expiry of signed records: a node renews its own record in time, and removes dead and departed members whose records have expired.
+
+use super::Engine;
+use super::contact::VerifiedNodeRecord;
+use super::packets::ANSWER_INTERVAL;
+use super::timers::Timer;
+use crate::{NodeId, Status, Time, VersionedStatus};
+
+/// Interval for removing old tombstones, suspicions and the like, in seconds.
+pub(super) const SWEEP_INTERVAL: f64 = 10.0;
+
+/// Minimum age at which the own record is re-signed, in seconds. A cluster that starts or recovers has more urgent records to send.
+const MIN_RENEWAL_AGE: f64 = 60.0;
+
+/// Return the age in seconds below which this node skips the renewal of its signed record: at most half of `resign_interval`.
+pub(super) fn min_renewal_age(resign_interval: f64) -> f64 {
+    MIN_RENEWAL_AGE.min(resign_interval / 2.0)
+}
+
+/// Data kept about a forgotten member, so that old records cannot bring it back.
+#[derive(Debug, Clone, Copy)]
+pub(super) struct Tombstone {
+    precedence: VersionedStatus,
+    /// Unix time at which the member was removed, in milliseconds.
+    removed_at: u64,
+    since: Time,
+}
+
+impl Tombstone {
+    /// Return whether the tombstone invalidates a record: one of the same or an earlier incarnation, signed before the member's removal.
+    pub(super) fn covers(&self, contact: &VerifiedNodeRecord) -> bool {
+        self.precedence >= contact.precedence && contact.issued_at <= self.removed_at
+    }
+}
+
+impl Engine {
+    /// Re-sign this node's record before it expires, unless it was signed recently. All nodes re-sign after a partition, and further
+    /// renewals, gossiped at low priority, would delay the convergence of the membership tables.
+    pub(super) fn renew_record(&mut self) {
+        let interval = self.config.resign_interval;
+        let jitter = 0.9 + 0.2 * self.rng.unit();
+        self.schedule(interval * jitter, Timer::Renewal);
+        self.renew_if_older(min_renewal_age(interval));
+    }
+
+    /// Sign this node's record again if it is at least `age` seconds old.
+    fn renew_if_older(&mut self, age: f64) {
+        let millis = self.clock.unix_millis.saturating_sub(self.own.contact.issued_at);
+        if !self.leaving.is_leaving() && millis as f64 >= age * 1000.0 {
+            let _ = self.publish_record(self.incarnation(), Status::Alive); // cannot fail, because the same fields were signed before
+        }
+    }
+
+    /// Remove dead and departed members whose records have expired, and other outdated state. Schedule the next sweep.
+    pub(super) fn sweep(&mut self) {
+        let now = self.clock.now;
+        self.renew_if_older(2.0 * self.config.resign_interval); // timers do not advance while a machine sleeps
+        self.budget.sweep(now);
+        let is_old = |id: &NodeId| self.contacts.get(id).is_none_or(|contact| self.is_old(contact.issued_at));
+        let departed = self.proven_statuses().filter(|(_, status)| matches!(status, Status::Dead | Status::Left));
+        let mut old: Vec<NodeId> = departed.map(|(id, _)| id).filter(|id| *id != self.id && is_old(id)).collect();
+        old.sort_unstable();
+        for id in old {
+            self.replace_with_tombstone(&id);
+        }
+        let age = self.config.tombstone_age;
+        self.tombstones.retain(|_, tombstone| now.since(tombstone.since) < age);
+        self.last_replies.retain(|id, answered_at| {
+            let keep = now.since(*answered_at) < ANSWER_INTERVAL;
+            if !keep && !self.contacts.contains_key(id) {
+                self.links.forget(id); // exchanged a greeting, but never joined
+            }
+            keep
+        });
+        self.flaps.sweep(now);
+        self.probes.sweep(now);
+        self.sweep_suspicions();
+        self.check_partition();
+        self.schedule(SWEEP_INTERVAL, Timer::Sweep);
+    }
+
+    fn replace_with_tombstone(&mut self, id: &NodeId) {
+        let Some(precedence) = self.precedence_of(id) else { return };
+        self.record_view_change(id, Some(precedence.status()));
+        self.partition.count(Some(precedence.status()), None);
+        self.table.forget(id);
+        self.contacts.remove(id);
+        self.certificates.remove(id);
+        self.vitals.remove(id);
+        self.flaps.forget(id);
+        self.broadcasts.replay_guard.forget(id);
+        self.links.forget(id);
+        if self.tombstones.len() < self.config.max_members {
+            let (removed_at, since) = (self.clock.unix_millis, self.clock.now);
+            self.tombstones.insert(*id, Tombstone { precedence, removed_at, since });
+        }
+    }
+}
