@@ -103,7 +103,7 @@ impl Driver {
             }
         };
         let sockets = sockets::bind(settings.bind)?;
-        let bound = sockets.2;
+        let bound = sockets.address;
         let advertised = settings.advertise.unwrap_or(bound);
         let identity = Identity {
             keys: settings.keys,
@@ -120,11 +120,7 @@ impl Driver {
         let poll = Poll::new().map_err(StartError::System)?;
         let waker = Waker::new(poll.registry(), WAKER).map_err(StartError::System)?;
         let (jobs, waiting_jobs) = sync_channel(MAX_JOBS);
-        let shared = Arc::new(SharedState {
-            events,
-            heartbeats: AtomicU64::new(0),
-            counts: Mutex::new(DriverCounters::default()),
-        });
+        let shared = Arc::new(SharedState { events, heartbeats: AtomicU64::new(0), counts: Mutex::default() });
         let watchdog = LoopWatchdog::new(settings.blocked_after, settings.leave_after);
         let reactor = Reactor::new(engine, sockets, poll, disk, Arc::clone(&shared), waiting_jobs, watchdog)
             .map_err(StartError::System)?;
@@ -198,12 +194,12 @@ impl Driver {
     }
 
     /// Replace the seed addresses, and join the cluster through the new ones.
-    pub fn join(&self, seeds: Vec<SocketAddr>) -> Result<Result<(), Error>, NodeStopped> {
+    pub fn join(&self, seeds: Vec<SocketAddr>) -> Result<(), NodeStopped> {
         self.call(|reactor| reactor.join(seeds))
     }
 
     /// Set the load that this node reports to the other members.
-    pub fn set_vitals(&self, vitals: Vitals) -> Result<Result<(), Error>, NodeStopped> {
+    pub fn set_vitals(&self, vitals: Vitals) -> Result<(), NodeStopped> {
         self.call(move |reactor| reactor.set_vitals(vitals))
     }
 
@@ -214,7 +210,7 @@ impl Driver {
         ticket: Option<AdmissionTicket>,
     ) -> Result<Result<(), StartError>, NodeStopped> {
         self.call(move |reactor| {
-            Settings::check_exposure(&admission, reactor.bound)?;
+            Settings::check_exposure(&admission, reactor.sockets.address)?;
             if let Some(ticket) = ticket {
                 reactor.command(Command::SetTicket(ticket))?; // first, because it can fail before anything has changed
             }
@@ -229,7 +225,7 @@ impl Driver {
 
     /// Start to leave the cluster. [`DriverEvent::Stopped`] follows.
     pub fn leave(&self) -> Result<(), NodeStopped> {
-        self.call(|reactor| reactor.leave("left")).map(|_| ())
+        self.call(|reactor| reactor.leave("left"))
     }
 
     /// Wait up to `seconds` for the end of the thread. Return whether it has ended.
@@ -262,29 +258,12 @@ impl Driver {
         }
     }
 
-    /// Return all members in ascending order of id.
-    pub fn members(&self) -> Result<Vec<Member>, NodeStopped> {
-        self.call(|reactor| reactor.engine.members())
-    }
-
-    /// Return one member, if it is known.
-    pub fn member(&self, id: NodeId) -> Result<Option<Member>, NodeStopped> {
-        self.call(move |reactor| reactor.engine.member(&id))
-    }
-
-    /// Return the status of a member, if it is known.
-    pub fn status(&self, id: NodeId) -> Result<Option<Status>, NodeStopped> {
-        self.call(move |reactor| reactor.engine.status(&id))
-    }
-
-    /// Return this node's incarnation.
-    pub fn incarnation(&self) -> Result<u64, NodeStopped> {
-        self.call(|reactor| reactor.engine.incarnation())
-    }
-
-    /// Return the hash of the membership table. Nodes with equal hashes have equal tables.
-    pub fn root(&self) -> Result<u128, NodeStopped> {
-        self.call(|reactor| reactor.engine.root())
+    /// Run `query` with the engine on the node's thread, and return its result.
+    pub fn query<R: Send + 'static>(
+        &self,
+        query: impl FnOnce(&Engine) -> R + Send + 'static,
+    ) -> Result<R, NodeStopped> {
+        self.call(|reactor| query(&reactor.engine))
     }
 
     /// Return a summary of which members can be reached.

@@ -11,8 +11,8 @@ use std::net::SocketAddr;
 use std::os::fd::{AsRawFd, OwnedFd, RawFd};
 use std::sync::{Mutex, MutexGuard, PoisonError};
 
+use palaver_gossip::NodeId;
 use palaver_gossip::engine::{Event, MemberChange};
-use palaver_gossip::{NodeId, Priority};
 use rustix::event::{EventfdFlags, eventfd};
 
 /// Maximum number of queued events other than membership changes, suspicions, broadcasts and links.
@@ -81,7 +81,7 @@ struct EventQueueState {
 enum QueueEntry {
     Changes,
     Suspicions,
-    Broadcast { urgent: bool, event: Event },
+    Broadcast(Event),
     Link(DriverEvent),
     Other(DriverEvent),
     End(DriverEvent),
@@ -146,9 +146,7 @@ impl EventQueueState {
                 }
                 self.suspicions.insert(node, suspect);
             }
-            DriverEvent::Engine(event @ Event::Broadcast { priority, .. }) => {
-                self.put_broadcast(priority == Priority::Gone, event);
-            }
+            DriverEvent::Engine(event @ Event::Broadcast { urgent, .. }) => self.put_broadcast(urgent, event),
             link @ DriverEvent::LinkOffered { .. } => self.put_latest(QueueEntry::Link(link), MAX_LINKS),
             end @ DriverEvent::Stopped { .. } => self.slots.push_back(QueueEntry::End(end)),
             rest => self.put_latest(QueueEntry::Other(rest), MAX_OTHER_EVENTS),
@@ -170,11 +168,13 @@ impl EventQueueState {
         } else {
             self.lost += 1;
             self.total_lost += 1;
-            if !urgent || !self.remove(|entry| matches!(entry, QueueEntry::Broadcast { urgent: false, .. })) {
+            let is_ordinary =
+                |entry: &_| matches!(entry, QueueEntry::Broadcast(Event::Broadcast { urgent: false, .. }));
+            if !urgent || !self.remove(is_ordinary) {
                 return;
             }
         }
-        self.slots.push_back(QueueEntry::Broadcast { urgent, event });
+        self.slots.push_back(QueueEntry::Broadcast(event));
     }
 
     /// Remove the first matching entry. Return whether there was one.
@@ -206,7 +206,7 @@ impl EventQueueState {
                         taken.push(DriverEvent::Engine(Event::Suspected { node, suspect }));
                     }
                 }
-                QueueEntry::Broadcast { event, .. } => taken.push(DriverEvent::Engine(event)),
+                QueueEntry::Broadcast(event) => taken.push(DriverEvent::Engine(event)),
                 QueueEntry::Link(event) | QueueEntry::Other(event) | QueueEntry::End(event) => taken.push(event),
             }
         }
@@ -228,8 +228,8 @@ mod tests {
         DriverEvent::Engine(Event::View(vec![MemberChange { node: id(node), before, after, incarnation }]))
     }
 
-    fn broadcast(number: u8, priority: Priority) -> DriverEvent {
-        DriverEvent::Engine(Event::Broadcast { origin: id(1), priority, payload: vec![number] })
+    fn broadcast(number: u8, urgent: bool) -> DriverEvent {
+        DriverEvent::Engine(Event::Broadcast { origin: id(1), urgent, payload: vec![number] })
     }
 
     fn payloads(events: &[DriverEvent]) -> Vec<u8> {
@@ -279,14 +279,14 @@ mod tests {
     fn urgent_broadcasts_displace_ordinary_ones_and_the_lost_are_counted() {
         let queue = EventQueue::new(3).unwrap();
         for number in 0..5 {
-            queue.push(broadcast(number, Priority::Application)); // 3 and 4 are dropped
+            queue.push(broadcast(number, false)); // 3 and 4 are dropped
         }
-        queue.push(broadcast(9, Priority::Gone)); // 0 is dropped
+        queue.push(broadcast(9, true)); // 0 is dropped
         let events = queue.drain();
         assert_eq!(events[0], DriverEvent::BroadcastsLost(3));
         assert_eq!(payloads(&events), [1, 2, 9]);
         for number in 0..5 {
-            queue.push(broadcast(number, Priority::Gone)); // 3 and 4 are dropped, because all others are urgent, too
+            queue.push(broadcast(number, true)); // 3 and 4 are dropped, because all others are urgent, too
         }
         let events = queue.drain();
         assert_eq!(events[0], DriverEvent::BroadcastsLost(2));
@@ -301,7 +301,7 @@ mod tests {
             let node = (round % 5) as u8;
             queue.push(view(node, Some(Alive), Some(Dead), u64::from(round)));
             queue.push(DriverEvent::Engine(Event::Suspected { node: id(node), suspect: round % 2 == 0 }));
-            queue.push(broadcast(node, Priority::Application));
+            queue.push(broadcast(node, false));
             queue.push(DriverEvent::Engine(Event::Paused(f64::from(round))));
         }
         queue.push(DriverEvent::Stopped { acknowledged: 2, why: "left".to_owned() });

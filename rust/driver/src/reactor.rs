@@ -7,7 +7,6 @@ use std::sync::mpsc::Receiver;
 use std::sync::{Arc, PoisonError};
 use std::time::Duration;
 
-use mio::net::{TcpListener, UdpSocket};
 use mio::{Events, Interest, Poll, Token};
 use palaver_gossip::engine::{Command, Engine, Event, Input, LogRecord, Output};
 use palaver_gossip::{Error, Vitals};
@@ -35,12 +34,10 @@ const TICK: f64 = 1.0;
 /// Event loop of the node's thread, which owns the engine, the sockets and the disk.
 pub(crate) struct Reactor {
     pub(crate) engine: Engine,
-    pub(crate) bound: SocketAddr,
+    pub(crate) sockets: BoundSockets,
     pub(crate) seeds: JoinProgress,
     pub(crate) streams: TcpStreams,
     poll: Poll,
-    udp: UdpSocket,
-    listener: TcpListener,
     disk: Option<MembershipStorage>,
     shared: Arc<SharedState>,
     jobs: Receiver<Job>,
@@ -57,22 +54,20 @@ pub(crate) struct Reactor {
 impl Reactor {
     pub(crate) fn new(
         engine: Engine,
-        (mut udp, mut listener, bound): BoundSockets,
+        mut sockets: BoundSockets,
         poll: Poll,
         disk: Option<MembershipStorage>,
         shared: Arc<SharedState>,
         jobs: Receiver<Job>,
         watchdog: LoopWatchdog,
     ) -> io::Result<Self> {
-        poll.registry().register(&mut udp, UDP, Interest::READABLE)?;
-        poll.registry().register(&mut listener, LISTENER, Interest::READABLE)?;
+        poll.registry().register(&mut sockets.udp, UDP, Interest::READABLE)?;
+        poll.registry().register(&mut sockets.listener, LISTENER, Interest::READABLE)?;
         Ok(Self {
             engine,
-            bound,
+            sockets,
             seeds: JoinProgress::None,
             poll,
-            udp,
-            listener,
             streams: TcpStreams::new(FIRST_STREAM),
             disk,
             shared,
@@ -95,7 +90,7 @@ impl Reactor {
         {
             self.shared.events.push(DriverEvent::LogFailed(error.to_string()));
         }
-        let _ = self.join(seeds); // Join cannot fail
+        self.join(seeds);
         let (acknowledged, why) = self.run_until_ended().unwrap_or_else(|error| (0, format!("system error: {error}")));
         if let Some(disk) = self.disk.take() {
             disk.save(self.engine.snapshot()); // written when the disk is dropped
@@ -113,10 +108,10 @@ impl Reactor {
                 return Ok(ended);
             }
             let wait = if datagrams_wait { 0.0 } else { self.next_timeout() };
-            match self.poll.poll(&mut events, Some(Duration::from_secs_f64(wait))) {
-                Ok(()) => {}
-                Err(error) if error.kind() == io::ErrorKind::Interrupted => {}
-                Err(error) => return Err(error),
+            if let Err(error) = self.poll.poll(&mut events, Some(Duration::from_secs_f64(wait)))
+                && error.kind() != io::ErrorKind::Interrupted
+            {
+                return Err(error);
             }
             for event in &events {
                 match event.token() {
@@ -136,7 +131,7 @@ impl Reactor {
             let now = monotonic();
             if accepts_wait {
                 let registry = self.poll.registry();
-                accepts_wait = self.streams.accept(&self.listener, registry, now, &mut self.counts);
+                accepts_wait = self.streams.accept(&self.sockets.listener, registry, now, &mut self.counts);
             }
             self.check_watchdog(now);
             if now - self.last_tick >= TICK {
@@ -155,7 +150,7 @@ impl Reactor {
     /// Read datagrams. Return whether more may be waiting.
     fn receive(&mut self, scratch: &mut [u8]) -> bool {
         for _ in 0..MAX_DATAGRAMS {
-            match self.udp.recv_from(scratch) {
+            match self.sockets.udp.recv_from(scratch) {
                 Ok((length, from)) => {
                     self.counts.received_bytes += length as u64;
                     let _ = self.handle(Input::Datagram { from, bytes: &scratch[..length] });
@@ -218,7 +213,7 @@ impl Reactor {
             return;
         }
         for transmission in output.datagrams.drain(..) {
-            if self.udp.send_to(&transmission.bytes, transmission.to).is_err() {
+            if self.sockets.udp.send_to(&transmission.bytes, transmission.to).is_err() {
                 self.counts.unsent += 1;
             }
         }
@@ -243,21 +238,21 @@ impl Reactor {
         }
     }
 
-    pub(crate) fn join(&mut self, seeds: Vec<SocketAddr>) -> Result<(), Error> {
+    pub(crate) fn join(&mut self, seeds: Vec<SocketAddr>) {
         self.seeds = if seeds.is_empty() { JoinProgress::None } else { JoinProgress::Asking };
-        self.command(Command::Join(seeds))
+        let _ = self.command(Command::Join(seeds)); // cannot fail
     }
 
     /// Set the load that this node reports. The node also reports that it is draining while the application's event loop is blocked.
-    pub(crate) fn set_vitals(&mut self, vitals: Vitals) -> Result<(), Error> {
+    pub(crate) fn set_vitals(&mut self, vitals: Vitals) {
         self.vitals = vitals;
         let draining = vitals.draining || self.watchdog.is_blocked;
-        self.command(Command::SetVitals(Vitals { draining, ..vitals }))
+        let _ = self.command(Command::SetVitals(Vitals { draining, ..vitals })); // cannot fail
     }
 
-    pub(crate) fn leave(&mut self, why: &'static str) -> Result<(), Error> {
+    pub(crate) fn leave(&mut self, why: &'static str) {
         self.leave_reason.get_or_insert(why);
-        self.command(Command::Leave)
+        let _ = self.command(Command::Leave); // cannot fail
     }
 
     /// End the node without leaving the cluster.
@@ -270,7 +265,7 @@ impl Reactor {
             None => return,
             Some(WatchdogEvent::Expired(_)) => {
                 if self.leave_reason.is_none() {
-                    let _ = self.leave("blocked"); // Leave cannot fail
+                    self.leave("blocked");
                 }
                 return;
             }
@@ -278,7 +273,7 @@ impl Reactor {
             Some(WatchdogEvent::Unblocked(seconds)) => DriverEvent::Unblocked(seconds),
         };
         self.shared.events.push(event);
-        let _ = self.set_vitals(self.vitals); // SetVitals cannot fail
+        self.set_vitals(self.vitals);
     }
 
     fn tick(&mut self, now: f64) {

@@ -14,8 +14,12 @@ const MAX_BIND_ATTEMPTS: usize = 32;
 /// Size of the receive buffer in bytes, for bursts in a large cluster. The system may allow less (net.core.rmem_max).
 const RECEIVE_BUFFER: usize = 4 << 20;
 
-/// UDP socket and TCP listener on the same port, with their address.
-pub(crate) type BoundSockets = (UdpSocket, TcpListener, SocketAddr);
+/// UDP socket and TCP listener on the same port.
+pub(crate) struct BoundSockets {
+    pub(crate) udp: UdpSocket,
+    pub(crate) listener: TcpListener,
+    pub(crate) address: SocketAddr,
+}
 
 pub(crate) fn bind(address: SocketAddr) -> Result<BoundSockets, StartError> {
     let mut tries = if address.port() == 0 { MAX_BIND_ATTEMPTS } else { 1 };
@@ -33,5 +37,5 @@ fn bind_once(address: SocketAddr) -> io::Result<BoundSockets> {
     let bound = listener.local_addr()?;
     let udp = UdpSocket::bind(bound)?;
     let _ = SockRef::from(&udp).set_recv_buffer_size(RECEIVE_BUFFER); // up to the system's limit
-    Ok((udp, listener, bound))
+    Ok(BoundSockets { udp, listener, address: bound })
 }

@@ -28,7 +28,7 @@ impl Priority {
     pub const ALL: [Self; 5] = [Self::Refutation, Self::Gone, Self::Suspect, Self::Alive, Self::Application];
 
     /// Return the priority of an application broadcast. Urgent ones, such as token revocations, rank with deaths and bans.
-    pub fn of_broadcast(is_urgent: bool) -> Self {
+    pub(crate) fn of_broadcast(is_urgent: bool) -> Self {
         if is_urgent { Self::Gone } else { Self::Application }
     }
 

@@ -297,7 +297,7 @@ impl LinkReader {
 
 fn length_of(length: &[u8; LENGTH], what: &'static str, max: usize) -> Result<usize, Error> {
     let got = usize::try_from(u32::from_le_bytes(*length)).unwrap_or(usize::MAX);
-    if got > max { Err(Error::TooLong { what, max, got }) } else { Ok(got) }
+    Error::check_size(what, got, max).map(|()| got)
 }
 
 #[cfg(test)]

@@ -135,12 +135,11 @@ impl NodeRecord {
             (TAG_ADDRESS, "address", address),
         ];
         for (tag, what, text) in fields {
-            let length = u8::try_from(text.len()).map_err(|_| Error::Text { what, max: Self::MAX_TEXT })?;
-            if text.chars().any(char::is_control) {
+            if text.len() > Self::MAX_TEXT || text.chars().any(char::is_control) {
                 return Err(Error::Text { what, max: Self::MAX_TEXT });
             }
-            if length > 0 {
-                bytes.extend_from_slice(&[tag, length]);
+            if !text.is_empty() {
+                bytes.extend_from_slice(&[tag, text.len() as u8]);
                 bytes.extend_from_slice(text.as_bytes());
             }
         }

@@ -63,6 +63,11 @@ impl Rng {
         picks
     }
 
+    /// Return the items at the indices that [`Self::select`] chooses.
+    pub(crate) fn sample<T: Copy>(&mut self, items: &[T], k: usize) -> Vec<T> {
+        self.select(items.len(), k).into_iter().map(|index| items[index]).collect()
+    }
+
     /// Shuffle `items`. All orders are equally likely (Fisher and Yates).
     pub fn shuffle<T>(&mut self, items: &mut [T]) {
         for last in (1..items.len()).rev() {

@@ -49,6 +49,10 @@ impl SignedBody {
         self.bytes.first_chunk().expect("at least MIN_BYTES")
     }
 
+    pub(crate) fn signer(&self) -> NodeId {
+        NodeId::of_public_key(self.public_key())
+    }
+
     pub(crate) fn signature(&self) -> &[u8; SIGNATURE] {
         self.bytes.last_chunk().expect("at least MIN_BYTES")
     }

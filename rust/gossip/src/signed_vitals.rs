@@ -30,6 +30,25 @@ pub struct Vitals {
     pub draining: bool,
 }
 
+impl Vitals {
+    /// Encode the load as it appears in signed reports, pings and acks.
+    pub(crate) fn to_bytes(self) -> [u8; 7] {
+        let mut bytes = [0; 7];
+        bytes[..2].copy_from_slice(&self.load.to_le_bytes());
+        bytes[2..6].copy_from_slice(&self.sessions.to_le_bytes());
+        bytes[6] = u8::from(self.draining);
+        bytes
+    }
+
+    pub(crate) fn from_bytes(bytes: &[u8; 7]) -> Self {
+        Self {
+            load: u16::from_le_bytes([bytes[0], bytes[1]]),
+            sessions: u32::from_le_bytes([bytes[2], bytes[3], bytes[4], bytes[5]]),
+            draining: bytes[6] & 1 != 0,
+        }
+    }
+}
+
 /// Signed load report of a node. `decode` does not check the signature.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct SignedVitals {
@@ -43,9 +62,7 @@ impl SignedVitals {
         let mut content = [0; CONTENT];
         content[..8].copy_from_slice(&alive.incarnation().to_le_bytes());
         content[8..16].copy_from_slice(&seq.to_le_bytes());
-        content[16..18].copy_from_slice(&vitals.load.to_le_bytes());
-        content[18..22].copy_from_slice(&vitals.sessions.to_le_bytes());
-        content[22] = u8::from(vitals.draining);
+        content[16..].copy_from_slice(&vitals.to_bytes());
         Ok(Self { body: SignedBody::sign(CONTEXT, keys, &content) })
     }
 
@@ -63,7 +80,7 @@ impl SignedVitals {
 
     /// Return the id of the reporting node.
     pub fn node_id(&self) -> NodeId {
-        NodeId::of_public_key(self.body.public_key())
+        self.body.signer()
     }
 
     /// Return the node's incarnation.
@@ -78,12 +95,7 @@ impl SignedVitals {
 
     /// Return the reported load.
     pub fn vitals(&self) -> Vitals {
-        let content = self.body.content();
-        Vitals {
-            load: u16::from_le_bytes([content[16], content[17]]),
-            sessions: u32::from_le_bytes([content[18], content[19], content[20], content[21]]),
-            draining: content[22] & 1 != 0,
-        }
+        Vitals::from_bytes(self.body.content().last_chunk().expect("23 is more than 7"))
     }
 
     /// Return whether this report replaces `other`, a report of the same node. At equal incarnation and sequence number, the greater

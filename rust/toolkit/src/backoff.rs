@@ -19,13 +19,7 @@ pub struct BackoffLimits {
     pub max_nodes: usize,
 }
 
-impl Default for BackoffLimits {
-    fn default() -> Self {
-        Self { rate: 20.0, burst: 10, base: 0.2, cap: 30.0, max_nodes: palaver_gossip::DEFAULT_MAX_MEMBERS }
-    }
-}
-
-#[derive(Debug, Clone, Copy)]
+#[derive(Debug, Clone, Copy, Default)]
 struct PeerBackoffState {
     /// State of the peer's rate limiter: the time at which its next message is due (see [`Gcra::admit`]).
     due: f64,
@@ -97,7 +91,7 @@ impl GossipBackoff {
         if self.peers.len() >= self.limits.max_nodes && !self.peers.contains_key(&id) {
             return Err(Error::Full { what: "gossip backoff", limit: self.limits.max_nodes });
         }
-        Ok(self.peers.entry(id).or_insert(PeerBackoffState { due: 0.0, paused_until: 0.0, failures: 0 }))
+        Ok(self.peers.entry(id).or_default())
     }
 }
 
@@ -113,11 +107,12 @@ mod tests {
         GossipBackoff::new(limits, 7, IdHashBuilder::new(1)).unwrap()
     }
 
+    const LIMITS: BackoffLimits = BackoffLimits { rate: 20.0, burst: 10, base: 0.2, cap: 30.0, max_nodes: 10 };
     const PEER: NodeId = NodeId::from_bytes([1; 16]);
 
     #[test]
     fn a_burst_passes_and_then_the_rate() {
-        let mut backoff = backoff(BackoffLimits { rate: 10.0, burst: 5, ..Default::default() });
+        let mut backoff = backoff(BackoffLimits { rate: 10.0, burst: 5, ..LIMITS });
         let mut sent = 0;
         for millisecond in 0..10_000 {
             sent += usize::from(backoff.should_send(PEER, time(1.0 + f64::from(millisecond) / 1000.0)).unwrap());
@@ -127,7 +122,7 @@ mod tests {
 
     #[test]
     fn peers_do_not_share_their_rate() {
-        let mut backoff = backoff(BackoffLimits { burst: 1, ..Default::default() });
+        let mut backoff = backoff(BackoffLimits { burst: 1, ..LIMITS });
         assert!(backoff.should_send(PEER, time(1.0)).unwrap());
         assert!(!backoff.should_send(PEER, time(1.0)).unwrap());
         assert!(backoff.should_send(NodeId::from_bytes([2; 16]), time(1.0)).unwrap());
@@ -135,7 +130,7 @@ mod tests {
 
     #[test]
     fn pauses_double_up_to_the_cap_and_a_success_ends_them() {
-        let limits = BackoffLimits { base: 1.0, cap: 60.0, ..Default::default() };
+        let limits = BackoffLimits { base: 1.0, cap: 60.0, ..LIMITS };
         let mut longest = [0_f64; 10];
         for seed in 0..400 {
             let mut backoff = GossipBackoff::new(limits, seed, IdHashBuilder::new(1)).unwrap();
@@ -156,7 +151,7 @@ mod tests {
 
     #[test]
     fn the_number_of_peers_is_bounded() {
-        let mut backoff = backoff(BackoffLimits { max_nodes: 1, ..Default::default() });
+        let mut backoff = backoff(BackoffLimits { max_nodes: 1, ..LIMITS });
         assert!(backoff.should_send(PEER, time(1.0)).is_ok());
         let other = NodeId::from_bytes([2; 16]);
         assert!(backoff.should_send(other, time(1.0)).is_err());

@@ -14,15 +14,10 @@ impl FanoutStrategy {
         Self { rng: Rng::new(seed) }
     }
 
-    /// Return `k` distinct random indices below `n`, like [`Rng::select`].
-    pub fn select(&mut self, n: usize, k: usize) -> Vec<usize> {
-        self.rng.select(n, k)
-    }
-
     /// Return `k` distinct random indices below `n`, weighted by `weights` if given.
-    pub fn pick(&mut self, n: usize, k: usize, weights: Option<&[f64]>) -> Result<Vec<usize>, Error> {
+    pub fn select(&mut self, n: usize, k: usize, weights: Option<&[f64]>) -> Result<Vec<usize>, Error> {
         match weights {
-            None => Ok(self.select(n, k)),
+            None => Ok(self.rng.select(n, k)),
             Some(weights) => self.select_weighted(n, weights, k),
         }
     }
@@ -32,7 +27,7 @@ impl FanoutStrategy {
     ///
     /// Uses the method of Efraimidis and Spirakis (2006): each number gets a random waiting time at a rate of its weight, and the `k`
     /// shortest win. Takes O(n) time. Weights must be finite and not negative.
-    pub fn select_weighted(&mut self, n: usize, weights: &[f64], k: usize) -> Result<Vec<usize>, Error> {
+    fn select_weighted(&mut self, n: usize, weights: &[f64], k: usize) -> Result<Vec<usize>, Error> {
         check_weights(weights, n)?;
         let mut waiting_times: Vec<(f64, usize)> = Vec::with_capacity(weights.len());
         for (index, &weight) in weights.iter().enumerate() {
@@ -54,7 +49,7 @@ impl FanoutStrategy {
     ///
     /// A change thus spreads within the zone, and also reaches another zone in each round. If one group has too few nodes, the other group
     /// fills in. Takes O(n) time.
-    pub fn select_zoned(&mut self, local: &[bool], k: usize, weights: Option<&[f64]>) -> Result<Vec<usize>, Error> {
+    fn select_zoned(&mut self, local: &[bool], k: usize, weights: Option<&[f64]>) -> Result<Vec<usize>, Error> {
         weights.map_or(Ok(()), |weights| check_weights(weights, local.len()))?;
         let eligible = (0..local.len()).filter(|&index| weights.is_none_or(|weights| weights[index] > 0.0));
         let (near, far): (Vec<usize>, Vec<usize>) = eligible.partition(|&index| local[index]);
@@ -62,7 +57,7 @@ impl FanoutStrategy {
         let mut picks = Vec::with_capacity(local_count + remote_count);
         for (side, k) in [(near, local_count), (far, remote_count)] {
             let weights = weights.map(|weights| side.iter().map(|&index| weights[index]).collect::<Vec<_>>());
-            picks.extend(self.pick(side.len(), k, weights.as_deref())?.into_iter().map(|i| side[i]));
+            picks.extend(self.select(side.len(), k, weights.as_deref())?.into_iter().map(|i| side[i]));
         }
         Ok(picks)
     }
@@ -122,7 +117,7 @@ impl GossipStrategy {
         is_at: impl Fn(usize, &NodeMetadata) -> bool,
     ) -> Result<Vec<usize>, Error> {
         if self.place.zone().is_empty() {
-            return self.fanout.pick(n, k, weights);
+            return self.fanout.select(n, k, weights);
         }
         let local: Vec<bool> = (0..n).map(|index| is_at(index, &self.place)).collect();
         self.fanout.select_zoned(&local, k, weights)

@@ -4,8 +4,8 @@ use std::os::fd::RawFd;
 use std::sync::{Arc, Mutex, PoisonError};
 
 use palaver_driver::{Driver, NodeStopped, Settings};
-use palaver_gossip::engine::{Ban, Command, Counters, EngineConfig};
-use palaver_gossip::{ClusterTag, Priority, Vitals};
+use palaver_gossip::engine::{Ban, Command, Counters, Engine, EngineConfig};
+use palaver_gossip::{ClusterTag, Vitals};
 use pyo3::prelude::*;
 use pyo3::types::{PyDict, PyString};
 
@@ -42,6 +42,14 @@ impl ClusterDriver {
     ) -> CoreResult<R> {
         let driver = self.handle()?;
         Ok(py.detach(|| action(&driver))?)
+    }
+
+    fn query<R: Send + 'static>(
+        &self,
+        py: Python<'_>,
+        query: impl FnOnce(&Engine) -> R + Send + 'static,
+    ) -> CoreResult<R> {
+        self.call(py, |driver| driver.query(query))
     }
 
     fn command(&self, py: Python<'_>, command: Command) -> CoreResult<()> {
@@ -143,7 +151,7 @@ impl ClusterDriver {
 
     #[getter]
     fn incarnation(&self, py: Python<'_>) -> CoreResult<u64> {
-        self.call(py, Driver::incarnation)
+        self.query(py, Engine::incarnation)
     }
 
     fn drain<'py>(&self, py: Python<'py>) -> CoreResult<Vec<Bound<'py, PyAny>>> {
@@ -157,21 +165,21 @@ impl ClusterDriver {
     }
 
     fn members<'py>(&self, py: Python<'py>) -> CoreResult<Vec<Bound<'py, PyAny>>> {
-        Ok(events::members(py, &self.call(py, Driver::members)?)?)
+        Ok(events::members(py, &self.query(py, Engine::members)?)?)
     }
 
     fn member<'py>(&self, py: Python<'py>, node_id: IdArgument) -> CoreResult<Option<Bound<'py, PyAny>>> {
-        let member = self.call(py, |driver| driver.member(node_id.0))?;
+        let member = self.query(py, move |engine| engine.member(&node_id.0))?;
         Ok(member.map(|member| events::member(py, &member)).transpose()?)
     }
 
     fn status<'py>(&self, py: Python<'py>, node_id: IdArgument) -> CoreResult<Option<Bound<'py, PyString>>> {
-        let status = self.call(py, |driver| driver.status(node_id.0))?;
+        let status = self.query(py, move |engine| engine.status(&node_id.0))?;
         Ok(status.map(|status| status_text(py, status)))
     }
 
     fn rtt(&self, py: Python<'_>, node_id: IdArgument) -> CoreResult<Option<f64>> {
-        Ok(self.call(py, |driver| driver.member(node_id.0))?.and_then(|member| member.round_trip))
+        Ok(self.query(py, move |engine| engine.member(&node_id.0))?.and_then(|member| member.round_trip))
     }
 
     fn reachability<'py>(&self, py: Python<'py>) -> CoreResult<Bound<'py, PyAny>> {
@@ -190,7 +198,7 @@ impl ClusterDriver {
     }
 
     fn root(&self, py: Python<'_>) -> CoreResult<[u8; 16]> {
-        self.call(py, Driver::root).map(u128::to_le_bytes)
+        self.query(py, Engine::root).map(u128::to_le_bytes)
     }
 
     #[pyo3(signature = (*, load = 0, sessions = 0, draining = false))]
@@ -202,7 +210,7 @@ impl ClusterDriver {
         #[pyo3(from_py_with = boolean)] draining: bool,
     ) -> CoreResult<()> {
         let vitals = Vitals { load, sessions, draining };
-        Ok(self.call(py, |driver| driver.set_vitals(vitals))??)
+        self.call(py, |driver| driver.set_vitals(vitals))
     }
 
     fn set_metadata(
@@ -215,7 +223,7 @@ impl ClusterDriver {
     }
 
     fn join(&self, py: Python<'_>, seeds: ListArgument<Address>) -> CoreResult<()> {
-        Ok(self.call(py, |driver| driver.join(addresses(seeds)))??)
+        self.call(py, |driver| driver.join(addresses(seeds)))
     }
 
     #[pyo3(signature = (payload, *, urgent = false))]
@@ -225,8 +233,7 @@ impl ClusterDriver {
         payload: BytesArgument,
         #[pyo3(from_py_with = boolean)] urgent: bool,
     ) -> CoreResult<()> {
-        let priority = Priority::of_broadcast(urgent);
-        self.command(py, Command::Broadcast { priority, payload: payload.to_vec() })
+        self.command(py, Command::Broadcast { urgent, payload: payload.to_vec() })
     }
 
     #[pyo3(signature = (*, authorities = None, allowed_keys = None, administrators = None, ticket = None))]

@@ -4,7 +4,7 @@ use std::os::fd::{AsRawFd, IntoRawFd};
 
 use palaver_driver::{DriverEvent, JoinProgress, Reachability};
 use palaver_gossip::engine::{Event, Member, MemberChange};
-use palaver_gossip::{NodeId, Priority, Status};
+use palaver_gossip::{NodeId, Status};
 use pyo3::call::PyCallArgs;
 use pyo3::prelude::*;
 use pyo3::types::PyTuple;
@@ -49,8 +49,7 @@ fn engine_event(py: Python<'_>, event: Event) -> PyResult<Bound<'_, PyAny>> {
             make(py, "ViewChanged", (PyTuple::new(py, changes)?,))
         }
         Event::Suspected { node, suspect } => make(py, "Suspected", (id_text(py, &node), suspect)),
-        Event::Broadcast { origin, priority, payload } => {
-            let urgent = priority == Priority::Gone;
+        Event::Broadcast { origin, urgent, payload } => {
             make(py, "BroadcastReceived", (id_text(py, &origin), urgent, payload))
         }
         Event::PartitionSuspected { unreachable, members } => make(py, "PartitionSuspected", (unreachable, members)),

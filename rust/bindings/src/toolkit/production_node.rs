@@ -2,7 +2,7 @@
 
 use palaver_driver::DriverEvent;
 use palaver_gossip::engine::{Command, Engine, EngineConfig, Identity};
-use palaver_gossip::{Error, NodeId, Priority, Status, Time};
+use palaver_gossip::{Error, NodeId, Status, Time};
 use palaver_toolkit::{self as toolkit, LocalMemberUpdate};
 use pyo3::prelude::*;
 use pyo3::types::{PyDict, PyString};
@@ -224,8 +224,7 @@ impl ProductionNode {
         #[pyo3(from_py_with = boolean)] urgent: bool,
         now: Option<NumberArgument>,
     ) -> CoreResult<()> {
-        let priority = Priority::of_broadcast(urgent);
-        self.command(py, now, Command::Broadcast { priority, payload: payload.to_vec() })
+        self.command(py, now, Command::Broadcast { urgent, payload: payload.to_vec() })
     }
 
     fn drain<'py>(&self, py: Python<'py>) -> CoreResult<Vec<Bound<'py, PyAny>>> {

@@ -35,7 +35,7 @@ impl FanoutStrategy {
         weights: Option<&Bound<'py, PyAny>>,
     ) -> CoreResult<Bound<'py, PyList>> {
         let k = count(k, "targets")?;
-        select(nodes, weights, |nodes, weights| self.0.lock(py).pick(nodes.len(), k, weights))
+        select(nodes, weights, |nodes, weights| self.0.lock(py).select(nodes.len(), k, weights))
     }
 
     fn __repr__(&self) -> &'static str {

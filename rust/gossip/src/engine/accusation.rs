@@ -49,7 +49,7 @@ impl Accusation {
 
     /// Return the id of the accuser.
     pub fn accuser(&self) -> NodeId {
-        NodeId::of_public_key(self.body.public_key())
+        self.body.signer()
     }
 
     /// Append the accusation to `out` as a gossip record.

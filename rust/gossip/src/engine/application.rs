@@ -45,7 +45,7 @@ impl BroadcastTracker {
 
 impl Engine {
     /// Sign an application payload and queue it for gossip to all members. Fails if the payload is too long or the gossip buffer is full.
-    pub(super) fn broadcast(&mut self, priority: Priority, payload: &[u8]) -> Result<(), Error> {
+    pub(super) fn broadcast(&mut self, urgent: bool, payload: &[u8]) -> Result<(), Error> {
         Error::check_size("broadcast", payload.len(), EngineConfig::MAX_BROADCAST)?;
         if self.buffer.is_full() {
             return Err(Error::Full { what: "gossip buffer", limit: self.config.buffer_capacity });
@@ -54,7 +54,7 @@ impl Engine {
         content.extend_from_slice(&self.identity.incarnation.to_le_bytes());
         content.extend_from_slice(&self.broadcasts.next_seq.to_le_bytes());
         content.extend_from_slice(&self.clock.unix_millis.to_le_bytes());
-        let priority = Priority::of_broadcast(priority == Priority::Gone);
+        let priority = Priority::of_broadcast(urgent);
         content.push(priority as u8);
         content.extend_from_slice(payload);
         let body = SignedBody::sign(CONTEXT, &self.identity.keys, &content);
@@ -77,7 +77,7 @@ impl Engine {
         }
         let content = body.content();
         let (epoch, seq, issued_at) = (word(content, 0), word(content, 8), word(content, 16));
-        let origin = NodeId::of_public_key(body.public_key());
+        let origin = body.signer();
         let member = self.precedence_of(&origin).is_some_and(|stored| stored.status() < Status::Banned);
         if !member || origin == self.id || (self.config.rules.refuse_old && self.is_old(issued_at)) {
             return Ok(()); // unknown or banned; a broadcast of a member that has left since is still valid
@@ -89,9 +89,9 @@ impl Engine {
         if !self.broadcasts.replay_guard.accept(origin, epoch, seq)? && self.config.rules.deduplicate {
             return Ok(());
         }
-        let priority = Priority::of_broadcast(content[24] == Priority::Gone as u8);
-        self.output.events.push(Event::Broadcast { origin, priority, payload: content[HEAD..].to_vec() });
-        self.queue(subject(id), priority, part.whole, NO_LIMIT);
+        let urgent = content[24] == Priority::Gone as u8;
+        self.output.events.push(Event::Broadcast { origin, urgent, payload: content[HEAD..].to_vec() });
+        self.queue(subject(id), Priority::of_broadcast(urgent), part.whole, NO_LIMIT);
         Ok(())
     }
 

@@ -6,7 +6,7 @@
 
 use super::contact::VerifiedNodeRecord;
 use super::gossip::NO_LIMIT;
-use super::packets::BAN;
+use super::packets::{BAN, Transport};
 use super::{Engine, Event};
 use crate::signed_body::{MIN_BYTES, SignedBody};
 use crate::{ClusterTag, Error, KeyManager, MAX_INCARNATION, NodeId, Priority, Status, VersionedStatus, record};
@@ -99,7 +99,7 @@ impl Engine {
         let (Some(address), Some(ban)) = (contact.address, self.bans.get(&contact.id)) else { return };
         let packet = self.introduction_header(BAN, ban.as_bytes());
         if packet.len() <= received && self.may_answer(&contact.id) {
-            self.transmit(address, packet, false);
+            self.transmit(address, packet, Transport::Udp);
         }
     }
 

@@ -14,18 +14,16 @@ impl Engine {
     /// certificate with one accuser repeated, and a forged departure. Claim that a dead member is alive.
     pub(super) fn send_false_records(&mut self) {
         let members = self.order.members().to_vec();
-        let Some(subject) = self.fanout.select(members.len(), 1).first().map(|index| members[*index]) else {
-            return;
-        };
+        let Some(subject) = self.fanout.sample(&members, 1).pop() else { return };
         let Some(incarnation) = self.incarnation_of(&subject) else { return };
         self.suspect(&subject, incarnation);
         let records = self.false_records(&subject, incarnation);
-        for index in self.fanout.select(members.len(), 4) {
-            self.send(&members[index], &Message::Gossip { records: &records });
+        for member in self.fanout.sample(&members, 4) {
+            self.send(&member, &Message::Gossip { records: &records });
             // Malformed and forged records end the processing of a message, so each is sent alone.
-            self.send(&members[index], &Message::Gossip { records: &status_out_of_range(&subject) });
+            self.send(&member, &Message::Gossip { records: &status_out_of_range(&subject) });
             if let Some(forged_departure) = self.forged_departure(&subject, incarnation) {
-                self.send(&members[index], &Message::Gossip { records: &forged_departure });
+                self.send(&member, &Message::Gossip { records: &forged_departure });
             }
         }
     }

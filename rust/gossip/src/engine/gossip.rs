@@ -111,8 +111,7 @@ impl Engine {
         let has_unreachable = in_reach < members;
         // Enough candidates to contain some that are reachable, and some in other zones.
         let tries = (if own == 0 { count } else { 3 * count }) * members.div_ceil(in_reach.max(1));
-        let picks = self.fanout.select(members, tries);
-        let mut picks: Vec<NodeId> = picks.into_iter().map(|index| self.order.members()[index]).collect();
+        let mut picks = self.fanout.sample(self.order.members(), tries);
         if own != 0 || has_unreachable {
             // The order within a selection is not random.
             self.rng.shuffle(&mut picks);

@@ -3,7 +3,7 @@
 use std::net::SocketAddr;
 
 use super::{AdmissionPolicy, Ban};
-use crate::{AdmissionTicket, NodeId, NodeMetadata, Priority, Time, Vitals};
+use crate::{AdmissionTicket, NodeId, NodeMetadata, Time, Vitals};
 
 /// The current time, by the monotonic clock and by the wall clock.
 #[derive(Debug, Clone, Copy, PartialEq)]
@@ -51,9 +51,8 @@ pub enum Command {
     /// their caches remember it. Fails while the gossip buffer is full. Members that are unreachable or join later do not receive it, so
     /// the application must repeat what is still relevant then.
     Broadcast {
-        /// Gossip priority of the broadcast: [`Priority::Gone`] for urgent ones such as revocations and bans. Any other value counts as
-        /// [`Priority::Application`].
-        priority: Priority,
+        /// Whether the broadcast is gossiped with the priority of deaths and bans, as revocations need.
+        urgent: bool,
         /// Payload.
         payload: Vec<u8>,
     },

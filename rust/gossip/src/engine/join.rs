@@ -3,6 +3,7 @@
 use std::collections::HashMap;
 use std::net::SocketAddr;
 
+use super::packets::Transport;
 use super::probe::NO_PROBE;
 use super::timers::Timer;
 use super::{Engine, EngineConfig, Event};
@@ -46,8 +47,8 @@ impl Engine {
         for address in self.seeds.given.clone() {
             self.send_greeting(address);
         }
-        for index in self.fanout.select(self.seeds.remembered.len(), 3) {
-            self.send_greeting(self.seeds.remembered[index]);
+        for address in self.fanout.sample(&self.seeds.remembered, 3) {
+            self.send_greeting(address);
         }
         self.seeds.attempts += 1;
         if self.seeds.attempts == ALONE_AFTER {
@@ -77,9 +78,8 @@ impl Engine {
             }
         }
         self.restoring = false;
-        let keep = self.fanout.select(addresses.len(), EngineConfig::MAX_SEEDS);
         self.seeds.occupants.clear();
-        self.seeds.remembered = keep.into_iter().map(|index| addresses[index]).collect();
+        self.seeds.remembered = self.fanout.sample(&addresses, EngineConfig::MAX_SEEDS);
         Ok(())
     }
 
@@ -95,7 +95,7 @@ impl Engine {
         let seeds = self.unused_seeds();
         let Some(pick) = self.fanout.select(dead.len() + seeds.len(), 1).first().copied() else { return };
         match dead.get(pick) {
-            Some(id) => self.ping(id, NO_PROBE, false, true),
+            Some(id) => self.ping_with_own_record(id, NO_PROBE, Transport::Udp),
             None => self.send_greeting(seeds[pick - dead.len()]),
         }
     }

@@ -41,8 +41,7 @@ impl Engine {
         }
         self.leaving.since = Some(self.clock.now);
         let members: Vec<NodeId> = self.order.members().iter().filter(|id| self.is_reachable(id)).copied().collect();
-        let picks = self.fanout.select(members.len(), self.config.leave_acknowledgements);
-        self.leaving.unacknowledged = picks.into_iter().map(|index| members[index]).collect();
+        self.leaving.unacknowledged = self.fanout.sample(&members, self.config.leave_acknowledgements);
         self.repeat_leave();
     }
 

@@ -15,6 +15,7 @@ use super::identity::Identity;
 use super::join::SeedState;
 use super::leave::LeaveProgress;
 use super::links::RealOrSimulatedLinks;
+use super::packets::Transport;
 use super::partition::PartitionDetector;
 use super::probe::{LocalHealth, ProbeTracker};
 use super::probe_order::ProbeOrder;
@@ -208,8 +209,8 @@ impl Engine {
         self.reserve_incarnation(); // also reserves the first incarnation after the start
         let mut result = Ok(());
         match input {
-            Input::Datagram { from, bytes } => self.receive(from, bytes, false),
-            Input::Stream { from, bytes } => self.receive(from, bytes, true),
+            Input::Datagram { from, bytes } => self.receive(from, bytes, Transport::Udp),
+            Input::Stream { from, bytes } => self.receive(from, bytes, Transport::Tcp),
             Input::Deadline => {
                 while let Some(timer) = self.timers.pop(self.clock.now) {
                     self.fire(timer);
@@ -250,7 +251,7 @@ impl Engine {
             Command::Join(seeds) => self.join(seeds),
             Command::Restore(records) => self.restore(&records)?,
             Command::Leave => self.leave(),
-            Command::Broadcast { priority, payload } => self.broadcast(priority, &payload)?,
+            Command::Broadcast { urgent, payload } => self.broadcast(urgent, &payload)?,
             Command::SetVitals(vitals) => self.set_vitals(vitals),
             Command::SetMetadata { name, place } => {
                 self.change_own_record(|own| (own.name, own.place) = (name, place))?;

@@ -2,7 +2,7 @@
 
 use std::net::SocketAddr;
 
-use crate::{NodeId, NodeRecord, Priority, Status};
+use crate::{NodeId, NodeRecord, Status};
 
 /// Actions from one or more calls of `handle`. The caller must clear it after processing.
 #[derive(Debug, Clone, Default, PartialEq)]
@@ -62,8 +62,8 @@ pub enum Event {
     Broadcast {
         /// Id of the member that created the broadcast.
         origin: NodeId,
-        /// Priority set by the sender.
-        priority: Priority,
+        /// Whether the sender has marked the broadcast as urgent.
+        urgent: bool,
         /// Payload.
         payload: Vec<u8>,
     },

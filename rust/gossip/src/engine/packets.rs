@@ -51,33 +51,40 @@ const RECORD_EXPIRED: &str = "its record was issued too long ago, or its clock a
 const BANNED: Error = Error::Decode("the node is banned");
 const VERSIONS_DIFFER: &str = "the peer supports none of this node's protocol versions";
 
+/// Protocol over which a packet is sent or was received.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(super) enum Transport {
+    Udp,
+    Tcp,
+}
+
 impl Engine {
-    pub(super) fn receive(&mut self, from: SocketAddr, bytes: &[u8], stream: bool) {
+    pub(super) fn receive(&mut self, from: SocketAddr, bytes: &[u8], transport: Transport) {
         self.counters.received += 1;
         let result = if bytes.starts_with(&MAGIC) {
-            self.handle_introduction(from, bytes, stream)
+            self.handle_introduction(from, bytes, transport)
         } else {
-            self.receive_sealed(bytes, stream)
+            self.receive_sealed(bytes, transport)
         };
         if result.is_err() {
             self.counters.refused += 1;
         }
     }
 
-    fn receive_sealed(&mut self, packet: &[u8], stream: bool) -> Result<(), Error> {
+    fn receive_sealed(&mut self, packet: &[u8], transport: Transport) -> Result<(), Error> {
         let sender = RealOrSimulatedLinks::claimed_sender(packet, self.cluster)?;
         if !self.links.contains(&sender) {
             let contact = Arc::clone(self.contacts.get(&sender).ok_or(Error::NoLink)?);
             self.links.establish(&contact, self.cluster)?;
         }
         match self.links.open(packet)? {
-            Some(opened) => self.handle_opened(&opened, stream),
+            Some(opened) => self.handle_opened(&opened, transport),
             None => Ok(()), // a duplicate, which networks may produce
         }
     }
 
     /// Process a packet that is prefixed with its sender's record. `from` may be forged, so answers go to the address in the record.
-    fn handle_introduction(&mut self, from: SocketAddr, bytes: &[u8], stream: bool) -> Result<(), Error> {
+    fn handle_introduction(&mut self, from: SocketAddr, bytes: &[u8], transport: Transport) -> Result<(), Error> {
         let (flags, body, rest) = self.parse_introduction(bytes)?;
         let stranger = SignatureBudgetKey::Stranger(from);
         if flags & BAN != 0 {
@@ -121,7 +128,7 @@ impl Engine {
         match self.links.open(rest) {
             Ok(Some(opened)) if opened.sender == contact.id => {
                 self.handle_node_record(body)?; // the encrypted packet proves that the sender owns the record
-                self.handle_opened(&opened, stream)?;
+                self.handle_opened(&opened, transport)?;
                 if self.seeds.joining {
                     self.begin_sync(&contact.id);
                 }
@@ -200,7 +207,7 @@ impl Engine {
         if let Ok(sealed) = self.links.seal(&contact.id, message.kind(), &message.encode()) {
             let packet = self.prepend_own_record(&sealed);
             if packet.len() <= received {
-                self.transmit(address, packet, false);
+                self.transmit(address, packet, Transport::Udp);
             }
         }
     }
@@ -213,7 +220,7 @@ impl Engine {
         let packet = self.introduction_header(GREETING, later.bytes());
         let other = later.epoch >= earlier.epoch && later.exchange != earlier.exchange;
         if other && packet.len() <= received && self.may_answer(&earlier.id) {
-            self.transmit(address, packet, false);
+            self.transmit(address, packet, Transport::Udp);
         }
     }
 
@@ -233,21 +240,21 @@ impl Engine {
     pub(super) fn send_greeting(&mut self, address: SocketAddr) {
         let mut packet = self.introduction_header(GREETING, self.own.contact.bytes());
         packet.resize(packet.len().max(GREETING_BYTES), 0);
-        self.transmit(address, packet, false);
+        self.transmit(address, packet, Transport::Udp);
     }
 
     /// Send an encrypted message to a member. Nothing happens if its address or key is unknown.
     pub(super) fn send(&mut self, to: &NodeId, message: &Message<'_>) {
-        self.send_as(to, message, false, false);
+        self.send_as(to, message, Transport::Udp, false);
     }
 
     pub(super) fn send_stream(&mut self, to: &NodeId, message: &Message<'_>) {
-        self.send_as(to, message, true, false);
+        self.send_as(to, message, Transport::Tcp, false);
     }
 
-    /// Encrypt and send a message, over TCP if `stream` is set. If `introduce` is set or this node has just started, prefix the packet with
-    /// this node's record, which the receiver needs to derive the key.
-    pub(super) fn send_as(&mut self, to: &NodeId, message: &Message<'_>, stream: bool, introduce: bool) {
+    /// Encrypt and send a message. If `introduce` is set or this node has just started, prefix the packet with this node's record, which
+    /// the receiver needs to derive the key.
+    pub(super) fn send_as(&mut self, to: &NodeId, message: &Message<'_>, transport: Transport, introduce: bool) {
         let Some(contact) = self.contacts.get(to).map(Arc::clone) else { return };
         let Some(address) = contact.address else { return };
         // Needed even if there is a link, which may belong to an earlier epoch.
@@ -255,10 +262,11 @@ impl Engine {
             return;
         }
         let Ok(packet) = self.links.seal(to, message.kind(), &message.encode()) else { return };
-        let fits = stream || HEAD + self.own.contact.bytes().len() + packet.len() <= self.config.packet_bytes;
+        let fits = transport == Transport::Tcp
+            || HEAD + self.own.contact.bytes().len() + packet.len() <= self.config.packet_bytes;
         let packet =
             if (introduce || self.has_just_started()) && fits { self.prepend_own_record(&packet) } else { packet };
-        self.transmit(address, packet, stream);
+        self.transmit(address, packet, transport);
     }
 
     /// Return how many bytes of records fit into a datagram that already has `taken` bytes of payload.
@@ -287,8 +295,8 @@ impl Engine {
         packet
     }
 
-    pub(super) fn transmit(&mut self, to: SocketAddr, bytes: Vec<u8>, stream: bool) {
-        if stream {
+    pub(super) fn transmit(&mut self, to: SocketAddr, bytes: Vec<u8>, transport: Transport) {
+        if transport == Transport::Tcp {
             self.counters.streams += 1;
             self.counters.stream_bytes += bytes.len() as u64;
             self.output.streams.push(OutgoingMessage { to, bytes });
@@ -299,11 +307,11 @@ impl Engine {
         }
     }
 
-    fn handle_opened(&mut self, opened: &DecryptedPacket, stream: bool) -> Result<(), Error> {
-        self.with_budget(SignatureBudgetKey::Member(opened.sender), |engine| engine.dispatch(opened, stream))
+    fn handle_opened(&mut self, opened: &DecryptedPacket, transport: Transport) -> Result<(), Error> {
+        self.with_budget(SignatureBudgetKey::Member(opened.sender), |engine| engine.dispatch(opened, transport))
     }
 
-    fn dispatch(&mut self, opened: &DecryptedPacket, stream: bool) -> Result<(), Error> {
+    fn dispatch(&mut self, opened: &DecryptedPacket, transport: Transport) -> Result<(), Error> {
         let sender = opened.sender;
         if !self.contacts.contains_key(&sender) {
             return Err(Error::NoLink); // forgotten in the meantime
@@ -312,8 +320,8 @@ impl Engine {
         self.seeds.attempts = 0;
         let uninformed = !matches!(message, Message::Ping(_) | Message::Ack(_));
         match message {
-            Message::Ping(ping) => self.handle_ping(&sender, &ping, stream)?,
-            Message::Ack(ack) => self.handle_ack(&sender, &ack, stream)?,
+            Message::Ping(ping) => self.handle_ping(&sender, &ping, transport)?,
+            Message::Ack(ack) => self.handle_ack(&sender, &ack, transport)?,
             Message::PingRequest { nonce, subject } => self.handle_ping_request(&sender, nonce, &subject),
             Message::Nack { nonce } => self.probes.record_nack(nonce, &sender),
             Message::Gossip { records } | Message::SyncPush { records } => self.ingest(records)?,

@@ -4,6 +4,7 @@ use std::collections::HashMap;
 
 use super::Engine;
 use super::config::DetectionProtocol;
+use super::packets::Transport;
 use super::timers::Timer;
 use super::wire::{Message, PING, Ping};
 use crate::{Error, MemberEntry, NodeId, Status, Time, record};
@@ -132,11 +133,10 @@ impl Engine {
         let Some(incarnation) = self.incarnation_of(&target) else { return };
         let nonce = self.probes.nonce();
         let started_at = self.clock.now;
-        let (helpers, indirect) = (Vec::new(), false);
-        let probe = Probe { target, incarnation, started_at, indirect, regular, helpers, nacks: 0 };
+        let probe = Probe { target, incarnation, started_at, indirect: false, regular, helpers: Vec::new(), nacks: 0 };
         self.probes.running.insert(nonce, probe);
 
-        self.ping(&target, nonce, false, false);
+        self.ping(&target, nonce);
         if regular {
             let wait = self.direct_timeout(&target) * self.health.factor();
             self.schedule(wait, Timer::ProbeTimeout(nonce));
@@ -164,24 +164,20 @@ impl Engine {
 
     fn probe_indirectly(&mut self, nonce: u32) {
         let Some(target) = self.probes.running.get(&nonce).map(|probe| probe.target) else { return };
-        let candidates = self.fanout.select(self.order.members().len(), self.config.indirect_probes + 1);
-        let helpers: Vec<NodeId> = candidates
-            .into_iter()
-            .map(|index| self.order.members()[index])
-            .filter(|id| *id != target && self.is_reachable(id))
-            .take(self.config.indirect_probes)
-            .collect();
+        let mut helpers = self.fanout.sample(self.order.members(), self.config.indirect_probes + 1);
+        helpers.retain(|id| *id != target && self.is_reachable(id));
+        helpers.truncate(self.config.indirect_probes);
         for id in &helpers {
             self.send(id, &Message::PingRequest { nonce, subject: target });
         }
         if self.config.rules.detection != DetectionProtocol::Swim {
-            self.ping(&target, nonce, true, true);
+            self.ping_with_own_record(&target, nonce, Transport::Tcp);
         }
         let direct = self.direct_timeout(&target);
         let wait = if self.is_other_protocol() {
             self.config.probe_interval - direct
         } else {
-            self.ping(&target, nonce, false, true); // the first ping may have been lost, or encrypted for an earlier epoch
+            self.ping_with_own_record(&target, nonce, Transport::Udp); // the first ping may have been lost, or encrypted for an earlier epoch
             helpers.iter().map(|id| self.direct_timeout(id)).fold(direct, f64::max) + direct
         };
         self.schedule(wait * self.health.factor(), Timer::ProbeTimeout(nonce));
@@ -206,25 +202,31 @@ impl Engine {
         self.suspect(&probe.target, probe.incarnation);
     }
 
-    /// Send a ping, over TCP if `stream` is set, with the failure reports about the target, so that the target can refute them. With
-    /// `introduce`, the ping carries this node's record instead of piggybacked gossip.
-    pub(super) fn ping(&mut self, target: &NodeId, nonce: u32, stream: bool, introduce: bool) {
-        let records = self.ping_records(target, introduce);
+    /// Send a ping with piggybacked gossip, and with the failure reports about the target, so that the target can refute them.
+    pub(super) fn ping(&mut self, target: &NodeId, nonce: u32) {
+        let records = self.piggybacked_records(target);
         let message = Message::Ping(self.ping_payload(nonce, &records));
-        self.send_as(target, &message, stream, introduce);
+        self.send(target, &message);
+    }
+
+    /// Send a ping that carries this node's record instead of gossip, for a target that may not be able to decrypt packets without it.
+    pub(super) fn ping_with_own_record(&mut self, target: &NodeId, nonce: u32, transport: Transport) {
+        let mut records = Vec::new();
+        self.write_evidence(target, &mut records);
+        let message = Message::Ping(self.ping_payload(nonce, &records));
+        self.send_as(target, &message, transport, true);
     }
 
     fn ping_payload<'a>(&mut self, nonce: u32, records: &'a [u8]) -> Ping<'a> {
         Ping { nonce, root: self.table.cached_root(), vitals: self.own.vitals, records }
     }
 
-    fn ping_records(&mut self, target: &NodeId, introduce: bool) -> Vec<u8> {
+    /// Return the records for a ping or ack: the failure reports about `target`, then as much gossip as fits.
+    fn piggybacked_records(&mut self, target: &NodeId) -> Vec<u8> {
         let mut records = Vec::new();
         self.write_evidence(target, &mut records);
-        if !introduce {
-            let room = self.record_space(PING).saturating_sub(records.len());
-            self.buffer.next_batch(room, |change| records.extend_from_slice(change));
-        }
+        let room = self.record_space(PING).saturating_sub(records.len());
+        self.buffer.next_batch(room, |change| records.extend_from_slice(change));
         records
     }
 
@@ -245,20 +247,20 @@ impl Engine {
         }
     }
 
-    pub(super) fn handle_ping(&mut self, sender: &NodeId, ping: &Ping<'_>, stream: bool) -> Result<(), Error> {
+    pub(super) fn handle_ping(&mut self, sender: &NodeId, ping: &Ping<'_>, transport: Transport) -> Result<(), Error> {
         self.ingest(ping.records)?;
         self.record_activity(sender, ping);
         if self.leaving.has_stopped {
             return Ok(());
         }
-        let records = self.ping_records(sender, false);
+        let records = self.piggybacked_records(sender);
         let ack = Message::Ack(self.ping_payload(ping.nonce, &records));
-        self.send_as(sender, &ack, stream, false);
+        self.send_as(sender, &ack, transport, false);
         self.compare_roots(sender, ping.root);
         Ok(())
     }
 
-    pub(super) fn handle_ack(&mut self, sender: &NodeId, ack: &Ping<'_>, stream: bool) -> Result<(), Error> {
+    pub(super) fn handle_ack(&mut self, sender: &NodeId, ack: &Ping<'_>, transport: Transport) -> Result<(), Error> {
         self.ingest(ack.records)?;
         self.record_activity(sender, ack);
         self.compare_roots(sender, ack.root);
@@ -278,7 +280,7 @@ impl Engine {
             return Ok(());
         }
         let Some(probe) = self.probes.running.remove(&ack.nonce) else { return Ok(()) };
-        if probe.target == *sender && !probe.indirect && !stream {
+        if probe.target == *sender && !probe.indirect && transport == Transport::Udp {
             self.round_trips.record(self.zone_hash(sender), self.clock.now.since(probe.started_at));
         }
         if probe.regular {
@@ -306,7 +308,7 @@ impl Engine {
         let own = self.probes.nonce();
         let request = IndirectProbe { requester: *requester, nonce, subject: *subject, started_at: self.clock.now };
         self.probes.indirect_probes.insert(own, request);
-        self.ping(subject, own, false, false);
+        self.ping(subject, own);
         if self.config.rules.detection != DetectionProtocol::Swim {
             // Before the asker gives up (Lifeguard: at 80 % of the timeout).
             let wait = 0.8 * self.direct_timeout(subject);

@@ -207,7 +207,7 @@ impl Engine {
         for subject in suspects {
             if self.suspicions.may_ping(subject, &self.clock, EXTRA_PING_INTERVAL) {
                 self.last_extra_ping = Some(self.clock.now);
-                self.ping(subject, NO_PROBE, false, false);
+                self.ping(subject, NO_PROBE);
             }
         }
     }

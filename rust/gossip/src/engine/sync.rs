@@ -24,18 +24,26 @@ pub(super) struct AntiEntropyState {
 #[derive(Debug, Clone)]
 struct AntiEntropyRound {
     peer: NodeId,
-    theirs: HashMap<NodeId, (u64, u64, Status)>,
+    theirs: HashMap<NodeId, MemberVersion>,
     /// Number of records from the peer that were new to this node.
     merged: u64,
+}
+
+/// Version of a node's data about one member. The greater value is newer.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
+struct MemberVersion {
+    incarnation: u64,
+    issued_at: u64,
+    status: Status,
 }
 
 impl AntiEntropyRound {
     /// Record the status that the other node has for a member.
     fn record_status(&mut self, id: &NodeId, incarnation: u64, status: Status) {
         if let Some(theirs) = self.theirs.get_mut(id)
-            && theirs.0 == incarnation
+            && theirs.incarnation == incarnation
         {
-            theirs.2 = theirs.2.max(status);
+            theirs.status = theirs.status.max(status);
         }
     }
 }
@@ -115,7 +123,7 @@ impl Engine {
                 record::KIND_NODE => {
                     let id = SignedBody::signer_of(part.body())?;
                     let (incarnation, issued_at) = NodeRecord::order_hint(part.body()).unwrap_or_default();
-                    exchange.theirs.insert(id, (incarnation, issued_at, Status::Alive));
+                    exchange.theirs.insert(id, MemberVersion { incarnation, issued_at, status: Status::Alive });
                 }
                 record::KIND_STATUS => {
                     let (id, precedence) = part.status()?;
@@ -153,16 +161,12 @@ impl Engine {
     }
 
     /// Send an anti-entropy peer the records that it lacks in the hash buckets that differ. Return the number of members sent.
-    fn push_records(
-        &mut self,
-        peer: &NodeId,
-        buckets: &[u8; 32],
-        theirs: &HashMap<NodeId, (u64, u64, Status)>,
-    ) -> usize {
+    fn push_records(&mut self, peer: &NodeId, buckets: &[u8; 32], theirs: &HashMap<NodeId, MemberVersion>) -> usize {
         let mut rows = self.rows(buckets);
         rows.retain(|entry| {
             let issued_at = self.contact_of(&entry.id).map_or(0, |contact| contact.issued_at);
-            let own = (entry.precedence.incarnation(), issued_at, entry.precedence.status());
+            let (incarnation, status) = (entry.precedence.incarnation(), entry.precedence.status());
+            let own = MemberVersion { incarnation, issued_at, status };
             theirs.get(&entry.id).is_none_or(|theirs| *theirs < own)
         });
         for records in self.chunks(&rows) {
@@ -185,18 +189,19 @@ impl Engine {
     /// Encode the records of these members in chunks, one per stream message. Node records come first, because a failure certificate counts
     /// only if the receiver already knows its signers.
     fn chunks(&self, rows: &[MemberEntry]) -> Vec<Vec<u8>> {
-        let mut chunks = Vec::new();
-        let mut records = Vec::new();
-        let parts = rows.iter().map(|row| (row, true)).chain(rows.iter().map(|row| (row, false)));
-        for (row, of_itself) in parts {
-            if !of_itself {
-                self.write_evidence(&row.id, &mut records);
-            } else if let Some(contact) = self.contact_of(&row.id) {
-                record::write(&mut records, record::KIND_NODE, contact.bytes());
-            }
+        let (mut chunks, mut records) = (Vec::new(), Vec::new());
+        let mut end_full_chunk = |records: &mut Vec<u8>| {
             if records.len() >= CHUNK_BYTES {
-                chunks.push(std::mem::take(&mut records));
+                chunks.push(std::mem::take(records));
             }
+        };
+        for contact in rows.iter().filter_map(|row| self.contact_of(&row.id)) {
+            record::write(&mut records, record::KIND_NODE, contact.bytes());
+            end_full_chunk(&mut records);
+        }
+        for row in rows {
+            self.write_evidence(&row.id, &mut records);
+            end_full_chunk(&mut records);
         }
         if !records.is_empty() {
             chunks.push(records);

@@ -21,8 +21,6 @@ use crate::{Error, NodeId, Vitals, read_buckets, write_buckets};
 /// Length of a ping or ack without records, in bytes.
 pub(super) const PING: usize = 27;
 
-const DRAINING: u8 = 1;
-
 #[derive(Debug, Clone, PartialEq)]
 pub(super) enum Message<'a> {
     Ping(Ping<'a>),
@@ -70,9 +68,7 @@ impl<'a> Message<'a> {
             Self::Ping(ping) | Self::Ack(ping) => {
                 out.extend_from_slice(&ping.nonce.to_le_bytes());
                 out.extend_from_slice(&ping.root.to_le_bytes());
-                out.extend_from_slice(&ping.vitals.load.to_le_bytes());
-                out.extend_from_slice(&ping.vitals.sessions.to_le_bytes());
-                out.push(if ping.vitals.draining { DRAINING } else { 0 });
+                out.extend_from_slice(&ping.vitals.to_bytes());
                 out.extend_from_slice(ping.records);
             }
             Self::PingRequest { nonce, subject } => {
@@ -133,11 +129,7 @@ impl<'a> Ping<'a> {
             payload.split_first_chunk::<PING>().ok_or(Error::Decode("a ping must have at least 27 bytes"))?;
         let (nonce, rest) = fixed.split_first_chunk().expect("27 is more than 4");
         let (root, rest) = rest.split_first_chunk().expect("23 is more than 16");
-        let vitals = Vitals {
-            load: u16::from_le_bytes([rest[0], rest[1]]),
-            sessions: u32::from_le_bytes([rest[2], rest[3], rest[4], rest[5]]),
-            draining: rest[6] & DRAINING != 0,
-        };
+        let vitals = Vitals::from_bytes(rest.try_into().expect("23 less 16 is 7"));
         Ok(Self { nonce: u32::from_le_bytes(*nonce), root: u128::from_le_bytes(*root), vitals, records })
     }
 }

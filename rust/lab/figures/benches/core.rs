@@ -191,7 +191,7 @@ fn pick(c: &mut Criterion) {
     let mut group = c.benchmark_group("pick 3");
     let mut strategy = FanoutStrategy::new(1);
     for n in SIZES {
-        group.bench_function(format!("of/{n}"), |b| b.iter(|| strategy.select(black_box(n), 3)));
+        group.bench_function(format!("of/{n}"), |b| b.iter(|| strategy.select(black_box(n), 3, None)));
     }
     group.finish();
 

@@ -12,7 +12,7 @@
 use std::collections::{HashMap, HashSet};
 
 use palaver_gossip::engine::{AdmissionPolicy, Ban, Command, Engine, Event, SafetyRuleSwitches};
-use palaver_gossip::{ClusterTag, KeyManager, NodeId, Priority, Status, rendezvous};
+use palaver_gossip::{ClusterTag, KeyManager, NodeId, Status, rendezvous};
 
 use crate::fault_broadcast::FaultBroadcast;
 use crate::network::LinkQuality;
@@ -105,7 +105,7 @@ fn history(seed: u64, faults: Option<&[Fault]>, break_rules: impl Fn(&mut Safety
             broadcast = true;
             let teller = (0..nodes).find(|node| watch.takes_part(&world, *node));
             if let Some(teller) = teller {
-                let command = Command::Broadcast { priority: Priority::Application, payload: b"promise".to_vec() };
+                let command = Command::Broadcast { urgent: false, payload: b"promise".to_vec() };
                 world.command(teller, command, &mut |_| {});
                 watch.recipients[teller] += 1;
             }

@@ -1,7 +1,7 @@
 //! Timeline of a scenario: its faults as actions on randomly drawn nodes.
 
+use palaver_gossip::Error;
 use palaver_gossip::engine::Command;
-use palaver_gossip::{Error, Priority};
 
 use crate::network::{Delay, LinkQuality};
 use crate::rng::Rng;
@@ -71,7 +71,7 @@ impl Action {
             Self::Leave(node) => world.command(node, Command::Leave, watch),
             Self::Rumour(node) => {
                 let payload = RUMOUR.to_vec();
-                world.command(node, Command::Broadcast { priority: Priority::Application, payload }, watch);
+                world.command(node, Command::Broadcast { urgent: false, payload }, watch);
             }
         }
         Ok(())

@@ -2,7 +2,7 @@
 #![allow(clippy::unwrap_used)]
 
 use palaver_gossip::engine::{AdmissionPolicy, Ban, ClockReading, Command, EngineConfig, Event, Input, Output};
-use palaver_gossip::{ClusterTag, Error, KeyManager, Priority, Status, Time};
+use palaver_gossip::{ClusterTag, Error, KeyManager, Status, Time};
 use palaver_sim::promises::check;
 use palaver_sim::{LinkQuality, World, configuration};
 
@@ -32,7 +32,7 @@ fn what_is_broadcast_right_before_a_goodbye_is_heard_by_all_who_stay() {
         let mut world = lossy(seed, &KeyManager::from_seed(&[1; 32]));
         let mut heard = vec![0; world.nodes.len()];
         for payload in [b"one".to_vec(), vec![7; EngineConfig::MAX_BROADCAST]] {
-            world.command(0, Command::Broadcast { priority: Priority::Application, payload }, &mut |_| {});
+            world.command(0, Command::Broadcast { urgent: false, payload }, &mut |_| {});
         }
         world.command(0, Command::Leave, &mut |_| {});
         let mut stopped = false;
@@ -72,7 +72,7 @@ fn what_would_push_out_what_was_accepted_before_is_refused() {
     let moment = ClockReading { now: Time::new(1.0).unwrap(), unix_millis: palaver_sim::EPOCH_MILLIS };
     let mut engine = world.engine(0, moment).unwrap();
     let mut tell = |payload: u8| {
-        let command = Command::Broadcast { priority: Priority::Application, payload: vec![payload] };
+        let command = Command::Broadcast { urgent: false, payload: vec![payload] };
         engine.handle(Input::Command(command), moment, &mut Output::default())
     };
     for payload in 0..3 {

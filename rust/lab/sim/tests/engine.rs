@@ -1,8 +1,8 @@
 //! Tests of small clusters with real encryption: discovery, convergence, failure detection and determinism.
 #![allow(clippy::unwrap_used)]
 
+use palaver_gossip::Status;
 use palaver_gossip::engine::{AdmissionPolicy, Command, EngineConfig, Event, PacketEncryption};
-use palaver_gossip::{Priority, Status};
 use palaver_sim::{LinkQuality, World};
 
 fn world(nodes: usize, seed: u64) -> World {
@@ -87,11 +87,11 @@ fn a_broadcast_reaches_everybody_once() {
     let mut world = joined(20, 5);
     let payload = b"revoked: ada".to_vec();
     let mut heard = vec![0; 20];
-    let command = Command::Broadcast { priority: Priority::Gone, payload: payload.clone() };
+    let command = Command::Broadcast { urgent: true, payload: payload.clone() };
     world.command(7, command, &mut |_| {});
     world.run(15.0, &mut |node_event| {
-        if let Event::Broadcast { payload: got, priority, .. } = node_event.event {
-            assert_eq!((got, *priority), (&payload, Priority::Gone));
+        if let Event::Broadcast { payload: got, urgent, .. } = node_event.event {
+            assert_eq!((got, *urgent), (&payload, true));
             heard[node_event.node] += 1;
         }
     });

@@ -1,7 +1,7 @@
 //! One short history for each rule of the cluster, which returns an error if the rule does not hold.
 
+use palaver_gossip::Status;
 use palaver_gossip::engine::{AdmissionPolicy, Command, Event, SafetyRuleSwitches};
-use palaver_gossip::{Priority, Status};
 use palaver_sim::promises::check;
 use palaver_sim::{LinkQuality, World, configuration};
 
@@ -210,7 +210,7 @@ pub(crate) fn a_seed_that_starts_later_is_found(broken: Break) -> Verdict {
 /// Each application receives a broadcast once.
 pub(crate) fn a_broadcast_is_told_once(broken: Break) -> Verdict {
     let mut world = settled(10, 8, broken);
-    let command = Command::Broadcast { priority: Priority::Application, payload: b"x".to_vec() };
+    let command = Command::Broadcast { urgent: false, payload: b"x".to_vec() };
     world.command(2, command, &mut |_| {});
     let mut heard = [0; 10];
     // A short run, as every reception is a new event where the rule is disabled.
