@@ -18,7 +18,7 @@ use crate::settings::StartError;
 const MAX_QUEUED: usize = 8 << 20;
 /// Minimum size in bytes at which the membership log is compacted into a snapshot. The log must also be eight times as large as the
 /// previous snapshot.
-const MIN_REPLACED_LOG: u64 = 4 << 20;
+const MIN_COMPACTION_BYTES: u64 = 4 << 20;
 /// Maximum time until appended records are synced to the disk.
 const SYNC_INTERVAL: Duration = Duration::from_millis(200);
 /// Type byte of the write-ahead log entries that contain membership records.
@@ -93,7 +93,7 @@ impl MembershipStorage {
             queue: Arc::clone(&queue),
             events,
             snapshot_bytes,
-            failed: false,
+            has_failed: false,
         };
         let (tasks, inbox) = channel();
         let thread = std::thread::Builder::new().name("palaver-log".to_owned());
@@ -129,8 +129,8 @@ impl MembershipStorage {
     }
 
     /// Queue a snapshot, which replaces the log.
-    pub(crate) fn save(&self, view: Vec<u8>) {
-        self.queue_task(DiskTask::Snapshot(view));
+    pub(crate) fn save(&self, snapshot: Vec<u8>) {
+        self.queue_task(DiskTask::Snapshot(snapshot));
     }
 
     pub(crate) fn lost_bytes(&self) -> u64 {
@@ -166,7 +166,7 @@ struct DiskWriter {
     queue: Arc<DiskQueueCounters>,
     events: Arc<EventQueue>,
     snapshot_bytes: u64,
-    failed: bool,
+    has_failed: bool,
 }
 
 impl DiskWriter {
@@ -177,12 +177,12 @@ impl DiskWriter {
                 Err(RecvTimeoutError::Timeout) => DiskTask::Sync,
                 Err(RecvTimeoutError::Disconnected) => break,
             };
-            let done = match &task {
+            let result = match &task {
                 DiskTask::Append(records) => self.append(records),
-                DiskTask::Snapshot(view) => self.save(view),
+                DiskTask::Snapshot(snapshot) => self.save(snapshot),
                 DiskTask::Sync => self.log.sync(),
             };
-            self.record_result(done, &task);
+            self.record_result(result, &task);
             self.queue.queued_bytes.fetch_sub(task.size(), Relaxed);
         }
         let _ = self.log.close(); // no one is left to report an error to
@@ -192,38 +192,38 @@ impl DiskWriter {
         for part in records.chunks(palaver_gossip::LogWriter::MAX_CHANGE) {
             self.log.append(&[part], RECORDS)?;
         }
-        if self.log.length() > MIN_REPLACED_LOG.max(8 * self.snapshot_bytes) {
+        if self.log.length() > MIN_COMPACTION_BYTES.max(8 * self.snapshot_bytes) {
             self.queue.needs_snapshot.store(true, Relaxed);
         }
         Ok(())
     }
 
-    fn save(&mut self, view: &[u8]) -> Result<(), StorageError> {
-        if self.failed {
+    fn save(&mut self, snapshot: &[u8]) -> Result<(), StorageError> {
+        if self.has_failed {
             // After a failed sync, a log can never be trusted again. Opening it writes the readable part once more.
             let _ = self.log.close(); // it has failed already
             self.log = Log::open(self.log.path(), SyncPolicy::Interval, SYNC_INTERVAL, self.salt, 1)?.0;
         }
-        let state = SavedState { snapshot: view.to_vec(), seq: self.log.next_seq().saturating_sub(1) };
+        let state = SavedState { snapshot: snapshot.to_vec(), seq: self.log.next_seq().saturating_sub(1) };
         locked(&self.store).save(&state)?;
-        self.snapshot_bytes = view.len() as u64;
+        self.snapshot_bytes = snapshot.len() as u64;
         self.log.reset(self.salt)
     }
 
     /// Record the result of a task, and report the first of consecutive failures. Until the disk works again, every tick of the node queues
     /// a snapshot, which also closes the gap in the log.
-    fn record_result(&mut self, done: Result<(), StorageError>, task: &DiskTask) {
-        match done {
+    fn record_result(&mut self, result: Result<(), StorageError>, task: &DiskTask) {
+        match result {
             Err(failure) => {
                 if let DiskTask::Append(records) = task {
                     self.queue.lost_bytes.fetch_add(records.len() as u64, Relaxed);
                 }
                 self.queue.needs_snapshot.store(true, Relaxed);
-                if !std::mem::replace(&mut self.failed, true) {
+                if !std::mem::replace(&mut self.has_failed, true) {
                     self.events.push(DriverEvent::LogFailed(failure.to_string()));
                 }
             }
-            Ok(()) if matches!(task, DiskTask::Snapshot(_)) => self.failed = false,
+            Ok(()) if matches!(task, DiskTask::Snapshot(_)) => self.has_failed = false,
             Ok(()) => {} // an earlier failure has left a gap, which only a snapshot closes
         }
     }
@@ -311,7 +311,7 @@ mod tests {
             disk.append(vec![2; MIB]);
         }
         await_snapshot_request(&disk);
-        assert!(directory.log_length() > MIN_REPLACED_LOG);
+        assert!(directory.log_length() > MIN_COMPACTION_BYTES);
         disk.save(b"view".to_vec());
         drop(disk);
         assert!(directory.log_length() < 1_000);

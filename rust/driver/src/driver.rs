@@ -32,7 +32,7 @@ pub(crate) type Job = Box<dyn FnOnce(&mut Reactor) + Send>;
 pub(crate) struct SharedState {
     pub(crate) events: Arc<EventQueue>,
     pub(crate) heartbeats: AtomicU64,
-    pub(crate) counts: Mutex<DriverCounters>,
+    pub(crate) counters: Mutex<DriverCounters>,
 }
 
 /// Error of a request to a node that has stopped. Nothing was changed.
@@ -109,10 +109,10 @@ impl Driver {
             keys: settings.keys,
             name: settings.name,
             address: advertised,
-            place: settings.place,
+            metadata: settings.metadata,
             incarnation: first_incarnation(restored.ceiling, clock::moment().unix_millis / 1_000)?,
             ceiling: restored.ceiling,
-            exchange: random()?,
+            exchange_secret: random()?,
             ticket: settings.ticket,
         };
         let seed = u64::from_le_bytes(random()?);
@@ -120,7 +120,7 @@ impl Driver {
         let poll = Poll::new().map_err(StartError::System)?;
         let waker = Waker::new(poll.registry(), WAKER).map_err(StartError::System)?;
         let (jobs, waiting_jobs) = sync_channel(MAX_JOBS);
-        let shared = Arc::new(SharedState { events, heartbeats: AtomicU64::new(0), counts: Mutex::default() });
+        let shared = Arc::new(SharedState { events, heartbeats: AtomicU64::new(0), counters: Mutex::default() });
         let watchdog = LoopWatchdog::new(settings.blocked_after, settings.leave_after);
         let reactor = Reactor::new(engine, sockets, poll, disk, Arc::clone(&shared), waiting_jobs, watchdog)
             .map_err(StartError::System)?;
@@ -128,8 +128,8 @@ impl Driver {
         let run = move || {
             let result = std::panic::catch_unwind(AssertUnwindSafe(|| reactor.run(restored.records, seeds)));
             if result.is_err() {
-                let why = "a bug ended the thread: see the standard error".to_owned();
-                events.push(DriverEvent::Stopped { acknowledged: 0, why });
+                let reason = "a bug ended the thread: see the standard error".to_owned();
+                events.push(DriverEvent::Stopped { acknowledged: 0, reason });
             }
         };
         let thread = std::thread::Builder::new().name("palaver-gossip".to_owned());
@@ -148,13 +148,13 @@ impl Driver {
         if self.is_forked() {
             return Err(NodeStopped);
         }
-        let (answer, answered) = sync_channel(1);
+        let (sender, receiver) = sync_channel(1);
         let job: Job = Box::new(move |reactor| {
-            let _ = answer.send(job(reactor)); // the caller waits, so this cannot fail
+            let _ = sender.send(job(reactor)); // the caller waits, so this cannot fail
         });
         self.jobs.send(job).map_err(|_| NodeStopped)?;
         let _ = self.waker.wake(); // without the waker, the thread answers at its next tick
-        answered.recv().map_err(|_| NodeStopped)
+        receiver.recv().map_err(|_| NodeStopped)
     }
 
     /// Return the address that the node listens at.
@@ -183,9 +183,9 @@ impl Driver {
     }
 
     /// Return the current counters, or the final ones of a stopped node.
-    pub fn counts(&self) -> DriverCounters {
+    pub fn counters(&self) -> DriverCounters {
         self.call(Reactor::publish_counters)
-            .unwrap_or_else(|_| *self.shared.counts.lock().unwrap_or_else(PoisonError::into_inner))
+            .unwrap_or_else(|_| *self.shared.counters.lock().unwrap_or_else(PoisonError::into_inner))
     }
 
     /// Send a command to the engine.

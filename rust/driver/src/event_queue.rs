@@ -55,7 +55,7 @@ pub enum DriverEvent {
         /// Number of members that have acknowledged the departure.
         acknowledged: usize,
         /// Reason: "left", "banned", "blocked", "closed", or an error message.
-        why: String,
+        reason: String,
     },
 }
 
@@ -68,11 +68,11 @@ pub(crate) struct EventQueue {
 
 #[derive(Debug, Default)]
 struct EventQueueState {
-    slots: VecDeque<QueueEntry>,
+    entries: VecDeque<QueueEntry>,
     changes: BTreeMap<NodeId, MemberChange>,
     suspicions: BTreeMap<NodeId, bool>,
     broadcasts: usize,
-    bound: usize,
+    max_broadcasts: usize,
     lost: u64,
     total_lost: u64,
 }
@@ -88,10 +88,10 @@ enum QueueEntry {
 }
 
 impl EventQueue {
-    /// Create a queue for at most `bound` broadcasts.
-    pub(crate) fn new(bound: usize) -> io::Result<Self> {
+    /// Create a queue for at most `max_broadcasts` broadcasts.
+    pub(crate) fn new(max_broadcasts: usize) -> io::Result<Self> {
         let signal = eventfd(0, EventfdFlags::NONBLOCK | EventfdFlags::CLOEXEC)?;
-        Ok(Self { queued: Mutex::new(EventQueueState { bound, ..EventQueueState::default() }), signal })
+        Ok(Self { queued: Mutex::new(EventQueueState { max_broadcasts, ..EventQueueState::default() }), signal })
     }
 
     /// Return the file descriptor that is readable while events are queued. It is closed with the queue.
@@ -111,9 +111,9 @@ impl EventQueue {
     /// Queue an event, and wake the application if the queue was empty.
     pub(crate) fn push(&self, event: DriverEvent) {
         let mut queued = self.lock();
-        let empty = queued.slots.is_empty();
+        let was_empty = queued.entries.is_empty();
         queued.put(event);
-        if empty && !queued.slots.is_empty() {
+        if was_empty && !queued.entries.is_empty() {
             // Fails only when the counter is full, and then it is readable anyway.
             let _ = rustix::io::write(&self.signal, &1_u64.to_ne_bytes());
         }
@@ -131,7 +131,7 @@ impl EventQueueState {
         match event {
             DriverEvent::Engine(Event::View(changes)) => {
                 if self.changes.is_empty() {
-                    self.slots.push_back(QueueEntry::Changes);
+                    self.entries.push_back(QueueEntry::Changes);
                 }
                 for change in changes {
                     self.changes
@@ -142,13 +142,13 @@ impl EventQueueState {
             }
             DriverEvent::Engine(Event::Suspected { node, suspect }) => {
                 if self.suspicions.is_empty() {
-                    self.slots.push_back(QueueEntry::Suspicions);
+                    self.entries.push_back(QueueEntry::Suspicions);
                 }
                 self.suspicions.insert(node, suspect);
             }
             DriverEvent::Engine(event @ Event::Broadcast { urgent, .. }) => self.put_broadcast(urgent, event),
             link @ DriverEvent::LinkOffered { .. } => self.put_latest(QueueEntry::Link(link), MAX_LINKS),
-            end @ DriverEvent::Stopped { .. } => self.slots.push_back(QueueEntry::End(end)),
+            end @ DriverEvent::Stopped { .. } => self.entries.push_back(QueueEntry::End(end)),
             rest => self.put_latest(QueueEntry::Other(rest), MAX_OTHER_EVENTS),
         }
     }
@@ -156,14 +156,14 @@ impl EventQueueState {
     /// Append an entry. If `max` entries of the same variant are queued already, drop the oldest of them.
     fn put_latest(&mut self, entry: QueueEntry, max: usize) {
         let is_alike = |other: &QueueEntry| discriminant(other) == discriminant(&entry);
-        if self.slots.iter().filter(|other| is_alike(other)).count() == max {
+        if self.entries.iter().filter(|other| is_alike(other)).count() == max {
             self.remove(is_alike);
         }
-        self.slots.push_back(entry);
+        self.entries.push_back(entry);
     }
 
     fn put_broadcast(&mut self, urgent: bool, event: Event) {
-        if self.broadcasts < self.bound {
+        if self.broadcasts < self.max_broadcasts {
             self.broadcasts += 1;
         } else {
             self.lost += 1;
@@ -174,23 +174,23 @@ impl EventQueueState {
                 return;
             }
         }
-        self.slots.push_back(QueueEntry::Broadcast(event));
+        self.entries.push_back(QueueEntry::Broadcast(event));
     }
 
     /// Remove the first matching entry. Return whether there was one.
     fn remove(&mut self, is_match: impl Fn(&QueueEntry) -> bool) -> bool {
-        let at = self.slots.iter().position(is_match);
-        at.and_then(|at| self.slots.remove(at)).is_some()
+        let at = self.entries.iter().position(is_match);
+        at.and_then(|at| self.entries.remove(at)).is_some()
     }
 
     fn take(&mut self) -> Vec<DriverEvent> {
         self.broadcasts = 0;
-        let mut taken = Vec::with_capacity(self.slots.len());
+        let mut events = Vec::with_capacity(self.entries.len());
         let lost = take(&mut self.lost);
         if lost > 0 {
-            taken.push(DriverEvent::BroadcastsLost(lost)); // first, because later events may depend on a dropped broadcast
+            events.push(DriverEvent::BroadcastsLost(lost)); // first, because later events may depend on a dropped broadcast
         }
-        for entry in self.slots.drain(..) {
+        for entry in self.entries.drain(..) {
             match entry {
                 QueueEntry::Changes => {
                     let changes: Vec<MemberChange> = take(&mut self.changes)
@@ -198,19 +198,19 @@ impl EventQueueState {
                         .filter(|change| change.before.is_some() || change.after.is_some())
                         .collect();
                     if !changes.is_empty() {
-                        taken.push(DriverEvent::Engine(Event::View(changes)));
+                        events.push(DriverEvent::Engine(Event::View(changes)));
                     }
                 }
                 QueueEntry::Suspicions => {
                     for (node, suspect) in take(&mut self.suspicions) {
-                        taken.push(DriverEvent::Engine(Event::Suspected { node, suspect }));
+                        events.push(DriverEvent::Engine(Event::Suspected { node, suspect }));
                     }
                 }
-                QueueEntry::Broadcast(event) => taken.push(DriverEvent::Engine(event)),
-                QueueEntry::Link(event) | QueueEntry::Other(event) | QueueEntry::End(event) => taken.push(event),
+                QueueEntry::Broadcast(event) => events.push(DriverEvent::Engine(event)),
+                QueueEntry::Link(event) | QueueEntry::Other(event) | QueueEntry::End(event) => events.push(event),
             }
         }
-        taken
+        events
     }
 }
 
@@ -258,7 +258,7 @@ mod tests {
     }
 
     #[test]
-    fn changes_of_a_member_that_wait_become_one_in_the_place_of_the_first() {
+    fn queued_changes_of_a_member_are_merged_at_the_position_of_the_first() {
         let queue = EventQueue::new(4).unwrap();
         queue.push(view(1, None, Some(Alive), 3));
         queue.push(DriverEvent::Engine(Event::Joined));
@@ -295,7 +295,7 @@ mod tests {
     }
 
     #[test]
-    fn an_application_that_never_drains_costs_bounded_memory_and_hears_the_end() {
+    fn an_undrained_queue_stays_bounded_and_keeps_the_stopped_event() {
         let queue = EventQueue::new(8).unwrap();
         for round in 0..10_000_u32 {
             let node = (round % 5) as u8;
@@ -304,14 +304,14 @@ mod tests {
             queue.push(broadcast(node, false));
             queue.push(DriverEvent::Engine(Event::Paused(f64::from(round))));
         }
-        queue.push(DriverEvent::Stopped { acknowledged: 2, why: "left".to_owned() });
+        queue.push(DriverEvent::Stopped { acknowledged: 2, reason: "left".to_owned() });
         let events = queue.drain();
         assert_eq!(events.len(), 1 + 1 + 5 + 8 + MAX_OTHER_EVENTS + 1);
         assert!(events.contains(&DriverEvent::Engine(Event::Paused(9_999.0))));
-        assert_eq!(events.last(), Some(&DriverEvent::Stopped { acknowledged: 2, why: "left".to_owned() }));
+        assert_eq!(events.last(), Some(&DriverEvent::Stopped { acknowledged: 2, reason: "left".to_owned() }));
     }
     #[test]
-    fn of_links_the_latest_wait_and_the_others_are_closed() {
+    fn only_the_latest_incoming_links_stay_queued_and_older_ones_are_closed() {
         let queue = EventQueue::new(4).unwrap();
         let from = SocketAddr::from(([127, 0, 0, 1], 1));
         let mut others = Vec::new();

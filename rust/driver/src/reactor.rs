@@ -42,7 +42,7 @@ pub(crate) struct Reactor {
     shared: Arc<SharedState>,
     jobs: Receiver<Job>,
     output: Output,
-    counts: DriverCounters,
+    counters: DriverCounters,
     watchdog: LoopWatchdog,
     vitals: Vitals,
     leave_reason: Option<&'static str>,
@@ -73,7 +73,7 @@ impl Reactor {
             shared,
             jobs,
             output: Output::default(),
-            counts: DriverCounters::default(),
+            counters: DriverCounters::default(),
             watchdog,
             vitals: Vitals::default(),
             leave_reason: None,
@@ -91,23 +91,24 @@ impl Reactor {
             self.shared.events.push(DriverEvent::LogFailed(error.to_string()));
         }
         self.join(seeds);
-        let (acknowledged, why) = self.run_until_ended().unwrap_or_else(|error| (0, format!("system error: {error}")));
+        let (acknowledged, reason) =
+            self.run_until_ended().unwrap_or_else(|error| (0, format!("system error: {error}")));
         if let Some(disk) = self.disk.take() {
             disk.save(self.engine.snapshot()); // written when the disk is dropped
         }
         self.publish_counters();
-        self.shared.events.push(DriverEvent::Stopped { acknowledged, why });
+        self.shared.events.push(DriverEvent::Stopped { acknowledged, reason });
     }
 
     fn run_until_ended(&mut self) -> io::Result<(usize, String)> {
         let mut events = Events::with_capacity(256);
         let mut scratch = vec![0; DATAGRAM];
-        let (mut datagrams_wait, mut accepts_wait) = (true, true);
+        let (mut has_datagrams, mut has_connections) = (true, true);
         loop {
             if let Some(ended) = self.ended.take() {
                 return Ok(ended);
             }
-            let wait = if datagrams_wait { 0.0 } else { self.next_timeout() };
+            let wait = if has_datagrams { 0.0 } else { self.next_timeout() };
             if let Err(error) = self.poll.poll(&mut events, Some(Duration::from_secs_f64(wait)))
                 && error.kind() != io::ErrorKind::Interrupted
             {
@@ -115,23 +116,23 @@ impl Reactor {
             }
             for event in &events {
                 match event.token() {
-                    UDP => datagrams_wait = true,
-                    LISTENER => accepts_wait = true,
+                    UDP => has_datagrams = true,
+                    LISTENER => has_connections = true,
                     WAKER => {}
                     token => self.stream_ready(token),
                 }
             }
-            if datagrams_wait {
-                datagrams_wait = self.receive(&mut scratch);
+            if has_datagrams {
+                has_datagrams = self.receive(&mut scratch);
             }
             self.run_timers();
             while let Ok(job) = self.jobs.try_recv() {
                 job(self);
             }
             let now = monotonic();
-            if accepts_wait {
+            if has_connections {
                 let registry = self.poll.registry();
-                accepts_wait = self.streams.accept(&self.sockets.listener, registry, now, &mut self.counts);
+                has_connections = self.streams.accept(&self.sockets.listener, registry, now, &mut self.counters);
             }
             self.check_watchdog(now);
             if now - self.last_tick >= TICK {
@@ -142,7 +143,7 @@ impl Reactor {
 
     /// Return the time until the next timer in seconds.
     fn next_timeout(&self) -> f64 {
-        let longest = if self.watchdog.is_on() { CHECK_INTERVAL } else { TICK };
+        let longest = if self.watchdog.is_armed() { CHECK_INTERVAL } else { TICK };
         let due = self.engine.deadline().map_or(f64::INFINITY, |due| due.seconds() - monotonic());
         due.clamp(0.0, longest)
     }
@@ -152,7 +153,7 @@ impl Reactor {
         for _ in 0..MAX_DATAGRAMS {
             match self.sockets.udp.recv_from(scratch) {
                 Ok((length, from)) => {
-                    self.counts.received_bytes += length as u64;
+                    self.counters.received_bytes += length as u64;
                     let _ = self.handle(Input::Datagram { from, bytes: &scratch[..length] });
                 }
                 Err(error) if error.kind() == io::ErrorKind::Interrupted => {}
@@ -169,7 +170,7 @@ impl Reactor {
     }
 
     fn stream_ready(&mut self, token: Token) {
-        match self.streams.ready(token, self.poll.registry(), &mut self.counts) {
+        match self.streams.handle_event(token, self.poll.registry(), &mut self.counters) {
             None => {}
             Some((from, ReceivedStream::Message(bytes))) => {
                 let _ = self.handle(Input::Stream { from, bytes: &bytes });
@@ -214,20 +215,20 @@ impl Reactor {
         }
         for transmission in output.datagrams.drain(..) {
             if self.sockets.udp.send_to(&transmission.bytes, transmission.to).is_err() {
-                self.counts.unsent += 1;
+                self.counters.unsent += 1;
             }
         }
         if !output.streams.is_empty() {
             let (registry, now) = (self.poll.registry(), monotonic());
             for message in output.streams.drain(..) {
-                self.streams.send(message.to, &message.bytes, registry, now, &mut self.counts);
+                self.streams.send(message.to, &message.bytes, registry, now, &mut self.counters);
             }
         }
         for event in output.events.drain(..) {
             match event {
                 Event::Stopped { acknowledged, banned } => {
-                    let why = if banned { "banned" } else { self.leave_reason.unwrap_or("left") };
-                    self.ended = Some((acknowledged, why.to_owned()));
+                    let reason = if banned { "banned" } else { self.leave_reason.unwrap_or("left") };
+                    self.ended = Some((acknowledged, reason.to_owned()));
                     continue;
                 }
                 Event::Joined => self.seeds = JoinProgress::Joined,
@@ -250,8 +251,8 @@ impl Reactor {
         let _ = self.command(Command::SetVitals(Vitals { draining, ..vitals })); // cannot fail
     }
 
-    pub(crate) fn leave(&mut self, why: &'static str) {
-        self.leave_reason.get_or_insert(why);
+    pub(crate) fn leave(&mut self, reason: &'static str) {
+        self.leave_reason.get_or_insert(reason);
         let _ = self.command(Command::Leave); // cannot fail
     }
 
@@ -278,7 +279,7 @@ impl Reactor {
 
     fn tick(&mut self, now: f64) {
         self.last_tick = now;
-        self.streams.sweep(now, &mut self.counts);
+        self.streams.sweep(now, &mut self.counters);
         if let Some(disk) = &self.disk
             && disk.needs_snapshot()
         {
@@ -289,13 +290,13 @@ impl Reactor {
 
     /// Refresh the counters, copy them to the state shared with the [`crate::Driver`], and return them.
     pub(crate) fn publish_counters(&mut self) -> DriverCounters {
-        self.counts.engine = self.engine.counters();
-        self.counts.connections = self.streams.open_count() as u64;
-        self.counts.broadcasts_lost = self.shared.events.total_lost();
-        self.counts.log_bytes_lost =
-            self.disk.as_ref().map_or(self.counts.log_bytes_lost, MembershipStorage::lost_bytes);
-        self.counts.cpu_seconds = thread_cpu();
-        *self.shared.counts.lock().unwrap_or_else(PoisonError::into_inner) = self.counts;
-        self.counts
+        self.counters.engine = self.engine.counters();
+        self.counters.connections = self.streams.open_count() as u64;
+        self.counters.broadcasts_lost = self.shared.events.total_lost();
+        self.counters.log_bytes_lost =
+            self.disk.as_ref().map_or(self.counters.log_bytes_lost, MembershipStorage::lost_bytes);
+        self.counters.cpu_seconds = thread_cpu();
+        *self.shared.counters.lock().unwrap_or_else(PoisonError::into_inner) = self.counters;
+        self.counters
     }
 }

@@ -19,7 +19,7 @@ pub struct Settings {
     /// Display name.
     pub name: String,
     /// Region and zone of the node.
-    pub place: NodeMetadata,
+    pub metadata: NodeMetadata,
     /// Admission ticket, for clusters in which authorities admit members.
     pub ticket: Option<AdmissionTicket>,
     /// Directory for the reserved incarnation and the membership, or `None` to store nothing.

@@ -20,9 +20,9 @@ pub(crate) const MAX_MESSAGE: usize = 300 << 10;
 const MAX_INBOUND: usize = 128;
 const MAX_OUTBOUND: usize = 64;
 /// Time limit for receiving a message, in seconds.
-const INBOUND_DEADLINE: f64 = 10.0;
+const INBOUND_TIMEOUT: f64 = 10.0;
 /// Time limit for sending a message, in seconds. By then, the engine has given up and contacted another member.
-const OUTBOUND_DEADLINE: f64 = 5.0;
+const OUTBOUND_TIMEOUT: f64 = 5.0;
 const MAX_ACCEPTS: usize = 64;
 const LENGTH: usize = 4;
 /// First four bytes of a connection that is an application link. Invalid as a length, so older nodes close the connection.
@@ -45,7 +45,7 @@ struct InboundStream {
     socket: TcpStream,
     from: SocketAddr,
     bytes: Vec<u8>,
-    since: f64,
+    opened_at: f64,
 }
 
 #[derive(Debug)]
@@ -53,7 +53,7 @@ struct OutboundStream {
     socket: TcpStream,
     bytes: Vec<u8>,
     written: usize,
-    since: f64,
+    opened_at: f64,
 }
 
 pub(crate) enum ReceivedStream {
@@ -83,18 +83,18 @@ impl TcpStreams {
         listener: &TcpListener,
         registry: &Registry,
         now: f64,
-        counts: &mut DriverCounters,
+        counters: &mut DriverCounters,
     ) -> bool {
         for _ in 0..MAX_ACCEPTS {
             match listener.accept() {
                 Ok((mut socket, from)) => {
                     if self.inbound.len() >= MAX_INBOUND {
-                        self.make_room();
-                        counts.connections_dropped += 1;
+                        self.evict_inbound();
+                        counters.connections_dropped += 1;
                     }
                     let token = self.token();
                     if registry.register(&mut socket, token, Interest::READABLE).is_ok() {
-                        self.inbound.insert(token, InboundStream { socket, from, bytes: Vec::new(), since: now });
+                        self.inbound.insert(token, InboundStream { socket, from, bytes: Vec::new(), opened_at: now });
                     }
                 }
                 Err(error) if error.kind() == io::ErrorKind::WouldBlock => return false,
@@ -106,14 +106,16 @@ impl TcpStreams {
     }
 
     /// Close the oldest incoming connection from the address that has the most.
-    fn make_room(&mut self) {
+    fn evict_inbound(&mut self) {
         let mut per_address: HashMap<IpAddr, usize> = HashMap::new();
         for inbound in self.inbound.values() {
             *per_address.entry(inbound.from.ip()).or_default() += 1;
         }
         let count = |inbound: &InboundStream| per_address[&inbound.from.ip()];
-        let oldest =
-            self.inbound.iter().max_by(|(_, a), (_, b)| count(a).cmp(&count(b)).then(b.since.total_cmp(&a.since)));
+        let oldest = self
+            .inbound
+            .iter()
+            .max_by(|(_, a), (_, b)| count(a).cmp(&count(b)).then(b.opened_at.total_cmp(&a.opened_at)));
         if let Some((&token, _)) = oldest {
             self.inbound.remove(&token);
         }
@@ -126,10 +128,10 @@ impl TcpStreams {
         message: &[u8],
         registry: &Registry,
         now: f64,
-        counts: &mut DriverCounters,
+        counters: &mut DriverCounters,
     ) {
         if self.outbound.len() >= MAX_OUTBOUND || message.len() > MAX_MESSAGE {
-            counts.streams_failed += 1;
+            counters.streams_failed += 1;
             return;
         }
         let mut bytes = Vec::with_capacity(LENGTH + message.len());
@@ -139,23 +141,23 @@ impl TcpStreams {
         if let Ok(mut socket) = TcpStream::connect(to)
             && registry.register(&mut socket, token, Interest::WRITABLE).is_ok()
         {
-            self.outbound.insert(token, OutboundStream { socket, bytes, written: 0, since: now });
+            self.outbound.insert(token, OutboundStream { socket, bytes, written: 0, opened_at: now });
         } else {
-            counts.streams_failed += 1;
+            counters.streams_failed += 1;
         }
     }
 
     /// Handle a poll event for the connection `token`. Once an incoming message is complete, or the connection turns out to be a link for
     /// room traffic, return the remote address with that message or link.
-    pub(crate) fn ready(
+    pub(crate) fn handle_event(
         &mut self,
         token: Token,
         registry: &Registry,
-        counts: &mut DriverCounters,
+        counters: &mut DriverCounters,
     ) -> Option<(SocketAddr, ReceivedStream)> {
         if let Some(outbound) = self.outbound.get_mut(&token) {
             let written = outbound.write();
-            counts.streams_failed += u64::from(written.is_err());
+            counters.streams_failed += u64::from(written.is_err());
             if written.unwrap_or(true) {
                 self.outbound.remove(&token);
             }
@@ -168,26 +170,26 @@ impl TcpStreams {
         let mut inbound = self.inbound.remove(&token)?;
         let is_link = inbound.bytes.starts_with(&LINK_PREFIX);
         if read.is_err() || is_link && !self.takes_links {
-            counts.connections_dropped += 1;
+            counters.connections_dropped += 1;
             return None;
         }
-        let arrival = if is_link {
+        let received = if is_link {
             let _ = registry.deregister(&mut inbound.socket); // other connections are deregistered by closing them
             ReceivedStream::Link(std::net::TcpStream::from(inbound.socket).into())
         } else {
-            counts.streams_received += 1;
+            counters.streams_received += 1;
             inbound.bytes.drain(..LENGTH);
             ReceivedStream::Message(inbound.bytes)
         };
-        Some((inbound.from, arrival))
+        Some((inbound.from, received))
     }
 
     /// Close all connections that have exceeded their time limit.
-    pub(crate) fn sweep(&mut self, now: f64, counts: &mut DriverCounters) {
-        let late = self.inbound.extract_if(|_, inbound| now - inbound.since >= INBOUND_DEADLINE);
-        counts.connections_dropped += late.count() as u64;
-        let late = self.outbound.extract_if(|_, outbound| now - outbound.since >= OUTBOUND_DEADLINE);
-        counts.streams_failed += late.count() as u64;
+    pub(crate) fn sweep(&mut self, now: f64, counters: &mut DriverCounters) {
+        let expired = self.inbound.extract_if(|_, inbound| now - inbound.opened_at >= INBOUND_TIMEOUT);
+        counters.connections_dropped += expired.count() as u64;
+        let expired = self.outbound.extract_if(|_, outbound| now - outbound.opened_at >= OUTBOUND_TIMEOUT);
+        counters.streams_failed += expired.count() as u64;
     }
 }
 

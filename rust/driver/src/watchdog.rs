@@ -29,7 +29,7 @@ impl LoopWatchdog {
     }
 
     /// Return whether the watchdog is armed, which the first heartbeat of the application's event loop does.
-    pub(crate) fn is_on(&self) -> bool {
+    pub(crate) fn is_armed(&self) -> bool {
         self.heartbeats > 0
     }
 
@@ -38,7 +38,7 @@ impl LoopWatchdog {
         let gap = (now - self.last_check).clamp(0.0, 2.0 * CHECK_INTERVAL);
         self.last_check = now;
         if heartbeats == self.heartbeats {
-            if !self.is_on() {
+            if !self.is_armed() {
                 return None;
             }
             self.silence += gap;
@@ -62,7 +62,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn it_begins_with_the_first_beat_and_tells_blocked_unblocked_and_the_end() {
+    fn the_first_heartbeat_arms_reports_of_blocked_unblocked_and_expired() {
         let mut watchdog = LoopWatchdog::new(3.0, 10.0);
         assert_eq!(watchdog.check(0, 100.0), None);
         assert_eq!(watchdog.check(1, 100.5), None);

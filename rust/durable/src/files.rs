@@ -91,9 +91,9 @@ pub(crate) fn open(path: &Path) -> Result<File, FileError> {
     let file = with_path(path, opened)?;
     let others = with_path(path, file.metadata())?.permissions().mode() & 0o077;
     if others != 0 {
-        let closed = file.set_permissions(Permissions::from_mode(0o600));
+        let restricted = file.set_permissions(Permissions::from_mode(0o600));
         if others & 0o007 != 0 {
-            with_path(path, closed)?;
+            with_path(path, restricted)?;
         }
     }
     Ok(file)
@@ -125,22 +125,22 @@ pub(crate) fn read(path: &Path) -> Result<Option<Vec<u8>>, FileError> {
 /// File that has been written and synced under a temporary name, and still has to be renamed.
 pub(crate) struct TemporaryFile {
     path: PathBuf,
-    new: PathBuf,
+    temporary_path: PathBuf,
     file: File,
 }
 
 /// Write and sync a new file next to `path`, which is unchanged until `commit`.
 pub(crate) fn prepare(path: &Path, bytes: &[u8]) -> Result<TemporaryFile, FileError> {
-    let new = with_suffix(path, "new");
-    let file = open(&new)?;
-    with_path(&new, file.set_len(0).and_then(|()| (&file).write_all(bytes)).and_then(|()| file.sync_all()))?;
-    Ok(TemporaryFile { path: path.to_owned(), new, file })
+    let temporary_path = with_suffix(path, "new");
+    let file = open(&temporary_path)?;
+    with_path(&temporary_path, file.set_len(0).and_then(|()| (&file).write_all(bytes)).and_then(|()| file.sync_all()))?;
+    Ok(TemporaryFile { path: path.to_owned(), temporary_path, file })
 }
 
 impl TemporaryFile {
     /// Rename the file to its final path. After a failure and a crash, that path may hold either the old or the new file.
     pub(crate) fn commit(self) -> Result<File, FileError> {
-        rename(&self.new, &self.path)?;
+        rename(&self.temporary_path, &self.path)?;
         Ok(self.file)
     }
 }
@@ -154,7 +154,7 @@ pub(crate) fn replace(path: &Path, bytes: &[u8]) -> Result<File, FileError> {
 ///
 /// After a failed fsync, the system treats pages that it could not write as clean: they can be read, but no later fsync writes them.
 /// Writing them again marks them as dirty. A crash or a full disk is harmless here, because the content does not change.
-pub(crate) fn write_again(path: &Path, bytes: &[u8]) -> Result<File, FileError> {
+pub(crate) fn rewrite_in_place(path: &Path, bytes: &[u8]) -> Result<File, FileError> {
     let file = open(path)?;
     with_path(path, file.write_all_at(bytes, 0).and_then(|()| file.sync_all()))?;
     Ok(file)

@@ -71,12 +71,12 @@ impl Log {
         let lock = files::lock(&files::with_suffix(path, "lock"))?;
         let mut damage = LogDamage::default();
         let (writer, bytes) = match files::read(path)? {
-            None => Self::fresh(salt, first_seq),
+            None => Self::empty(salt, first_seq),
             // A new log gets its name only with its header, so an empty file has lost its content, like any damaged one.
             Some(bytes) => match replay(&bytes) {
                 Err(_) => {
                     damage.quarantine(path)?;
-                    Self::fresh(salt, first_seq)
+                    Self::empty(salt, first_seq)
                 }
                 Ok(read) => {
                     match read.end {
@@ -85,7 +85,7 @@ impl Log {
                         LogEndState::Corrupt => damage.quarantine(path)?,
                     }
                     if read.writer.next_seq() < first_seq {
-                        Self::fresh(salt, first_seq) // a saved state includes everything in this log
+                        Self::empty(salt, first_seq) // a saved state includes everything in this log
                     } else {
                         (read.writer, bytes[..read.valid_bytes].to_vec())
                     }
@@ -95,7 +95,7 @@ impl Log {
         // Always write the file again, because the bytes read may be in the cache only. Identical content is written in place. Otherwise a
         // new file replaces the old one, so that a crash leaves one of the two.
         let file = if files::read(path)?.is_some_and(|old| old == bytes) {
-            files::write_again(path, &bytes)?
+            files::rewrite_in_place(path, &bytes)?
         } else {
             files::replace(path, &bytes)?
         };
@@ -145,7 +145,7 @@ impl Log {
         self.file.as_ref().ok_or_else(|| StorageError::Broken(self.path.clone()))
     }
 
-    fn fresh(salt: u64, first_seq: u64) -> (LogWriter, Vec<u8>) {
+    fn empty(salt: u64, first_seq: u64) -> (LogWriter, Vec<u8>) {
         let writer = LogWriter::new(salt, first_seq);
         (writer, writer.head().to_vec())
     }
@@ -155,10 +155,10 @@ impl Log {
         self.open_file()?;
         let mut writer = self.writer;
         let framed = self.frame(&mut writer, changes, kind);
-        let done = framed.and_then(|()| self.write(writer));
+        let result = framed.and_then(|()| self.write(writer));
         self.scratch.clear();
         self.scratch.shrink_to(MAX_SCRATCH_BYTES);
-        done?;
+        result?;
         let now = Instant::now();
         let since = *self.unsynced_since.get_or_insert(now);
         match self.policy {
@@ -232,7 +232,7 @@ impl Log {
         if !self.file.as_ref().is_some_and(|file| Arc::ptr_eq(file, &pending.file)) {
             return Ok(()); // closed, or replaced because a saved state includes its changes
         }
-        if let Err(failed) = with_path(&self.path, result.and_then(|()| self.check(&pending.file))) {
+        if let Err(failed) = with_path(&self.path, result.and_then(|()| self.check_unmodified(&pending.file))) {
             self.file = None;
             return Err(failed.into());
         }
@@ -242,7 +242,7 @@ impl Log {
     }
 
     /// Check that no other process has removed, truncated or appended to the file. Too slow to be done for each append.
-    fn check(&self, file: &File) -> io::Result<()> {
+    fn check_unmodified(&self, file: &File) -> io::Result<()> {
         let now = file.metadata()?;
         if now.nlink() == 0 && matches!(self.path.try_exists(), Ok(false)) {
             return Err(io::Error::other("the file was removed"));
@@ -259,7 +259,7 @@ impl Log {
     /// Replace the log with an empty one, durably. Call this after saving a snapshot that includes all logged changes.
     pub fn reset(&mut self, salt: u64) -> Result<(), StorageError> {
         self.open_file()?;
-        let (writer, bytes) = Self::fresh(salt, self.writer.next_seq());
+        let (writer, bytes) = Self::empty(salt, self.writer.next_seq());
         let fresh = files::prepare(&self.path, &bytes)?; // until here, the log is unchanged
         // From here on, the old file may have no name, so nothing may be appended to it after a failure.
         self.file = None;
@@ -298,9 +298,9 @@ impl LogDamage {
     /// Preserve a corrupt log as `<path>.corrupt-N`.
     fn quarantine(&mut self, path: &Path) -> Result<(), FileError> {
         let free = (1_u32..).map(|n| files::with_suffix(path, &format!("corrupt-{n}"))).find(|name| !name.exists());
-        let aside = free.expect("a directory has fewer than 2^32 files");
-        with_path(path, std::fs::hard_link(path, &aside))?; // the damaged file keeps this name when a valid one replaces it
-        self.quarantined = Some(aside);
+        let copy = free.expect("a directory has fewer than 2^32 files");
+        with_path(path, std::fs::hard_link(path, &copy))?; // the damaged file keeps this name when a valid one replaces it
+        self.quarantined = Some(copy);
         Ok(())
     }
 }

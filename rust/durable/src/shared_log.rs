@@ -62,15 +62,15 @@ impl LogWithLocks {
 
     /// Sync the log to disk. The log's lock is released during the fsync, so that others can append.
     fn sync(&self) -> Result<(), StorageError> {
-        let _turn = self.lock_sync();
+        let _guard = self.lock_sync();
         let Some(pending) = self.lock().log.pending_sync()? else { return Ok(()) };
         let result = pending.file.sync_data();
         self.lock().log.finish_sync(&pending, result)
     }
 
     fn lock_sync(&self) -> Option<MutexGuard<'_, ()>> {
-        let is_here = self.process == std::process::id();
-        is_here.then(|| self.sync_lock.lock().unwrap_or_else(PoisonError::into_inner))
+        let is_same_process = self.process == std::process::id();
+        is_same_process.then(|| self.sync_lock.lock().unwrap_or_else(PoisonError::into_inner))
     }
 }
 
@@ -85,7 +85,7 @@ impl SharedLog {
     /// Run `action` with exclusive access to the log.
     pub fn with<R>(&self, action: impl FnOnce(&mut Log) -> R) -> R {
         let mut state = self.shared.lock();
-        let done = action(&mut state.log);
+        let result = action(&mut state.log);
         if state.log.sync_due().is_some() {
             if !state.has_thread {
                 state.has_thread = self.spawn().is_ok(); // without a thread, `append` still syncs after the interval
@@ -93,7 +93,7 @@ impl SharedLog {
                 self.shared.wake_up.notify_one();
             }
         }
-        done
+        result
     }
 
     /// Sync the log like [`Log::sync`], while others can append.
@@ -103,7 +103,7 @@ impl SharedLog {
 
     /// Close the log like [`Log::close`], after a running sync.
     pub fn close(&self) -> Result<(), StorageError> {
-        let _turn = self.shared.lock_sync();
+        let _guard = self.shared.lock_sync();
         self.shared.lock().log.close()
     }
 

@@ -72,7 +72,7 @@ pub struct ChangeKey {
 
 impl ChangeKey {
     /// Return the key of an update that the application queues itself. The key never collides with that of a membership record.
-    pub fn given(subject: NodeId) -> Self {
+    pub fn of_application(subject: NodeId) -> Self {
         Self { kind: 0, subject } // no record has this kind
     }
 }

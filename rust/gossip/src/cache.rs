@@ -2,7 +2,7 @@
 
 use std::collections::HashSet;
 
-use crate::id::half_hash;
+use crate::id::hash128;
 use crate::{Error, IdHashBuilder};
 
 /// Id of a message: the first 128 bits of the BLAKE3 hash of its identifying data.
@@ -22,7 +22,7 @@ impl MessageId {
 
     /// Return the id of a message with this identifying data.
     pub fn of(bytes: &[u8]) -> Self {
-        Self(half_hash(bytes))
+        Self(hash128(bytes))
     }
 }
 

@@ -161,7 +161,7 @@ mod tests {
     proptest! {
         /// Rows are added, changed and removed, and the digest is read or settled at random times.
         #[test]
-        fn the_digest_kept_up_is_the_digest_computed_anew(
+        fn the_incremental_digest_equals_the_recomputed_one(
             script in prop::collection::vec((0_u8..8, any::<u8>(), 0_u64..9), 0..200),
         ) {
             let (mut digest, mut rows) = (TableDigest::new(), Vec::<(NodeId, HashInput)>::new());

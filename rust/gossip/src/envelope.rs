@@ -18,7 +18,7 @@
 //!
 //! Numbers are little-endian. The first 48 bytes are the same for both algorithms.
 
-use crate::record::word;
+use crate::record::read_u64;
 use crate::signature::verify_with_key;
 use crate::{Error, KeyManager, NodeId};
 
@@ -88,7 +88,7 @@ impl PacketHeader {
         if head[8..16] != cluster.0 {
             return Err(Error::Decode("the envelope is for another cluster"));
         }
-        let header = Self { kind: head[3], cluster, epoch: word(head, 32), seq: word(head, 40) };
+        let header = Self { kind: head[3], cluster, epoch: read_u64(head, 32), seq: read_u64(head, 40) };
         Ok((header, NodeId::try_from(&head[16..32])?))
     }
 }

@@ -14,7 +14,7 @@
 //! These messages need no answer and no order. Two nodes can communicate as soon as they have each other's, so loss and repetition do no
 //! harm.
 
-use crate::record::word;
+use crate::record::read_u64;
 use crate::signature::verify_with_key;
 use crate::{ClusterTag, Error, KeyManager, NodeId};
 
@@ -34,21 +34,21 @@ impl Hello {
     /// Length of the message in bytes.
     pub const LENGTH: usize = SIGNED + 64;
 
-    pub(crate) fn sign(keys: &KeyManager, cluster: ClusterTag, epoch: u64, exchange: &[u8; 32]) -> Self {
-        let mut hello = Self::from_record(cluster, epoch, exchange, keys.public_key().as_bytes());
+    pub(crate) fn sign(keys: &KeyManager, cluster: ClusterTag, epoch: u64, exchange_key: &[u8; 32]) -> Self {
+        let mut hello = Self::from_record(cluster, epoch, exchange_key, keys.public_key().as_bytes());
         let signature = keys.sign(&[CONTEXT, hello.content()].concat());
         hello.bytes[SIGNED..].copy_from_slice(&signature);
         hello
     }
 
     /// Create a handshake message from a verified node record. It has no signature of its own.
-    pub(crate) fn from_record(cluster: ClusterTag, epoch: u64, exchange: &[u8; 32], public_key: &[u8; 32]) -> Self {
+    pub(crate) fn from_record(cluster: ClusterTag, epoch: u64, exchange_key: &[u8; 32], public_key: &[u8; 32]) -> Self {
         let mut bytes = [0; Self::LENGTH];
         bytes[..2].copy_from_slice(&MAGIC);
         bytes[2] = VERSION;
         bytes[8..16].copy_from_slice(cluster.as_bytes());
         bytes[16..24].copy_from_slice(&epoch.to_le_bytes());
-        bytes[24..56].copy_from_slice(exchange);
+        bytes[24..56].copy_from_slice(exchange_key);
         bytes[56..SIGNED].copy_from_slice(public_key);
         Self { bytes, node_id: NodeId::of_public_key(public_key) }
     }
@@ -91,7 +91,7 @@ impl Hello {
 
     /// Return the sender's epoch.
     pub fn epoch(&self) -> u64 {
-        word(&self.bytes, 16)
+        read_u64(&self.bytes, 16)
     }
 
     /// Return the sender's Ed25519 public key.
@@ -100,7 +100,7 @@ impl Hello {
     }
 
     /// Return the sender's X25519 public key.
-    pub(crate) fn exchange(&self) -> &[u8; 32] {
+    pub(crate) fn exchange_key(&self) -> &[u8; 32] {
         self.bytes[24..].first_chunk().expect("the length is fixed")
     }
 }

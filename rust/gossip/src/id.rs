@@ -28,7 +28,7 @@ impl NodeId {
 
     /// Return the id of the node with this public key.
     pub fn of_public_key(public_key: &[u8; 32]) -> Self {
-        Self(half_hash(public_key))
+        Self(hash128(public_key))
     }
 
     /// Return the id for a name that [`FromStr`] does not accept. It is a BLAKE3 hash with its own context (`derive_key`), so that it
@@ -71,7 +71,7 @@ impl NodeId {
 }
 
 /// Return the first 128 bits of the BLAKE3 hash, which are enough to identify data.
-pub(crate) fn half_hash(bytes: &[u8]) -> [u8; 16] {
+pub(crate) fn hash128(bytes: &[u8]) -> [u8; 16] {
     *blake3::hash(bytes).as_bytes().first_chunk().expect("32 is more than 16")
 }
 

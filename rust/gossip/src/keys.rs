@@ -104,7 +104,7 @@ impl KeyManager {
         };
         match self.trusted.get::<[u8; 32]>(bytes) {
             Some(trusted) => trusted.verify(claim.data, signature), // a revoked key is never trusted
-            None => self.usable(bytes).is_some_and(|public_key| {
+            None => self.parse_unrevoked(bytes).is_some_and(|public_key| {
                 verify(&SignedMessage { data: claim.data, signature, public_key: &public_key })
             }),
         }
@@ -113,7 +113,7 @@ impl KeyManager {
     /// Return for each signature whether it is valid. Malformed ones and those of revoked keys are not.
     #[must_use]
     pub fn verify_many(&self, claims: &[UnverifiedSignature<'_>]) -> Vec<bool> {
-        let keys: Vec<_> = claims.iter().map(|claim| self.usable(claim.public_key)).collect();
+        let keys: Vec<_> = claims.iter().map(|claim| self.parse_unrevoked(claim.public_key)).collect();
         let mut valid = vec![false; claims.len()];
         let (indices, items): (Vec<_>, Vec<_>) = claims
             .iter()
@@ -124,14 +124,14 @@ impl KeyManager {
                 Some((index, SignedMessage { data: claim.data, signature, public_key }))
             })
             .unzip();
-        for (index, holds) in indices.into_iter().zip(verify_batch(&items)) {
-            valid[index] = holds;
+        for (index, is_valid) in indices.into_iter().zip(verify_batch(&items)) {
+            valid[index] = is_valid;
         }
         valid
     }
 
     /// Parse a public key for verifying a signature. Return None if the key is malformed or revoked. Trusted keys are already parsed.
-    fn usable(&self, bytes: &[u8]) -> Option<PublicKey> {
+    fn parse_unrevoked(&self, bytes: &[u8]) -> Option<PublicKey> {
         let bytes: &[u8; 32] = bytes.try_into().ok()?;
         if self.revoked.contains(bytes) {
             return None;

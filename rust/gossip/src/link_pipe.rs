@@ -43,11 +43,11 @@ pub struct LinkWriter {
     /// Packets waiting to be encrypted.
     packets: VecDeque<Vec<u8>>,
     /// Number of message bytes in `packets`.
-    size: usize,
+    queued_bytes: usize,
     /// Encrypted packet that is being written to the socket.
     packet: Vec<u8>,
     /// Number of bytes of `packet` that the socket has accepted.
-    taken: usize,
+    sent_bytes: usize,
     /// Buffer of a written packet, for reuse.
     spare: Vec<u8>,
     /// Whether a write is scheduled for the end of this event loop iteration.
@@ -55,7 +55,7 @@ pub struct LinkWriter {
     /// Whether the latest write was incomplete because the socket was full.
     is_full: bool,
     is_closed: bool,
-    written: Instant,
+    last_write: Instant,
 }
 
 impl LinkWriter {
@@ -65,20 +65,20 @@ impl LinkWriter {
             to,
             number,
             packets: VecDeque::new(),
-            size: 0,
+            queued_bytes: 0,
             packet: Vec::new(),
-            taken: 0,
+            sent_bytes: 0,
             spare: Vec::new(),
             is_due: false,
             is_full: false,
             is_closed: false,
-            written: now,
+            last_write: now,
         }
     }
 
     /// Return the number of bytes that have not been written yet.
-    pub fn waiting(&self) -> usize {
-        self.size + self.sealed().len()
+    pub fn unsent_bytes(&self) -> usize {
+        self.queued_bytes + self.sealed().len()
     }
 
     /// Return whether [`close`](Self::close) has been called.
@@ -101,12 +101,12 @@ impl LinkWriter {
     /// Queue an empty packet as a heartbeat, if nothing else is queued.
     pub fn queue_heartbeat(&mut self) {
         if self.sealed().is_empty() && self.packets.is_empty() {
-            self.begin();
+            self.start_packet();
         }
     }
 
     fn append(&mut self, mut bytes: &[u8]) {
-        self.size += bytes.len();
+        self.queued_bytes += bytes.len();
         while !bytes.is_empty() {
             match self.packets.back_mut().filter(|packet| packet.len() < PACKET) {
                 Some(packet) => {
@@ -114,12 +114,12 @@ impl LinkWriter {
                     packet.extend_from_slice(now);
                     bytes = later;
                 }
-                None => self.begin(),
+                None => self.start_packet(),
             }
         }
     }
 
-    fn begin(&mut self) {
+    fn start_packet(&mut self) {
         let mut packet = mem::take(&mut self.spare);
         packet.clear();
         packet.resize(DATA_OFFSET, 0);
@@ -133,7 +133,7 @@ impl LinkWriter {
 
     /// Return whether to write a message at once, because nothing was written for a while and the socket is not full.
     pub fn is_idle(&self, now: Instant) -> bool {
-        !self.is_full && now.saturating_duration_since(self.written) > IDLE_THRESHOLD
+        !self.is_full && now.saturating_duration_since(self.last_write) > IDLE_THRESHOLD
     }
 
     /// Request a batched write at the end of this event loop iteration. Return true if the caller must schedule that write, false if one is
@@ -151,14 +151,14 @@ impl LinkWriter {
     pub fn has_more(&mut self, now: impl FnOnce() -> Instant) -> bool {
         self.is_full = !(self.sealed().is_empty() && self.packets.is_empty()); // until the socket has accepted everything
         if !self.is_full {
-            self.written = now();
+            self.last_write = now();
         }
         self.is_full
     }
 
     /// Return the encrypted bytes to write to the socket next. If there are none, call [`seal`](Self::seal) first.
     pub fn sealed(&self) -> &[u8] {
-        &self.packet[self.taken..]
+        &self.packet[self.sent_bytes..]
     }
 
     /// Encrypt the next queued packet, if any, and make it available through [`sealed`](Self::sealed).
@@ -167,14 +167,14 @@ impl LinkWriter {
     /// As [`PairwiseLinks::seal`].
     pub fn seal(&mut self, links: &mut PairwiseLinks) -> Result<(), Error> {
         let Some(mut packet) = self.packets.pop_front() else { return Ok(()) };
-        self.size -= packet.len() - DATA_OFFSET;
+        self.queued_bytes -= packet.len() - DATA_OFFSET;
         packet[NUMBER_AT..DATA_OFFSET].copy_from_slice(&self.number.to_le_bytes());
         links.seal_in_place(&self.to, KIND, &mut packet, LENGTH)?;
         let length = u32::try_from(packet.len() - LENGTH).expect("a packet has 64 KiB");
         packet[..LENGTH].copy_from_slice(&length.to_le_bytes());
         self.number = self.number.wrapping_add(1);
         let before = mem::replace(&mut self.packet, packet);
-        self.taken = 0;
+        self.sent_bytes = 0;
         if before.capacity() > self.spare.capacity() {
             self.spare = before;
         }
@@ -183,12 +183,12 @@ impl LinkWriter {
 
     /// Record that the socket has accepted `count` bytes.
     pub fn advance(&mut self, count: usize) {
-        self.taken += count;
+        self.sent_bytes += count;
     }
 
     /// Drop all queued data, and ignore further messages.
     pub fn close(&mut self) {
-        *self = Self { is_closed: true, ..Self::new(self.to, 0, self.written) };
+        *self = Self { is_closed: true, ..Self::new(self.to, 0, self.last_write) };
     }
 }
 
@@ -222,15 +222,15 @@ impl LinkReader {
 
     /// Prepare `scratch` for a socket read of `size` bytes: copy the incomplete packet of the previous read to its start, and grow the
     /// buffer. Return the offset at which the new bytes belong.
-    pub fn make_room(&self, scratch: &mut Vec<u8>, size: usize) -> usize {
-        let begun = self.partial_packet.len();
-        scratch.resize(scratch.len().max(begun + size), 0);
-        scratch[..begun].copy_from_slice(&self.partial_packet);
-        begun
+    pub fn prepare_buffer(&self, scratch: &mut Vec<u8>, size: usize) -> usize {
+        let offset = self.partial_packet.len();
+        scratch.resize(scratch.len().max(offset + size), 0);
+        scratch[..offset].copy_from_slice(&self.partial_packet);
+        offset
     }
 
     /// Decrypt the packets in `bytes` in place, and return the messages in them. `bytes` must start with the incomplete packet that
-    /// `make_room` has copied there. After an error, the connection cannot be used any more.
+    /// `prepare_buffer` has copied there. After an error, the connection cannot be used any more.
     ///
     /// # Errors
     /// The data is malformed or fails authentication, so the peer cannot have sent it.
@@ -239,8 +239,8 @@ impl LinkReader {
         links: &mut PairwiseLinks,
         bytes: &mut [u8],
     ) -> Result<Vec<ReceivedMessage>, Error> {
-        let (mut found, mut taken) = (Vec::new(), 0);
-        while let Some((length, rest)) = bytes[taken..].split_first_chunk_mut() {
+        let (mut messages, mut consumed) = (Vec::new(), 0);
+        while let Some((length, rest)) = bytes[consumed..].split_first_chunk_mut() {
             let length = length_of(length, "packet of a link", MAX_PACKET_BYTES - LENGTH)?;
             let Some(packet) = rest.get_mut(..length) else { break };
             let stream = match links.open_in_place(packet)? {
@@ -253,19 +253,19 @@ impl LinkReader {
                 return Err(Error::Decode("the packet belongs to another connection, or an earlier packet is missing"));
             }
             self.number = self.number.wrapping_add(1);
-            self.split(stream, taken + DATA_OFFSET, &mut found)?;
-            taken += LENGTH + length;
+            self.split(stream, consumed + DATA_OFFSET, &mut messages)?;
+            consumed += LENGTH + length;
         }
         self.partial_packet.clear();
         self.partial_packet.shrink_to(MAX_PACKET_BYTES);
-        self.partial_packet.extend_from_slice(&bytes[taken..]);
-        Ok(found)
+        self.partial_packet.extend_from_slice(&bytes[consumed..]);
+        Ok(messages)
     }
 
-    /// Split decrypted data into messages, and append them to `found`. `at` is the offset of the data in the caller's read buffer.
-    fn split(&mut self, mut stream: &[u8], mut at: usize, found: &mut Vec<ReceivedMessage>) -> Result<(), Error> {
+    /// Split decrypted data into messages, and append them to `messages`. `at` is the offset of the data in the caller's read buffer.
+    fn split(&mut self, mut stream: &[u8], mut at: usize, messages: &mut Vec<ReceivedMessage>) -> Result<(), Error> {
         while !self.partial_message.is_empty() {
-            let length = self.partial_message.first_chunk().map(|length| self.message(length)).transpose()?;
+            let length = self.partial_message.first_chunk().map(|length| self.message_length(length)).transpose()?;
             let whole = LENGTH + length.unwrap_or(0);
             let (more, rest) = stream.split_at(stream.len().min(whole - self.partial_message.len()));
             self.partial_message.extend_from_slice(more);
@@ -276,21 +276,21 @@ impl LinkReader {
             if length.is_some() {
                 let mut message = mem::take(&mut self.partial_message);
                 message.drain(..LENGTH);
-                found.push(ReceivedMessage::Assembled(message));
+                messages.push(ReceivedMessage::Assembled(message));
             }
         }
         while let Some((length, rest)) = stream.split_first_chunk() {
-            let Some((message, rest)) = rest.split_at_checked(self.message(length)?) else { break };
+            let Some((message, rest)) = rest.split_at_checked(self.message_length(length)?) else { break };
             let begin = at + LENGTH;
             at = begin + message.len();
-            found.push(ReceivedMessage::InPlace(begin..at));
+            messages.push(ReceivedMessage::InPlace(begin..at));
             stream = rest;
         }
         self.partial_message.extend_from_slice(stream);
         Ok(())
     }
 
-    fn message(&self, length: &[u8; LENGTH]) -> Result<usize, Error> {
+    fn message_length(&self, length: &[u8; LENGTH]) -> Result<usize, Error> {
         length_of(length, "message of a link", self.max_message)
     }
 }
@@ -342,11 +342,11 @@ mod tests {
             }
             writer.queue_heartbeat();
             write(&mut writer, &mut from, now, &mut wire, usize::MAX >> 1);
-            prop_assert_eq!(writer.waiting(), 0);
+            prop_assert_eq!(writer.unsent_bytes(), 0);
             let (mut wire, mut scratch, mut found) = (&wire[..], Vec::new(), Vec::new());
             for piece in pieces.into_iter().chain([usize::MAX]) {
                 let (piece, later) = wire.split_at(piece.min(wire.len()));
-                let begin = reader.make_room(&mut scratch, piece.len());
+                let begin = reader.prepare_buffer(&mut scratch, piece.len());
                 let end = begin + piece.len();
                 scratch[begin..end].copy_from_slice(piece);
                 for message in reader.read_messages(&mut to, &mut scratch[..end]).unwrap() {
@@ -373,7 +373,7 @@ mod tests {
         assert!(!writer.put(&[&[0; 70_000]]) && !writer.is_idle(now + IDLE_THRESHOLD * 3), "the socket takes no more");
         writer.begin_iteration();
         writer.close();
-        assert!(!writer.put(&[b"late"]) && !writer.write_soon() && writer.waiting() == 0);
+        assert!(!writer.put(&[b"late"]) && !writer.write_soon() && writer.unsent_bytes() == 0);
     }
 
     #[test]
@@ -388,7 +388,7 @@ mod tests {
         let (five, six, other) = (packet(5), packet(6), packet(9));
         let mut take = |packet: &[u8]| {
             let taken = LinkReader::new(id(1), 5, MAX).read_messages(&mut to, &mut packet.to_vec());
-            taken.map_or_else(|error| error.to_string(), |found| format!("{} messages", found.len()))
+            taken.map_or_else(|error| error.to_string(), |messages| format!("{} messages", messages.len()))
         };
         assert_eq!(take(&five), "0 messages");
         assert!(take(&five).contains("replay"));

@@ -81,10 +81,10 @@ impl PairwiseLinks {
         hasher: IdHashBuilder,
     ) -> Result<Self, Error> {
         Error::check_capacity("list of links", max_peers, usize::MAX)?;
-        let exchange = MontgomeryPoint::mul_base_clamped(secret).to_bytes();
+        let exchange_key = MontgomeryPoint::mul_base_clamped(secret).to_bytes();
         Ok(Self {
             secret: Zeroizing::new(secret),
-            hello: Hello::sign(keys, cluster, epoch, &exchange),
+            hello: Hello::sign(keys, cluster, epoch, &exchange_key),
             cluster,
             next_seq: 0,
             max_peers,
@@ -129,7 +129,7 @@ impl PairwiseLinks {
         if !verify(theirs) {
             return Err(Error::Signature);
         }
-        let shared = Zeroizing::new(MontgomeryPoint(*theirs.exchange()).mul_clamped(*self.secret).to_bytes());
+        let shared = Zeroizing::new(MontgomeryPoint(*theirs.exchange_key()).mul_clamped(*self.secret).to_bytes());
         if *shared == [0; 32] {
             return Err(Error::PublicKey); // a point of small order, with which everybody knows the secret
         }
@@ -139,7 +139,7 @@ impl PairwiseLinks {
             PacketKey::new(hasher.finalize().as_bytes())
         };
         let (send_key, receive_key) = (key(&self.hello, theirs), key(theirs, &self.hello));
-        let before = self.dropped.recall(&node_id).filter(|link| link.epoch == theirs.epoch());
+        let before = self.dropped.take(&node_id).filter(|link| link.epoch == theirs.epoch());
         let (received, forged) = before.map_or((None, 0), |link| (link.received, link.forged));
         let link = LinkCryptoState { hello: theirs.clone(), send_key, receive_key, received, forged };
         let epochs = match self.links.remove(&node_id).filter(|_| keep_previous) {
@@ -179,14 +179,14 @@ impl PairwiseLinks {
     ///
     /// The cheapest checks come first: length, header, cluster, link, epoch, replay window, cipher. Only authentic packets are recorded.
     pub fn open(&mut self, packet: &[u8]) -> Result<Option<DecryptedPacket>, Error> {
-        let (head, sealed, tag) = parts(packet)?;
+        let (head, sealed, tag) = split_packet(packet)?;
         let opened = self.open_parts(head, tag, || sealed.to_vec())?;
         Ok(opened.map(|(sender, header, payload)| DecryptedPacket { sender, header, payload }))
     }
 
     /// Decrypt a packet in place. Return the sender and the payload.
     pub fn open_in_place<'a>(&mut self, packet: &'a mut [u8]) -> Result<Option<(NodeId, &'a mut [u8])>, Error> {
-        let (head, _, tag) = parts(packet)?;
+        let (head, _, tag) = split_packet(packet)?;
         let (head, tag, end) = (*head, *tag, packet.len() - TAG);
         let sealed = &mut packet[HEAD..end];
         let opened = self.open_parts(&head, &tag, move || sealed)?;
@@ -226,7 +226,7 @@ impl PairwiseLinks {
     pub fn forget(&mut self, peer: &NodeId) -> bool {
         let Some(epochs) = self.links.remove(peer) else { return false };
         let LinkCryptoState { hello, received, forged, .. } = epochs.latest;
-        self.dropped.remember(*peer, DroppedLink { epoch: hello.epoch(), received, forged });
+        self.dropped.insert(*peer, DroppedLink { epoch: hello.epoch(), received, forged });
         true
     }
 
@@ -254,7 +254,7 @@ impl PairwiseLinks {
 
 type PacketParts<'a> = (&'a [u8; HEAD], &'a [u8], &'a [u8; TAG]);
 
-fn parts(packet: &[u8]) -> Result<PacketParts<'_>, Error> {
+fn split_packet(packet: &[u8]) -> Result<PacketParts<'_>, Error> {
     packet
         .split_first_chunk()
         .and_then(|(head, rest)| rest.split_last_chunk().map(|(sealed, tag)| (head, sealed, tag)))
@@ -286,7 +286,7 @@ impl DroppedLinks {
     }
 
     /// Store the state of a dropped link, and evict the oldest one if the store is full.
-    fn remember(&mut self, peer: NodeId, link: DroppedLink) {
+    fn insert(&mut self, peer: NodeId, link: DroppedLink) {
         self.count += 1;
         self.peers.insert(peer, (self.count, link));
         self.oldest_first.push_back((self.count, peer));
@@ -304,7 +304,7 @@ impl DroppedLinks {
     }
 
     /// Remove and return the replay protection state of a peer's dropped link, so that a new link to that peer can continue from it.
-    fn recall(&mut self, peer: &NodeId) -> Option<DroppedLink> {
+    fn take(&mut self, peer: &NodeId) -> Option<DroppedLink> {
         self.peers.remove(peer).map(|(_, link)| link)
     }
 }
@@ -500,7 +500,7 @@ pub(crate) mod tests {
     }
 
     #[test]
-    fn a_key_that_makes_the_secret_everybodys_is_refused() {
+    fn an_exchange_key_of_small_order_is_refused() {
         for weak in [[0; 32], std::array::from_fn(|byte| u8::from(byte == 0))] {
             let hello = Hello::sign(&keys(3), ClusterTag::of("test"), 1, &weak);
             assert_eq!(links(1, 1, 2).establish(&hello), Err(Error::PublicKey));
@@ -508,11 +508,11 @@ pub(crate) mod tests {
     }
 
     #[test]
-    fn only_the_latest_partings_are_remembered_whoever_comes_and_goes() {
+    fn only_the_latest_dropped_links_are_remembered() {
         let mut dropped = DroppedLinks::new(3, IdHashBuilder::new(1));
         for n in [0, 1, 0, 2, 3, 0, 4, 5, 0] {
-            let _ = dropped.recall(&id(n));
-            dropped.remember(id(n), DroppedLink { epoch: u64::from(n), received: None, forged: 0 });
+            let _ = dropped.take(&id(n));
+            dropped.insert(id(n), DroppedLink { epoch: u64::from(n), received: None, forged: 0 });
             assert!(dropped.peers.len() <= 3 && dropped.oldest_first.len() <= 3);
         }
         assert_eq!((0..6).filter(|&n| dropped.get(&id(n)).is_some()).collect::<Vec<_>>(), [0, 4, 5]);

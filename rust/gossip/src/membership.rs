@@ -29,11 +29,11 @@ pub struct MemberEntry {
 pub struct MembershipTable {
     hasher: IdHashBuilder,
     max_members: usize,
-    leaving: bool,
+    is_leaving: bool,
     slots: HashTable<u32>,
     /// Id, status and last heartbeat of each member. Stored apart from the rest, because every merge reads them.
     rows: Vec<MemberEntry>,
-    changed: Vec<Time>,
+    changed_at: Vec<Time>,
     records: Vec<Option<Arc<StoredRecord>>>,
     vitals: Vec<Option<Box<SignedVitals>>>,
     digest: TableDigest,
@@ -42,7 +42,7 @@ pub struct MembershipTable {
 /// Current signed record of a node. Shared, because many views in one process may contain it.
 #[derive(Debug)]
 pub(crate) struct StoredRecord {
-    pub(crate) order: RecordSortKey,
+    pub(crate) sort_key: RecordSortKey,
     pub(crate) bytes: Box<[u8]>,
 }
 
@@ -51,7 +51,7 @@ const NO_RECORD: [u8; 16] = [0; 16];
 
 impl StoredRecord {
     pub(crate) fn of(record: &NodeRecord) -> Self {
-        Self { order: record.order(), bytes: record.as_bytes().into() }
+        Self { sort_key: record.sort_key(), bytes: record.as_bytes().into() }
     }
 }
 
@@ -68,10 +68,10 @@ impl MembershipTable {
         let mut table = Self {
             hasher,
             max_members,
-            leaving: false,
+            is_leaving: false,
             slots: HashTable::new(),
             rows: Vec::new(),
-            changed: Vec::new(),
+            changed_at: Vec::new(),
             records: Vec::new(),
             vitals: Vec::new(),
             digest: TableDigest::new(),
@@ -112,10 +112,10 @@ impl MembershipTable {
     /// The local node refutes a failure report about itself with the next incarnation, unless it has left. If the table would become too
     /// large, nothing is merged.
     pub fn merge(&mut self, incoming: &[MemberEntry], now: Time) -> Result<Vec<MemberEntry>, Error> {
-        self.reserve(incoming)?;
+        self.check_capacity(incoming)?;
         // Usually nothing is new, and no list is needed. Creating one in advance would cause a store-forwarding stall when it is returned.
         for (at, entry) in incoming.iter().enumerate() {
-            if let Some(row) = self.join(entry, now) {
+            if let Some(row) = self.merge_entry(entry, now) {
                 return Ok(self.merge_rest(row, &incoming[at + 1..], now));
             }
         }
@@ -127,7 +127,7 @@ impl MembershipTable {
     fn merge_rest(&mut self, first: usize, rest: &[MemberEntry], now: Time) -> Vec<MemberEntry> {
         let mut news = vec![self.entry(first)];
         for entry in rest {
-            if let Some(row) = self.join(entry, now) {
+            if let Some(row) = self.merge_entry(entry, now) {
                 news.push(self.entry(row));
             }
         }
@@ -150,10 +150,10 @@ impl MembershipTable {
         let precedence = VersionedStatus::new(incarnation.unwrap_or_else(known), status)?;
         let default_heartbeat = if status == Status::Alive { now } else { Time::ZERO };
         let statement = MemberEntry { id, precedence, last_heartbeat: last_heartbeat.unwrap_or(default_heartbeat) };
-        self.reserve_one(&id)?;
+        self.check_capacity_for(&id)?;
         // A statement that is already outdated has no effect.
-        self.leaving |= id == self.self_id() && status == Status::Left && precedence > self.rows[OWN].precedence;
-        Ok(self.join(&statement, now).is_some())
+        self.is_leaving |= id == self.self_id() && status == Status::Left && precedence > self.rows[OWN].precedence;
+        Ok(self.merge_entry(&statement, now).is_some())
     }
 
     /// Forget the members that have been dead, left or banned for `age` seconds. Return their ids.
@@ -165,7 +165,7 @@ impl MembershipTable {
         let mut row = self.rows.len();
         while row > OWN + 1 {
             row -= 1; // from the end, so that the row that is moved here has been checked already
-            if self.rows[row].precedence.status() >= Status::Dead && now.since(self.changed[row]) >= age.seconds() {
+            if self.rows[row].precedence.status() >= Status::Dead && now.since(self.changed_at[row]) >= age.seconds() {
                 expired.push(self.rows[row].id);
                 self.remove(row);
             }
@@ -225,7 +225,7 @@ impl MembershipTable {
     /// Store a member's verified node record, unless the table has the same or a newer one. Return whether the record was stored.
     pub(crate) fn store_record(&mut self, id: &NodeId, record: Arc<StoredRecord>) -> bool {
         let Some(row) = self.find(id) else { return false };
-        if self.records[row].as_deref().is_some_and(|stored| stored.order >= record.order) {
+        if self.records[row].as_deref().is_some_and(|stored| stored.sort_key >= record.sort_key) {
             return false;
         }
         self.records[row] = Some(record);
@@ -245,15 +245,15 @@ impl MembershipTable {
 
     /// Check that merging `incoming` would not exceed the table's member limit. New members are counted exactly only near that limit.
     #[inline]
-    pub fn reserve(&self, incoming: &[MemberEntry]) -> Result<(), Error> {
+    pub fn check_capacity(&self, incoming: &[MemberEntry]) -> Result<(), Error> {
         if self.len() + incoming.len() <= self.max_members {
             return Ok(());
         }
-        self.reserve_exactly(incoming)
+        self.check_capacity_exactly(incoming)
     }
 
     /// Check that merging an entry for `id` would not exceed the table's member limit.
-    pub fn reserve_one(&self, id: &NodeId) -> Result<(), Error> {
+    pub fn check_capacity_for(&self, id: &NodeId) -> Result<(), Error> {
         if self.len() < self.max_members || self.find(id).is_some() { Ok(()) } else { Err(self.full()) }
     }
 
@@ -262,7 +262,7 @@ impl MembershipTable {
     }
 
     #[cold]
-    fn reserve_exactly(&self, incoming: &[MemberEntry]) -> Result<(), Error> {
+    fn check_capacity_exactly(&self, incoming: &[MemberEntry]) -> Result<(), Error> {
         let mut unknown: Vec<NodeId> = incoming.iter().map(|e| e.id).filter(|id| self.find(id).is_none()).collect();
         unknown.sort_unstable();
         unknown.dedup();
@@ -270,7 +270,7 @@ impl MembershipTable {
     }
 
     /// Merge one entry. Return the member's row if its incarnation or status has advanced.
-    pub(crate) fn join(&mut self, statement: &MemberEntry, now: Time) -> Option<usize> {
+    pub(crate) fn merge_entry(&mut self, statement: &MemberEntry, now: Time) -> Option<usize> {
         let heartbeat = statement.last_heartbeat.min(now);
         let Some(row) = self.find(&statement.id) else {
             return Some(self.insert(MemberEntry { last_heartbeat: heartbeat, ..*statement }, now));
@@ -282,14 +282,14 @@ impl MembershipTable {
             return None;
         }
         stored.precedence = precedence;
-        self.changed[row] = self.changed[row].max(now);
+        self.changed_at[row] = self.changed_at[row].max(now);
         self.update_digest(row);
         Some(row)
     }
 
     /// Return the incarnation and status to store for a report about `row`. A failure report about the local node is refuted instead.
     fn effective_precedence(&self, row: usize, precedence: VersionedStatus) -> VersionedStatus {
-        match (row, self.leaving) {
+        match (row, self.is_leaving) {
             (OWN, false) => precedence.refuted(),
             (OWN, true) => precedence.departed(),
             _ => precedence,
@@ -314,7 +314,7 @@ impl MembershipTable {
         slots.insert_unique(hasher.hash(entry.id.as_bytes()), index, |&other| {
             hasher.hash(rows[other as usize].id.as_bytes())
         });
-        self.changed.push(now);
+        self.changed_at.push(now);
         self.records.push(None);
         self.vitals.push(None);
         self.digest.push(&entry.id, entry.precedence, &NO_RECORD);
@@ -333,13 +333,13 @@ impl MembershipTable {
         }
         self.digest.swap_remove(row, &self.rows[row].id);
         self.rows.swap_remove(row);
-        self.changed.swap_remove(row);
+        self.changed_at.swap_remove(row);
         self.records.swap_remove(row);
         self.vitals.swap_remove(row);
     }
 
     fn update_digest(&mut self, row: usize) {
-        let record = self.records[row].as_deref().map_or(&NO_RECORD, |stored| stored.order.digest());
+        let record = self.records[row].as_deref().map_or(&NO_RECORD, |stored| stored.sort_key.digest());
         self.digest.change(row, &self.rows[row].id, self.rows[row].precedence, record);
     }
 }

@@ -28,7 +28,7 @@ pub struct MergeResult {
 #[derive(Debug)]
 struct IncomingNodeRecord {
     id: NodeId,
-    order: RecordSortKey,
+    sort_key: RecordSortKey,
     record: Box<NodeRecord>,
 }
 
@@ -36,7 +36,7 @@ struct IncomingNodeRecord {
 #[derive(Debug)]
 pub struct UnverifiedRecords {
     entries: Vec<MemberEntry>,
-    fresh: Vec<IncomingNodeRecord>,
+    node_records: Vec<IncomingNodeRecord>,
     vitals: Vec<(NodeId, Box<SignedVitals>)>,
 }
 
@@ -46,8 +46,8 @@ pub struct VerifiedRecords(UnverifiedRecords);
 
 impl UnverifiedRecords {
     /// Verify all signatures in one batch. This needs no access to the table, which others can use in the meantime.
-    pub fn check(self) -> Result<VerifiedRecords, Error> {
-        let records = self.fresh.iter().map(|fresh| &fresh.record.body);
+    pub fn verify(self) -> Result<VerifiedRecords, Error> {
+        let records = self.node_records.iter().map(|incoming| &incoming.record.body);
         let signed: Vec<_> = records.chain(self.vitals.iter().map(|(_, report)| &report.body)).collect();
         if SignedBody::verify_all(&signed) { Ok(VerifiedRecords(self)) } else { Err(Error::Signature) }
     }
@@ -56,13 +56,13 @@ impl UnverifiedRecords {
 impl MembershipTable {
     /// Merge the records in `bytes` by the same rules as `merge`. Of two records or load reports of a node, the later one wins.
     pub fn merge_bytes(&mut self, bytes: &[u8], now: Time) -> Result<MergeResult, Error> {
-        self.join_checked(self.read_news(bytes)?.check()?, now)
+        self.merge_verified(self.parse_new_records(bytes)?.verify()?, now)
     }
 
     /// Parse `bytes`, and return the records that are new to the table. This is the first step of [`merge_bytes`](Self::merge_bytes), for
     /// callers that must not lock the table while signatures are verified. Concurrent changes of the table are harmless.
-    pub fn read_news(&self, bytes: &[u8]) -> Result<UnverifiedRecords, Error> {
-        let (mut entries, mut fresh, mut reports) = (Vec::new(), Vec::new(), Vec::new());
+    pub fn parse_new_records(&self, bytes: &[u8]) -> Result<UnverifiedRecords, Error> {
+        let (mut entries, mut node_records, mut reports) = (Vec::new(), Vec::new(), Vec::new());
         for part in record::split(bytes) {
             let part = part?;
             match part.kind {
@@ -86,13 +86,13 @@ impl MembershipTable {
                         continue;
                     }
                     let record = Box::new(NodeRecord::decode(part.body())?);
-                    let (order, precedence) = (record.order(), record.precedence());
+                    let (sort_key, precedence) = (record.sort_key(), record.precedence());
                     // An older record can still have a newer status, and is verified like any other.
-                    if stored.is_none_or(|stored| order > stored.order || order.equivocates(&stored.order))
+                    if stored.is_none_or(|stored| sort_key > stored.sort_key || sort_key.equivocates(&stored.sort_key))
                         || self.is_news(&id, precedence)
                     {
                         entries.push(MemberEntry { id, precedence, last_heartbeat: Time::ZERO });
-                        fresh.push(IncomingNodeRecord { id, order, record });
+                        node_records.push(IncomingNodeRecord { id, sort_key, record });
                     }
                 }
                 record::KIND_VITALS => {
@@ -107,21 +107,21 @@ impl MembershipTable {
                 _ => drop(part.parse()?), // skipped, unless it is marked as critical
             }
         }
-        Ok(UnverifiedRecords { entries, fresh, vitals: reports })
+        Ok(UnverifiedRecords { entries, node_records, vitals: reports })
     }
 
     /// Merge verified records. If the new members would exceed the table's limit, nothing is merged.
-    pub fn join_checked(&mut self, checked: VerifiedRecords, now: Time) -> Result<MergeResult, Error> {
-        let VerifiedRecords(UnverifiedRecords { entries, fresh, vitals }) = checked;
-        self.reserve(&entries)?;
+    pub fn merge_verified(&mut self, verified: VerifiedRecords, now: Time) -> Result<MergeResult, Error> {
+        let VerifiedRecords(UnverifiedRecords { entries, node_records, vitals }) = verified;
+        self.check_capacity(&entries)?;
         let mut merged = MergeResult::default();
-        let mut risen: Vec<usize> = entries.iter().filter_map(|entry| self.join(entry, now)).collect();
-        risen.sort_unstable();
-        risen.dedup();
-        merged.news.reserve(risen.len() * record::STATUS_RECORD_LENGTH);
+        let mut advanced_rows: Vec<usize> = entries.iter().filter_map(|entry| self.merge_entry(entry, now)).collect();
+        advanced_rows.sort_unstable();
+        advanced_rows.dedup();
+        merged.news.reserve(advanced_rows.len() * record::STATUS_RECORD_LENGTH);
         let mut recorded = BTreeSet::new();
-        for IncomingNodeRecord { id, order, record } in &fresh {
-            if self.stored_record(id).is_some_and(|stored| stored.order.equivocates(order)) {
+        for IncomingNodeRecord { id, sort_key, record } in &node_records {
+            if self.stored_record(id).is_some_and(|stored| stored.sort_key.equivocates(sort_key)) {
                 let stored = self.record(id).expect("its order was just compared");
                 merged.equivocations.push((stored, (**record).clone()));
             }
@@ -136,13 +136,13 @@ impl MembershipTable {
                 merged.news.extend_from_slice(&framed);
             }
         }
-        for &row in &risen {
+        for &row in &advanced_rows {
             let entry = self.entry(row);
             if !recorded.contains(&(row, entry.precedence)) {
                 record::write_status(&mut merged.news, &entry.id, entry.precedence);
             }
         }
-        let mut changed = risen;
+        let mut changed = advanced_rows;
         if !recorded.is_empty() {
             changed.extend(recorded.into_iter().map(|(row, _)| row));
             changed.sort_unstable();

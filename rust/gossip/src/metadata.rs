@@ -1,7 +1,7 @@
 //! The region and the zone of a node.
 
 use crate::Error;
-use crate::record::word;
+use crate::record::read_u64;
 
 /// Region and availability zone of a node. An empty name stands for an unknown region or zone.
 #[derive(Debug, Clone, PartialEq, Eq, Hash, Default)]
@@ -42,7 +42,7 @@ impl NodeMetadata {
         }
         let mut hasher = blake3::Hasher::new();
         hasher.update(self.region.as_bytes()).update(&[0]).update(self.zone.as_bytes());
-        word(hasher.finalize().as_bytes(), 0)
+        read_u64(hasher.finalize().as_bytes(), 0)
     }
 }
 

@@ -9,8 +9,8 @@
 //! | 49–… | fields: tag, length, value (UTF-8 text, [`KeyExchangeParams`] or [`AdmissionTicket`]); ascending tags; unknown ones are kept |
 //! | last 64 | Ed25519 signature over a context string and all before |
 
-use crate::id::half_hash;
-use crate::record::word;
+use crate::id::hash128;
+use crate::record::read_u64;
 use crate::signed_body::SignedBody;
 use crate::{Error, KeyManager, NodeId, NodeMetadata, Status, VersionedStatus, record};
 
@@ -32,7 +32,7 @@ pub struct KeyExchangeParams {
     /// Epoch, which increases with every start of the node.
     pub epoch: u64,
     /// X25519 public key, random for this epoch.
-    pub exchange: [u8; 32],
+    pub exchange_key: [u8; 32],
     /// Lowest and highest supported version of the protocol.
     pub versions: (u8, u8),
     /// Whether the application accepts TCP links from other nodes. Release 0.1 does not, and has no such field.
@@ -64,7 +64,7 @@ impl AdmissionTicket {
     pub fn from_bytes(bytes: &[u8]) -> Result<Self, Error> {
         let bytes: &[u8; Self::BYTES] = Error::check_length("ticket", bytes)?;
         let signature = *bytes.last_chunk().expect("72 is more than 64");
-        Ok(Self { not_after: word(bytes, 0), signature })
+        Ok(Self { not_after: read_u64(bytes, 0), signature })
     }
 }
 
@@ -146,7 +146,7 @@ impl NodeRecord {
         if let Some(info) = handshake_info {
             bytes.extend_from_slice(&[TAG_HANDSHAKE, HANDSHAKE_BYTES as u8, info.versions.0, info.versions.1]);
             bytes.extend_from_slice(&info.epoch.to_le_bytes());
-            bytes.extend_from_slice(&info.exchange);
+            bytes.extend_from_slice(&info.exchange_key);
         }
         if let Some(ticket) = admission {
             bytes.extend_from_slice(&[TAG_ADMISSION, AdmissionTicket::BYTES as u8]);
@@ -170,8 +170,8 @@ impl NodeRecord {
         };
         let mut record = Self {
             body: SignedBody::unchecked(CONTEXT, bytes),
-            precedence: VersionedStatus::new(word(bytes, 32), status)?,
-            issued_at: word(bytes, 40),
+            precedence: VersionedStatus::new(read_u64(bytes, 32), status)?,
+            issued_at: read_u64(bytes, 40),
             name: String::new(),
             address: String::new(),
             metadata: NodeMetadata::default(),
@@ -218,7 +218,7 @@ impl NodeRecord {
     }
 
     /// Return whether two encoded node records differ only in their signing time and signature.
-    pub(crate) fn renews(body: &[u8], before: &[u8]) -> bool {
+    pub(crate) fn is_renewal(body: &[u8], before: &[u8]) -> bool {
         body.len() == before.len()
             && body.len() > FIXED + SIGNATURE
             && body[..40] == before[..40]
@@ -226,8 +226,8 @@ impl NodeRecord {
     }
 
     /// Return incarnation and signing time of an encoded record without parsing it, which is enough to drop outdated ones.
-    pub(crate) fn order_hint(body: &[u8]) -> Option<(u64, u64)> {
-        (body.len() > FIXED).then(|| (word(body, 32), word(body, 40)))
+    pub(crate) fn peek_version(body: &[u8]) -> Option<(u64, u64)> {
+        (body.len() > FIXED).then(|| (read_u64(body, 32), read_u64(body, 40)))
     }
 
     /// Return whether the signature is valid for the key that the node id is derived from.
@@ -292,8 +292,8 @@ impl NodeRecord {
     }
 
     /// Return the sort key: incarnation, signing time, and a digest so that all nodes choose the same record.
-    pub fn order(&self) -> RecordSortKey {
-        let (incarnation, digest) = (self.precedence.incarnation(), half_hash(self.as_bytes()));
+    pub fn sort_key(&self) -> RecordSortKey {
+        let (incarnation, digest) = (self.precedence.incarnation(), hash128(self.as_bytes()));
         RecordSortKey { incarnation, issued_at: self.issued_at, digest }
     }
 }
@@ -317,8 +317,8 @@ fn parse_handshake_info(value: &[u8]) -> Result<KeyExchangeParams, Error> {
     if low > high {
         return Err(Error::Decode("a node's minimum version must not exceed its maximum"));
     }
-    let exchange = *value.last_chunk().expect("42 is more than 32");
-    Ok(KeyExchangeParams { epoch: word(value, 2), exchange, versions: (low, high), takes_links: false })
+    let exchange_key = *value.last_chunk().expect("42 is more than 32");
+    Ok(KeyExchangeParams { epoch: read_u64(value, 2), exchange_key, versions: (low, high), takes_links: false })
 }
 
 #[cfg(test)]
@@ -326,7 +326,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_renewal_says_the_same_later_and_nothing_else() {
+    fn a_renewal_differs_only_in_its_signing_time() {
         let keys = KeyManager::from_seed(&[1; 32]);
         let record = |incarnation, status, issued_at, name: &str| {
             let precedence = VersionedStatus::new(incarnation, status).unwrap();
@@ -334,21 +334,21 @@ mod tests {
             NodeRecord::sign(&keys, precedence, issued_at, name, "192.0.2.1:7946", &place).unwrap()
         };
         let first = record(5, Status::Alive, 1_000, "a");
-        let renews = |later: &NodeRecord| NodeRecord::renews(later.as_bytes(), first.as_bytes());
+        let renews = |later: &NodeRecord| NodeRecord::is_renewal(later.as_bytes(), first.as_bytes());
         assert!(renews(&record(5, Status::Alive, 2_000, "a")));
         assert!(!renews(&record(6, Status::Alive, 2_000, "a")));
         assert!(!renews(&record(5, Status::Left, 2_000, "a")));
         assert!(!renews(&record(5, Status::Alive, 2_000, "b")));
         assert!(!renews(&record(5, Status::Alive, 2_000, "ab")));
-        assert!(!NodeRecord::renews(b"", b"") && !NodeRecord::renews(&[0; 100], &[0; 100]));
+        assert!(!NodeRecord::is_renewal(b"", b"") && !NodeRecord::is_renewal(&[0; 100], &[0; 100]));
     }
 
     #[test]
-    fn a_record_says_whether_its_node_takes_links_and_one_of_before_says_no() {
+    fn the_links_field_is_written_only_if_the_node_accepts_links() {
         let keys = KeyManager::from_seed(&[1; 32]);
         let alive = VersionedStatus::new(5, Status::Alive).unwrap();
         let takes_links = |takes_links| {
-            let handshake_info = KeyExchangeParams { epoch: 1, exchange: [2; 32], versions: (1, 1), takes_links };
+            let handshake_info = KeyExchangeParams { epoch: 1, exchange_key: [2; 32], versions: (1, 1), takes_links };
             let place = NodeMetadata::default();
             let record = NodeRecord::sign_full(&keys, alive, 0, "", "", &place, Some(&handshake_info), None).unwrap();
             (record.as_bytes().len(), record.handshake_info().unwrap().takes_links)

@@ -21,19 +21,19 @@ impl<L> LinksAcrossPeerRestarts<L> {
         Self { latest: later, earlier: Some(proven), sends_to_earlier: false }
     }
 
-    /// Record that a packet was decrypted with the link for which the predicate `is` holds. If that is the link to the peer's latest
+    /// Record that a packet was decrypted with the link for which `matches` holds. If that is the link to the peer's latest
     /// process, the restart is confirmed, and the link to the previous process is dropped.
-    pub(crate) fn confirm(&mut self, is: impl Fn(&L) -> bool) {
-        if is(&self.latest) {
+    pub(crate) fn confirm(&mut self, matches: impl Fn(&L) -> bool) {
+        if matches(&self.latest) {
             (self.earlier, self.sends_to_earlier) = (None, false);
         }
     }
 
-    /// Choose whether outgoing packets go to the peer's latest or previous process: use the link for which the predicate `is` holds. Return
+    /// Choose whether outgoing packets go to the peer's latest or previous process: use the link for which `matches` holds. Return
     /// false if it holds for neither.
-    pub(crate) fn select(&mut self, is: impl Fn(&L) -> bool) -> bool {
-        let earlier = !is(&self.latest);
-        if earlier && !self.earlier.as_deref().is_some_and(is) {
+    pub(crate) fn select(&mut self, matches: impl Fn(&L) -> bool) -> bool {
+        let earlier = !matches(&self.latest);
+        if earlier && !self.earlier.as_deref().is_some_and(matches) {
             return false;
         }
         self.sends_to_earlier = earlier;
@@ -45,9 +45,13 @@ impl<L> LinksAcrossPeerRestarts<L> {
         self.earlier.as_deref().filter(|_| self.sends_to_earlier).unwrap_or(&self.latest)
     }
 
-    /// Return the link to the peer's latest or previous process for which the predicate `is` holds.
-    pub(crate) fn find_mut(&mut self, is: impl Fn(&L) -> bool) -> Option<&mut L> {
-        if is(&self.latest) { Some(&mut self.latest) } else { self.earlier.as_deref_mut().filter(|link| is(link)) }
+    /// Return the link to the peer's latest or previous process for which `matches` holds.
+    pub(crate) fn find_mut(&mut self, matches: impl Fn(&L) -> bool) -> Option<&mut L> {
+        if matches(&self.latest) {
+            Some(&mut self.latest)
+        } else {
+            self.earlier.as_deref_mut().filter(|link| matches(link))
+        }
     }
 }
 
@@ -56,7 +60,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn an_earlier_life_counts_until_a_packet_of_the_later_is_opened() {
+    fn the_previous_epoch_is_kept_until_a_packet_of_the_new_one_is_decrypted() {
         let mut epochs = LinksAcrossPeerRestarts::of(1).add_later(2);
         assert_eq!((*epochs.selected(), epochs.latest), (2, 2));
         assert!(epochs.select(|epoch| *epoch == 1) && *epochs.selected() == 1);
@@ -68,7 +72,7 @@ mod tests {
     }
 
     #[test]
-    fn of_lives_that_only_greeted_the_last_is_kept_beside_the_proven_one() {
+    fn only_the_latest_unconfirmed_epoch_is_kept_beside_the_confirmed_one() {
         let mut epochs = LinksAcrossPeerRestarts::of(1).add_later(2).add_later(3);
         assert!([1, 3].iter().all(|epoch| epochs.select(|other| other == epoch)));
         assert!(!epochs.select(|epoch| *epoch == 2));

@@ -4,7 +4,7 @@
 //! to or from their next owners in order.
 
 use crate::NodeId;
-use crate::record::word;
+use crate::record::read_u64;
 use crate::rng::{ln, unit};
 
 /// Return the first `count` owners of `key` among `nodes`: the owner, then its successors in order.
@@ -29,7 +29,7 @@ pub fn rendezvous(key: &[u8], nodes: &[(NodeId, u32)], count: usize) -> Vec<Node
 }
 
 fn words(bytes: &[u8]) -> [u64; 2] {
-    [word(bytes, 0), word(bytes, 8)]
+    [read_u64(bytes, 0), read_u64(bytes, 8)]
 }
 
 /// Hash a key and a node id together to 64 bits, with two rounds of the splitmix64 finalizer.

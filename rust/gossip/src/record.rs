@@ -123,7 +123,7 @@ impl RawTlvRecord<'_> {
 }
 
 /// Return the little-endian number at offset `from`.
-pub(crate) fn word(bytes: &[u8], from: usize) -> u64 {
+pub(crate) fn read_u64(bytes: &[u8], from: usize) -> u64 {
     u64::from_le_bytes(bytes[from..from + 8].try_into().expect("8 bytes"))
 }
 

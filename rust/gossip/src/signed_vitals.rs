@@ -12,7 +12,7 @@
 //!
 //! Numbers are little-endian. A report also shows that its node is alive at that incarnation.
 
-use crate::record::word;
+use crate::record::read_u64;
 use crate::signed_body::{MIN_BYTES, SignedBody};
 use crate::{Error, KeyManager, MAX_INCARNATION, NodeId, Status, VersionedStatus, record};
 
@@ -85,12 +85,12 @@ impl SignedVitals {
 
     /// Return the node's incarnation.
     pub fn incarnation(&self) -> u64 {
-        word(self.body.content(), 0)
+        read_u64(self.body.content(), 0)
     }
 
     /// Return the sequence number within the incarnation.
     pub fn seq(&self) -> u64 {
-        word(self.body.content(), 8)
+        read_u64(self.body.content(), 8)
     }
 
     /// Return the reported load.

@@ -1,6 +1,6 @@
 //! File formats of the state that survives a restart: the membership snapshot, and the highest reserved incarnation number.
 
-use crate::record::word;
+use crate::record::read_u64;
 use crate::{Error, MAX_INCARNATION};
 
 const MAGIC: [u8; 8] = *b"PVSTATE\x01";
@@ -36,10 +36,10 @@ impl SavedState {
         if body.len() < HEAD || body[..8] != MAGIC || blake3::hash(body).as_bytes() != sum {
             return Err(DAMAGED);
         }
-        if word(body, 16) != (body.len() - HEAD) as u64 {
+        if read_u64(body, 16) != (body.len() - HEAD) as u64 {
             return Err(DAMAGED);
         }
-        Ok(Self { snapshot: body[HEAD..].to_vec(), seq: word(body, 8) })
+        Ok(Self { snapshot: body[HEAD..].to_vec(), seq: read_u64(body, 8) })
     }
 }
 
@@ -83,7 +83,7 @@ pub fn decode_ceiling(file: &[u8]) -> Result<u64, Error> {
     const DAMAGED: Error =
         Error::Decode("the incarnation file is damaged; remove it to derive the incarnation from the clock");
     let file: &[u8; 12] = file.try_into().map_err(|_| DAMAGED)?;
-    let ceiling = word(file, 0);
+    let ceiling = read_u64(file, 0);
     if encode_ceiling(ceiling) == *file && ceiling <= MAX_INCARNATION { Ok(ceiling) } else { Err(DAMAGED) }
 }
 
@@ -135,7 +135,7 @@ mod tests {
     }
 
     #[test]
-    fn no_incarnation_is_given_twice_where_they_end() {
+    fn the_last_incarnation_is_never_used_twice() {
         assert_eq!(first_incarnation(Some(MAX_INCARNATION - 1), 0), Ok(MAX_INCARNATION));
         assert_eq!(ceiling_for(MAX_INCARNATION, Some(MAX_INCARNATION - 1)), Ok(Some(MAX_INCARNATION)));
         assert_eq!(first_incarnation(Some(MAX_INCARNATION), 0), Err(Error::NoIncarnation));

@@ -141,7 +141,7 @@ mod tests {
     }
 
     #[test]
-    fn nobody_can_be_accused_where_no_answer_is_left() {
+    fn nobody_can_be_accused_at_the_last_incarnation() {
         for status in [Status::Suspect, Status::Unreachable, Status::Dead, Status::Left] {
             assert_eq!(VersionedStatus::new(MAX_INCARNATION, status), Err(Error::Incarnation));
             let last = VersionedStatus::new(MAX_INCARNATION - 1, status).unwrap();

@@ -5,7 +5,7 @@
 //! salt, so that the content of a change cannot look like a valid frame.
 
 use crate::Error;
-use crate::record::word;
+use crate::record::read_u64;
 
 /// Size of a log's header in bytes.
 pub const LOG_HEAD: usize = 28;
@@ -105,11 +105,11 @@ impl LogWriter {
 pub fn replay(log: &[u8]) -> Result<LogContents<'_>, Error> {
     let head =
         log.first_chunk::<LOG_HEAD>().ok_or(Error::Decode("a write-ahead log must begin with a 28-byte header"))?;
-    let salt = word(head, 8);
+    let salt = read_u64(head, 8);
     if head[..8] != MAGIC || checksum(salt, [&head[..24]]).to_le_bytes() != head[24..] {
         return Err(Error::Decode("the header of a write-ahead log is damaged or of another version"));
     }
-    let mut writer = LogWriter::new(salt, word(head, 16));
+    let mut writer = LogWriter::new(salt, read_u64(head, 16));
     let (mut frames, mut valid_bytes) = (Vec::new(), LOG_HEAD);
     while let Some(frame) = frame_at(salt, &log[valid_bytes..]).filter(|frame| frame.seq == writer.next_seq) {
         valid_bytes += FRAME_HEAD + frame.change.len();
@@ -118,7 +118,7 @@ pub fn replay(log: &[u8]) -> Result<LogContents<'_>, Error> {
     }
     let end = if valid_bytes == log.len() {
         LogEndState::Clean
-    } else if later_frame(salt, &log[valid_bytes..], writer.next_seq) {
+    } else if contains_later_frame(salt, &log[valid_bytes..], writer.next_seq) {
         LogEndState::Corrupt
     } else {
         LogEndState::Torn
@@ -134,17 +134,17 @@ fn frame_at(salt: u64, bytes: &[u8]) -> Option<LogFrame<'_>> {
         return None;
     }
     let frame = bytes.get(..FRAME_HEAD + length)?;
-    let is_good = checksum(salt, without_checksum(frame)).to_le_bytes() == head[4..8];
-    is_good.then(|| LogFrame { seq: word(head, 8), kind: head[16], change: &frame[FRAME_HEAD..] })
+    let is_valid = checksum(salt, without_checksum(frame)).to_le_bytes() == head[4..8];
+    is_valid.then(|| LogFrame { seq: read_u64(head, 8), kind: head[16], change: &frame[FRAME_HEAD..] })
 }
 
 /// Return whether a valid frame numbered `next_seq` or higher starts anywhere in `bytes`. Such a frame after a damaged one shows
 /// corruption, and not merely a write that a crash interrupted.
-fn later_frame(salt: u64, bytes: &[u8], next_seq: u64) -> bool {
+fn contains_later_frame(salt: u64, bytes: &[u8], next_seq: u64) -> bool {
     // There cannot be more frames than bytes. This cheap test avoids most checksums.
     let numbers = next_seq..=next_seq.saturating_add(bytes.len() as u64);
     (1..bytes.len().saturating_sub(FRAME_HEAD - 1))
-        .any(|at| numbers.contains(&word(bytes, at + 8)) && frame_at(salt, &bytes[at..]).is_some())
+        .any(|at| numbers.contains(&read_u64(bytes, at + 8)) && frame_at(salt, &bytes[at..]).is_some())
 }
 
 fn checksum<const PARTS: usize>(salt: u64, parts: [&[u8]; PARTS]) -> u32 {

@@ -156,10 +156,10 @@ fn engine(node: u8) -> Engine {
         keys: KeyManager::from_seed(&[node; 32]),
         name: String::new(),
         address: ([127, 0, 0, node], 7946).into(),
-        place: NodeMetadata::default(),
+        metadata: NodeMetadata::default(),
         incarnation: 1,
         ceiling: None,
-        exchange: [node; 32],
+        exchange_secret: [node; 32],
         ticket: None,
     };
     Engine::new(config, identity, 1, moment()).unwrap()

@@ -15,10 +15,10 @@ fn identity(seed: u8) -> Identity {
         keys: KeyManager::from_seed(&[seed; 32]),
         name: String::new(),
         address: "127.0.0.1:7882".parse().unwrap(),
-        place: NodeMetadata::default(),
+        metadata: NodeMetadata::default(),
         incarnation: 1,
         ceiling: None,
-        exchange: [3; 32],
+        exchange_secret: [3; 32],
         ticket: None,
     }
 }

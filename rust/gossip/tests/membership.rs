@@ -124,11 +124,11 @@ proptest! {
         age in 0_u8..4,
     ) {
         let mut table = table();
-        let mut risen = std::collections::HashMap::new();
+        let mut advanced_rows = std::collections::HashMap::new();
         for (second, batch) in batches.iter().enumerate() {
             let now = Time::new(second as f64).unwrap();
             for row in table.merge(batch, now).unwrap() {
-                risen.insert(row.id, now);
+                advanced_rows.insert(row.id, now);
             }
         }
         let (age, now) = (Time::new(f64::from(age)).unwrap(), Time::new(batches.len() as f64).unwrap());
@@ -138,7 +138,7 @@ proptest! {
         let old = |row: &&MemberEntry| {
             row.id != id(0)
                 && row.precedence.status() >= Status::Dead
-                && now.since(risen[&row.id]) >= age.seconds()
+                && now.since(advanced_rows[&row.id]) >= age.seconds()
         };
         prop_assert_eq!(&gone, &before.iter().filter(old).map(|row| row.id).collect::<Vec<_>>());
         let kept: Vec<_> = before.iter().filter(|row| !gone.contains(&row.id)).copied().collect();

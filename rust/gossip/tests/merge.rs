@@ -186,9 +186,9 @@ fn what_others_join_while_signatures_are_checked_is_not_lost() {
     let later = signed(1, 0, 9, Status::Alive, "later");
     let bytes = [signed(1, 0, 5, Status::Left, "x").framed(), status(2, 4, Status::Dead)].concat();
     let (mut table, mut at_once) = (table(), table());
-    let checked = table.read_news(&bytes).unwrap().check().unwrap();
+    let checked = table.parse_new_records(&bytes).unwrap().verify().unwrap();
     table.merge_bytes(&[later.framed(), status(2, 5, Status::Alive)].concat(), now()).unwrap();
-    table.join_checked(checked, now()).unwrap();
+    table.merge_verified(checked, now()).unwrap();
     at_once.merge_bytes(&bytes, now()).unwrap();
     at_once.merge_bytes(&[later.framed(), status(2, 5, Status::Alive)].concat(), now()).unwrap();
     assert_eq!(table.snapshot_bytes(), at_once.snapshot_bytes());

@@ -51,7 +51,7 @@ impl FailureDetector {
     }
 
     /// Fail if the node `id` is new and the detector already tracks its maximum number of nodes. Nothing is stored.
-    pub fn reserve(&self, id: &NodeId) -> Result<(), Error> {
+    pub fn check_capacity_for(&self, id: &NodeId) -> Result<(), Error> {
         if self.intervals.len() < self.max_nodes || self.intervals.contains_key(id) {
             Ok(())
         } else {
@@ -70,7 +70,7 @@ impl FailureDetector {
             }
             return Ok(());
         }
-        self.reserve(&id)?;
+        self.check_capacity_for(&id)?;
         let deviation = self.expected_interval * MIN_RELATIVE_DEVIATION;
         let intervals = IntervalStatistics { last: now, mean: self.expected_interval, variance: deviation * deviation };
         self.intervals.insert(id, intervals);
@@ -170,7 +170,7 @@ mod tests {
     }
 
     #[test]
-    fn silence_is_judged_by_the_nodes_own_rhythm() {
+    fn silence_is_compared_with_the_nodes_own_heartbeat_interval() {
         assert!(!detector_after(5.0, 500.0).check_suspicion(&id("a"), time(508.0)));
         assert!(detector_after(0.1, 100.0).check_suspicion(&id("a"), time(101.0)));
     }

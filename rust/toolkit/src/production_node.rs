@@ -87,18 +87,18 @@ impl ProductionNode {
     }
 
     /// Return a loopback address that follows from the node id, for nodes that only communicate within one process.
-    pub fn address_of(id: &NodeId) -> SocketAddr {
+    pub fn loopback_address(id: &NodeId) -> SocketAddr {
         let [a, b, c, d, e, ..] = *id.as_bytes();
         SocketAddr::from((Ipv4Addr::new(127, a, b, c), 1_024 + u16::from_le_bytes([d, e]) % 60_000))
     }
 
     /// Return a deterministic X25519 private key for a seed, time and node. For tests only.
-    pub fn exchange_of(id: &NodeId, seed: u64, unix: f64) -> [u8; 32] {
-        let mut exchange = [0; 32];
-        exchange[..8].copy_from_slice(&seed.to_le_bytes());
-        exchange[8..16].copy_from_slice(&unix.to_le_bytes());
-        exchange[16..].copy_from_slice(id.as_bytes());
-        exchange
+    pub fn test_exchange_secret(id: &NodeId, seed: u64, unix: f64) -> [u8; 32] {
+        let mut exchange_secret = [0; 32];
+        exchange_secret[..8].copy_from_slice(&seed.to_le_bytes());
+        exchange_secret[8..16].copy_from_slice(&unix.to_le_bytes());
+        exchange_secret[16..].copy_from_slice(id.as_bytes());
+        exchange_secret
     }
 
     /// Return the engine, for queries.
@@ -112,13 +112,19 @@ impl ProductionNode {
     }
 
     /// Restart the engine with new link keys in a forked process. Parent and child would otherwise use the same keys and nonces.
-    pub fn restart_after_fork(&mut self, process: u32, exchange: [u8; 32], seed: u64, now: Time) -> Result<(), Error> {
+    pub fn restart_after_fork(
+        &mut self,
+        process: u32,
+        exchange_secret: [u8; 32],
+        seed: u64,
+        now: Time,
+    ) -> Result<(), Error> {
         if self.engine.has_stopped() || self.process == process {
             return Ok(()); // the node has stopped, or another thread has done this already
         }
         let moment = self.moment(self.latest.max(now));
         let incarnation = first_incarnation(Some(self.engine.incarnation()), moment.unix_millis / 1_000)?;
-        let identity = Identity { incarnation, exchange, ..self.identity.clone() };
+        let identity = Identity { incarnation, exchange_secret, ..self.identity.clone() };
         let engine = Engine::new(self.config.clone(), identity, seed, moment)?;
         let before = mem::replace(&mut self.engine, engine);
         self.process = process;
@@ -172,10 +178,10 @@ impl ProductionNode {
 
     /// Process a received packet, and return whether it was accepted. `stream` is true if it arrived over a stream, not as a datagram.
     pub fn receive(&mut self, from: SocketAddr, bytes: &[u8], stream: bool, now: Time) -> bool {
-        let (takes, before) = (!self.engine.has_stopped(), self.engine.counters().refused);
+        let (is_running, before) = (!self.engine.has_stopped(), self.engine.counters().refused);
         let input = if stream { Input::Stream { from, bytes } } else { Input::Datagram { from, bytes } };
         let _ = self.handle(input, now); // only commands can fail
-        takes && self.engine.counters().refused == before
+        is_running && self.engine.counters().refused == before
     }
 
     /// Remove and return the queued packets, oldest first.
@@ -189,7 +195,7 @@ impl ProductionNode {
     }
 
     /// Return the membership as a text table with one line for each member. A star marks this node.
-    pub fn membership_table(&self) -> String {
+    pub fn format_membership(&self) -> String {
         let line = |member: &Member| {
             let mark = if member.id == self.engine.id() { '*' } else { ' ' };
             let address = member.address.map_or_else(|| "-".to_owned(), |address| address.to_string());
@@ -219,10 +225,10 @@ impl ProductionNode {
         result
     }
 
-    fn packets_for(&mut self, to: SocketAddr) -> VecDeque<Packet> {
-        let (for_it, others) = self.take_packets().into_iter().partition(|packet| packet.to == to);
+    fn take_packets_for(&mut self, to: SocketAddr) -> VecDeque<Packet> {
+        let (matching, others) = self.take_packets().into_iter().partition(|packet| packet.to == to);
         self.outbox = others;
-        for_it
+        matching
     }
 }
 
@@ -243,7 +249,7 @@ pub fn gossip(one: &Mutex<ProductionNode>, other: &Mutex<ProductionNode>, now: T
         let mut is_quiet = true;
         for [from, to] in [[one, other], [other, one]] {
             let (sender, receiver) = (lock(from).identity.address, lock(to).identity.address);
-            let packets = lock(from).packets_for(receiver);
+            let packets = lock(from).take_packets_for(receiver);
             is_quiet &= packets.is_empty();
             for packet in packets {
                 lock(to).receive(sender, &packet.bytes, packet.stream, now);
@@ -279,11 +285,11 @@ mod tests {
         let identity = Identity {
             keys,
             name: format!("n{number}"),
-            address: ProductionNode::address_of(&id),
-            place: NodeMetadata::default(),
+            address: ProductionNode::loopback_address(&id),
+            metadata: NodeMetadata::default(),
             incarnation: 0,
             ceiling: None,
-            exchange: ProductionNode::exchange_of(&id, number.into(), UNIX),
+            exchange_secret: ProductionNode::test_exchange_secret(&id, number.into(), UNIX),
             ticket: None,
         };
         let config = EngineConfig::new(cluster, AdmissionPolicy::Open { administrators: [].into() });
@@ -295,7 +301,7 @@ mod tests {
         let (one, other, stranger) = (node(1, "a"), node(2, "a"), node(3, "b"));
         assert_eq!(gossip(&one, &other, at(1.0)), Ok(true));
         assert_eq!(lock(&one).engine().root(), lock(&other).engine().root());
-        assert_eq!(lock(&one).membership_table().lines().count(), 3);
+        assert_eq!(lock(&one).format_membership().lines().count(), 3);
         for pair in [[&one, &other], [&one, &stranger], [&one, &one]] {
             assert_eq!(gossip(pair[0], pair[1], at(1.0)), Ok(false));
         }
@@ -324,7 +330,7 @@ mod tests {
     }
 
     #[test]
-    fn a_forked_process_begins_a_later_life_with_what_was_known() {
+    fn a_forked_process_keeps_its_members_at_a_higher_incarnation() {
         let (one, other) = (node(1, "a"), node(2, "a"));
         gossip(&one, &other, at(1.0)).unwrap();
         let mut forked = lock(&one);

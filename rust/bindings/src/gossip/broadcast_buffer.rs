@@ -68,7 +68,7 @@ impl BroadcastBuffer {
         data: BytesArgument,
         priority: PriorityArgument,
     ) -> CoreResult<bool> {
-        let key = ChangeKey::given(subject.0);
+        let key = ChangeKey::of_application(subject.0);
         Ok(self.0.lock(py).add_change(key, priority.0, &data)?)
     }
 
@@ -89,7 +89,7 @@ impl BroadcastBuffer {
     }
 
     fn withdraw(&self, py: Python<'_>, subject: IdArgument) -> bool {
-        self.0.lock(py).withdraw(&ChangeKey::given(subject.0))
+        self.0.lock(py).withdraw(&ChangeKey::of_application(subject.0))
     }
 
     fn __len__(&self, py: Python<'_>) -> usize {

@@ -90,7 +90,7 @@ impl ClusterDriver {
             config,
             keys: (*keys.keys(py)).clone(),
             name: name.0.to_owned(),
-            place: metadata.map(|given| given.0.clone()).unwrap_or_default(),
+            metadata: metadata.map(|given| given.0.clone()).unwrap_or_default(),
             ticket: admission_ticket(ticket)?,
             state_dir: state_dir.map(|given| given.0),
             bind: loopback,
@@ -188,9 +188,9 @@ impl ClusterDriver {
 
     fn counters<'py>(&self, py: Python<'py>) -> CoreResult<Bound<'py, PyDict>> {
         let driver = self.handle()?;
-        let counts = py.detach(|| driver.counts());
-        let dict = engine_counters(py, &counts.engine)?;
-        set_fields! { dict, counts:
+        let counters = py.detach(|| driver.counters());
+        let dict = engine_counters(py, &counters.engine)?;
+        set_fields! { dict, counters:
             received_bytes, unsent, streams_received, streams_failed, connections_dropped, connections, broadcasts_lost,
             log_bytes_lost, cpu_seconds
         }
@@ -219,7 +219,7 @@ impl ClusterDriver {
         name: TextArgument<'_>,
         metadata: NativeObjectArgument<'_, NodeMetadata>,
     ) -> CoreResult<()> {
-        self.command(py, Command::SetMetadata { name: name.0.to_owned(), place: metadata.0.clone() })
+        self.command(py, Command::SetMetadata { name: name.0.to_owned(), metadata: metadata.0.clone() })
     }
 
     fn join(&self, py: Python<'_>, seeds: ListArgument<Address>) -> CoreResult<()> {
@@ -304,9 +304,9 @@ impl Drop for ClusterDriver {
     }
 }
 
-pub(crate) fn engine_counters<'py>(py: Python<'py>, counts: &Counters) -> PyResult<Bound<'py, PyDict>> {
+pub(crate) fn engine_counters<'py>(py: Python<'py>, counters: &Counters) -> PyResult<Bound<'py, PyDict>> {
     let dict = PyDict::new(py);
-    set_fields! { dict, counts:
+    set_fields! { dict, counters:
         received, refused, throttled, bad_signatures, sent, sent_bytes, streams, stream_bytes, probes, probes_failed,
         accusations, refutations, syncs, records
     }

@@ -12,14 +12,14 @@ use pyo3::types::PyTuple;
 use crate::convert::status_text;
 use crate::names::id_text;
 
-fn make<'py>(py: Python<'py>, class: &str, args: impl PyCallArgs<'py>) -> PyResult<Bound<'py, PyAny>> {
+fn new_object<'py>(py: Python<'py>, class: &str, args: impl PyCallArgs<'py>) -> PyResult<Bound<'py, PyAny>> {
     py.import("palaver.core.events")?.getattr(class)?.call1(args)
 }
 
 fn change<'py>(py: Python<'py>, change: &MemberChange) -> PyResult<Bound<'py, PyAny>> {
     let MemberChange { node, before, after, incarnation } = change;
     let text = |status: &Option<Status>| status.map(|status| status_text(py, status));
-    make(py, "Change", (id_text(py, node), text(before), text(after), incarnation))
+    new_object(py, "Change", (id_text(py, node), text(before), text(after), incarnation))
 }
 
 pub(crate) fn events(py: Python<'_>, queued: impl IntoIterator<Item = DriverEvent>) -> PyResult<Vec<Bound<'_, PyAny>>> {
@@ -29,39 +29,41 @@ pub(crate) fn events(py: Python<'_>, queued: impl IntoIterator<Item = DriverEven
 fn driver_event(py: Python<'_>, event: DriverEvent) -> PyResult<Bound<'_, PyAny>> {
     match event {
         DriverEvent::Engine(event) => engine_event(py, event),
-        DriverEvent::BroadcastsLost(count) => make(py, "BroadcastsLost", (count,)),
-        DriverEvent::Blocked(seconds) => make(py, "Blocked", (seconds,)),
-        DriverEvent::Unblocked(seconds) => make(py, "Unblocked", (seconds,)),
+        DriverEvent::BroadcastsLost(count) => new_object(py, "BroadcastsLost", (count,)),
+        DriverEvent::Blocked(seconds) => new_object(py, "Blocked", (seconds,)),
+        DriverEvent::Unblocked(seconds) => new_object(py, "Unblocked", (seconds,)),
         DriverEvent::LinkOffered { socket, from } => {
-            let event = make(py, "LinkOffered", (socket.0.as_raw_fd(), from.to_string()))?;
+            let event = new_object(py, "LinkOffered", (socket.0.as_raw_fd(), from.to_string()))?;
             let _ = socket.0.into_raw_fd(); // the receiver of the event must close it
             Ok(event)
         }
-        DriverEvent::LogFailed(why) => make(py, "LogFailed", (why,)),
-        DriverEvent::Stopped { acknowledged, why } => make(py, "Stopped", (acknowledged, why)),
+        DriverEvent::LogFailed(reason) => new_object(py, "LogFailed", (reason,)),
+        DriverEvent::Stopped { acknowledged, reason } => new_object(py, "Stopped", (acknowledged, reason)),
     }
 }
 
 fn engine_event(py: Python<'_>, event: Event) -> PyResult<Bound<'_, PyAny>> {
     match event {
         Event::View(changes) => {
-            let changes = changes.iter().map(|one| change(py, one)).collect::<PyResult<Vec<_>>>()?;
-            make(py, "ViewChanged", (PyTuple::new(py, changes)?,))
+            let changes = changes.iter().map(|item| change(py, item)).collect::<PyResult<Vec<_>>>()?;
+            new_object(py, "ViewChanged", (PyTuple::new(py, changes)?,))
         }
-        Event::Suspected { node, suspect } => make(py, "Suspected", (id_text(py, &node), suspect)),
+        Event::Suspected { node, suspect } => new_object(py, "Suspected", (id_text(py, &node), suspect)),
         Event::Broadcast { origin, urgent, payload } => {
-            make(py, "BroadcastReceived", (id_text(py, &origin), urgent, payload))
+            new_object(py, "BroadcastReceived", (id_text(py, &origin), urgent, payload))
         }
-        Event::PartitionSuspected { unreachable, members } => make(py, "PartitionSuspected", (unreachable, members)),
-        Event::PartitionEnded => make(py, "PartitionEnded", ()),
-        Event::Paused(seconds) => make(py, "Paused", (seconds,)),
-        Event::Equivocation(records) => make(py, "Equivocation", (id_text(py, &records.0.node_id()),)),
-        Event::IdentityConflict => make(py, "IdentityConflict", ()),
-        Event::Refused { node, why } => make(py, "Refused", (id_text(py, &node), why)),
-        Event::Joined => make(py, "Joined", ()),
-        Event::Alone => make(py, "Alone", ()),
+        Event::PartitionSuspected { unreachable, members } => {
+            new_object(py, "PartitionSuspected", (unreachable, members))
+        }
+        Event::PartitionEnded => new_object(py, "PartitionEnded", ()),
+        Event::Paused(seconds) => new_object(py, "Paused", (seconds,)),
+        Event::Equivocation(records) => new_object(py, "Equivocation", (id_text(py, &records.0.node_id()),)),
+        Event::IdentityConflict => new_object(py, "IdentityConflict", ()),
+        Event::Refused { node, reason } => new_object(py, "Refused", (id_text(py, &node), reason)),
+        Event::Joined => new_object(py, "Joined", ()),
+        Event::Alone => new_object(py, "Alone", ()),
         Event::Stopped { acknowledged, banned } => {
-            make(py, "Stopped", (acknowledged, if banned { "banned" } else { "left" }))
+            new_object(py, "Stopped", (acknowledged, if banned { "banned" } else { "left" }))
         }
     }
 }
@@ -75,34 +77,34 @@ pub(crate) fn member<'py>(py: Python<'py>, member: &Member) -> PyResult<Bound<'p
         &member.name,
         member.address.map(|address| address.to_string()),
     );
-    let place = (member.place.region(), member.place.zone());
+    let location = (member.metadata.region(), member.metadata.zone());
     let vitals = member.vitals;
     let activity = (vitals.load, vitals.sessions, vitals.draining);
     let contact = (member.last_heartbeat.seconds(), member.round_trip, member.takes_links);
     let fields = identity.into_pyobject(py)?.into_any();
-    let fields = fields.add(place)?.add(activity)?.add(contact)?;
-    make(py, "Member", fields.cast_into::<PyTuple>()?)
+    let fields = fields.add(location)?.add(activity)?.add(contact)?;
+    new_object(py, "Member", fields.cast_into::<PyTuple>()?)
 }
 
 pub(crate) fn members<'py>(py: Python<'py>, members: &[Member]) -> PyResult<Vec<Bound<'py, PyAny>>> {
-    members.iter().map(|one| member(py, one)).collect()
+    members.iter().map(|item| member(py, item)).collect()
 }
 
-pub(crate) fn reachability<'py>(py: Python<'py>, found: &Reachability) -> PyResult<Bound<'py, PyAny>> {
+pub(crate) fn reachability<'py>(py: Python<'py>, reachability: &Reachability) -> PyResult<Bound<'py, PyAny>> {
     let ids = |ids: &[NodeId]| PyTuple::new(py, ids.iter().map(|id| id_text(py, id)));
-    let seeds = match found.seeds {
+    let seeds = match reachability.seeds {
         JoinProgress::None => "none",
         JoinProgress::Asking => "asking",
         JoinProgress::Silent => "silent",
         JoinProgress::Joined => "joined",
     };
     let fields = (
-        found.members,
-        ids(&found.suspected)?,
-        ids(&found.unreachable)?,
-        ids(&found.dead)?,
-        found.partition_suspected,
+        reachability.members,
+        ids(&reachability.suspected)?,
+        ids(&reachability.unreachable)?,
+        ids(&reachability.dead)?,
+        reachability.partition_suspected,
         seeds,
     );
-    make(py, "Reachability", fields)
+    new_object(py, "Reachability", fields)
 }

@@ -33,9 +33,8 @@ pub(crate) struct EncryptedLinkPipe {
     wake: Py<PyAny>,
     writer: LinkWriter,
     reader: LinkReader,
-    /// File descriptor of the socket that `writer` sends on. `into` is the one that `reader` receives on.
-    out: RawFd,
-    into: RawFd,
+    send_fd: RawFd,
+    receive_fd: RawFd,
     #[pyo3(get, set)]
     client_link: Option<Py<ClientTrafficLink>>,
     #[pyo3(get)]
@@ -64,8 +63,8 @@ impl EncryptedLinkPipe {
             wake,
             writer: LinkWriter::new(node.0, out.1, Instant::now()),
             reader: LinkReader::new(node.0, into.1, max_message),
-            out: out.0,
-            into: into.0,
+            send_fd: out.0,
+            receive_fd: into.0,
             client_link: None,
             bytes_in: 0,
             bytes_out: 0,
@@ -76,7 +75,7 @@ impl EncryptedLinkPipe {
 
     #[getter]
     fn waiting(&self) -> usize {
-        self.writer.waiting()
+        self.writer.unsent_bytes()
     }
 
     #[pyo3(signature = (message, /))]
@@ -97,10 +96,10 @@ impl EncryptedLinkPipe {
     fn read<'py>(slf: &Bound<'py, Self>) -> PyResult<Option<Vec<Bound<'py, PyBytes>>>> {
         let py = slf.py();
         let mut scratch = SCRATCH.take();
-        let found = slf.borrow_mut().receive(py, &mut scratch);
-        let unhandled = found.map(|found| {
+        let messages = slf.borrow_mut().receive(py, &mut scratch);
+        let unhandled = messages.map(|messages| {
             let link = slf.borrow().client_link.as_ref().map(|link| link.bind(py).clone());
-            found.map(|found| dispatch(py, link.as_ref(), &found, &scratch))
+            messages.map(|messages| dispatch(py, link.as_ref(), &messages, &scratch))
         });
         SCRATCH.set(scratch);
         unhandled
@@ -168,7 +167,7 @@ impl EncryptedLinkPipe {
         if self.writer.is_closed() {
             return Ok(false);
         }
-        let (socket, pairwise) = (borrow_fd(self.out), self.pairwise.get());
+        let (socket, pairwise) = (borrow_fd(self.send_fd), self.pairwise.get());
         while self.writer.has_more(Instant::now) {
             if self.writer.sealed().is_empty() {
                 pairwise.check_process()?;
@@ -188,16 +187,17 @@ impl EncryptedLinkPipe {
 
     /// Read from the socket. Return the complete messages, or None at the end of the connection.
     fn receive(&mut self, py: Python<'_>, scratch: &mut Vec<u8>) -> PyResult<Option<Vec<ReceivedMessage>>> {
-        let begun = self.reader.make_room(scratch, READ_BYTES);
-        let count = match recv(borrow_fd(self.into), &mut scratch[begun..begun + READ_BYTES], RecvFlags::DONTWAIT) {
-            Ok((0, _)) => return Ok(None),
-            Ok((count, _)) => count,
-            Err(Errno::AGAIN | Errno::INTR) => return Ok(Some(Vec::new())),
-            Err(error) => return Err(io::Error::from(error).into()),
-        };
+        let offset = self.reader.prepare_buffer(scratch, READ_BYTES);
+        let count =
+            match recv(borrow_fd(self.receive_fd), &mut scratch[offset..offset + READ_BYTES], RecvFlags::DONTWAIT) {
+                Ok((0, _)) => return Ok(None),
+                Ok((count, _)) => count,
+                Err(Errno::AGAIN | Errno::INTR) => return Ok(Some(Vec::new())),
+                Err(error) => return Err(io::Error::from(error).into()),
+            };
         let mut links = self.pairwise.get().links.lock(py);
         let messages =
-            self.reader.read_messages(&mut links, &mut scratch[..begun + count]).map_err(CoreException::from)?;
+            self.reader.read_messages(&mut links, &mut scratch[..offset + count]).map_err(CoreException::from)?;
         drop(links);
         self.bytes_in += count as u64;
         self.messages_in += messages.len() as u64;
@@ -210,23 +210,23 @@ impl EncryptedLinkPipe {
 fn dispatch<'py>(
     py: Python<'py>,
     link: Option<&Bound<'py, ClientTrafficLink>>,
-    found: &[ReceivedMessage],
+    messages: &[ReceivedMessage],
     bytes: &[u8],
 ) -> Vec<Bound<'py, PyBytes>> {
     let mut unhandled = Vec::new();
-    for message in found {
+    for message in messages {
         let message = match message {
             ReceivedMessage::InPlace(range) => &bytes[range.clone()],
             ReceivedMessage::Assembled(message) => message,
         };
-        let is_taken = match link {
+        let is_handled = match link {
             Some(link) if unhandled.is_empty() => link.get().take_bytes(py, message).unwrap_or_else(|error| {
                 error.write_unraisable(py, Some(link));
                 true
             }),
             _ => false,
         };
-        if !is_taken {
+        if !is_handled {
             unhandled.push(PyBytes::new(py, message));
         }
     }

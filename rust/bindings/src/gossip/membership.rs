@@ -60,7 +60,7 @@ impl MembershipTable {
         now: Option<NumberArgument>,
     ) -> CoreResult<Bound<'py, PyDict>> {
         let ((entries, names), now) = (convert::entries(&incoming)?, convert::now(py, now)?);
-        self.0.lock(py).reserve(&entries)?; // first, because rejected ids must not be remembered
+        self.0.lock(py).check_capacity(&entries)?; // first, because rejected ids must not be remembered
         names.iter().try_for_each(|id| id.keep(py))?;
         let news = self.0.lock(py).merge(&entries, now)?;
         Ok(convert::members(py, news)?)
@@ -70,9 +70,9 @@ impl MembershipTable {
     fn merge_bytes(&self, py: Python<'_>, data: BytesArgument, now: Option<NumberArgument>) -> CoreResult<Merged> {
         let now = convert::now(py, now)?;
         let merged = py.detach(|| {
-            let unchecked = self.0.lock_detached().read_news(&data)?;
-            let checked = unchecked.check()?; // slow, so the table is not locked
-            self.0.lock_detached().join_checked(checked, now)
+            let unverified = self.0.lock_detached().parse_new_records(&data)?;
+            let verified = unverified.verify()?; // slow, so the table is not locked
+            self.0.lock_detached().merge_verified(verified, now)
         });
         Ok(Merged(merged?))
     }
@@ -114,7 +114,7 @@ impl MembershipTable {
     ) -> CoreResult<bool> {
         let (now, heartbeat) = (convert::now(py, now)?, last_heartbeat.map(seconds).transpose()?);
         let incarnation = incarnation.map(|given| given.0);
-        self.0.lock(py).reserve_one(&node_id.id)?;
+        self.0.lock(py).check_capacity_for(&node_id.id)?;
         node_id.keep(py)?;
         let updated = self.0.lock(py).update(node_id.id, incarnation, status.0, heartbeat, now);
         Ok(updated?)

@@ -40,7 +40,7 @@ impl FailureDetector {
         now: Option<NumberArgument>,
     ) -> CoreResult<()> {
         let now = convert::now(py, now)?;
-        self.0.lock(py).reserve(&node_id.id)?; // first, because a rejected id must not be remembered
+        self.0.lock(py).check_capacity_for(&node_id.id)?; // first, because a rejected id must not be remembered
         node_id.keep(py)?;
         Ok(self.0.lock(py).record_heartbeat(node_id.id, now)?)
     }

@@ -31,7 +31,7 @@ pub(crate) struct ProductionNode {
 
 impl ProductionNode {
     /// Run `action` on the node with the GIL released. In a forked process, restart the engine first.
-    fn act<R: Send>(
+    fn with_node<R: Send>(
         &self,
         py: Python<'_>,
         now: Option<NumberArgument>,
@@ -42,18 +42,18 @@ impl ProductionNode {
         let new_secrets = is_forked.then(|| Ok::<_, PyErr>((random()?, random()?))).transpose()?;
         Ok(py.detach(|| {
             let mut local = self.local.lock_detached();
-            if let Some((exchange, seed)) = new_secrets {
-                local.restart_after_fork(process, exchange, u64::from_le_bytes(seed), now)?;
+            if let Some((exchange_secret, seed)) = new_secrets {
+                local.restart_after_fork(process, exchange_secret, u64::from_le_bytes(seed), now)?;
             }
             action(&mut local, now)
         })?)
     }
 
     fn command(&self, py: Python<'_>, now: Option<NumberArgument>, command: Command) -> CoreResult<()> {
-        self.act(py, now, |local, now| local.command(command, now))
+        self.with_node(py, now, |local, now| local.command(command, now))
     }
 
-    fn call<R: Send>(&self, py: Python<'_>, action: impl FnOnce(&Engine) -> R + Send) -> R {
+    fn query<R: Send>(&self, py: Python<'_>, action: impl FnOnce(&Engine) -> R + Send) -> R {
         py.detach(|| action(self.local.lock_detached().engine()))
     }
 }
@@ -88,11 +88,11 @@ impl ProductionNode {
             None => palaver_gossip::KeyManager::from_seed(&random()?),
         };
         let id = keys.node_id();
-        let address = address.map_or_else(|| toolkit::ProductionNode::address_of(&id), |given| given.0);
+        let address = address.map_or_else(|| toolkit::ProductionNode::loopback_address(&id), |given| given.0);
         let now = convert::now(py, now)?;
         let unix = wall_clock(unix_time)?;
-        let exchange = match seed {
-            Some(seed) => toolkit::ProductionNode::exchange_of(&id, seed, unix),
+        let exchange_secret = match seed {
+            Some(seed) => toolkit::ProductionNode::test_exchange_secret(&id, seed, unix),
             None => random()?,
         };
         let seed = convert::seed_or_random(seed)?;
@@ -100,10 +100,10 @@ impl ProductionNode {
             keys,
             name: name.0.to_owned(),
             address,
-            place: metadata.map(|given| given.0.clone()).unwrap_or_default(),
+            metadata: metadata.map(|given| given.0.clone()).unwrap_or_default(),
             incarnation: 0,
             ceiling: None,
-            exchange,
+            exchange_secret,
             ticket: admission_ticket(ticket)?,
         };
         let local = toolkit::ProductionNode::new(config, identity, seed, now, unix, std::process::id())?;
@@ -112,7 +112,7 @@ impl ProductionNode {
 
     #[getter]
     fn name(&self, py: Python<'_>) -> String {
-        self.call(py, |engine| engine.member(&engine.id())).map(|member| member.name).unwrap_or_default()
+        self.query(py, |engine| engine.member(&engine.id())).map(|member| member.name).unwrap_or_default()
     }
 
     #[getter]
@@ -122,19 +122,19 @@ impl ProductionNode {
 
     #[getter]
     fn incarnation(&self, py: Python<'_>) -> u64 {
-        self.call(py, Engine::incarnation)
+        self.query(py, Engine::incarnation)
     }
 
     #[getter]
     fn status<'py>(&self, py: Python<'py>) -> Bound<'py, PyString> {
-        let status = self.call(py, |engine| engine.status(&engine.id()));
+        let status = self.query(py, |engine| engine.status(&engine.id()));
         status_text(py, status.unwrap_or(Status::Alive)) // the node's own row always exists
     }
 
     #[getter]
     fn membership<'py>(&self, py: Python<'py>) -> CoreResult<Bound<'py, PyDict>> {
         let rows = PyDict::new(py);
-        for member in self.call(py, Engine::members) {
+        for member in self.query(py, Engine::members) {
             let last_heartbeat = member.last_heartbeat.seconds();
             let row = (member.incarnation, status_text(py, member.status), last_heartbeat);
             rows.set_item(id_text(py, &member.id), row)?;
@@ -144,16 +144,16 @@ impl ProductionNode {
 
     #[getter]
     fn metrics<'py>(&self, py: Python<'py>) -> CoreResult<Bound<'py, PyDict>> {
-        Ok(engine_counters(py, &self.call(py, Engine::counters))?)
+        Ok(engine_counters(py, &self.query(py, Engine::counters))?)
     }
 
     #[getter]
     fn root(&self, py: Python<'_>) -> [u8; 16] {
-        self.call(py, Engine::root).to_le_bytes()
+        self.query(py, Engine::root).to_le_bytes()
     }
 
     fn members<'py>(&self, py: Python<'py>) -> CoreResult<Vec<Bound<'py, PyAny>>> {
-        Ok(events::members(py, &self.call(py, Engine::members))?)
+        Ok(events::members(py, &self.query(py, Engine::members))?)
     }
 
     #[pyo3(signature = (status = None, *, load = None, sessions = None, draining = None, now = None))]
@@ -167,7 +167,7 @@ impl ProductionNode {
         now: Option<NumberArgument>,
     ) -> CoreResult<Bound<'py, PyString>> {
         let update = LocalMemberUpdate { status: status.map(|given| given.0), load, sessions, draining };
-        self.act(py, now, |local, now| local.update(update, now))?;
+        self.with_node(py, now, |local, now| local.update(update, now))?;
         Ok(self.status(py))
     }
 
@@ -185,14 +185,14 @@ impl ProductionNode {
     ) -> CoreResult<bool> {
         let now = convert::now(py, now)?;
         for node in [self, &*other] {
-            node.act(py, Some(NumberArgument(now.seconds())), |_, _| Ok(()))?; // after a fork, this restarts the engine
+            node.with_node(py, Some(NumberArgument(now.seconds())), |_, _| Ok(()))?; // after a fork, this restarts the engine
         }
         Ok(py.detach(|| toolkit::gossip(self.local.mutex(), other.local.mutex(), now))?)
     }
 
     #[pyo3(signature = (*, now = None))]
     fn send_gossip(&self, py: Python<'_>, now: Option<NumberArgument>) -> CoreResult<Vec<(String, Vec<u8>, bool)>> {
-        let packets = self.act(py, now, |local, now| {
+        let packets = self.with_node(py, now, |local, now| {
             local.run_timers(now);
             Ok(local.take_packets())
         })?;
@@ -208,12 +208,12 @@ impl ProductionNode {
         #[pyo3(from_py_with = boolean)] stream: bool,
         now: Option<NumberArgument>,
     ) -> CoreResult<bool> {
-        self.act(py, now, |local, now| Ok(local.receive(from_address.0, &payload, stream, now)))
+        self.with_node(py, now, |local, now| Ok(local.receive(from_address.0, &payload, stream, now)))
     }
 
     #[pyo3(signature = (*, now = None))]
     fn heartbeat(&self, py: Python<'_>, now: Option<NumberArgument>) -> CoreResult<Option<f64>> {
-        self.act(py, now, |local, now| Ok(local.run_timers(now).map(Time::seconds)))
+        self.with_node(py, now, |local, now| Ok(local.run_timers(now).map(Time::seconds)))
     }
 
     #[pyo3(signature = (payload, *, urgent = false, now = None))]
@@ -233,14 +233,14 @@ impl ProductionNode {
     }
 
     fn print_membership(&self, py: Python<'_>) -> CoreResult<()> {
-        let table = py.detach(|| self.local.lock_detached().membership_table());
+        let table = py.detach(|| self.local.lock_detached().format_membership());
         py.import("builtins")?.getattr("print")?.call1((table,))?;
         Ok(())
     }
 
     fn __repr__(&self, py: Python<'_>) -> String {
         let (name, incarnation) = (self.name(py), self.incarnation(py));
-        let known = self.call(py, Engine::known);
+        let known = self.query(py, Engine::known);
         format!(
             "ProductionNode({name:?}, {:?}, incarnation={incarnation}, members={known})",
             id_text(py, &self.id).to_string()

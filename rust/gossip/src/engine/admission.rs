@@ -70,8 +70,9 @@ impl AdmissionPolicy {
                     return Some("its ticket has run out");
                 }
                 let data = ticket_data(cluster, &contact.public_key, ticket.not_after);
-                let good = authorities.iter().any(|authority| verify_with_key(authority, &data, &ticket.signature));
-                (!good).then_some("its ticket is signed by no authority known here")
+                let is_signed =
+                    authorities.iter().any(|authority| verify_with_key(authority, &data, &ticket.signature));
+                (!is_signed).then_some("its ticket is signed by no authority known here")
             }
         }
     }

@@ -15,7 +15,7 @@
 use super::gossip::NO_LIMIT;
 use super::timers::Timer;
 use super::{Engine, EngineConfig, Event};
-use crate::record::{self, RawTlvRecord, word};
+use crate::record::{self, RawTlvRecord, read_u64};
 use crate::signed_body::{MIN_BYTES, SignedBody};
 use crate::{
     Error, IdHashBuilder, MessageCache, MessageId, NodeId, Priority, ReplayGuard, SignedVitals, Status, Vitals,
@@ -76,13 +76,13 @@ impl Engine {
             return Ok(());
         }
         let content = body.content();
-        let (epoch, seq, issued_at) = (word(content, 0), word(content, 8), word(content, 16));
+        let (epoch, seq, issued_at) = (read_u64(content, 0), read_u64(content, 8), read_u64(content, 16));
         let origin = body.signer();
-        let member = self.precedence_of(&origin).is_some_and(|stored| stored.status() < Status::Banned);
-        if !member || origin == self.id || (self.config.rules.refuse_old && self.is_old(issued_at)) {
+        let is_member = self.precedence_of(&origin).is_some_and(|stored| stored.status() < Status::Banned);
+        if !is_member || origin == self.id || (self.config.rules.refuse_old && self.is_expired(issued_at)) {
             return Ok(()); // unknown or banned; a broadcast of a member that has left since is still valid
         }
-        if !self.checks.body(&body) {
+        if !self.signatures.verify(&body) {
             return Err(Error::Signature);
         }
         self.broadcasts.seen.track(id);
@@ -98,22 +98,22 @@ impl Engine {
     /// Set this node's load, which is piggybacked on pings and acks. A significant change is also gossiped.
     pub(super) fn set_vitals(&mut self, vitals: Vitals) {
         self.own.vitals = vitals;
-        if !self.own.vitals_scheduled && differs_significantly(&vitals, &self.own.gossiped) {
+        if !self.own.is_load_report_scheduled && differs_significantly(&vitals, &self.own.gossiped_vitals) {
             self.gossip_vitals();
         }
     }
 
     /// Gossip a signed load report if this node's load has changed significantly since the last one.
     pub(super) fn gossip_vitals(&mut self) {
-        self.own.vitals_scheduled = false;
-        if !differs_significantly(&self.own.vitals, &self.own.gossiped) || self.leaving.is_leaving() {
+        self.own.is_load_report_scheduled = false;
+        if !differs_significantly(&self.own.vitals, &self.own.gossiped_vitals) || self.leaving.is_leaving() {
             return;
         }
         self.own.vitals_seq += 1;
         let (incarnation, seq) = (self.incarnation(), self.own.vitals_seq);
         if let Ok(report) = SignedVitals::sign(&self.identity.keys, incarnation, seq, self.own.vitals) {
-            self.own.gossiped = self.own.vitals;
-            self.own.vitals_scheduled = true;
+            self.own.gossiped_vitals = self.own.vitals;
+            self.own.is_load_report_scheduled = true;
             self.schedule(VITALS_INTERVAL, Timer::LoadReport);
             self.queue(self.id, Priority::Application, &report.framed(), NO_LIMIT);
         }

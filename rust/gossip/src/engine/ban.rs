@@ -69,14 +69,14 @@ impl Engine {
         if self.bans.contains_key(&subject) {
             return Ok(());
         }
-        if !self.config.admission.may_ban(ban.body.public_key()) || !self.checks.body(&ban.body) {
+        if !self.config.admission.may_ban(ban.body.public_key()) || !self.signatures.verify(&ban.body) {
             return Err(Error::Signature);
         }
         let banned = VersionedStatus::new(MAX_INCARNATION, Status::Banned)?;
         let current = self.precedence_of(&subject);
-        self.table.reserve_one(&subject)?;
-        let own = subject == self.id;
-        let watches = !own && !self.restoring && self.observers(&subject).contains(&self.id);
+        self.table.check_capacity_for(&subject)?;
+        let is_own = subject == self.id;
+        let is_observer = !is_own && !self.is_restoring && self.observers(&subject).contains(&self.id);
         // Drop the node's record, so that all members have the same row whether or not they had the record.
         self.table.forget(&subject);
         let contact = self.contacts.remove(&subject);
@@ -84,11 +84,11 @@ impl Engine {
         self.status_changed(&subject, current);
         self.log_and_gossip(subject, Priority::Gone, &record::framed(record::KIND_BAN, ban.as_bytes()), NO_LIMIT);
         self.bans.insert(subject, ban);
-        if own {
+        if is_own {
             self.report_view();
             self.leaving.has_stopped = true;
             self.output.events.push(Event::Stopped { acknowledged: 0, banned: true });
-        } else if let Some(contact) = contact.filter(|_| watches) {
+        } else if let Some(contact) = contact.filter(|_| is_observer) {
             self.send_ban(&contact, usize::MAX);
         }
         Ok(())

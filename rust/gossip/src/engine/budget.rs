@@ -102,9 +102,9 @@ impl Engine {
             self.counters.throttled += 1;
             return Err(Error::Signature);
         }
-        let before = self.checks.invalid();
+        let before = self.signatures.invalid_count();
         let result = act(self);
-        let invalid = self.checks.invalid() - before;
+        let invalid = self.signatures.invalid_count() - before;
         self.counters.bad_signatures += invalid;
         let refused = matches!((source, &result), (SignatureBudgetKey::Stranger(_), Err(_)));
         self.budget.charge(source, invalid.max(u64::from(refused)), now);

@@ -13,12 +13,12 @@ impl Engine {
     /// Accuse a random member without reason, and send false records about it: dead without proof, dead at a future incarnation, a
     /// certificate with one accuser repeated, and a forged departure. Claim that a dead member is alive.
     pub(super) fn send_false_records(&mut self) {
-        let members = self.order.members().to_vec();
-        let Some(subject) = self.fanout.sample(&members, 1).pop() else { return };
+        let members = self.peers.ids().to_vec();
+        let Some(subject) = self.target_rng.sample(&members, 1).pop() else { return };
         let Some(incarnation) = self.incarnation_of(&subject) else { return };
         self.suspect(&subject, incarnation);
         let records = self.false_records(&subject, incarnation);
-        for member in self.fanout.sample(&members, 4) {
+        for member in self.target_rng.sample(&members, 4) {
             self.send(&member, &Message::Gossip { records: &records });
             // Malformed and forged records end the processing of a message, so each is sent alone.
             self.send(&member, &Message::Gossip { records: &status_out_of_range(&subject) });

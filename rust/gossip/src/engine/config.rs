@@ -209,7 +209,7 @@ pub enum PacketEncryption {
     Pairwise,
     /// Stand-in for simulations of thousands of nodes: the same sizes, headers and replay windows, but a checksum instead of encryption.
     /// Provides no security.
-    Model,
+    Simulated,
 }
 
 /// Protocol for detecting and announcing failures.
@@ -229,11 +229,11 @@ pub enum DetectionProtocol {
 #[expect(clippy::struct_excessive_bools, reason = "each is one rule that can be broken on its own")]
 pub struct SafetyRuleSwitches {
     /// Encryption of packets.
-    pub sealing: PacketEncryption,
+    pub encryption: PacketEncryption,
     /// Failure detection protocol.
     pub detection: DetectionProtocol,
     /// Cache of verified signatures that simulated nodes in one process share.
-    pub shared: Option<SharedSignatureCache>,
+    pub signature_cache: Option<SharedSignatureCache>,
     /// Verify signatures of records.
     pub check_signatures: bool,
     /// Reject repeated packets.
@@ -253,7 +253,7 @@ pub struct SafetyRuleSwitches {
     /// Treat late timers as a stall of this process, and not as the failure of other members.
     pub pause_guard: bool,
     /// Declare no member dead while so many are unreachable that a network partition is likely.
-    pub brake: bool,
+    pub partition_guard: bool,
     /// Contact dead members periodically, so that partitions heal.
     pub heal: bool,
     /// Start an anti-entropy exchange when a peer's membership hash differs.
@@ -273,9 +273,9 @@ pub struct SafetyRuleSwitches {
 impl Default for SafetyRuleSwitches {
     fn default() -> Self {
         Self {
-            sealing: PacketEncryption::Pairwise,
+            encryption: PacketEncryption::Pairwise,
             detection: DetectionProtocol::Observers,
-            shared: None,
+            signature_cache: None,
             check_signatures: true,
             replay_window: true,
             refuse_old: true,
@@ -285,7 +285,7 @@ impl Default for SafetyRuleSwitches {
             certified_deaths: true,
             count_accusers: true,
             pause_guard: true,
-            brake: true,
+            partition_guard: true,
             heal: true,
             anti_entropy: true,
             deduplicate: true,

@@ -15,7 +15,7 @@ pub(super) struct VerifiedNodeRecord {
     pub(super) issued_at: u64,
     pub(super) address: Option<SocketAddr>,
     pub(super) epoch: u64,
-    pub(super) exchange: Option<[u8; 32]>,
+    pub(super) exchange_key: Option<[u8; 32]>,
     pub(super) versions: (u8, u8),
     /// Hash of the member's region and zone, or zero if both are unknown.
     pub(super) zone: u64,
@@ -33,7 +33,7 @@ impl VerifiedNodeRecord {
             issued_at: record.issued_at(),
             address: record.address().parse().ok(),
             epoch: handshake_info.map_or(0, |info| info.epoch),
-            exchange: handshake_info.map(|info| info.exchange),
+            exchange_key: handshake_info.map(|info| info.exchange_key),
             versions: handshake_info.map_or((1, 1), |info| info.versions),
             zone: record.metadata().zone_hash(),
             ticket: record.admission().map(|ticket| Box::new(*ticket)),
@@ -47,6 +47,6 @@ impl VerifiedNodeRecord {
 
     /// Build the member's handshake message from this record, for deriving link keys. Return None if the record has no X25519 key.
     pub(super) fn hello(&self, cluster: ClusterTag) -> Option<Hello> {
-        self.exchange.map(|exchange| Hello::from_record(cluster, self.epoch, &exchange, &self.public_key))
+        self.exchange_key.map(|exchange_key| Hello::from_record(cluster, self.epoch, &exchange_key, &self.public_key))
     }
 }

@@ -22,7 +22,7 @@ const MIN_SCALE: f64 = 2.0;
 impl Engine {
     /// Start the timeout after which an unreachable member is dead. Independent accusers shorten it (Lifeguard §III-B).
     pub(super) fn start_death_timeout(&mut self, subject: &NodeId, incarnation: u64, accusers: usize) {
-        let (least, most, needed) = match self.config.rules.detection {
+        let (alpha, beta, needed) = match self.config.rules.detection {
             DetectionProtocol::Observers => {
                 (self.config.dead_factor, self.config.dead_factor_unconfirmed, self.config.quorum - 1)
             }
@@ -31,10 +31,10 @@ impl Engine {
         };
         let confirmations = accusers.saturating_sub(1).min(needed) as f64;
         let confirmed = if needed == 0 { 1.0 } else { ln(1.0 + confirmations) / ln(1.0 + needed as f64) };
-        let factor = most - (most - 1.0) * confirmed;
+        let factor = beta - (beta - 1.0) * confirmed;
         // Jitter lets one node time out first and gossip the death to the others.
         let jitter = if self.is_other_protocol() { 1.0 } else { 1.0 + 0.2 * self.rng.unit() };
-        let wait = least * self.time_scale() * factor * jitter;
+        let wait = alpha * self.time_scale() * factor * jitter;
         self.schedule(wait, Timer::DeathTimeout(*subject, incarnation));
     }
 
@@ -42,8 +42,8 @@ impl Engine {
     /// The value grows with the time that gossip needs to reach all members.
     fn time_scale(&self) -> f64 {
         let members = self.size() as f64;
-        let least = if self.is_other_protocol() { 1.0 } else { MIN_SCALE };
-        (ln(members) / LN_10).max(least) * self.config.probe_interval
+        let min_scale = if self.is_other_protocol() { 1.0 } else { MIN_SCALE };
+        (ln(members) / LN_10).max(min_scale) * self.config.probe_interval
     }
 
     /// Declare an unreachable member dead after its timeout, unless a partition is suspected.

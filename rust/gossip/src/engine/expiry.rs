@@ -56,9 +56,9 @@ impl Engine {
         let now = self.clock.now;
         self.renew_if_older(2.0 * self.config.resign_interval); // timers do not advance while a machine sleeps
         self.budget.sweep(now);
-        let is_old = |id: &NodeId| self.contacts.get(id).is_none_or(|contact| self.is_old(contact.issued_at));
+        let is_expired = |id: &NodeId| self.contacts.get(id).is_none_or(|contact| self.is_expired(contact.issued_at));
         let departed = self.proven_statuses().filter(|(_, status)| matches!(status, Status::Dead | Status::Left));
-        let mut old: Vec<NodeId> = departed.map(|(id, _)| id).filter(|id| *id != self.id && is_old(id)).collect();
+        let mut old: Vec<NodeId> = departed.map(|(id, _)| id).filter(|id| *id != self.id && is_expired(id)).collect();
         old.sort_unstable();
         for id in old {
             self.replace_with_tombstone(&id);
@@ -82,7 +82,7 @@ impl Engine {
     fn replace_with_tombstone(&mut self, id: &NodeId) {
         let Some(precedence) = self.precedence_of(id) else { return };
         self.record_view_change(id, Some(precedence.status()));
-        self.partition.count(Some(precedence.status()), None);
+        self.partition.update_count(Some(precedence.status()), None);
         self.table.forget(id);
         self.contacts.remove(id);
         self.certificates.remove(id);

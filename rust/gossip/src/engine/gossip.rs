@@ -84,11 +84,11 @@ impl Engine {
             && let Some(unreachable) = self.random_member(false)
         {
             // The failure reports about the member matter most, because it must refute them.
-            let news = records.len();
+            let gossip_bytes = records.len();
             self.write_evidence(&unreachable, &mut records);
             if records.len() > self.record_space(0) {
-                self.send(&unreachable, &Message::Gossip { records: &records[news..] });
-                records.truncate(news);
+                self.send(&unreachable, &Message::Gossip { records: &records[gossip_bytes..] });
+                records.truncate(gossip_bytes);
             }
             self.send(&unreachable, &Message::Gossip { records: &records });
         }
@@ -101,27 +101,27 @@ impl Engine {
 
     /// Return a few reachable members. In a large cluster with zones, all but one are of the node's own zone.
     fn gossip_targets(&mut self) -> Vec<NodeId> {
-        let (count, members) = (self.config.gossip_fanout, self.order.members().len());
-        let in_reach =
+        let (count, members) = (self.config.gossip_fanout, self.peers.ids().len());
+        let reachable =
             if self.is_other_protocol() { members } else { members.saturating_sub(self.unreachable_count()) };
-        if !self.is_other_protocol() && in_reach <= MAX_ROUND_ROBIN {
+        if !self.is_other_protocol() && reachable <= MAX_ROUND_ROBIN {
             return self.next_members(count);
         }
-        let own = self.own.contact.zone;
-        let has_unreachable = in_reach < members;
+        let own_zone = self.own.contact.zone;
+        let has_unreachable = reachable < members;
         // Enough candidates to contain some that are reachable, and some in other zones.
-        let tries = (if own == 0 { count } else { 3 * count }) * members.div_ceil(in_reach.max(1));
-        let mut picks = self.fanout.sample(self.order.members(), tries);
-        if own != 0 || has_unreachable {
+        let tries = (if own_zone == 0 { count } else { 3 * count }) * members.div_ceil(reachable.max(1));
+        let mut picks = self.target_rng.sample(self.peers.ids(), tries);
+        if own_zone != 0 || has_unreachable {
             // The order within a selection is not random.
             self.rng.shuffle(&mut picks);
         }
         if has_unreachable && picks.iter().any(|id| self.is_reachable(id)) {
             picks.retain(|id| self.is_reachable(id));
         }
-        if own != 0 {
-            let remote = picks.iter().position(|id| self.zone_hash(id) != own).map(|at| picks.remove(at));
-            picks.sort_by_key(|id| self.zone_hash(id) != own); // stable sort: keeps the random order within each group
+        if own_zone != 0 {
+            let remote = picks.iter().position(|id| self.zone_hash(id) != own_zone).map(|at| picks.remove(at));
+            picks.sort_by_key(|id| self.zone_hash(id) != own_zone); // stable sort: keeps the random order within each group
             picks.splice(0..0, remote);
         }
         picks.truncate(count);
@@ -130,14 +130,14 @@ impl Engine {
 
     /// Return a random reachable member, or an unreachable one if `reachable` is false.
     pub(super) fn random_member(&mut self, reachable: bool) -> Option<NodeId> {
-        let members = self.order.members();
+        let members = self.peers.ids();
         let (before, from_there) = members.split_at(self.rng.below(members.len()));
         from_there.iter().chain(before).copied().find(|id| self.is_reachable(id) == reachable)
     }
 
     /// Return the next `count` gossip targets in round-robin order. Unreachable members are skipped if any member is reachable.
     fn next_members(&mut self, count: usize) -> Vec<NodeId> {
-        let mut members: Vec<NodeId> = self.order.members().to_vec();
+        let mut members: Vec<NodeId> = self.peers.ids().to_vec();
         if self.unreachable_count() > 0 && members.iter().any(|id| self.is_reachable(id)) {
             members.retain(|id| self.is_reachable(id));
         }

@@ -16,13 +16,13 @@ pub struct Identity {
     /// Gossip address that other members use.
     pub address: SocketAddr,
     /// Region and zone of the node.
-    pub place: NodeMetadata,
+    pub metadata: NodeMetadata,
     /// First incarnation number, from [`crate::first_incarnation`]. Also serves as this process's epoch (restart counter) in packets.
     pub incarnation: u64,
     /// Highest incarnation number that is already reserved on disk, if any.
     pub ceiling: Option<u64>,
     /// X25519 private key. Must be random for each start of the process, and never be stored.
-    pub exchange: [u8; 32],
+    pub exchange_secret: [u8; 32],
     /// Ticket for clusters in which authorities admit members.
     pub ticket: Option<AdmissionTicket>,
 }
@@ -34,10 +34,10 @@ impl Identity {
         issued_at: u64,
         handshake_info: &KeyExchangeParams,
     ) -> Result<Arc<VerifiedNodeRecord>, Error> {
-        let Self { keys, name, place, ticket, .. } = self;
+        let Self { keys, name, metadata, ticket, .. } = self;
         let (address, ticket) = (self.address.to_string(), ticket.as_ref());
         let record =
-            NodeRecord::sign_full(keys, precedence, issued_at, name, &address, place, Some(handshake_info), ticket)?;
+            NodeRecord::sign_full(keys, precedence, issued_at, name, &address, metadata, Some(handshake_info), ticket)?;
         Ok(Arc::new(VerifiedNodeRecord::of(&record)))
     }
 }

@@ -65,11 +65,11 @@ impl Engine {
                 return Ok(());
             }
             let known = (known.precedence.incarnation(), known.issued_at);
-            if NodeRecord::order_hint(body).is_some_and(|theirs| theirs < known) {
+            if NodeRecord::peek_version(body).is_some_and(|theirs| theirs < known) {
                 return Ok(()); // outdated, so the signature does not matter
             }
         }
-        let contact = self.checks.contact(body)?;
+        let contact = self.signatures.verify_node_record(body)?;
         if self.config.rules.tombstones && self.tombstones.get(&id).is_some_and(|tombstone| tombstone.covers(&contact))
         {
             return Ok(());
@@ -80,7 +80,7 @@ impl Engine {
             return Ok(());
         }
         if let Some(before) = self.contacts.get(&id) {
-            let (stored, new) = (before.stored.order, contact.stored.order);
+            let (stored, new) = (before.stored.sort_key, contact.stored.sort_key);
             if new.equivocates(&stored) && self.equivocators.len() < MAX_EQUIVOCATORS && self.equivocators.insert(id) {
                 let pair = (NodeRecord::decode(before.bytes())?, NodeRecord::decode(contact.bytes())?);
                 self.output.events.push(Event::Equivocation(Box::new(pair)));
@@ -90,7 +90,7 @@ impl Engine {
             }
         }
         let current = self.precedence_of(&id);
-        self.table.reserve_one(&id)?;
+        self.table.check_capacity_for(&id)?;
         self.merge_status(&id, contact.precedence);
         self.table.store_record(&id, Arc::clone(&contact.stored));
         self.tombstones.remove(&id);
@@ -104,36 +104,36 @@ impl Engine {
     /// comes from another process with the same key, and is overridden with a higher incarnation.
     fn handle_own_record(&mut self, body: &[u8]) -> Result<(), Error> {
         let own = (self.incarnation(), self.own.contact.issued_at);
-        if body == self.own.contact.bytes() || NodeRecord::order_hint(body).is_none_or(|theirs| theirs < own) {
+        if body == self.own.contact.bytes() || NodeRecord::peek_version(body).is_none_or(|theirs| theirs < own) {
             return Ok(());
         }
-        let contact = self.checks.contact(body)?;
-        if contact.exchange != self.own.contact.exchange && contact.epoch != self.own.contact.epoch {
+        let contact = self.signatures.verify_node_record(body)?;
+        if contact.exchange_key != self.own.contact.exchange_key && contact.epoch != self.own.contact.epoch {
             self.output.events.push(Event::IdentityConflict);
         }
-        self.refute(contact.precedence.incarnation())
+        self.advance_incarnation(contact.precedence.incarnation())
     }
 
     /// Merge an unsigned status record. Only "dead" is accepted this way, and only after a failure certificate.
     fn handle_status(&mut self, subject: &NodeId, precedence: VersionedStatus) {
         let current = self.precedence_of(subject);
         let rules = &self.config.rules;
-        let certified =
+        let is_certified =
             self.certificates.get(subject).is_some_and(|stored| stored.incarnation() == precedence.incarnation());
         let is_other_protocol = self.is_other_protocol();
-        let known = current.is_some_and(|stored| stored.incarnation() == precedence.incarnation());
-        if *subject == self.id && known && precedence.status() == Status::Dead {
+        let is_same_incarnation = current.is_some_and(|stored| stored.incarnation() == precedence.incarnation());
+        if *subject == self.id && is_same_incarnation && precedence.status() == Status::Dead {
             self.refute_unverified(precedence.incarnation());
             return;
         }
         let is_newer = current.is_some_and(|stored| precedence > stored);
-        let believed = match precedence.status() {
-            Status::Dead => (certified || is_other_protocol || !rules.certified_deaths) && known,
-            Status::Suspect => is_other_protocol && known,
+        let is_accepted = match precedence.status() {
+            Status::Dead => (is_certified || is_other_protocol || !rules.certified_deaths) && is_same_incarnation,
+            Status::Suspect => is_other_protocol && is_same_incarnation,
             Status::Alive => !rules.own_revival_only && is_newer,
             Status::Unreachable | Status::Left | Status::Banned => false,
         } || (!rules.own_incarnation_only && is_newer);
-        if believed && is_newer && *subject != self.id {
+        if is_accepted && is_newer && *subject != self.id {
             self.set_status(subject, precedence);
         }
     }
@@ -152,7 +152,7 @@ impl Engine {
     /// Merge a status into the table. Return whether it is new. The caller must then call [`Self::status_changed`].
     pub(super) fn merge_status(&mut self, id: &NodeId, precedence: VersionedStatus) -> bool {
         let entry = MemberEntry { id: *id, precedence, last_heartbeat: Time::ZERO };
-        self.table.join(&entry, self.clock.now).is_some()
+        self.table.merge_entry(&entry, self.clock.now).is_some()
     }
 
     /// Verify a failure certificate, and mark its member as unreachable. A certificate against this node is refuted.
@@ -163,14 +163,14 @@ impl Engine {
             return; // refuted, for an unknown incarnation, or proven already
         }
         if subject == self.id {
-            if self.proves(&certificate) {
-                self.refute_proof(incarnation)
+            if self.is_valid_certificate(&certificate) {
+                self.refute_failure(incarnation)
             } else {
                 self.refute_unverified(incarnation)
             }
             return;
         }
-        if !self.proves(&certificate) {
+        if !self.is_valid_certificate(&certificate) {
             self.reuse_accusations(&certificate, current);
             return;
         }
@@ -187,7 +187,7 @@ impl Engine {
     }
 
     /// Return whether a failure certificate has valid signatures of a quorum of distinct members.
-    pub(super) fn proves(&self, certificate: &FailureCertificate) -> bool {
+    pub(super) fn is_valid_certificate(&self, certificate: &FailureCertificate) -> bool {
         let subject = certificate.subject();
         let accusations = &certificate.accusations;
         let mut accusers: Vec<NodeId> = accusations.iter().map(Accusation::accuser).collect();
@@ -196,7 +196,7 @@ impl Engine {
             accusers.sort_unstable();
             accusers.dedup();
         }
-        accusers.len() >= self.quorum() && accusations.iter().all(|accusation| self.checks.body(&accusation.body))
+        accusers.len() >= self.quorum() && accusations.iter().all(|accusation| self.signatures.verify(&accusation.body))
     }
 
     /// Return whether accusations of `id` count in a certificate. The accuser may have left since: a proof must remain valid for members
@@ -214,11 +214,11 @@ impl Engine {
     fn handle_vitals(&mut self, part: &RawTlvRecord<'_>) -> Result<(), Error> {
         let report = SignedVitals::decode(part.body())?;
         let id = report.node_id();
-        let current = self.contacts.get(&id).is_some_and(|c| c.precedence.incarnation() == report.incarnation());
-        if !current || self.table.vitals(&id).is_some_and(|stored| !report.is_later_than(stored)) {
+        let is_current = self.contacts.get(&id).is_some_and(|c| c.precedence.incarnation() == report.incarnation());
+        if !is_current || self.table.vitals(&id).is_some_and(|stored| !report.is_later_than(stored)) {
             return Ok(());
         }
-        if !self.checks.body(&report.body) {
+        if !self.signatures.verify(&report.body) {
             return Err(Error::Signature);
         }
         self.vitals.insert(id, report.vitals());
@@ -229,8 +229,8 @@ impl Engine {
 
     /// Append a newly merged record to the write-ahead log and gossip it, unless the record is being restored from disk.
     pub(super) fn log_and_gossip(&mut self, subject: NodeId, priority: Priority, record: &[u8], times: u8) {
-        if !self.restoring {
-            self.journal.extend_from_slice(record);
+        if !self.is_restoring {
+            self.pending_log.extend_from_slice(record);
             self.counters.records += 1;
             self.queue(subject, priority, record, times);
         }
@@ -244,8 +244,8 @@ impl Engine {
         before: Option<&VerifiedNodeRecord>,
         priority: Priority,
     ) {
-        let renews = before.is_some_and(|before| NodeRecord::renews(contact.bytes(), before.bytes()));
-        let times = if renews { RENEWAL_SENDS } else { NO_LIMIT };
+        let is_renewal = before.is_some_and(|before| NodeRecord::is_renewal(contact.bytes(), before.bytes()));
+        let times = if is_renewal { RENEWAL_SENDS } else { NO_LIMIT };
         let record = record::framed(record::KIND_NODE, contact.bytes());
         self.log_and_gossip(contact.id, priority, &record, times);
     }
@@ -261,15 +261,15 @@ impl Engine {
             }
         }
         let (before, status) = (before.map(VersionedStatus::status), after.status());
-        self.partition.count(before, Some(status));
+        self.partition.update_count(before, Some(status));
         if status < Status::Dead {
-            self.order.add(*id);
+            self.peers.add(*id);
         } else {
-            self.order.remove(id);
+            self.peers.remove(id);
             self.suspicions.remove(id);
         }
-        let least = if self.is_other_protocol() { 1 } else { MIN_ASSUMED_MEMBERS };
-        self.buffer.set_members(self.size().max(least));
+        let min_members = if self.is_other_protocol() { 1 } else { MIN_ASSUMED_MEMBERS };
+        self.buffer.set_members(self.size().max(min_members));
         self.record_view_change(id, before); // before `record_flap` hides the member
         self.record_flap(id, before, status);
     }

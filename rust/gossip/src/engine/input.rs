@@ -63,7 +63,7 @@ pub enum Command {
         /// Display name.
         name: String,
         /// Region and zone of the node.
-        place: NodeMetadata,
+        metadata: NodeMetadata,
     },
     /// Replace the admission rules. Members that the new rules exclude stay until they renew their record, unless they are banned.
     SetAdmission(AdmissionPolicy),

@@ -12,14 +12,14 @@ use crate::{Error, NodeId, Status, record};
 /// Seed addresses, and the progress of joining the cluster through them.
 #[derive(Debug, Clone, Default)]
 pub(super) struct SeedState {
-    given: Vec<SocketAddr>,
+    configured: Vec<SocketAddr>,
     /// Addresses of members that were saved before the last restart.
     remembered: Vec<SocketAddr>,
     /// Member last found at each address. This cache avoids a search through all members, which would dominate the work of an idle node.
     occupants: HashMap<SocketAddr, NodeId>,
     /// Number of join attempts since the latest packet from a member.
     pub(super) attempts: u32,
-    pub(super) joining: bool,
+    pub(super) is_joining: bool,
 }
 
 /// Number of unanswered join attempts after which [`Event::Alone`] is reported.
@@ -32,22 +32,22 @@ impl Engine {
     pub(super) fn join(&mut self, mut seeds: Vec<SocketAddr>) {
         seeds.retain(|address| *address != self.identity.address);
         seeds.truncate(EngineConfig::MAX_SEEDS);
-        self.seeds.given = seeds;
+        self.seeds.configured = seeds;
         self.seeds.occupants.clear();
         self.seeds.attempts = 0;
-        self.seeds.joining = !self.seeds.given.is_empty() || !self.seeds.remembered.is_empty();
+        self.seeds.is_joining = !self.seeds.configured.is_empty() || !self.seeds.remembered.is_empty();
         self.contact_seeds();
     }
 
     /// Send a handshake to all seeds, and schedule a retry. Retries end when a seed has sent its membership.
     pub(super) fn contact_seeds(&mut self) {
-        if !self.seeds.joining {
+        if !self.seeds.is_joining {
             return;
         }
-        for address in self.seeds.given.clone() {
+        for address in self.seeds.configured.clone() {
             self.send_greeting(address);
         }
-        for address in self.fanout.sample(&self.seeds.remembered, 3) {
+        for address in self.target_rng.sample(&self.seeds.remembered, 3) {
             self.send_greeting(address);
         }
         self.seeds.attempts += 1;
@@ -65,21 +65,21 @@ impl Engine {
             return Err(error);
         }
         let mut addresses = Vec::new();
-        self.restoring = true;
+        self.is_restoring = true;
         for part in record::split(records).map_while(Result::ok) {
             // A record that is too old or no longer admitted is no error here, and its address is still useful.
             let _ = self.handle_record(&part);
             if part.kind == record::KIND_NODE
                 && addresses.len() < self.config.max_members
-                && let Ok(contact) = self.checks.contact(part.body())
+                && let Ok(contact) = self.signatures.verify_node_record(part.body())
                 && contact.id != self.id
             {
                 addresses.extend(contact.address);
             }
         }
-        self.restoring = false;
+        self.is_restoring = false;
         self.seeds.occupants.clear();
-        self.seeds.remembered = self.fanout.sample(&addresses, EngineConfig::MAX_SEEDS);
+        self.seeds.remembered = self.target_rng.sample(&addresses, EngineConfig::MAX_SEEDS);
         Ok(())
     }
 
@@ -93,7 +93,7 @@ impl Engine {
         let mut dead: Vec<NodeId> = dead.map(|(id, _)| id).collect();
         dead.sort_unstable();
         let seeds = self.unused_seeds();
-        let Some(pick) = self.fanout.select(dead.len() + seeds.len(), 1).first().copied() else { return };
+        let Some(pick) = self.target_rng.select(dead.len() + seeds.len(), 1).first().copied() else { return };
         match dead.get(pick) {
             Some(id) => self.ping_with_own_record(id, NO_PROBE, Transport::Udp),
             None => self.send_greeting(seeds[pick - dead.len()]),
@@ -102,16 +102,16 @@ impl Engine {
 
     /// Return the seed addresses at which no member is known.
     fn unused_seeds(&mut self) -> Vec<SocketAddr> {
-        let all = self.seeds.given.iter().chain(&self.seeds.remembered);
-        let mut empty: Vec<SocketAddr> = all.filter(|address| !self.is_occupied(address)).copied().collect();
-        if !empty.is_empty() {
-            let members = self.order.members().iter();
+        let all = self.seeds.configured.iter().chain(&self.seeds.remembered);
+        let mut unused: Vec<SocketAddr> = all.filter(|address| !self.is_occupied(address)).copied().collect();
+        if !unused.is_empty() {
+            let members = self.peers.ids().iter();
             let addresses = members.filter_map(|id| self.address(id).map(|address| (address, *id)));
-            let found: HashMap<_, _> = addresses.filter(|(address, _)| empty.contains(address)).collect();
-            empty.retain(|address| !found.contains_key(address));
+            let found: HashMap<_, _> = addresses.filter(|(address, _)| unused.contains(address)).collect();
+            unused.retain(|address| !found.contains_key(address));
             self.seeds.occupants.extend(found);
         }
-        empty
+        unused
     }
 
     /// Return whether the member last found at a seed address is still there.
@@ -119,6 +119,6 @@ impl Engine {
         self.seeds
             .occupants
             .get(seed)
-            .is_some_and(|id| self.address(id) == Some(*seed) && self.order.members().binary_search(id).is_ok())
+            .is_some_and(|id| self.address(id) == Some(*seed) && self.peers.ids().binary_search(id).is_ok())
     }
 }

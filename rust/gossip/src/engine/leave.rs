@@ -40,8 +40,8 @@ impl Engine {
             return;
         }
         self.leaving.since = Some(self.clock.now);
-        let members: Vec<NodeId> = self.order.members().iter().filter(|id| self.is_reachable(id)).copied().collect();
-        self.leaving.unacknowledged = self.fanout.sample(&members, self.config.leave_acknowledgements);
+        let members: Vec<NodeId> = self.peers.ids().iter().filter(|id| self.is_reachable(id)).copied().collect();
+        self.leaving.unacknowledged = self.target_rng.sample(&members, self.config.leave_acknowledgements);
         self.repeat_leave();
     }
 
@@ -61,9 +61,9 @@ impl Engine {
     /// Return whether enough members have acknowledged the departure, and pending broadcasts have been sent.
     fn is_departure_complete(&self) -> bool {
         let kinds = [record::KIND_BROADCAST, record::KIND_BAN];
-        let has_handed_over =
-            self.order.members().is_empty() || !self.buffer.has_pending_sends(&kinds, MIN_FINAL_SENDS);
-        self.leaving.unacknowledged.is_empty() && has_handed_over
+        let has_sent_broadcasts =
+            self.peers.ids().is_empty() || !self.buffer.has_pending_sends(&kinds, MIN_FINAL_SENDS);
+        self.leaving.unacknowledged.is_empty() && has_sent_broadcasts
     }
 
     fn stop(&mut self) {

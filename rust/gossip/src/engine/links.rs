@@ -18,7 +18,7 @@ pub(super) enum RealOrSimulatedLinks {
     /// Real encryption.
     Pairwise(Box<PairwiseLinks>),
     /// Checksums instead of encryption, for simulations.
-    Model(Box<SimulatedLinks>),
+    Simulated(Box<SimulatedLinks>),
 }
 
 /// Bytes that encryption and header add to each payload.
@@ -32,12 +32,12 @@ impl RealOrSimulatedLinks {
         hasher: IdHashBuilder,
     ) -> Result<Self, Error> {
         let (keys, epoch, max_peers) = (&identity.keys, identity.incarnation, config.max_links);
-        Ok(match config.rules.sealing {
+        Ok(match config.rules.encryption {
             PacketEncryption::Pairwise => {
-                let links = PairwiseLinks::new(keys, cluster, epoch, identity.exchange, max_peers, hasher)?;
+                let links = PairwiseLinks::new(keys, cluster, epoch, identity.exchange_secret, max_peers, hasher)?;
                 Self::Pairwise(Box::new(links))
             }
-            PacketEncryption::Model => Self::Model(Box::new(SimulatedLinks {
+            PacketEncryption::Simulated => Self::Simulated(Box::new(SimulatedLinks {
                 own: keys.node_id(),
                 cluster,
                 epoch,
@@ -55,9 +55,11 @@ impl RealOrSimulatedLinks {
         match self {
             Self::Pairwise(links) => {
                 let hello = links.hello();
-                KeyExchangeParams { epoch: hello.epoch(), exchange: *hello.exchange(), versions, takes_links }
+                KeyExchangeParams { epoch: hello.epoch(), exchange_key: *hello.exchange_key(), versions, takes_links }
             }
-            Self::Model(links) => KeyExchangeParams { epoch: links.epoch, exchange: [1; 32], versions, takes_links },
+            Self::Simulated(links) => {
+                KeyExchangeParams { epoch: links.epoch, exchange_key: [1; 32], versions, takes_links }
+            }
         }
     }
 
@@ -65,35 +67,35 @@ impl RealOrSimulatedLinks {
     pub(super) fn establish(&mut self, contact: &VerifiedNodeRecord, cluster: ClusterTag) -> Result<(), Error> {
         match self {
             Self::Pairwise(links) => links.establish_from_record(&contact.hello(cluster).ok_or(Error::NoLink)?),
-            Self::Model(links) => links.establish(contact),
+            Self::Simulated(links) => links.establish(contact),
         }
     }
 
     pub(super) fn contains(&self, peer: &NodeId) -> bool {
         match self {
             Self::Pairwise(links) => links.contains(peer),
-            Self::Model(links) => links.peers.contains_key(peer),
+            Self::Simulated(links) => links.peers.contains_key(peer),
         }
     }
 
     pub(super) fn seal(&mut self, peer: &NodeId, kind: u8, payload: &[u8]) -> Result<Vec<u8>, Error> {
         match self {
             Self::Pairwise(links) => links.seal(peer, kind, payload),
-            Self::Model(links) => links.seal(peer, kind, payload),
+            Self::Simulated(links) => links.seal(peer, kind, payload),
         }
     }
 
     pub(super) fn open(&mut self, packet: &[u8]) -> Result<Option<DecryptedPacket>, Error> {
         match self {
             Self::Pairwise(links) => links.open(packet),
-            Self::Model(links) => links.open(packet),
+            Self::Simulated(links) => links.open(packet),
         }
     }
 
     pub(super) fn forget(&mut self, peer: &NodeId) {
         match self {
             Self::Pairwise(links) => drop(links.forget(peer)),
-            Self::Model(links) => drop(links.peers.remove(peer)),
+            Self::Simulated(links) => drop(links.peers.remove(peer)),
         }
     }
 
@@ -126,7 +128,7 @@ const TAG: usize = 16;
 
 impl SimulatedLinks {
     fn establish(&mut self, contact: &VerifiedNodeRecord) -> Result<(), Error> {
-        if contact.exchange.is_none() {
+        if contact.exchange_key.is_none() {
             return Err(Error::NoLink);
         }
         if let Some(epochs) = self.peers.get_mut(&contact.id) {

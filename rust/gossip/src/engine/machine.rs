@@ -5,7 +5,6 @@ use std::sync::Arc;
 
 use super::application::BroadcastTracker;
 use super::budget::SignatureBudget;
-use super::checks::SignatureChecker;
 use super::config::{DetectionProtocol, EngineConfig};
 use super::contact::VerifiedNodeRecord;
 use super::expiry::{SWEEP_INTERVAL, Tombstone, min_renewal_age};
@@ -20,6 +19,7 @@ use super::partition::PartitionDetector;
 use super::probe::{LocalHealth, ProbeTracker};
 use super::probe_order::ProbeOrder;
 use super::round_trip::RttEstimator;
+use super::signature_checker::SignatureChecker;
 use super::suspicion::Suspicions;
 use super::sync::AntiEntropyState;
 use super::timers::{EngineClock, Timer, Timers};
@@ -40,10 +40,11 @@ pub struct Engine {
     pub(super) clock: EngineClock,
     pub(super) rng: Rng,
     pub(super) timers: Timers,
-    pub(super) checks: SignatureChecker,
+    pub(super) signatures: SignatureChecker,
     pub(super) budget: SignatureBudget,
     pub(super) links: RealOrSimulatedLinks,
     pub(super) table: MembershipTable,
+    /// Latest signed record of each other member.
     pub(super) contacts: HashMap<NodeId, Arc<VerifiedNodeRecord>, IdHashBuilder>,
     pub(super) certificates: HashMap<NodeId, FailureCertificate, IdHashBuilder>,
     pub(super) bans: HashMap<NodeId, Ban, IdHashBuilder>,
@@ -56,7 +57,8 @@ pub struct Engine {
     /// Members that have been reported for signing conflicting records. Each is reported once.
     pub(super) equivocators: HashSet<NodeId, IdHashBuilder>,
     pub(super) own: LocalNodeState,
-    pub(super) order: ProbeOrder,
+    /// Other members that are alive or unreachable.
+    pub(super) peers: ProbeOrder,
     pub(super) probes: ProbeTracker,
     pub(super) health: LocalHealth,
     pub(super) round_trips: RttEstimator,
@@ -66,7 +68,8 @@ pub struct Engine {
     pub(super) partition: PartitionDetector,
     pub(super) flaps: FlapDamping,
     pub(super) buffer: BroadcastBuffer,
-    pub(super) fanout: Rng,
+    /// Generator for choosing the receivers of messages. `rng` is for jitter and shuffling.
+    pub(super) target_rng: Rng,
     pub(super) gossip_schedule: GossipSchedule,
     pub(super) broadcasts: BroadcastTracker,
     pub(super) syncs: AntiEntropyState,
@@ -78,9 +81,9 @@ pub struct Engine {
     /// Output collected during the current call of [`Engine::handle`]. Empty between calls.
     pub(super) output: Output,
     /// Records merged during the current call of [`Engine::handle`], to be appended to the write-ahead log.
-    pub(super) journal: Vec<u8>,
+    pub(super) pending_log: Vec<u8>,
     /// Whether saved records are being restored, which must be neither logged nor gossiped again.
-    pub(super) restoring: bool,
+    pub(super) is_restoring: bool,
 }
 
 /// Data that the node publishes about itself.
@@ -89,11 +92,11 @@ pub(super) struct LocalNodeState {
     pub(super) contact: Arc<VerifiedNodeRecord>,
     pub(super) vitals: Vitals,
     /// Load in the latest gossiped report.
-    pub(super) gossiped: Vitals,
+    pub(super) gossiped_vitals: Vitals,
     pub(super) vitals_seq: u64,
-    pub(super) vitals_scheduled: bool,
+    pub(super) is_load_report_scheduled: bool,
     /// Start time of the engine. Shortly after it, other nodes may not have this node's new X25519 key yet.
-    pub(super) since: Time,
+    pub(super) started_at: Time,
     /// Time at which this node last refuted an accusation that it could not verify.
     pub(super) last_unverified_refutation: Option<Time>,
     ceiling: Option<u64>,
@@ -107,7 +110,7 @@ impl Engine {
         let hasher = IdHashBuilder::new(rng.bits());
         let id = identity.keys.node_id();
         let cluster = ClusterTag::of(&config.cluster);
-        let checks = SignatureChecker::new(config.rules.shared.clone(), config.rules.check_signatures);
+        let signatures = SignatureChecker::new(config.rules.signature_cache.clone(), config.rules.check_signatures);
         let links = RealOrSimulatedLinks::new(&config, &identity, cluster, hasher)?;
         let clock = EngineClock::new(moment.now, moment.unix_millis);
         let alive = VersionedStatus::new(identity.incarnation, Status::Alive)?;
@@ -125,14 +128,14 @@ impl Engine {
             own: LocalNodeState {
                 contact,
                 vitals: Vitals::default(),
-                gossiped: Vitals::default(),
+                gossiped_vitals: Vitals::default(),
                 vitals_seq: 0,
-                vitals_scheduled: false,
-                since: moment.now,
+                is_load_report_scheduled: false,
+                started_at: moment.now,
                 last_unverified_refutation: None,
                 ceiling: identity.ceiling,
             },
-            order: ProbeOrder::new(id, config.rules.detection == DetectionProtocol::Observers),
+            peers: ProbeOrder::new(id, config.rules.detection == DetectionProtocol::Observers),
             probes: ProbeTracker::default(),
             health: LocalHealth::new(match config.rules.detection {
                 DetectionProtocol::Swim => 0,
@@ -144,7 +147,7 @@ impl Engine {
             partition: PartitionDetector::default(),
             flaps: FlapDamping::new(hasher),
             buffer: BroadcastBuffer::new(config.buffer_capacity, hasher)?,
-            fanout: Rng::new(rng.bits()),
+            target_rng: Rng::new(rng.bits()),
             gossip_schedule: GossipSchedule::default(),
             broadcasts: BroadcastTracker::new(config.cache_capacity, config.max_members, hasher)?,
             syncs: AntiEntropyState::default(),
@@ -153,8 +156,8 @@ impl Engine {
             status_before: HashMap::with_hasher(hasher),
             counters: Counters::default(),
             output: Output::default(),
-            journal: Vec::new(),
-            restoring: false,
+            pending_log: Vec::new(),
+            is_restoring: false,
             timers: Timers::default(),
             config,
             identity,
@@ -162,7 +165,7 @@ impl Engine {
             cluster,
             clock,
             rng,
-            checks,
+            signatures,
             budget: SignatureBudget::default(),
             links,
         };
@@ -219,8 +222,8 @@ impl Engine {
             Input::Command(command) => result = self.execute(command),
         }
         self.reserve_incarnation();
-        if !self.journal.is_empty() {
-            self.output.log.push(LogRecord::Membership(std::mem::take(&mut self.journal)));
+        if !self.pending_log.is_empty() {
+            self.output.log.push(LogRecord::Membership(std::mem::take(&mut self.pending_log)));
         }
         std::mem::swap(&mut self.output, output);
         result
@@ -253,8 +256,8 @@ impl Engine {
             Command::Leave => self.leave(),
             Command::Broadcast { urgent, payload } => self.broadcast(urgent, &payload)?,
             Command::SetVitals(vitals) => self.set_vitals(vitals),
-            Command::SetMetadata { name, place } => {
-                self.change_own_record(|own| (own.name, own.place) = (name, place))?;
+            Command::SetMetadata { name, metadata } => {
+                self.change_own_record(|own| (own.name, own.metadata) = (name, metadata))?;
             }
             Command::SetAdmission(admission) => self.config.admission = admission,
             Command::SetTicket(ticket) => self.change_own_record(|own| own.ticket = Some(ticket))?,

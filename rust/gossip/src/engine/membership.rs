@@ -26,7 +26,7 @@ pub struct Member {
     /// Gossip address.
     pub address: Option<SocketAddr>,
     /// Region and zone.
-    pub place: NodeMetadata,
+    pub metadata: NodeMetadata,
     /// Load, as reported by the member.
     pub vitals: Vitals,
     /// Time of the latest packet that this node has received from the member, by the caller's clock. Zero stands for never.
@@ -55,7 +55,7 @@ impl Engine {
 
     /// Return the number of alive and unreachable members, including this node.
     pub fn size(&self) -> usize {
-        self.order.members().len() + 1
+        self.peers.ids().len() + 1
     }
 
     /// Return the status of a member for the application. A member that has returned is shown as unreachable until it is stable.
@@ -117,7 +117,7 @@ impl Engine {
         let entry = self.table.get(id)?;
         let record = self.table.record(id);
         let record = record.as_ref();
-        let own = *id == self.id;
+        let is_own = *id == self.id;
         Some(Member {
             id: *id,
             status: self.status(id)?,
@@ -125,9 +125,9 @@ impl Engine {
             incarnation: entry.precedence.incarnation(),
             name: record.map(|record| record.name().to_owned()).unwrap_or_default(),
             address: record.and_then(|record| record.address().parse().ok()),
-            place: record.map(|record| record.metadata().clone()).unwrap_or_default(),
-            vitals: if own { self.own.vitals } else { self.vitals.get(id).copied().unwrap_or_default() },
-            last_heartbeat: self.clock.to_caller(if own { self.clock.now } else { entry.last_heartbeat }),
+            metadata: record.map(|record| record.metadata().clone()).unwrap_or_default(),
+            vitals: if is_own { self.own.vitals } else { self.vitals.get(id).copied().unwrap_or_default() },
+            last_heartbeat: self.clock.to_caller(if is_own { self.clock.now } else { entry.last_heartbeat }),
             round_trip: self.round_trips.smoothed(self.contacts.get(id).map_or(0, |contact| contact.zone)),
             takes_links: record.and_then(NodeRecord::handshake_info).is_some_and(|info| info.takes_links),
         })
@@ -151,9 +151,9 @@ impl Engine {
 
     /// Report the batch of membership changes to the application.
     pub(super) fn report_view(&mut self) {
-        let mut moved: Vec<_> = self.status_before.drain().collect();
-        moved.sort_unstable_by_key(|(id, _)| *id);
-        let changes: Vec<MemberChange> = moved
+        let mut changed: Vec<_> = self.status_before.drain().collect();
+        changed.sort_unstable_by_key(|(id, _)| *id);
+        let changes: Vec<MemberChange> = changed
             .into_iter()
             .map(|(node, before)| MemberChange {
                 node,

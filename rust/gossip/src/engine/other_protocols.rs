@@ -17,7 +17,7 @@ impl Engine {
             return;
         }
         if subject == self.id {
-            self.refute_proof(incarnation);
+            self.refute_failure(incarnation);
             return;
         }
         let mut record = Vec::new();

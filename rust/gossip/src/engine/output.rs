@@ -87,7 +87,7 @@ pub enum Event {
         /// Id of the node that was refused admission.
         node: NodeId,
         /// Reason why the node was refused admission, as text for the operator.
-        why: &'static str,
+        reason: &'static str,
     },
     /// The node has joined the cluster: it has received the membership from a seed.
     Joined,

@@ -92,14 +92,14 @@ impl Engine {
         }
         if self.bans.contains_key(&SignedBody::signer_of(body)?) {
             return self.with_budget(stranger, |engine| {
-                engine.send_ban(&*engine.checks.contact(body)?, bytes.len());
+                engine.send_ban(&*engine.signatures.verify_node_record(body)?, bytes.len());
                 Err(BANNED)
             });
         }
         let contact = match self.check_newcomer(stranger, body) {
             Err(Error::Version) if flags & GREETING != 0 => {
                 // The other node finds the same mismatch in this node's record, and can report it to its operator.
-                let contact = self.checks.contact(body)?;
+                let contact = self.signatures.verify_node_record(body)?;
                 self.links.establish(&contact, self.cluster)?;
                 self.answer_greeting(&contact, bytes.len());
                 return Err(Error::Version);
@@ -108,7 +108,7 @@ impl Engine {
         };
         if contact.id == self.id {
             let own = &self.own.contact;
-            let is_other_process = contact.exchange != own.exchange && contact.epoch >= own.epoch;
+            let is_other_process = contact.exchange_key != own.exchange_key && contact.epoch >= own.epoch;
             if is_other_process && self.clock.allows(&mut self.last_refusal_report, REFUSAL_REPORT_INTERVAL) {
                 self.output.events.push(Event::IdentityConflict);
             }
@@ -129,7 +129,7 @@ impl Engine {
             Ok(Some(opened)) if opened.sender == contact.id => {
                 self.handle_node_record(body)?; // the encrypted packet proves that the sender owns the record
                 self.handle_opened(&opened, transport)?;
-                if self.seeds.joining {
+                if self.seeds.is_joining {
                     self.begin_sync(&contact.id);
                 }
                 Ok(())
@@ -163,7 +163,7 @@ impl Engine {
             return Ok(Arc::clone(known));
         }
         self.with_budget(stranger, |engine| {
-            let contact = engine.checks.contact(body)?;
+            let contact = engine.signatures.verify_node_record(body)?;
             engine.admit(&contact)?;
             Ok(contact)
         })
@@ -177,24 +177,24 @@ impl Engine {
         let (low, high) = contact.versions;
         let (own_low, own_high) = self.config.rules.versions;
         let admission = &self.config.admission;
-        let (why, error) = if self.config.rules.refuse_old && self.is_old(contact.issued_at) {
+        let (reason, error) = if self.config.rules.refuse_old && self.is_expired(contact.issued_at) {
             (RECORD_EXPIRED, Error::Decode(RECORD_EXPIRED))
-        } else if let Some(why) = admission.refusal(contact, self.cluster, self.clock.unix_seconds()) {
-            (why, Error::Decode("the node is not admitted"))
+        } else if let Some(reason) = admission.refusal(contact, self.cluster, self.clock.unix_seconds()) {
+            (reason, Error::Decode("the node is not admitted"))
         } else if low > own_high || high < own_low {
             (VERSIONS_DIFFER, Error::Version)
         } else {
             return Ok(());
         };
         // Records from the log may be of any age.
-        if !self.restoring && self.clock.allows(&mut self.last_refusal_report, REFUSAL_REPORT_INTERVAL) {
-            self.output.events.push(Event::Refused { node: contact.id, why });
+        if !self.is_restoring && self.clock.allows(&mut self.last_refusal_report, REFUSAL_REPORT_INTERVAL) {
+            self.output.events.push(Event::Refused { node: contact.id, reason });
         }
         Err(error)
     }
 
     /// Return whether the signing time of a record is too far from now.
-    pub(super) fn is_old(&self, issued_at: u64) -> bool {
+    pub(super) fn is_expired(&self, issued_at: u64) -> bool {
         self.clock.unix_millis.abs_diff(issued_at) as f64 > self.config.record_age * 1000.0
     }
 
@@ -218,8 +218,8 @@ impl Engine {
         let Some(later) = self.contacts.get(&earlier.id).map(Arc::clone) else { return };
         let Some(address) = earlier.address else { return };
         let packet = self.introduction_header(GREETING, later.bytes());
-        let other = later.epoch >= earlier.epoch && later.exchange != earlier.exchange;
-        if other && packet.len() <= received && self.may_answer(&earlier.id) {
+        let is_other_process = later.epoch >= earlier.epoch && later.exchange_key != earlier.exchange_key;
+        if is_other_process && packet.len() <= received && self.may_answer(&earlier.id) {
             self.transmit(address, packet, Transport::Udp);
         }
     }
@@ -269,14 +269,14 @@ impl Engine {
         self.transmit(address, packet, transport);
     }
 
-    /// Return how many bytes of records fit into a datagram that already has `taken` bytes of payload.
-    pub(super) fn record_space(&self, taken: usize) -> usize {
+    /// Return how many bytes of records fit into a datagram that already has `used` bytes of payload.
+    pub(super) fn record_space(&self, used: usize) -> usize {
         let introduction = if self.has_just_started() { HEAD + self.own.contact.bytes().len() } else { 0 };
-        self.config.packet_bytes.saturating_sub(OVERHEAD + taken + introduction)
+        self.config.packet_bytes.saturating_sub(OVERHEAD + used + introduction)
     }
 
     fn has_just_started(&self) -> bool {
-        self.clock.now.since(self.own.since) < RECORD_PROPAGATION
+        self.clock.now.since(self.own.started_at) < RECORD_PROPAGATION
     }
 
     pub(super) fn introduction_header(&self, flags: u8, body: &[u8]) -> Vec<u8> {
@@ -318,7 +318,7 @@ impl Engine {
         }
         let Some(message) = Message::decode(opened.header.kind, &opened.payload)? else { return Ok(()) };
         self.seeds.attempts = 0;
-        let uninformed = !matches!(message, Message::Ping(_) | Message::Ack(_));
+        let needs_evidence = !matches!(message, Message::Ping(_) | Message::Ack(_));
         match message {
             Message::Ping(ping) => self.handle_ping(&sender, &ping, transport)?,
             Message::Ack(ack) => self.handle_ack(&sender, &ack, transport)?,
@@ -333,7 +333,7 @@ impl Engine {
                 self.handle_sync_reply(&sender, more, &buckets, records)?;
             }
         }
-        self.recheck_sender(&sender, uninformed);
+        self.recheck_sender(&sender, needs_evidence);
         Ok(())
     }
 }

@@ -17,7 +17,7 @@ const MAX_ISOLATED_FAILURES: usize = 3;
 
 impl PartitionDetector {
     /// Update the number of unreachable members after a member's status has changed.
-    pub(super) fn count(&mut self, before: Option<Status>, after: Option<Status>) {
+    pub(super) fn update_count(&mut self, before: Option<Status>, after: Option<Status>) {
         let is_counted = |status| usize::from(status == Some(Status::Unreachable));
         self.unreachable = self.unreachable.saturating_sub(is_counted(before)) + is_counted(after);
     }
@@ -34,23 +34,23 @@ impl PartitionDetector {
 impl Engine {
     /// Return the number of members that do not answer: those proven to be unreachable, and those that this node suspects.
     pub(super) fn unreachable_count(&self) -> usize {
-        let in_reach =
+        let is_unproven =
             |id: &&NodeId| self.precedence_of(id).is_some_and(|stored| stored.status() < Status::Unreachable);
-        self.partition.unreachable + self.suspicions.own().filter(in_reach).count()
+        self.partition.unreachable + self.suspicions.own().filter(is_unproven).count()
     }
 
     /// Check whether too many members are unreachable, and report the start or end of a partition.
     pub(super) fn check_partition(&mut self) {
-        if !self.config.rules.brake {
+        if !self.config.rules.partition_guard {
             return;
         }
-        let others = self.order.members().len();
+        let others = self.peers.ids().len();
         let unreachable = self.unreachable_count();
-        let many = unreachable > MAX_ISOLATED_FAILURES.max((self.config.mass_share * others as f64) as usize);
-        if many && self.partition.since.is_none() {
+        let is_partition = unreachable > MAX_ISOLATED_FAILURES.max((self.config.mass_share * others as f64) as usize);
+        if is_partition && self.partition.since.is_none() {
             self.partition.since = Some(self.clock.now);
             self.output.events.push(Event::PartitionSuspected { unreachable, members: others + 1 });
-        } else if !many && self.partition.since.is_some() {
+        } else if !is_partition && self.partition.since.is_some() {
             self.partition.since = None;
             self.partition.ended = Some(self.clock.now);
             self.output.events.push(Event::PartitionEnded);

@@ -25,9 +25,9 @@ struct Probe {
     incarnation: u64,
     started_at: Time,
     /// Whether the indirect probes have started.
-    indirect: bool,
+    is_indirect: bool,
     /// Whether the probe was scheduled, and not triggered by an accusation. Only scheduled probes affect the local health score.
-    regular: bool,
+    is_scheduled: bool,
     helpers: Vec<NodeId>,
     nacks: usize,
 }
@@ -117,27 +117,28 @@ impl Engine {
         // Offset by half a period, so that a timer that fires slightly early still computes the right period number.
         let base = *self.probes.base.get_or_insert(now % millis.max(1) + millis / 2);
         let number = (now + 2 * millis - base.min(now)) / millis.max(1);
-        if let Some(target) = self.order.next(number, &mut self.rng) {
+        if let Some(target) = self.peers.next_target(number, &mut self.rng) {
             self.counters.probes += 1;
             self.probe(target, true);
         }
     }
 
-    /// Start a probe of `target`, unless one is running. A `regular` (scheduled) probe waits for a direct ack first; a probe that verifies
+    /// Start a probe of `target`, unless one is running. A scheduled probe waits for a direct ack first; a probe that verifies
     /// a suspicion also starts the indirect probes at once.
-    pub(super) fn probe(&mut self, target: NodeId, regular: bool) {
+    pub(super) fn probe(&mut self, target: NodeId, is_scheduled: bool) {
         let running = &self.probes.running;
-        if running.values().any(|probe| probe.target == target) || (!regular && running.len() >= MAX_PROBES) {
+        if running.values().any(|probe| probe.target == target) || (!is_scheduled && running.len() >= MAX_PROBES) {
             return;
         }
         let Some(incarnation) = self.incarnation_of(&target) else { return };
         let nonce = self.probes.nonce();
         let started_at = self.clock.now;
-        let probe = Probe { target, incarnation, started_at, indirect: false, regular, helpers: Vec::new(), nacks: 0 };
+        let probe =
+            Probe { target, incarnation, started_at, is_indirect: false, is_scheduled, helpers: Vec::new(), nacks: 0 };
         self.probes.running.insert(nonce, probe);
 
         self.ping(&target, nonce);
-        if regular {
+        if is_scheduled {
             let wait = self.direct_timeout(&target) * self.health.factor();
             self.schedule(wait, Timer::ProbeTimeout(nonce));
         } else {
@@ -155,7 +156,7 @@ impl Engine {
 
     /// Continue a probe after a timeout: start the indirect probes, or end it as failed.
     pub(super) fn probe_timed_out(&mut self, nonce: u32) {
-        if self.probes.running.get(&nonce).is_some_and(|probe| !probe.indirect) {
+        if self.probes.running.get(&nonce).is_some_and(|probe| !probe.is_indirect) {
             self.probe_indirectly(nonce);
         } else if let Some(probe) = self.probes.running.remove(&nonce) {
             self.probe_failed(&probe);
@@ -164,7 +165,7 @@ impl Engine {
 
     fn probe_indirectly(&mut self, nonce: u32) {
         let Some(target) = self.probes.running.get(&nonce).map(|probe| probe.target) else { return };
-        let mut helpers = self.fanout.sample(self.order.members(), self.config.indirect_probes + 1);
+        let mut helpers = self.target_rng.sample(self.peers.ids(), self.config.indirect_probes + 1);
         helpers.retain(|id| *id != target && self.is_reachable(id));
         helpers.truncate(self.config.indirect_probes);
         for id in &helpers {
@@ -182,7 +183,7 @@ impl Engine {
         };
         self.schedule(wait * self.health.factor(), Timer::ProbeTimeout(nonce));
         if let Some(probe) = self.probes.running.get_mut(&nonce) {
-            probe.indirect = true;
+            probe.is_indirect = true;
             probe.helpers = helpers;
         }
     }
@@ -193,7 +194,7 @@ impl Engine {
         if current.incarnation() != probe.incarnation || current.status() != Status::Alive && !confirms {
             return; // it has answered in the meantime, or no answer was expected
         }
-        if probe.regular && !confirms {
+        if probe.is_scheduled && !confirms {
             self.counters.probes_failed += 1;
             // If other members have no answer either, the target is at fault, and not this node (Lifeguard §III-A).
             let missing = probe.helpers.len().saturating_sub(probe.nacks);
@@ -280,10 +281,10 @@ impl Engine {
             return Ok(());
         }
         let Some(probe) = self.probes.running.remove(&ack.nonce) else { return Ok(()) };
-        if probe.target == *sender && !probe.indirect && transport == Transport::Udp {
+        if probe.target == *sender && !probe.is_indirect && transport == Transport::Udp {
             self.round_trips.record(self.zone_hash(sender), self.clock.now.since(probe.started_at));
         }
-        if probe.regular {
+        if probe.is_scheduled {
             self.health.record_success();
         }
         self.clear_suspicion(&probe.target);
@@ -293,7 +294,7 @@ impl Engine {
     /// Update a member's last heartbeat and load from its ping or ack.
     fn record_activity(&mut self, sender: &NodeId, ping: &Ping<'_>) {
         if let Some(entry) = self.table.get(sender) {
-            self.table.join(&MemberEntry { last_heartbeat: self.clock.now, ..entry }, self.clock.now);
+            self.table.merge_entry(&MemberEntry { last_heartbeat: self.clock.now, ..entry }, self.clock.now);
         }
         self.vitals.insert(*sender, ping.vitals);
     }
@@ -305,14 +306,14 @@ impl Engine {
         {
             return;
         }
-        let own = self.probes.nonce();
+        let own_nonce = self.probes.nonce();
         let request = IndirectProbe { requester: *requester, nonce, subject: *subject, started_at: self.clock.now };
-        self.probes.indirect_probes.insert(own, request);
-        self.ping(subject, own);
+        self.probes.indirect_probes.insert(own_nonce, request);
+        self.ping(subject, own_nonce);
         if self.config.rules.detection != DetectionProtocol::Swim {
-            // Before the asker gives up (Lifeguard: at 80 % of the timeout).
+            // Before the requester gives up (Lifeguard: at 80 % of the timeout).
             let wait = 0.8 * self.direct_timeout(subject);
-            self.schedule(wait, Timer::IndirectProbeTimeout(own));
+            self.schedule(wait, Timer::IndirectProbeTimeout(own_nonce));
         }
     }
 

@@ -38,12 +38,12 @@ impl ProbeOrder {
     }
 
     /// Return all members to probe, in ascending order of id.
-    pub(super) fn members(&self) -> &[NodeId] {
+    pub(super) fn ids(&self) -> &[NodeId] {
         &self.ring
     }
 
     /// Return the member to probe in period `number`.
-    pub(super) fn next(&mut self, number: u64, rng: &mut Rng) -> Option<NodeId> {
+    pub(super) fn next_target(&mut self, number: u64, rng: &mut Rng) -> Option<NodeId> {
         if self.ring.is_empty() {
             return None;
         }
@@ -102,7 +102,8 @@ mod tests {
             let others = u64::from(n) - 1;
             let mut pairs = std::collections::BTreeSet::new();
             for number in others * 40..others * 41 {
-                let mut probed: Vec<_> = orders.iter_mut().filter_map(|order| order.next(number, &mut rng)).collect();
+                let mut probed: Vec<_> =
+                    orders.iter_mut().filter_map(|order| order.next_target(number, &mut rng)).collect();
                 pairs.extend(all.iter().copied().zip(probed.iter().copied()));
                 probed.sort_unstable();
                 probed.dedup();
@@ -118,11 +119,11 @@ mod tests {
         let mut order = ProbeOrder::new(all[0], false);
         all.iter().for_each(|id| order.add(*id));
         let mut rng = Rng::new(1);
-        let mut round: Vec<_> = (0..19).filter_map(|_| order.next(0, &mut rng)).collect();
+        let mut round: Vec<_> = (0..19).filter_map(|_| order.next_target(0, &mut rng)).collect();
         round.sort_unstable();
         round.dedup();
         assert_eq!(round.len(), 19);
         order.remove(&all[7]);
-        assert!((0..40).all(|_| order.next(0, &mut rng) != Some(all[7])));
+        assert!((0..40).all(|_| order.next_target(0, &mut rng) != Some(all[7])));
     }
 }

@@ -47,7 +47,7 @@ struct Suspicion {
     incarnation: u64,
     accusations: Vec<Accusation>,
     /// Whether this node's own probe of the member has failed.
-    own: bool,
+    is_own: bool,
     /// Time of the latest ping to the member outside of the probe schedule.
     pinged_at: Option<Time>,
     started_at: Time,
@@ -72,12 +72,12 @@ impl Suspicions {
 
     /// Return whether this node's own probe of `subject` has failed.
     pub(super) fn is_own(&self, subject: &NodeId) -> bool {
-        self.by_subject.get(subject).is_some_and(|suspicion| suspicion.own)
+        self.by_subject.get(subject).is_some_and(|suspicion| suspicion.is_own)
     }
 
     /// Iterate over the members that this node itself suspects.
     pub(super) fn own(&self) -> impl Iterator<Item = &NodeId> {
-        self.by_subject.iter().filter(|(_, suspicion)| suspicion.own).map(|(subject, _)| subject)
+        self.by_subject.iter().filter(|(_, suspicion)| suspicion.is_own).map(|(subject, _)| subject)
     }
 
     /// Return up to `count` members suspected by this node, starting with those whose latest ping is the oldest.
@@ -90,7 +90,7 @@ impl Suspicions {
 
     /// Return whether this node suspects `subject` and has not pinged it again for `interval` seconds. If so, record a ping now.
     fn may_ping(&mut self, subject: &NodeId, clock: &EngineClock, interval: f64) -> bool {
-        let suspicion = self.by_subject.get_mut(subject).filter(|suspicion| suspicion.own);
+        let suspicion = self.by_subject.get_mut(subject).filter(|suspicion| suspicion.is_own);
         suspicion.is_some_and(|suspicion| clock.allows(&mut suspicion.pinged_at, interval))
     }
 
@@ -130,20 +130,20 @@ impl Suspicions {
 
     /// Drop other members' accusations after [`SUSPICION_AGE`]. Return the members that this node has suspected for that long, by id.
     fn sweep(&mut self, own: &NodeId, now: Time) -> Vec<NodeId> {
-        let mut again = Vec::new();
+        let mut to_probe = Vec::new();
         self.by_subject.retain(|subject, suspicion| {
             if now.since(suspicion.started_at) < SUSPICION_AGE {
                 return true;
             }
-            if suspicion.own {
+            if suspicion.is_own {
                 suspicion.accusations.retain(|accusation| accusation.accuser() == *own);
                 suspicion.started_at = now;
-                again.push(*subject);
+                to_probe.push(*subject);
             }
-            suspicion.own
+            suspicion.is_own
         });
-        again.sort_unstable();
-        again
+        to_probe.sort_unstable();
+        to_probe
     }
 }
 
@@ -167,7 +167,7 @@ impl Engine {
             }
             self.suspicions.add(accusation, self.clock.now);
             if let Some(suspicion) = self.suspicions.by_subject.get_mut(subject) {
-                suspicion.own = true;
+                suspicion.is_own = true;
                 self.output.events.push(Event::Suspected { node: *subject, suspect: true });
             }
         }
@@ -185,13 +185,13 @@ impl Engine {
     }
 
     /// Ping a suspected member again after a packet from `sender`. If `sender` counts as unreachable or dead, also send it the failure
-    /// reports about itself, unless `uninformed` is false: for a ping or ack, whose exchange already carries those reports.
-    pub(super) fn recheck_sender(&mut self, sender: &NodeId, uninformed: bool) {
+    /// reports about itself, unless `needs_evidence` is false: for a ping or ack, whose exchange already carries those reports.
+    pub(super) fn recheck_sender(&mut self, sender: &NodeId, needs_evidence: bool) {
         if self.is_other_protocol() {
             return;
         }
         let status = self.precedence_of(sender).map(VersionedStatus::status);
-        if uninformed && matches!(status, Some(Status::Unreachable | Status::Dead)) && self.may_answer(sender) {
+        if needs_evidence && matches!(status, Some(Status::Unreachable | Status::Dead)) && self.may_answer(sender) {
             let mut records = Vec::new();
             self.write_evidence(sender, &mut records);
             self.send(sender, &Message::Gossip { records: &records });
@@ -215,7 +215,7 @@ impl Engine {
     /// Return the members that probe `subject` when another member suspects it. These observers are the same on all nodes with equal
     /// membership tables, and span two zones if possible.
     pub(super) fn observers(&self, subject: &NodeId) -> Vec<NodeId> {
-        let members = self.order.members().iter().copied().chain([self.id]);
+        let members = self.peers.ids().iter().copied().chain([self.id]);
         let candidates = members.filter(|id| id != subject && self.has_status(id, Status::Alive));
         let nodes: Vec<(NodeId, u32)> = candidates.map(|id| (id, 1)).collect();
         let mut observers = rendezvous(subject.as_bytes(), &nodes, self.config.observers);
@@ -236,15 +236,15 @@ impl Engine {
         if !self.clock.allows(&mut suspicion.notified_at, NOTIFY_INTERVAL) {
             return;
         }
-        let mut to: Vec<NodeId> = suspicion.accusations.iter().map(Accusation::accuser).collect();
+        let mut receivers: Vec<NodeId> = suspicion.accusations.iter().map(Accusation::accuser).collect();
         let mut records = Vec::new();
         self.suspicions.write(subject, &mut records);
         records.truncate(MAX_ACCUSATION_BYTES);
-        to.extend(self.observers(subject));
-        to.sort_unstable();
-        to.dedup();
-        to.retain(|id| *id != self.id && id != subject);
-        for id in to {
+        receivers.extend(self.observers(subject));
+        receivers.sort_unstable();
+        receivers.dedup();
+        receivers.retain(|id| *id != self.id && id != subject);
+        for id in receivers {
             self.send(&id, &Message::Accuse { records: &records });
         }
     }
@@ -273,7 +273,7 @@ impl Engine {
         if !self.is_current_member(&accuser) || accuser == self.id || accuser == subject {
             return Ok(());
         }
-        if !self.checks.body(&accusation.body) {
+        if !self.signatures.verify(&accusation.body) {
             return Err(Error::Signature);
         }
         if !self.suspicions.add(accusation.clone(), self.clock.now) {
@@ -315,12 +315,12 @@ impl Engine {
         if suspicion.incarnation != incarnation {
             return;
         }
-        let counting: Vec<Accusation> =
+        let accusations: Vec<Accusation> =
             suspicion.accusations.iter().filter(|a| self.is_current_member(&a.accuser())).cloned().collect();
-        if counting.len() < self.quorum() {
+        if accusations.len() < self.quorum() {
             return;
         }
-        if !any_zone && !self.spans_zones(&counting) {
+        if !any_zone && !self.spans_zones(&accusations) {
             if let Some(suspicion) = self.suspicions.by_subject.get_mut(subject)
                 && !std::mem::replace(&mut suspicion.awaits_second_zone, true)
             {
@@ -328,10 +328,10 @@ impl Engine {
             }
             return;
         }
-        let certificate = FailureCertificate::of(counting);
+        let certificate = FailureCertificate::of(accusations);
         // An insufficient certificate would lead to `reuse_accusations` and back here. A member that accuses itself would cause endless
         // recursion that way.
-        if self.proves(&certificate) {
+        if self.is_valid_certificate(&certificate) {
             self.handle_certificate(certificate);
         }
     }
@@ -346,7 +346,7 @@ impl Engine {
             let accuser = accusation.accuser();
             if accuser != certificate.subject()
                 && self.is_current_member(&accuser)
-                && self.checks.body(&accusation.body)
+                && self.signatures.verify(&accusation.body)
             {
                 self.suspicions.add(accusation.clone(), self.clock.now);
             }
@@ -359,15 +359,15 @@ impl Engine {
         let mut zones = accusations.iter().map(|accusation| self.zone_hash(&accusation.accuser()));
         let Some(first) = zones.next() else { return false };
         let is_first = |id: &NodeId| self.zone_hash(id) == first;
-        zones.any(|zone| zone != first) || (is_first(&self.id) && self.order.members().iter().all(is_first))
+        zones.any(|zone| zone != first) || (is_first(&self.id) && self.peers.ids().iter().all(is_first))
     }
 
     /// Refute a report that this node is unreachable or dead, by incrementing the incarnation.
-    pub(super) fn refute_proof(&mut self, incarnation: u64) {
+    pub(super) fn refute_failure(&mut self, incarnation: u64) {
         if incarnation == self.incarnation() && self.config.rules.refute && !self.leaving.is_leaving() {
             self.counters.refutations += 1;
             self.health.record_failures(1);
-            let _ = self.refute(incarnation); // fails only at the last incarnation, which nobody can accuse
+            let _ = self.advance_incarnation(incarnation); // fails only at the last incarnation, which nobody can accuse
         }
     }
 
@@ -375,12 +375,12 @@ impl Engine {
     /// that a malicious member cannot keep the cluster busy.
     pub(super) fn refute_unverified(&mut self, incarnation: u64) {
         if self.clock.allows(&mut self.own.last_unverified_refutation, UNPROVEN_ANSWER_INTERVAL) {
-            self.refute_proof(incarnation);
+            self.refute_failure(incarnation);
         }
     }
 
     /// Gossip this node's record with an incarnation above `incarnation`, which overrides all earlier accusations.
-    pub(super) fn refute(&mut self, incarnation: u64) -> Result<(), Error> {
+    pub(super) fn advance_incarnation(&mut self, incarnation: u64) -> Result<(), Error> {
         let next = incarnation.max(self.incarnation()).checked_add(1).ok_or(Error::Incarnation)?;
         let status = if self.leaving.is_leaving() { Status::Left } else { Status::Alive };
         self.publish_record(next, status)

@@ -95,7 +95,7 @@ impl Engine {
                 buckets[bucket / 8] |= 1 << (bucket % 8);
             }
         }
-        let mut chunks = self.chunks(&self.rows(&buckets));
+        let mut chunks = self.encode_chunks(&self.entries_in_buckets(&buckets));
         let last = chunks.pop().unwrap_or_default();
         for records in chunks {
             self.send_stream(sender, &Message::SyncReply { more: true, buckets, records: &records });
@@ -113,25 +113,25 @@ impl Engine {
         let before = self.counters.records;
         self.ingest(records)?;
         let merged = self.counters.records - before;
-        let Some(exchange) = self.syncs.current.as_mut().filter(|current| current.peer == *sender) else {
+        let Some(round) = self.syncs.current.as_mut().filter(|current| current.peer == *sender) else {
             return Ok(());
         };
-        exchange.merged += merged;
+        round.merged += merged;
         for part in record::split(records) {
             let part = part?;
             match part.kind {
                 record::KIND_NODE => {
                     let id = SignedBody::signer_of(part.body())?;
-                    let (incarnation, issued_at) = NodeRecord::order_hint(part.body()).unwrap_or_default();
-                    exchange.theirs.insert(id, MemberVersion { incarnation, issued_at, status: Status::Alive });
+                    let (incarnation, issued_at) = NodeRecord::peek_version(part.body()).unwrap_or_default();
+                    round.theirs.insert(id, MemberVersion { incarnation, issued_at, status: Status::Alive });
                 }
                 record::KIND_STATUS => {
                     let (id, precedence) = part.status()?;
-                    exchange.record_status(&id, precedence.incarnation(), precedence.status());
+                    round.record_status(&id, precedence.incarnation(), precedence.status());
                 }
                 record::KIND_CERTIFICATE => {
-                    let proof = FailureCertificate::decode(part.body())?;
-                    exchange.record_status(&proof.subject(), proof.incarnation(), Status::Unreachable);
+                    let certificate = FailureCertificate::decode(part.body())?;
+                    round.record_status(&certificate.subject(), certificate.incarnation(), Status::Unreachable);
                 }
                 _ => {}
             }
@@ -145,7 +145,7 @@ impl Engine {
             let wait = self.config.sync_interval * (1.0 + 0.5 * self.rng.unit());
             self.schedule(wait, Timer::AntiEntropy);
         }
-        if std::mem::take(&mut self.seeds.joining) {
+        if std::mem::take(&mut self.seeds.is_joining) {
             self.output.events.push(Event::Joined);
         }
         Ok(())
@@ -162,21 +162,21 @@ impl Engine {
 
     /// Send an anti-entropy peer the records that it lacks in the hash buckets that differ. Return the number of members sent.
     fn push_records(&mut self, peer: &NodeId, buckets: &[u8; 32], theirs: &HashMap<NodeId, MemberVersion>) -> usize {
-        let mut rows = self.rows(buckets);
+        let mut rows = self.entries_in_buckets(buckets);
         rows.retain(|entry| {
             let issued_at = self.contact_of(&entry.id).map_or(0, |contact| contact.issued_at);
             let (incarnation, status) = (entry.precedence.incarnation(), entry.precedence.status());
             let own = MemberVersion { incarnation, issued_at, status };
             theirs.get(&entry.id).is_none_or(|theirs| *theirs < own)
         });
-        for records in self.chunks(&rows) {
+        for records in self.encode_chunks(&rows) {
             self.send_stream(peer, &Message::SyncPush { records: &records });
         }
         rows.len()
     }
 
     /// Return the members in the hash buckets whose bits are set in `buckets`, in ascending order of id.
-    fn rows(&self, buckets: &[u8; 32]) -> Vec<MemberEntry> {
+    fn entries_in_buckets(&self, buckets: &[u8; 32]) -> Vec<MemberEntry> {
         let marked = |id: &NodeId| {
             let bucket = usize::from(id.as_bytes()[0]);
             buckets[bucket / 8] & 1 << (bucket % 8) != 0
@@ -188,7 +188,7 @@ impl Engine {
 
     /// Encode the records of these members in chunks, one per stream message. Node records come first, because a failure certificate counts
     /// only if the receiver already knows its signers.
-    fn chunks(&self, rows: &[MemberEntry]) -> Vec<Vec<u8>> {
+    fn encode_chunks(&self, rows: &[MemberEntry]) -> Vec<Vec<u8>> {
         let (mut chunks, mut records) = (Vec::new(), Vec::new());
         let mut end_full_chunk = |records: &mut Vec<u8>| {
             if records.len() >= CHUNK_BYTES {
@@ -211,6 +211,6 @@ impl Engine {
 
     /// Encode the whole membership as records for [`super::Command::Restore`].
     pub fn snapshot(&self) -> Vec<u8> {
-        self.chunks(&self.rows(&[0xFF; 32])).concat()
+        self.encode_chunks(&self.entries_in_buckets(&[0xFF; 32])).concat()
     }
 }

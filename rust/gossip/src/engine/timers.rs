@@ -170,7 +170,7 @@ mod tests {
     }
 
     #[test]
-    fn the_past_is_told_as_the_caller_saw_it() {
+    fn past_times_are_converted_to_the_callers_clock() {
         let mut clock = EngineClock::new(time(10.0), 0);
         for (now, due) in [(120.0, 20.0), (135.0, 34.0), (1_050.0, 50.0)] {
             clock.advance(time(now), Some(time(due)), 2.0);

@@ -33,10 +33,10 @@ fn engine(node: u8, check_signatures: bool) -> Engine {
         keys: keys(node),
         name: format!("node-{node}"),
         address: ([127, 0, 0, node], 7946).into(),
-        place: NodeMetadata::default(),
+        metadata: NodeMetadata::default(),
         incarnation: LIFE,
         ceiling: None,
-        exchange: [node; 32],
+        exchange_secret: [node; 32],
         ticket: None,
     };
     Engine::new(config, identity, 1, moment(0.0)).expect("settings in range")

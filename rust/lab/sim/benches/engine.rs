@@ -45,7 +45,7 @@ fn tell(name: &str, members: usize, unit: &str, value: f64) {
 fn world(nodes: usize) -> World {
     let mut config = EngineConfig::new("bench", AdmissionPolicy::open());
     config.cache_capacity = 1 << 8;
-    config.rules.sealing = PacketEncryption::Model;
+    config.rules.encryption = PacketEncryption::Simulated;
     config.rules.replay_window = false; // one packet is delivered many times
     let mut world = World::new(config, LinkQuality::default(), nodes, 1, 7);
     world.start_all().unwrap();
@@ -145,14 +145,14 @@ fn sealed_datagrams(nodes: usize) {
         keys: keys(node),
         name: format!("node-{node}"),
         address: SocketAddr::from(([10, (node >> 16) as u8, (node >> 8) as u8, node as u8], 7946)),
-        place: NodeMetadata::default(),
+        metadata: NodeMetadata::default(),
         incarnation: 1,
         ceiling: None,
-        exchange: [1 + (node % 200) as u8; 32],
+        exchange_secret: [1 + (node % 200) as u8; 32],
         ticket: None,
     };
     let links = |node: usize| {
-        let Identity { keys, exchange, .. } = identity(node);
+        let Identity { keys, exchange_secret: exchange, .. } = identity(node);
         PairwiseLinks::new(&keys, ClusterTag::of("bench"), 1, exchange, 100, IdHashBuilder::new(1)).unwrap()
     };
     let mut records = Vec::new();
@@ -223,7 +223,7 @@ fn idle_bytes(nodes: usize) {
 fn idle_cpu(nodes: usize) {
     let mut config = EngineConfig::new("bench", AdmissionPolicy::open());
     config.cache_capacity = 1 << 8;
-    config.rules.shared = Some(SharedSignatureCache::default());
+    config.rules.signature_cache = Some(SharedSignatureCache::default());
     let mut world = World::new(config, LinkQuality::default(), nodes, 1, 7);
     world.recording = Some(Recording::of(0));
     let born = moment(&world);

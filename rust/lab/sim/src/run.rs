@@ -27,13 +27,13 @@ pub fn configuration(rival: Option<Rival>, real_cryptography: bool) -> EngineCon
     let mut config = EngineConfig::new("simulation", AdmissionPolicy::open());
     config.cache_capacity = 1 << 8; // the default size would take 2 GB for a thousand nodes
     config.max_links = 1 << 14;
-    config.rules.sealing = if real_cryptography { PacketEncryption::Pairwise } else { PacketEncryption::Model };
+    config.rules.encryption = if real_cryptography { PacketEncryption::Pairwise } else { PacketEncryption::Simulated };
     if let Some(rival) = rival {
         config.rules.detection =
             if rival == Rival::Swim { DetectionProtocol::Swim } else { DetectionProtocol::Memberlist };
         config.gossip_fanout = 3;
         config.quick_gossip = 0.0;
-        config.rules.brake = false;
+        config.rules.partition_guard = false;
         config.rules.heal = false;
         config.rules.pause_guard = false;
         config.rules.certified_deaths = false;

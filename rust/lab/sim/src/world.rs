@@ -65,8 +65,8 @@ pub struct World {
 impl World {
     /// Create a cluster of `nodes` stopped nodes in `zones` zones.
     pub fn new(mut config: EngineConfig, quality: LinkQuality, nodes: usize, zones: u32, seed: u64) -> Self {
-        if config.rules.sealing == PacketEncryption::Model && config.rules.shared.is_none() {
-            config.rules.shared = Some(SharedSignatureCache::default());
+        if config.rules.encryption == PacketEncryption::Simulated && config.rules.signature_cache.is_none() {
+            config.rules.signature_cache = Some(SharedSignatureCache::default());
         }
         let rng = Rng::new(seed);
         let mut world = Self {
@@ -168,10 +168,10 @@ impl World {
             keys: KeyManager::from_seed(&place.key),
             name: format!("node-{node}"),
             address: place.address,
-            place: place.place.clone(),
+            metadata: place.place.clone(),
             incarnation,
             ceiling: place.disk.ceiling,
-            exchange: secret,
+            exchange_secret: secret,
             ticket: None,
         };
         let seed = Rng::new(self.seed ^ (node as u64) << 24 ^ starts << 56).bits();

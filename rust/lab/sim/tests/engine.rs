@@ -102,7 +102,7 @@ fn a_broadcast_reaches_everybody_once() {
 /// Return a history as numbers: hash of all packets, hash of the final views, and number of inputs.
 fn history(seed: u64, sealing: PacketEncryption) -> (u64, u64, u64) {
     let mut world = world(6, seed);
-    world.config.rules.sealing = sealing;
+    world.config.rules.encryption = sealing;
     world.trace = Some(0);
     (0..6).for_each(|node| world.join(node, [0]).unwrap());
     world.run(8.0, &mut |_| {});
@@ -113,7 +113,7 @@ fn history(seed: u64, sealing: PacketEncryption) -> (u64, u64, u64) {
 
 #[test]
 fn the_same_seed_gives_the_same_bytes_and_another_seed_others() {
-    for sealing in [PacketEncryption::Pairwise, PacketEncryption::Model] {
+    for sealing in [PacketEncryption::Pairwise, PacketEncryption::Simulated] {
         assert_eq!(history(1, sealing), history(1, sealing));
         assert_ne!(history(1, sealing).0, history(2, sealing).0);
     }

@@ -11,7 +11,7 @@ const NODES: usize = 100;
 fn settled(resign_interval: f64) -> World {
     let mut config = EngineConfig::new("test", AdmissionPolicy::open());
     config.cache_capacity = 1 << 8;
-    config.rules.sealing = PacketEncryption::Model;
+    config.rules.encryption = PacketEncryption::Simulated;
     config.resign_interval = resign_interval;
     let mut world = World::new(config, LinkQuality::default(), NODES, 1, 11);
     world.start_all().unwrap();

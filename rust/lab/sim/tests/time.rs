@@ -43,8 +43,8 @@ fn who_joins_with_a_clock_that_is_wrong_by_eight_hours_is_refused_and_both_sides
         world.join(3, [0]).unwrap();
         let (newcomer, mut told_why) = (world.nodes[3].id, Vec::new());
         world.run(40.0, &mut |node_event| {
-            if let Event::Refused { why, .. } = node_event.event {
-                assert!(why.contains("differ by hours"));
+            if let Event::Refused { reason, .. } = node_event.event {
+                assert!(reason.contains("differ by hours"));
                 told_why.push(node_event.node);
             }
         });

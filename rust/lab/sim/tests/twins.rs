@@ -26,7 +26,7 @@ impl Stage {
     /// Create a cluster that one of the two processes joined half a second ago.
     fn new(sealing: PacketEncryption) -> Self {
         let mut config = EngineConfig::new("test", AdmissionPolicy::open());
-        config.rules.sealing = sealing;
+        config.rules.encryption = sealing;
         let mut world = World::new(config, LinkQuality::default(), 3, 1, 1);
         world.share_key(OTHER, ONE);
         let twin = world.nodes[ONE].id;
@@ -61,7 +61,7 @@ impl Stage {
 
 #[test]
 fn a_greeting_of_a_later_life_that_proves_nothing_cuts_nobody_off() {
-    for sealing in [PacketEncryption::Pairwise, PacketEncryption::Model] {
+    for sealing in [PacketEncryption::Pairwise, PacketEncryption::Simulated] {
         let mut stage = Stage::new(sealing);
         stage.run(1.1); // next second, which gives a higher incarnation
         stage.world.nodes[OTHER].links.inbound_loss = 1.0; // sends a greeting but receives no answer

@@ -13,8 +13,8 @@ fn meet(versions: (u8, u8)) -> (World, Vec<(usize, &'static str)>) {
         world.join(node, [0]).unwrap();
     }
     world.run(20.0, &mut |node_event| {
-        if let Event::Refused { why, .. } = node_event.event {
-            refusals.push((node_event.node, *why));
+        if let Event::Refused { reason, .. } = node_event.event {
+            refusals.push((node_event.node, *reason));
         }
     });
     (world, refusals)

@@ -16,7 +16,7 @@ fn every_broken_rule_is_noticed() {
         ("packets are taken twice", |r| r.replay_window = false, a_replayed_packet_is_not_answered),
         ("old records are believed", |r| r.refuse_old = false, a_trace_replayed_after_two_days_changes_nothing),
         ("pauses are not noticed", |r| r.pause_guard = false, a_stopped_process_blames_nobody),
-        ("partitions kill", |r| r.brake = false, a_partition_kills_nobody),
+        ("partitions kill", |r| r.partition_guard = false, a_partition_kills_nobody),
         ("the buried may come back", |r| r.tombstones = false, the_buried_stay_buried),
         (
             "incarnations are not reserved",

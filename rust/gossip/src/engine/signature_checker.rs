@@ -8,7 +8,7 @@ use std::collections::HashMap;
 use std::sync::{Arc, Mutex};
 
 use super::contact::VerifiedNodeRecord;
-use crate::id::half_hash;
+use crate::id::hash128;
 use crate::signed_body::SignedBody;
 use crate::{Error, NodeRecord};
 
@@ -36,12 +36,12 @@ impl SignatureChecker {
     }
 
     /// Return the number of invalid signatures so far.
-    pub(super) fn invalid(&self) -> u64 {
+    pub(super) fn invalid_count(&self) -> u64 {
         self.invalid.get()
     }
 
     /// Parse the body of a node record and verify its signature.
-    pub(super) fn contact(&self, body: &[u8]) -> Result<Arc<VerifiedNodeRecord>, Error> {
+    pub(super) fn verify_node_record(&self, body: &[u8]) -> Result<Arc<VerifiedNodeRecord>, Error> {
         let read = || {
             let record = NodeRecord::decode(body)?;
             if self.enabled && !record.verify() {
@@ -50,7 +50,7 @@ impl SignatureChecker {
             Ok(Arc::new(VerifiedNodeRecord::of(&record)))
         };
         let contact = match self.shared_cache() {
-            Some(mut shared_cache) => shared_cache.contacts.entry(half_hash(body)).or_insert_with(read).clone(),
+            Some(mut shared_cache) => shared_cache.contacts.entry(hash128(body)).or_insert_with(read).clone(),
             None => read(),
         };
         self.invalid.set(self.invalid.get() + u64::from(matches!(contact, Err(Error::Signature))));
@@ -58,14 +58,14 @@ impl SignatureChecker {
     }
 
     /// Return whether the signature of a record is valid, and count invalid ones.
-    pub(super) fn body(&self, body: &SignedBody) -> bool {
+    pub(super) fn verify(&self, body: &SignedBody) -> bool {
         let check = || !self.enabled || SignedBody::verify_all(&[body]);
-        let good = match self.shared_cache() {
-            Some(mut shared_cache) => *shared_cache.bodies.entry(half_hash(body.as_bytes())).or_insert_with(check),
+        let is_valid = match self.shared_cache() {
+            Some(mut shared_cache) => *shared_cache.bodies.entry(hash128(body.as_bytes())).or_insert_with(check),
             None => check(),
         };
-        self.invalid.set(self.invalid.get() + u64::from(!good));
-        good
+        self.invalid.set(self.invalid.get() + u64::from(!is_valid));
+        is_valid
     }
 
     fn shared_cache(&self) -> Option<std::sync::MutexGuard<'_, CachedVerifications>> {
