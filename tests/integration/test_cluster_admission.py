@@ -58,7 +58,7 @@ def test_invited_nodes_find_each_other_and_others_do_not_get_in(
     said = palaver("doctor", "--state-dir", str(tmp_path / "x" / "state"), code=1)
     assert f"alone, though {first.gossip} can be reached" in said and "its log says why" in said
     said = palaver("doctor", "--state-dir", str(tmp_path / "a" / "state"))
-    assert f"node {stranger.node_id} wants to join, but is refused: its ticket is signed by no" in said
+    assert f"node {stranger.node_id} wants to join, but is refused: its ticket is not signed by" in said
 
 
 def test_an_invited_node_stays_in_its_cluster_without_its_token_and_without_the_line(

@@ -125,6 +125,6 @@ def test_the_memory_of_names_is_bounded() -> None:
     """
     said = subprocess.run([sys.executable, "-c", program], capture_output=True, text=True, check=True)
     assert said.stdout == (
-        "1048576 the memory of long node ids is full: it may hold 1048576 and would need more; nothing was changed\n"
+        "1048576 the memory of long node ids is full: its limit is 1048576; nothing was changed\n"
         "short a long node name 7\n"
     )

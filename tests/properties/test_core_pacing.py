@@ -185,7 +185,7 @@ def test_a_rate_limit_says_what_is_wrong_and_charges_nothing() -> None:
     assert own == [0.0]
     with pytest.raises(ValueError, match="accounts must be 1 to 4, not 0"):
         RateLimit()
-    with pytest.raises(ArgumentError, match="rate is a finite number above zero"):
+    with pytest.raises(ArgumentError, match="rate must be a finite number above zero"):
         RateLimit((0, 1))
-    with pytest.raises(ArgumentError, match="burst - 1 is a finite number from 0 on"):
+    with pytest.raises(ArgumentError, match="burst must be a finite number of at least 1"):
         RateLimit((1, 0.5))

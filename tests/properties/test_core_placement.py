@@ -37,5 +37,5 @@ def test_a_node_that_comes_takes_keys_only_for_itself(key: bytes, nodes: dict[st
 
 @pytest.mark.parametrize("weight", [-1, 2**32])
 def test_a_weight_out_of_range_is_refused(weight: int) -> None:
-    with pytest.raises(ArgumentError, match="a weight is a whole number"):
+    with pytest.raises(ArgumentError, match="a weight must be a whole number"):
         rendezvous("room", {"a": weight})

@@ -21,7 +21,7 @@ impl Gcra {
         Error::check_positive("rate", rate)?;
         Error::check_positive("burst", burst)?;
         if burst < 1.0 {
-            return Err(Error::Negative { what: "burst - 1", got: burst - 1.0 });
+            return Err(Error::TooSmall { what: "burst", min: 1.0, got: burst });
         }
         let interval = 1.0 / rate;
         Ok(Self { interval, tolerance: (burst - 1.0) * interval + ROUNDING })

@@ -41,7 +41,7 @@ pub struct NodeStopped;
 
 impl fmt::Display for NodeStopped {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.write_str("the node has stopped, as its last event says; nothing was changed")
+        f.write_str("the node has stopped: its last event has the reason; nothing was changed")
     }
 }
 
@@ -128,7 +128,7 @@ impl Driver {
         let run = move || {
             let result = std::panic::catch_unwind(AssertUnwindSafe(|| reactor.run(restored.records, seeds)));
             if result.is_err() {
-                let reason = "a bug ended the thread: see the standard error".to_owned();
+                let reason = "the node's thread panicked: see the standard error".to_owned();
                 events.push(DriverEvent::Stopped { acknowledged: 0, reason });
             }
         };

@@ -60,17 +60,17 @@ impl fmt::Display for StartError {
         match self {
             Self::Exposed(address) => write!(
                 f,
-                "{address} can be reached from other machines, and without admission anybody there could join: give \
-                 authorities (palaver cluster init) or allowed keys, or use an address of the loopback; nothing was bound"
+                "{address} can be reached from other machines, and without admission rules anybody could join: set \
+                 authorities (palaver cluster init) or allowed keys, or use a loopback address; nothing was bound"
             ),
             Self::Unspecified(address) => write!(
                 f,
-                "others cannot reach {address}: give the address to advertise, with its port; nothing was bound"
+                "other nodes cannot connect to {address}: set the address to advertise, with its port; nothing was bound"
             ),
             Self::Bind(address, error) => write!(f, "cannot listen on {address}: {error}"),
             Self::Disk(failure) => write!(f, "{failure}"),
             Self::Refused(error) => write!(f, "{error}"),
-            Self::System(error) => write!(f, "the system refuses: {error}"),
+            Self::System(error) => write!(f, "system error: {error}"),
         }
     }
 }

@@ -58,7 +58,7 @@ impl StorageError {
             Self::Refused(error) => Err(error),
             Self::Broken(path) => Ok(FileError {
                 errno: Errno::BADF.raw_os_error(),
-                reason: "it is closed, or an earlier write failed and left it in doubt: open it again".to_owned(),
+                reason: "it is closed, or unusable after a failed write: open it again".to_owned(),
                 path,
             }),
         }

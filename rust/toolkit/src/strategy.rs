@@ -81,7 +81,7 @@ fn check_weights(weights: &[f64], n: usize) -> Result<(), Error> {
         return Err(Error::Pairs { what: "weight", expected: n, got: weights.len() });
     }
     match weights.iter().find(|weight| !(weight.is_finite() && **weight >= 0.0)) {
-        Some(&got) => Err(Error::Negative { what: "a weight", got }),
+        Some(&got) => Err(Error::TooSmall { what: "a weight", min: 0.0, got }),
         None => Ok(()),
     }
 }

@@ -36,7 +36,7 @@ CAPACITY: list[Callable[[], object]] = [
 
 @pytest.mark.parametrize("call", CAPACITY)
 def test_a_capacity_out_of_range_is_refused(call: Callable[[], object]) -> None:
-    with pytest.raises(ArgumentError, match=r"the capacity of a .* is from 1 to \d+; nothing was changed"):
+    with pytest.raises(ArgumentError, match=r"the capacity of a .* must be from 1 to \d+; nothing was changed"):
         call()
 
 
@@ -60,7 +60,7 @@ def test_a_setting_no_number_can_hold_is_refused_by_name(value: int) -> None:
 
 
 def test_a_time_is_a_number() -> None:
-    with pytest.raises(ArgumentError, match="a time is a finite number of seconds from 0 on, not -inf"):
+    with pytest.raises(ArgumentError, match="a time must be a finite, non-negative number of seconds, not -inf"):
         ClusterDriver(KEYS).leave(-(10**400))
     with pytest.raises(TypeError, match="this must be a number, not str; nothing was changed"):
         MembershipTable("a").update("b", now="now")  # type: ignore[arg-type]

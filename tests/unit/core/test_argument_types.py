@@ -183,18 +183,20 @@ def test_a_value_of_another_type_breaks_a_rule_that_is_told(argument: Argument, 
 def test_a_whole_number_says_its_name_and_range(argument: Argument, tmp_path: Path) -> None:
     name = argument.call.name if argument.name == "value" else argument.name  # a setter's is the property's
     most = 2 ** BITS.get(name, 64) - 1
-    what = rf"^((an )?{name}|the number of [a-z ]+) is"
-    rule = rf"{what} a whole number from 0 (to {most}|to 2\^61 - 1|on)\b.*; nothing was changed"
+    what = rf"^((an )?{name}|the number of [a-z ]+)"
+    rule = rf"{what} must be a whole number from 0 (to {most}|to 2\^61 - 1|on)\b.*; nothing was changed"
     for beyond in (-1, most + 1, 2**100):
         with pytest.raises(ArgumentError, match=rule):
             called(argument, beyond, tmp_path)()
     for other in (1.5, "1", b"1"):
-        with pytest.raises(TypeError, match=f"{what} an int, not {type(other).__name__}; nothing was changed"):
+        with pytest.raises(
+            TypeError, match=f"{what} (is|must be) an int, not {type(other).__name__}; nothing was changed"
+        ):
             called(argument, other, tmp_path)()
     try:
         called(argument, most, tmp_path)()
     except (CoreError, StoppedError) as error:
-        assert f"is a whole number from 0 to {most}" not in str(error)  # but another rule
+        assert f"must be a whole number from 0 to {most}" not in str(error)  # but another rule
 
 
 @pytest.mark.parametrize("argument", TEXTS, ids=str)
@@ -207,13 +209,13 @@ def test_a_text_with_lone_surrogates_is_refused(argument: Argument, tmp_path: Pa
             odd = {odd: 1}
         case kind if kind.startswith("Sequence["):
             odd = [odd]
-    with pytest.raises(ArgumentError, match=r"(no lone surrogates|is one of).*nothing was changed"):
+    with pytest.raises(ArgumentError, match=r"(no lone surrogates|must be one of).*nothing was changed"):
         called(argument, odd, tmp_path)()
 
 
 @pytest.mark.parametrize("argument", FLOATS, ids=str)
 def test_a_number_is_finite_and_not_negative(argument: Argument, tmp_path: Path) -> None:
-    rule = r"(finite number of seconds from 0 on|finite number above zero|no scenario).*; nothing was changed"
+    rule = r"(finite, non-negative number of seconds|finite number above zero|no scenario).*; nothing was changed"
     for value in (math.nan, -1.0, -(10**400), math.inf, 10**400):  # no float can hold 10**400
         call = called(argument, value, tmp_path)
         if value > 0 and argument.name in {"blocked_after", "leave_after"}:

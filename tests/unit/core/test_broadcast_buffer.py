@@ -39,5 +39,5 @@ def test_a_withdrawn_change_is_not_told() -> None:
 
 
 def test_a_priority_is_one_of_those_that_there_are() -> None:
-    with pytest.raises(ArgumentError, match="a priority is one of"):
+    with pytest.raises(ArgumentError, match="a priority must be one of"):
         BroadcastBuffer().add_change("a", b"", "now")  # type: ignore[arg-type]

@@ -108,15 +108,15 @@ def test_what_a_node_keeps_brings_it_back_without_seeds(node: Make, tmp_path: Pa
 
 def test_without_admission_nothing_but_the_loopback_is_bound(node: Make) -> None:
     for bind in ("0.0.0.0:0", "[::]:0", "192.0.2.1:0"):
-        with pytest.raises(ArgumentError, match=r"anybody there could join|give the address to advertise"):
+        with pytest.raises(ArgumentError, match=r"anybody could join|set the address to advertise"):
             node().start(bind=bind)
-    with pytest.raises(ArgumentError, match="without admission anybody"):
+    with pytest.raises(ArgumentError, match="without admission rules anybody"):
         node().driver.start("0.0.0.0:0", advertise="127.0.0.1:7946")
-    with pytest.raises(ArgumentError, match="look names up before"):
+    with pytest.raises(ArgumentError, match="resolve host names first"):
         node().start(bind="localhost:7946")
     admitted = node(allowed_keys=[KeyManager().public_key])
     admitted.driver.start("0.0.0.0:0", advertise="127.0.0.1:7946")
-    with pytest.raises(ArgumentError, match="without admission anybody"):
+    with pytest.raises(ArgumentError, match="without admission rules anybody"):
         admitted.driver.set_admission()
     with pytest.raises(ArgumentError, match="authorities cannot be combined"):
         node(authorities=[KeyManager().public_key], allowed_keys=[])

@@ -57,7 +57,7 @@ def test_two_records_for_one_moment_are_proof_of_a_lie() -> None:
 
 
 def test_bucket_sums_of_another_size_are_refused() -> None:
-    with pytest.raises(ArgumentError, match="has 4096 bytes, not 5"):
+    with pytest.raises(ArgumentError, match="must have 4096 bytes, not 5"):
         MembershipTable("a").difference(b"short")
 
 

@@ -89,7 +89,7 @@ def test_as_many_weights_as_nodes_are_asked_for() -> None:
             return 2
 
     for weights in (range(10**14), Liar([1.0]), Liar([1.0, 1.0, 1.0])):
-        with pytest.raises(ArgumentError, match="there is one weight for each node: 2, not"):
+        with pytest.raises(ArgumentError, match="there must be one weight for each node: 2, not"):
             FanoutStrategy().select_targets([1, 2], 1, weights=weights)
 
 
@@ -116,7 +116,7 @@ def test_a_cache_for_which_there_is_no_memory_is_refused() -> None:
 @pytest.mark.parametrize("name", ["probe_interval", "gossip_interval", "sync_interval", "heal_interval"])
 @pytest.mark.parametrize("value", [1e-300, 0.0, -1.0, float("nan"), 1e300])
 def test_a_setting_that_would_keep_a_node_from_all_else_is_refused(name: str, value: float) -> None:
-    with pytest.raises(ArgumentError, match=f"{name} is from 0.001 to 315532800, not"):
+    with pytest.raises(ArgumentError, match=f"{name} must be from 0.001 to 315532800, not"):
         ProductionNode("a", settings={name: value})
 
 

@@ -22,7 +22,7 @@ def test_the_key_is_not_in_the_repr() -> None:
 
 @pytest.mark.parametrize("size", [0, 31, 33])
 def test_a_seed_of_another_size_is_refused(size: int) -> None:
-    with pytest.raises(ArgumentError, match=f"a key seed has 32 bytes, not {size}"):
+    with pytest.raises(ArgumentError, match=f"a key seed must have 32 bytes, not {size}"):
         KeyManager(bytes(size))
 
 

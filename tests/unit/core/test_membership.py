@@ -34,14 +34,14 @@ def test_tombstones_are_kept_for_their_age_and_then_forgotten(table: MembershipT
         ({"": (0, "alive", 0.0)}, "a node id must be a text of 1 to 128 characters"),
         ({"a\n": (0, "alive", 0.0)}, "without control characters"),
         ({b"short": (0, "alive", 0.0)}, "must have 16 bytes, not 5"),
-        ({"a": (-1, "alive", 0.0)}, "an incarnation is a whole number from 0"),
-        ({"a": (2**61 - 1, "dead", 0.0)}, "at the last one a node can only be alive or banned"),
-        ({"a": (2**61, "alive", 0.0)}, "an incarnation is a whole number from 0"),
-        ({"a": (0, "\ud800", 0.0)}, "a status is one of alive, suspect"),
-        ({"a": (0, "alive", 10**400)}, "a time is a finite number"),
-        ({"a": (0, "zombie", 0.0)}, "a status is one of alive, suspect"),
-        ({"a": (0, "alive", float("nan"))}, "a time is a finite number"),
-        ({"a": (0, "alive", -1.0)}, "a time is a finite number"),
+        ({"a": (-1, "alive", 0.0)}, "an incarnation must be a whole number from 0"),
+        ({"a": (2**61 - 1, "dead", 0.0)}, "the last one allows only the status alive or banned"),
+        ({"a": (2**61, "alive", 0.0)}, "an incarnation must be a whole number from 0"),
+        ({"a": (0, "\ud800", 0.0)}, "a status must be one of alive, suspect"),
+        ({"a": (0, "alive", 10**400)}, "a time must be a finite"),
+        ({"a": (0, "zombie", 0.0)}, "a status must be one of alive, suspect"),
+        ({"a": (0, "alive", float("nan"))}, "a time must be a finite"),
+        ({"a": (0, "alive", -1.0)}, "a time must be a finite"),
     ],
 )
 def test_a_bad_row_is_refused_and_nothing_is_joined(table: MembershipTable, incoming: dict, rule: str) -> None:
@@ -60,7 +60,7 @@ def test_a_row_of_another_type_is_a_type_error(table: MembershipTable, row: obje
 def test_a_full_table_refuses_strangers_and_still_hears_of_members() -> None:
     table = MembershipTable("self", max_members=2)
     table.update("a")
-    with pytest.raises(CapacityError, match="membership table is full: it may hold 2"):
+    with pytest.raises(CapacityError, match="membership table is full: its limit is 2"):
         table.merge({"a": (1, "alive", 0.0), "b": (0, "alive", 0.0)})
     assert table.get("a") is not None
     assert table.members["a"][0] == 0

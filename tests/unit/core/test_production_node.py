@@ -175,7 +175,7 @@ def test_noise_changes_nothing() -> None:
     for payload in (b"", b"x" * 1200, bytes(4000)):
         assert not node.receive_gossip(payload, "127.0.0.1:9", now=START)
     assert (node.root, len(node.membership), node.metrics["refused"]) == (before, 1, 3)
-    with pytest.raises(ArgumentError, match="an address is"):
+    with pytest.raises(ArgumentError, match="an address must be"):
         node.receive_gossip(b"", "somewhere", now=START)
 
 

@@ -84,9 +84,9 @@ def test_an_incarnation_is_reserved_on_disk_before_it_is_used(tmp_path: Path) ->
 def test_incarnations_that_are_none_are_not_reserved(tmp_path: Path) -> None:
     store = StateStore(tmp_path)
     for beyond in (2**61, 2**64 - 1, 2**70, -1):
-        with pytest.raises(ArgumentError, match=r"an incarnation is a whole number from 0 to 2\^61 - 1"):
+        with pytest.raises(ArgumentError, match=r"an incarnation must be a whole number from 0 to 2\^61 - 1"):
             store.cover_incarnation(beyond)
-    with pytest.raises(ArgumentError, match=r"a Unix time is at most 2\^45 - 1 seconds"):
+    with pytest.raises(ArgumentError, match=r"a Unix time must be at most 2\^45 - 1 seconds"):
         store.first_incarnation(unix_time=1e300)
     assert not (tmp_path / "incarnation").exists()
 

@@ -111,15 +111,15 @@ def test_a_closed_log_acknowledges_nothing(tmp_path: Path) -> None:
 
 
 def test_bad_arguments_are_refused(tmp_path: Path) -> None:
-    with pytest.raises(ArgumentError, match="a policy is one of always, interval, never"):
+    with pytest.raises(ArgumentError, match="a policy must be one of always, interval, never"):
         WriteAheadLog(tmp_path / "log", policy="often")  # type: ignore[arg-type]
-    with pytest.raises(ArgumentError, match="first_seq is a whole number"):
+    with pytest.raises(ArgumentError, match="first_seq must be a whole number"):
         WriteAheadLog(tmp_path / "log", first_seq=-1)
     assert not (tmp_path / "log").exists()
     with WriteAheadLog(tmp_path / "log") as log:
-        with pytest.raises(ArgumentError, match="a change has at most 1048576 bytes"):
+        with pytest.raises(ArgumentError, match="a change must have at most 1048576 bytes"):
             log.append_many([b"small", bytes(2**20 + 1)])
-        with pytest.raises(ArgumentError, match="the changes of one append have at most 67108864 bytes together"):
+        with pytest.raises(ArgumentError, match="the changes of one append must have at most 67108864 bytes together"):
             log.append_many([bytes(2**20)] * 64)
         assert log.replay() == []
     with pytest.raises(FileNotFoundError):

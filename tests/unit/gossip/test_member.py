@@ -169,7 +169,7 @@ async def test_a_start_that_fails_names_what_is_in_the_way(tmp_path: Path) -> No
                 ClusterMember(ClusterSettings(enabled=True, port=taken), name="b"),
                 rf"cannot listen on 127.0.0.1:{taken}: the port is taken; .* another cluster.port",
             ),
-            (ClusterMember(settings, name="b" * 256), r"in its cluster: a name is at most 255 bytes"),
+            (ClusterMember(settings, name="b" * 256), r"in its cluster: a name must be at most 255 bytes"),
         ):
             with pytest.raises(StartError, match=reason):
                 await member.start()

@@ -19,7 +19,7 @@ impl<'py> FromPyObject<'_, 'py> for PriorityArgument {
     type Error = CoreException;
 
     fn extract(object: Borrowed<'_, 'py, PyAny>) -> CoreResult<Self> {
-        let word = object.cast::<PyString>().map_err(|_| wrong_type("a priority is a str", &object))?;
+        let word = object.cast::<PyString>().map_err(|_| wrong_type("a priority must be a str", &object))?;
         Ok(Self(word.to_str().unwrap_or_default().parse()?)) // a str that is not valid Unicode is no priority
     }
 }

@@ -48,7 +48,7 @@ impl<'py> FromPyObject<'_, 'py> for Address {
         let text = text(object)?;
         let address = text.parse().map_err(|_| {
             ArgumentError::new_err(format!(
-                "an address is IP:PORT or [IPv6]:PORT, not {text:?}: look names up before; nothing was changed"
+                "an address must be IP:PORT or [IPv6]:PORT, not {text:?}: resolve host names first; nothing was changed"
             ))
         })?;
         Ok(Self(address))
@@ -85,9 +85,9 @@ where
 {
     value.extract().map_err(|error: PyErr| {
         if error.is_instance_of::<PyOverflowError>(value.py()) {
-            ArgumentError::new_err(format!("no {name} is as large, or below zero; nothing was changed"))
+            ArgumentError::new_err(format!("{name} is too large or negative; nothing was changed"))
         } else {
-            with_rule(error, &format!("{name} is {kind}"), value)
+            with_rule(error, &format!("{name} must be {kind}"), value)
         }
     })
 }

@@ -21,7 +21,7 @@ impl<'py> FromPyObject<'_, 'py> for SignatureArgument {
     type Error = PyErr;
 
     fn extract(object: Borrowed<'_, 'py, PyAny>) -> PyResult<Self> {
-        const FORM: &str = "what is verified is a tuple (data, signature, public_key) of bytes";
+        const FORM: &str = "each item must be a tuple (data, signature, public_key) of bytes";
         object.extract().map(Self).map_err(|_| wrong_type(FORM, &object))
     }
 }

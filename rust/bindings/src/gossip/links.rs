@@ -30,7 +30,7 @@ impl PairwiseLinks {
         }
         // The parent continues with the same key and sequence numbers, so a nonce would be used twice.
         Err(ArgumentError::new_err(
-            "links made before a fork are the parent's: make new ones in the child; nothing was sealed",
+            "links created before a fork belong to the parent process: create new ones in the child; nothing was sealed",
         ))
     }
 }

@@ -29,9 +29,9 @@ pub(crate) fn rendezvous<'py>(
         }
         let weight = weight
             .cast::<PyInt>()
-            .map_err(|_| wrong_type("a weight is an int", &weight))?
+            .map_err(|_| wrong_type("a weight must be an int", &weight))?
             .extract()
-            .map_err(|_| gossip::Error::WholeWeight)?;
+            .map_err(|_| gossip::Error::Whole { what: "a weight", max: u32::MAX.into() })?;
         nodes.push((id, weight));
     }
     let owners = gossip::rendezvous(&key.0, &nodes, wanted);

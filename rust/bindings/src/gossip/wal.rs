@@ -42,7 +42,7 @@ impl WriteAheadLog {
             "interval" => SyncPolicy::Interval,
             "never" => SyncPolicy::Never,
             _ => {
-                let message = "a policy is one of always, interval, never; nothing was changed";
+                let message = "a policy must be one of always, interval, never; nothing was changed";
                 return Err(ArgumentError::new_err(message).into());
             }
         };

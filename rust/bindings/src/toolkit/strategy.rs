@@ -120,6 +120,6 @@ fn to_list<'py>(nodes: &Bound<'py, PyAny>) -> PyResult<Bound<'py, PyList>> {
     if let Ok(list) = nodes.cast_exact::<PyList>() {
         return Ok(list.clone());
     }
-    let items = nodes.try_iter().map_err(|error| with_rule(error, "nodes are an iterable", nodes))?;
+    let items = nodes.try_iter().map_err(|error| with_rule(error, "nodes must be an iterable", nodes))?;
     PyList::new(nodes.py(), items.collect::<PyResult<Vec<_>>>()?)
 }

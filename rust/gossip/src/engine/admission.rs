@@ -67,12 +67,12 @@ impl AdmissionPolicy {
             Self::Authorities(authorities) => {
                 let Some(ticket) = &contact.ticket else { return Some("it has no ticket") };
                 if ticket.not_after < unix_seconds {
-                    return Some("its ticket has run out");
+                    return Some("its ticket has expired");
                 }
                 let data = ticket_data(cluster, &contact.public_key, ticket.not_after);
                 let is_signed =
                     authorities.iter().any(|authority| verify_with_key(authority, &data, &ticket.signature));
-                (!is_signed).then_some("its ticket is signed by no authority known here")
+                (!is_signed).then_some("its ticket is not signed by a known authority")
             }
         }
     }

@@ -173,22 +173,22 @@ impl EngineConfig {
     /// Check that all settings are valid. The error names the first invalid one.
     pub fn check(&self) -> Result<(), Error> {
         // On a copy, because `numbers` returns mutable references.
-        for (what, &mut got, least, most) in self.clone().numbers() {
-            if !(least..=most).contains(&got) {
-                return Err(Error::OutOfRange { what, least, most, got });
+        for (what, &mut got, min, max) in self.clone().numbers() {
+            if !(min..=max).contains(&got) {
+                return Err(Error::OutOfRange { what, min, max, got });
             }
         }
-        let (most, got) = (self.probe_timeout_max, self.probe_timeout_min);
-        if got > most {
-            return Err(Error::OutOfRange { what: "probe_timeout_min", least: MIN_SECONDS, most, got });
+        let (max, got) = (self.probe_timeout_max, self.probe_timeout_min);
+        if got > max {
+            return Err(Error::OutOfRange { what: "probe_timeout_min", min: MIN_SECONDS, max, got });
         }
         let positive = [
-            ("tombstone_age beyond twice record_age", self.tombstone_age - 2.0 * self.record_age),
-            ("record_age beyond twice resign_interval", self.record_age - 2.0 * self.resign_interval),
+            ("tombstone_age - 2 * record_age", self.tombstone_age - 2.0 * self.record_age),
+            ("record_age - 2 * resign_interval", self.record_age - 2.0 * self.resign_interval),
             ("quorum", self.quorum as f64),
-            ("observers beyond quorum", self.observers as f64 - self.quorum as f64 + 1.0),
+            ("observers - quorum + 1", self.observers as f64 - self.quorum as f64 + 1.0),
             ("gossip_fanout", self.gossip_fanout as f64),
-            ("packet_bytes beyond 600", self.packet_bytes as f64 - 600.0),
+            ("packet_bytes - 600", self.packet_bytes as f64 - 600.0),
         ];
         positive.into_iter().try_for_each(|(what, got)| Error::check_positive(what, got))
     }

@@ -135,6 +135,6 @@ fn a_hold_is_from_nothing_to_ten_years() {
         config.return_hold = hold;
         let node_event = config.check().map_err(|error| error.to_string());
         assert_eq!(node_event.is_ok(), allowed, "{hold}: {node_event:?}");
-        assert!(allowed || node_event.unwrap_err().contains("return_hold is from 0 to 315532800"));
+        assert!(allowed || node_event.unwrap_err().contains("return_hold must be from 0 to 315532800"));
     }
 }
