@@ -38,29 +38,29 @@ const BASE_DELAY_WINDOW: i64 = 10 * SECOND;
 const RATE_WINDOW: i64 = SECOND / 10;
 const CALM_RATE_WINDOW: i64 = SECOND * 4 / 10;
 /// Queueing delay that means congestion at once, in microseconds.
-const QUEUE: f64 = 60e3;
+const SEVERE_DELAY: f64 = 60e3;
 /// Queueing delay that means congestion if two reports in a row show it, in microseconds.
-const QUEUE_LASTING: f64 = 25e3;
+const LASTING_DELAY: f64 = 25e3;
 /// Queueing delay below which the path counts as having no queue, in microseconds.
-const EMPTY: f64 = 10e3;
-/// Share of packets lost within a second above which the path is congested, provided that more than `ENOUGH_SENT` packets were reported.
+const NEGLIGIBLE_DELAY: f64 = 10e3;
+/// Share of packets lost within a second above which the path is congested, if more than `MIN_LOSS_SAMPLE` packets were reported.
 const CONGESTED_LOSS: f64 = 0.1;
-const ENOUGH_SENT: u32 = 20;
+const MIN_LOSS_SAMPLE: u32 = 20;
 /// Time that a reduced rate needs to take effect, in microseconds. Feedback about packets sent within this time causes no reaction.
-const SETTLING: i64 = SECOND * 2 / 10;
+const SETTLING_TIME: i64 = SECOND * 2 / 10;
 /// Share of the measured capacity that is used while a queue drains.
-const DRAINING: f64 = 0.7;
+const DRAIN_FACTOR: f64 = 0.7;
 const PROBE_DURATION: i64 = SECOND * 4 / 10;
 const FIRST_PROBE: i64 = SECOND / 5;
-/// Initial backoff after a failed bandwidth probe, in microseconds. The backoff doubles with each failure, up to `LONGEST_PAUSE`.
-const PAUSE: i64 = 2 * SECOND;
-const LONGEST_PAUSE: i64 = 4 * SECOND;
+/// Initial backoff after a failed bandwidth probe, in microseconds. The backoff doubles with each failure, up to `MAX_BACKOFF`.
+const INITIAL_BACKOFF: i64 = 2 * SECOND;
+const MAX_BACKOFF: i64 = 4 * SECOND;
 /// Time without congestion after a successful probe that resets the probe backoff, in microseconds.
-const PROVEN: i64 = 20 * SECOND;
+const STABLE_PERIOD: i64 = 20 * SECOND;
 /// Time after a successful probe within which congestion counts as a failure of that probe, in microseconds.
-const SOON: i64 = 5 * SECOND;
+const TRIAL_PERIOD: i64 = 5 * SECOND;
 /// Rate of a probe, relative to the bitrate of the next layer.
-const MARGIN: f64 = 1.2;
+const PROBE_MARGIN: f64 = 1.2;
 /// Burst allowance of the pacer without congestion. Long enough to send a typical frame of a 30 fps video at once.
 const FRAME_BURST: Duration = Duration::from_millis(25);
 /// Burst allowance of the pacer during a probe, while a queue drains, and for receivers without transport-wide feedback.
@@ -72,7 +72,7 @@ pub(crate) struct BandwidthEstimator {
     sent: VecDeque<SentPacketInfo>,
     first: u64,
     /// Start and minimum transit time of each recent second, in microseconds. Transit times include the offset of the receiver's clock.
-    shortest: VecDeque<(i64, i64)>,
+    base_delays: VecDeque<(i64, i64)>,
     /// (Arrival time, one-way transit time) of the latest packets, in microseconds, for measuring the queueing delay.
     transits: VecDeque<(i64, i64)>,
     /// (Arrival time in microseconds by the receiver's clock, size in bytes) of recent packets, for measuring the arrival rate.
@@ -90,7 +90,7 @@ pub(crate) struct BandwidthEstimator {
     delay: f64,
     bad_reports: u32,
     /// Time at which the bandwidth estimate was last reduced, in microseconds since `start`.
-    lowered: i64,
+    lowered_at: i64,
     suspicion: Option<SuspectedCongestion>,
     probe: Option<Probe>,
     /// Burst allowance of the pacer while there is neither a probe nor congestion.
@@ -109,12 +109,12 @@ struct Estimate {
     /// Estimate in bits per second.
     rate: f64,
     /// Minimum pacing rate in bits per second. High until the first congestion, so that the first key frames leave quickly.
-    floor: f64,
-    /// Time of the latest successful probe. None once the higher rate has caused congestion or has lasted for `PROVEN`.
-    raised: Option<i64>,
+    min_pace: f64,
+    /// Time of the latest successful probe. None once the higher rate has caused congestion or has lasted for `STABLE_PERIOD`.
+    raised_at: Option<i64>,
     next_probe: i64,
     /// Backoff after the next failed probe, in microseconds.
-    pause: i64,
+    backoff: i64,
 }
 
 /// State of a suspected congestion: the delay has risen, so the sender stays below the estimated capacity to drain the queue on the path.
@@ -142,11 +142,10 @@ struct Probe {
     until: i64,
 }
 
-/// Sequence number and departure time that a packet carries to its receiver.
+/// Transport-wide sequence number and departure time that a packet carries to its receiver.
 #[derive(Clone, Copy)]
 pub(crate) struct TransportSequenceStamp {
-    /// Transport-wide sequence number.
-    pub(crate) count: u16,
+    pub(crate) seq: u16,
     /// Time in seconds as a fixed-point number with 18 fractional bits, of which the lower 24 bits are sent (abs-send-time).
     pub(crate) time: u32,
 }
@@ -165,23 +164,23 @@ impl BandwidthEstimator {
             start: now,
             sent: VecDeque::new(),
             first: 1,
-            shortest: VecDeque::new(),
+            base_delays: VecDeque::new(),
             transits: VecDeque::new(),
             arrived: VecDeque::new(),
             reports: VecDeque::new(),
             estimate: Estimate {
                 rate: INITIAL_ESTIMATE,
-                floor: INITIAL_PACE,
-                raised: None,
+                min_pace: INITIAL_PACE,
+                raised_at: None,
                 next_probe: FIRST_PROBE,
-                pause: PAUSE,
+                backoff: INITIAL_BACKOFF,
             },
             last_feedback: -2 * SECOND,
             needed: 0.0,
             allocated: None,
             delay: 0.0,
             bad_reports: 0,
-            lowered: -SECOND,
+            lowered_at: -SECOND,
             suspicion: None,
             probe: None,
             burst: FRAME_BURST,
@@ -197,11 +196,10 @@ impl BandwidthEstimator {
     /// Return the transport-wide sequence number and abs-send-time for a packet that is sent now.
     pub(crate) fn stamp(&self, now: Instant) -> TransportSequenceStamp {
         let time = (self.micros(now) << 18) / SECOND;
-        TransportSequenceStamp { count: self.next() as u16, time: time as u32 & 0xff_ffff }
+        TransportSequenceStamp { seq: self.next_seq() as u16, time: time as u32 & 0xff_ffff }
     }
 
-    /// Return the transport-wide sequence number of the next packet.
-    fn next(&self) -> u64 {
+    fn next_seq(&self) -> u64 {
         self.first + self.sent.len() as u64
     }
 
@@ -226,11 +224,11 @@ impl BandwidthEstimator {
 
     /// Return the pacer's limits: above the bitrate of the streams, so that key frames pass quickly, but lower while a queue drains.
     pub(crate) fn pace(&self) -> PacingLimits {
-        let Estimate { rate, floor, .. } = self.estimate;
+        let Estimate { rate, min_pace, .. } = self.estimate;
         match self.probe {
             Some(probe) => PacingLimits { rate: probe.rate, burst: SHORT_BURST },
-            None if self.suspicion.is_some() => PacingLimits { rate: DRAINING * rate, burst: SHORT_BURST },
-            None => PacingLimits { rate: (1.5 * rate.max(self.needed)).max(floor), burst: self.burst },
+            None if self.suspicion.is_some() => PacingLimits { rate: DRAIN_FACTOR * rate, burst: SHORT_BURST },
+            None => PacingLimits { rate: (1.5 * rate.max(self.needed)).max(min_pace), burst: self.burst },
         }
     }
 
@@ -241,7 +239,7 @@ impl BandwidthEstimator {
     pub(crate) fn record_feedback(&mut self, first: u16, arrivals: &[Option<i64>], now: Instant) {
         let now = self.micros(now);
         self.last_feedback = now;
-        let next = self.next();
+        let next = self.next_seq();
         let Some(first) = next.checked_sub(u64::from((next as u16).wrapping_sub(first))) else { return };
         let wraps = self.wraps_before(arrivals);
         let (mut lost, mut newest) = (0, 0);
@@ -267,16 +265,16 @@ impl BandwidthEstimator {
             self.transits.pop_front();
         }
         let Some(transit) = self.transits.iter().map(|&(_, transit)| transit).min() else { return };
-        match self.shortest.back_mut() {
+        match self.base_delays.back_mut() {
             Some((since, shortest)) if now < *since + SECOND => *shortest = (*shortest).min(transit),
-            _ => self.shortest.push_back((now, transit)),
+            _ => self.base_delays.push_back((now, transit)),
         }
-        keep(&mut self.shortest, |&(since, _)| since + BASE_DELAY_WINDOW >= now);
-        let shortest = self.shortest.iter().map(|&(_, transit)| transit).min().unwrap_or(transit);
+        pop_while(&mut self.base_delays, |&(since, _)| since + BASE_DELAY_WINDOW < now);
+        let shortest = self.base_delays.iter().map(|&(_, transit)| transit).min().unwrap_or(transit);
         self.delay = (transit - shortest) as f64;
         self.reports.push_back((now, arrivals.len() as u32, lost));
-        keep(&mut self.reports, |&(at, ..)| at + SECOND >= now);
-        keep(&mut self.arrived, |&(at, _)| at + CALM_RATE_WINDOW >= last);
+        pop_while(&mut self.reports, |&(at, ..)| at + SECOND < now);
+        pop_while(&mut self.arrived, |&(at, _)| at + CALM_RATE_WINDOW < last);
         self.arrived.drain(..self.arrived.len().saturating_sub(MAX_IN_FLIGHT)); // a malicious receiver can make up any arrival times
         self.update_estimate(newest, now);
     }
@@ -292,23 +290,26 @@ impl BandwidthEstimator {
     /// Update the estimate after a report. `newest` is the sending time of the latest packet that has arrived.
     fn update_estimate(&mut self, newest: i64, now: i64) {
         let (count, loss) = self.loss();
-        let loss = if count > ENOUGH_SENT && loss > CONGESTED_LOSS { loss } else { 0.0 };
+        let loss = if count > MIN_LOSS_SAMPLE && loss > CONGESTED_LOSS { loss } else { 0.0 };
         let packet_time = PACKET_BITS / self.estimate.rate * SECOND as f64;
-        let is_slow = self.delay > packet_time + QUEUE_LASTING;
-        let is_full = self.delay > packet_time + QUEUE || loss > 0.0;
+        let is_slow = self.delay > packet_time + LASTING_DELAY;
+        let is_full = self.delay > packet_time + SEVERE_DELAY || loss > 0.0;
         self.bad_reports = if is_full || is_slow { self.bad_reports + 1 } else { 0 };
         if let Some(mut suspicion) = self.suspicion {
-            let has_grown = suspicion.note(self.delay, newest, self.lowered);
+            let has_grown = suspicion.record_delay(self.delay, newest, self.lowered_at);
             self.suspicion = Some(suspicion);
             if loss == 0.0 && suspicion.has_drained(self.delay, packet_time) {
                 self.end_suspicion(suspicion);
-            } else if loss == 0.0 && newest > suspicion.level_at + SETTLING {
+            } else if loss == 0.0 && newest > suspicion.level_at + SETTLING_TIME {
                 self.accept_route(suspicion, now);
-            } else if newest > self.lowered + SETTLING && (has_grown || loss > 0.0) || is_full && self.has_collapsed() {
+            } else if newest > self.lowered_at + SETTLING_TIME && (has_grown || loss > 0.0)
+                || is_full && self.has_collapsed()
+            {
                 self.lower(loss, true, now);
             }
         } else if self.probe.is_some() && is_slow || is_full || self.bad_reports >= 2 {
-            let is_urgent = is_full && self.probe.is_none() && (loss > 0.0 || self.bad_reports >= 2 || self.grows());
+            let is_urgent =
+                is_full && self.probe.is_none() && (loss > 0.0 || self.bad_reports >= 2 || self.is_delay_growing());
             self.lower(loss, is_urgent, now);
         }
         if let Some(probe) = self.probe
@@ -318,7 +319,7 @@ impl BandwidthEstimator {
             self.probe = None;
             if self.arrival_rate(PROBE_DURATION - SECOND / 20) > 0.9 * probe.rate {
                 self.estimate.rate = self.estimate.rate.max(probe.rate);
-                self.estimate.raised = Some(now);
+                self.estimate.raised_at = Some(now);
             } else {
                 self.back_off(now);
             }
@@ -326,22 +327,23 @@ impl BandwidthEstimator {
         if self.suspicion.is_none() && self.bad_reports == 0 {
             self.estimate.rate = self.estimate.rate.max(self.arrival_rate(CALM_RATE_WINDOW));
         }
-        if self.estimate.raised.is_some_and(|at| now > at + PROVEN) {
-            (self.estimate.pause, self.estimate.raised) = (PAUSE, None);
+        if self.estimate.raised_at.is_some_and(|at| now > at + STABLE_PERIOD) {
+            (self.estimate.backoff, self.estimate.raised_at) = (INITIAL_BACKOFF, None);
         }
     }
 
     /// Return whether the path's capacity has fallen far below an estimate that still admits all streams. This can happen right after a
     /// slight reduction, such as one for a key frame. Waiting for that reduction to take effect would let the queue overflow.
     fn has_collapsed(&self) -> bool {
-        self.estimate.rate > self.needed && self.grows() && self.capacity() < self.needed / 2.0
+        self.estimate.rate > self.needed && self.is_delay_growing() && self.capacity() < self.needed / 2.0
     }
 
     /// Return whether the transit time grows within the latest packets.
-    fn grows(&self) -> bool {
+    fn is_delay_growing(&self) -> bool {
         let shortest = |from, to| self.transits.range(from..to).map(|&(_, transit)| transit).min();
         let (half, all) = (self.transits.len() / 2, self.transits.len());
-        shortest(0, half).zip(shortest(half, all)).is_some_and(|(before, after)| after as f64 > before as f64 + EMPTY)
+        let (Some(before), Some(after)) = (shortest(0, half), shortest(half, all)) else { return false };
+        after as f64 > before as f64 + NEGLIGIBLE_DELAY
     }
 
     /// Handle a drained queue: restore the previous estimate if only a probe had caused the queue, and otherwise keep the lower rate.
@@ -358,11 +360,11 @@ impl BandwidthEstimator {
 
     /// Adopt the present delay as the base delay, because it does not shrink while less is sent.
     fn accept_route(&mut self, suspicion: SuspectedCongestion, now: i64) {
-        if self.delay > DRAINING * suspicion.peak {
+        if self.delay > DRAIN_FACTOR * suspicion.peak {
             self.estimate = suspicion.before; // there was no queue at all
         }
         let transit = self.transits.iter().map(|&(_, transit)| transit).min();
-        self.shortest = transit.map(|transit| (now, transit)).into_iter().collect();
+        self.base_delays = transit.map(|transit| (now, transit)).into_iter().collect();
         (self.suspicion, self.delay, self.bad_reports) = (None, 0.0, 0);
     }
 
@@ -375,12 +377,12 @@ impl BandwidthEstimator {
 
     /// Return the arrival rate during the last `within` microseconds of the receiver's clock, in bits per second.
     fn arrival_rate(&self, within: i64) -> f64 {
-        self.arrivals(within).map_or(0.0, |(bytes, took, _)| to_rate(bytes, took))
+        self.arrivals(within).map_or(0.0, |(bytes, duration, _)| to_rate(bytes, duration))
     }
 
     /// Return the recent arrival rate in bits per second without the longest gap, which a change to a longer route can cause.
     fn capacity(&self) -> f64 {
-        self.arrivals(RATE_WINDOW).map_or(0.0, |(bytes, took, (size, gap))| to_rate(bytes - size, took - gap))
+        self.arrivals(RATE_WINDOW).map_or(0.0, |(bytes, duration, (size, gap))| to_rate(bytes - size, duration - gap))
     }
 
     /// Measure the packets that arrived in the last `within` microseconds. Return their total bytes, the time that they span, and the
@@ -399,18 +401,18 @@ impl BandwidthEstimator {
     fn lower(&mut self, loss: f64, is_urgent: bool, now: i64) {
         let before = self.suspicion.map_or(self.estimate, |suspicion| suspicion.before);
         let is_from_probe = self.probe.take().is_some();
-        let was_raised = self.estimate.raised.take_if(|at| now < *at + SOON).is_some();
+        let was_raised = self.estimate.raised_at.take_if(|at| now < *at + TRIAL_PERIOD).is_some();
         if is_from_probe || was_raised {
             self.back_off(now);
         }
-        let rate = if self.delay > QUEUE_LASTING {
+        let rate = if self.delay > LASTING_DELAY {
             0.9 * self.estimate.rate.min(self.capacity())
         } else {
             self.estimate.rate * (1.0 - loss / 2.0)
         };
-        (self.estimate.rate, self.estimate.floor) = (rate.max(MIN_ESTIMATE), MIN_ESTIMATE);
-        self.estimate.next_probe = self.estimate.next_probe.max(now + PAUSE);
-        self.lowered = now;
+        (self.estimate.rate, self.estimate.min_pace) = (rate.max(MIN_ESTIMATE), MIN_ESTIMATE);
+        self.estimate.next_probe = self.estimate.next_probe.max(now + INITIAL_BACKOFF);
+        self.lowered_at = now;
         self.suspicion = Some(SuspectedCongestion {
             peak: self.delay,
             level: self.delay,
@@ -423,8 +425,8 @@ impl BandwidthEstimator {
     }
 
     fn back_off(&mut self, now: i64) {
-        self.estimate.next_probe = now + self.estimate.pause;
-        self.estimate.pause = (2 * self.estimate.pause).min(LONGEST_PAUSE);
+        self.estimate.next_probe = now + self.estimate.backoff;
+        self.estimate.backoff = (2 * self.estimate.backoff).min(MAX_BACKOFF);
     }
 
     // --- allocation ---
@@ -457,7 +459,7 @@ impl BandwidthEstimator {
 
     /// Set the minimum pacing rate to `pace`, in bits per second, for a receiver that sends no transport-wide feedback.
     pub(crate) fn set_fixed_pace(&mut self, needed: f64, pace: f64) {
-        (self.needed, self.estimate.floor, self.burst) = (needed, pace, SHORT_BURST);
+        (self.needed, self.estimate.min_pace, self.burst) = (needed, pace, SHORT_BURST);
     }
 
     /// Start a probe for a total bitrate of `wanted`, if one is due. Without packets for padding, the estimate is raised at once.
@@ -467,11 +469,11 @@ impl BandwidthEstimator {
         if is_silent || self.suspicion.is_some() || self.probe.is_some() || now < self.estimate.next_probe {
             return false;
         }
-        let rate = (MARGIN * wanted).max(MIN_ESTIMATE);
+        let rate = (PROBE_MARGIN * wanted).max(MIN_ESTIMATE);
         if can_pad {
             self.probe = Some(Probe { rate, until: now + PROBE_DURATION });
         } else {
-            (self.estimate.rate, self.estimate.raised) = (self.estimate.rate.max(rate), Some(now));
+            (self.estimate.rate, self.estimate.raised_at) = (self.estimate.rate.max(rate), Some(now));
         }
         can_pad
     }
@@ -479,10 +481,10 @@ impl BandwidthEstimator {
 
 impl SuspectedCongestion {
     /// Record the queueing delay of a report, and return whether the delay exceeds its previous peak. `newest` is the send time of the
-    /// latest packet that has arrived. Packets sent before `lowered`, the time of the rate reduction, cannot show a stable delay.
-    fn note(&mut self, delay: f64, newest: i64, lowered: i64) -> bool {
-        let has_grown = delay > self.peak + EMPTY;
-        if newest <= lowered || (delay - self.level).abs() > EMPTY {
+    /// latest packet that has arrived. Packets sent before `lowered_at`, the time of the rate reduction, cannot show a stable delay.
+    fn record_delay(&mut self, delay: f64, newest: i64, lowered_at: i64) -> bool {
+        let has_grown = delay > self.peak + NEGLIGIBLE_DELAY;
+        if newest <= lowered_at || (delay - self.level).abs() > NEGLIGIBLE_DELAY {
             (self.level, self.level_at) = (delay, newest);
         }
         self.peak = self.peak.max(delay);
@@ -492,7 +494,7 @@ impl SuspectedCongestion {
 
     /// Return whether the queue has drained. `packet_time` is the transmission time of a large packet.
     fn has_drained(&self, delay: f64, packet_time: f64) -> bool {
-        delay < EMPTY || (delay < packet_time + EMPTY && delay < DRAINING * self.peak)
+        delay < NEGLIGIBLE_DELAY || (delay < packet_time + NEGLIGIBLE_DELAY && delay < DRAIN_FACTOR * self.peak)
     }
 }
 
@@ -500,8 +502,8 @@ fn to_rate(bytes: u32, micros: i64) -> f64 {
     f64::from(bytes) * 8.0 * SECOND as f64 / micros.max(SECOND / 50) as f64
 }
 
-fn keep<T>(queue: &mut VecDeque<T>, is_new: impl Fn(&T) -> bool) {
-    while queue.front().is_some_and(|oldest| !is_new(oldest)) {
+fn pop_while<T>(queue: &mut VecDeque<T>, is_expired: impl Fn(&T) -> bool) {
+    while queue.front().is_some_and(&is_expired) {
         queue.pop_front();
     }
 }
@@ -515,7 +517,7 @@ mod tests {
         let start = Instant::now();
         let mut estimator = BandwidthEstimator::new(start);
         for report in 0..40 {
-            let first = estimator.next() as u16;
+            let first = estimator.next_seq() as u16;
             let mut arrivals = Vec::new();
             for packet in 0..10 {
                 let at = (report * 10 + packet) * SECOND / 100;

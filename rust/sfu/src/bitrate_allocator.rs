@@ -35,36 +35,35 @@ pub(crate) struct Allocation {
 pub(crate) fn allocate(budget: BitrateBudget, demands: &[VideoDemand]) -> Allocation {
     let mut order: Vec<usize> = (0..demands.len()).collect();
     order.sort_by_key(|&index| std::cmp::Reverse(demands[index].rank)); // stable sort: videos of the same rank keep their order
-    let (mut counts, mut taken, mut next) = (vec![0; demands.len()], 0.0, None);
+    let (mut counts, mut total, mut next) = (vec![0; demands.len()], 0.0, None);
     let equal_share = budget.rate / demands.len() as f64;
-    let mut offer = |index: usize, is_first: bool| {
+    let mut try_step_up = |index: usize, is_first: bool| {
         let (demand, count) = (&demands[index], counts[index]);
         let Some(&step) = demand.steps.get(count) else { return };
-        let more = taken + step - if count > 0 { demand.steps[count - 1] } else { 0.0 };
+        let new_total = total + step - if count > 0 { demand.steps[count - 1] } else { 0.0 };
         let fits = if count < demand.present {
-            more <= budget.rate + ROUNDING
+            new_total <= budget.rate + ROUNDING
         } else {
-            (count == 0 || budget.may_rise) && more * HEADROOM <= budget.rate
+            (count == 0 || budget.may_rise) && new_total * HEADROOM <= budget.rate
         };
         let is_modest = count == 0 && step <= equal_share;
         if fits || is_modest || is_first {
-            (counts[index], taken) = (count + 1, more);
+            (counts[index], total) = (count + 1, new_total);
         } else {
-            next = next.or(Some(more));
+            next = next.or(Some(new_total));
         }
     };
     let lowest_layer_steps = demands.iter().map(|demand| demand.lowest_layer_steps).max().unwrap_or(0);
     for step in 0..lowest_layer_steps {
-        for (place, &index) in order.iter().enumerate().filter(|&(_, &index)| step < demands[index].lowest_layer_steps)
-        {
-            offer(index, place == 0 && step == 0);
+        for &index in order.iter().filter(|&&index| step < demands[index].lowest_layer_steps) {
+            try_step_up(index, step == 0 && index == order[0]);
         }
     }
     // Videos of the same rank rise together, layer by layer.
-    for equals in order.chunk_by(|&a, &b| demands[a].rank == demands[b].rank) {
-        let most = equals.iter().map(|&index| demands[index].steps.len()).max().unwrap_or(0);
-        for _ in 1..most {
-            equals.iter().for_each(|&index| offer(index, false));
+    for same_rank in order.chunk_by(|&a, &b| demands[a].rank == demands[b].rank) {
+        let max_steps = same_rank.iter().map(|&index| demands[index].steps.len()).max().unwrap_or(0);
+        for _ in 1..max_steps {
+            same_rank.iter().for_each(|&index| try_step_up(index, false));
         }
     }
     Allocation { counts, next }

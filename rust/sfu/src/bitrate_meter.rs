@@ -4,33 +4,33 @@ use std::time::{Duration, Instant};
 
 const WINDOW: Duration = Duration::from_millis(500);
 /// Time without a packet after which a temporal layer counts as inactive.
-const SILENT: Duration = Duration::from_secs(2);
+const INACTIVE_AFTER: Duration = Duration::from_secs(2);
 /// Overhead of headers and encryption for each packet, in bytes.
 const PACKET_OVERHEAD: usize = 60;
 /// Number of temporal layers that VP8 and VP9 can have (RFC 7741 § 4.2, RFC 9628 § 4.2).
-const TEMPORAL: usize = 8;
+const TEMPORAL_LAYERS: usize = 8;
 
 #[derive(Default)]
 pub(crate) struct BitrateMeter {
     since: Option<Instant>,
     /// Bytes received for each temporal layer in the current measurement window.
-    bytes: [usize; TEMPORAL],
+    bytes: [usize; TEMPORAL_LAYERS],
     /// Bitrate of each temporal layer in bits per second, or None until the first window has ended.
-    rates: Option<[f64; TEMPORAL]>,
-    last_packet: [Option<Instant>; TEMPORAL],
+    rates: Option<[f64; TEMPORAL_LAYERS]>,
+    last_packet: [Option<Instant>; TEMPORAL_LAYERS],
 }
 
 impl BitrateMeter {
     pub(crate) fn add(&mut self, payload: usize, temporal: u8, now: Instant) {
         let since = *self.since.get_or_insert(now);
-        let passed = now.saturating_duration_since(since);
-        if passed >= WINDOW {
-            let measured = self.bytes.map(|bytes| bytes as f64 * 8.0 / passed.as_secs_f64());
+        let elapsed = now.saturating_duration_since(since);
+        if elapsed >= WINDOW {
+            let measured = self.bytes.map(|bytes| bytes as f64 * 8.0 / elapsed.as_secs_f64());
             let before = self.rates.unwrap_or(measured);
             self.rates = Some(std::array::from_fn(|layer| (before[layer] + measured[layer]) / 2.0));
-            (self.since, self.bytes) = (Some(now), [0; TEMPORAL]);
+            (self.since, self.bytes) = (Some(now), [0; TEMPORAL_LAYERS]);
         }
-        let layer = usize::from(temporal) % TEMPORAL;
+        let layer = usize::from(temporal) % TEMPORAL_LAYERS;
         self.bytes[layer] += payload + PACKET_OVERHEAD;
         self.last_packet[layer] = Some(now);
     }
@@ -42,7 +42,7 @@ impl BitrateMeter {
 
     /// Return the active temporal layers in ascending order.
     pub(crate) fn temporal_layers(&self, now: Instant) -> impl Iterator<Item = u8> {
-        let is_active = move |last_packet: &Option<Instant>| last_packet.is_some_and(|at| now < at + SILENT);
+        let is_active = move |last_packet: &Option<Instant>| last_packet.is_some_and(|at| now < at + INACTIVE_AFTER);
         self.last_packet.iter().zip(0..).filter(move |(last_packet, _)| is_active(last_packet)).map(|(_, layer)| layer)
     }
 }

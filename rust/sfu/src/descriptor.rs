@@ -5,11 +5,12 @@ const EXTENDED: u8 = 0x80;
 const STARTS_PARTITION: u8 = 0x10;
 const PARTITION: u8 = 0x07;
 const HAS_PICTURE: u8 = 0x80;
-const HAS_BASE: u8 = 0x40;
+const HAS_TL0PICIDX: u8 = 0x40;
 const HAS_TEMPORAL: u8 = 0x20;
-const HAS_KEY: u8 = 0x10;
-const LONG: u8 = 0x80;
-const SYNCS: u8 = 0x20;
+const HAS_KEYIDX: u8 = 0x10;
+/// Flag (M) in the first byte of a picture id that has 15 bits instead of 7.
+const LONG_ID: u8 = 0x80;
+const LAYER_SYNC: u8 = 0x20;
 /// Inverse key frame flag (P) in the first byte of a VP8 frame, set if the frame depends on earlier frames.
 const INTER: u8 = 0x01;
 const VP9_HAS_PICTURE: u8 = 0x80;
@@ -25,7 +26,7 @@ const VP9_SPATIAL_LAYER: u8 = 0x0e;
 pub(crate) struct PayloadDescriptor {
     /// Picture id, with 7 or 15 bits.
     pub(crate) picture: Option<u16>,
-    is_long: bool,
+    has_long_id: bool,
     /// Byte offset of the picture id in the payload, for rewriting the id. `base_at` is the offset of TL0PICIDX.
     picture_at: u8,
     base_at: u8,
@@ -36,7 +37,7 @@ pub(crate) struct PayloadDescriptor {
     pub(crate) base: Option<u8>,
     pub(crate) temporal: u8,
     /// Whether the frame is a switching point, at which a receiver of lower temporal layers can start to decode this temporal layer.
-    pub(crate) syncs: bool,
+    pub(crate) is_switching_point: bool,
     pub(crate) begins_picture: bool,
     pub(crate) begins_keyframe: bool,
 }
@@ -44,7 +45,7 @@ pub(crate) struct PayloadDescriptor {
 /// Bytes to overwrite in a VP8 or VP9 payload, so that one receiver gets its own picture id and TL0PICIDX.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub(crate) struct PayloadPatch {
-    places: [(u8, u8); 3],
+    writes: [(u8, u8); 3],
     count: u8,
 }
 
@@ -53,20 +54,20 @@ impl PayloadDescriptor {
     pub(crate) fn vp8(payload: &[u8]) -> Option<Self> {
         let mut bytes = payload.iter().copied();
         let first = bytes.next()?;
-        let has = if first & EXTENDED != 0 { bytes.next()? } else { 0 };
+        let flags = if first & EXTENDED != 0 { bytes.next()? } else { 0 };
         let mut vp8 = Self { picture_at: 2, closes_gaps: true, ..Self::default() };
-        if has & HAS_PICTURE != 0 {
-            vp8.read_picture(&mut bytes)?;
+        if flags & HAS_PICTURE != 0 {
+            vp8.read_picture_id(&mut bytes)?;
         }
-        if has & HAS_BASE != 0 {
+        if flags & HAS_TL0PICIDX != 0 {
             vp8.base_at = vp8.picture_end();
             vp8.base = Some(bytes.next()?);
         }
-        if has & (HAS_TEMPORAL | HAS_KEY) != 0 {
+        if flags & (HAS_TEMPORAL | HAS_KEYIDX) != 0 {
             let byte = bytes.next()?;
-            if has & HAS_TEMPORAL != 0 {
+            if flags & HAS_TEMPORAL != 0 {
                 vp8.temporal = byte >> 6;
-                vp8.syncs = byte & SYNCS != 0;
+                vp8.is_switching_point = byte & LAYER_SYNC != 0;
             }
         }
         let data = bytes.next()?;
@@ -81,13 +82,13 @@ impl PayloadDescriptor {
         let first = bytes.next()?;
         let mut vp9 = Self { picture_at: 1, ..Self::default() };
         if first & VP9_HAS_PICTURE != 0 {
-            vp9.read_picture(&mut bytes)?;
+            vp9.read_picture_id(&mut bytes)?;
         }
         let mut is_lowest = true;
         if first & VP9_HAS_LAYERS != 0 {
             let layers = bytes.next()?;
             vp9.temporal = layers >> 5;
-            vp9.syncs = layers & VP9_SWITCHES_UP != 0;
+            vp9.is_switching_point = layers & VP9_SWITCHES_UP != 0;
             is_lowest = layers & VP9_SPATIAL_LAYER == 0;
             if first & VP9_IS_FLEXIBLE == 0 {
                 vp9.base_at = vp9.picture_end() + 1;
@@ -100,16 +101,16 @@ impl PayloadDescriptor {
         Some(vp9)
     }
 
-    fn read_picture(&mut self, bytes: &mut impl Iterator<Item = u8>) -> Option<()> {
+    fn read_picture_id(&mut self, bytes: &mut impl Iterator<Item = u8>) -> Option<()> {
         let high = bytes.next()?;
-        self.is_long = high & LONG != 0;
+        self.has_long_id = high & LONG_ID != 0;
         self.picture =
-            Some(if self.is_long { u16::from_be_bytes([high & !LONG, bytes.next()?]) } else { u16::from(high) });
+            Some(if self.has_long_id { u16::from_be_bytes([high & !LONG_ID, bytes.next()?]) } else { u16::from(high) });
         Some(())
     }
 
     fn picture_end(&self) -> u8 {
-        self.picture_at + u8::from(self.picture.is_some()) + u8::from(self.is_long)
+        self.picture_at + u8::from(self.picture.is_some()) + u8::from(self.has_long_id)
     }
 
     /// Return the patch that replaces the picture id and TL0PICIDX.
@@ -118,11 +119,11 @@ impl PayloadDescriptor {
         let mut at = self.picture_at;
         if self.picture.is_some() {
             let [high, low] = picture.to_be_bytes();
-            if self.is_long {
-                patch.put(at, high | LONG);
+            if self.has_long_id {
+                patch.put(at, high | LONG_ID);
                 at += 1;
             }
-            patch.put(at, if self.is_long { low } else { low & !LONG });
+            patch.put(at, if self.has_long_id { low } else { low & !LONG_ID });
         }
         if self.base.is_some() {
             patch.put(self.base_at, base);
@@ -133,13 +134,13 @@ impl PayloadDescriptor {
 
 impl PayloadPatch {
     fn put(&mut self, at: u8, byte: u8) {
-        self.places[usize::from(self.count)] = (at, byte);
+        self.writes[usize::from(self.count)] = (at, byte);
         self.count += 1;
     }
 
     /// Apply the patch to the payload that it was made for, or to a copy.
     pub(crate) fn apply(&self, payload: &mut [u8]) {
-        for &(at, byte) in &self.places[..usize::from(self.count)] {
+        for &(at, byte) in &self.writes[..usize::from(self.count)] {
             payload[usize::from(at)] = byte;
         }
     }
@@ -159,7 +160,7 @@ mod tests {
     fn key_frames_and_temporal_layers_of_vp9_are_found_and_renumbered() {
         let key = [0xaa, 0x81, 0x02, 0x10, 7, 0x18, 0]; // non-flexible, with a scalability structure
         let vp9 = PayloadDescriptor::vp9(&key).unwrap_or_default();
-        assert_eq!((vp9.picture, vp9.base, vp9.temporal, vp9.syncs), (Some(0x102), Some(7), 0, true));
+        assert_eq!((vp9.picture, vp9.base, vp9.temporal, vp9.is_switching_point), (Some(0x102), Some(7), 0, true));
         assert!(vp9.begins_picture && vp9.begins_keyframe);
         let mut copy = key;
         vp9.renumber(0x7fff, 9).apply(&mut copy);
@@ -168,7 +169,7 @@ mod tests {
         let upper = PayloadDescriptor::vp9(&[0xa8, 0x11, 0x12, 7, 0]).unwrap_or_default(); // the second spatial layer of a key frame
         assert!(!upper.begins_picture && !upper.begins_keyframe);
         let inter = PayloadDescriptor::vp9(&[0xe8, 0x11, 0x50, 7, 0]).unwrap_or_default();
-        assert_eq!((inter.begins_keyframe, inter.temporal, inter.syncs), (false, 2, true));
+        assert_eq!((inter.begins_keyframe, inter.temporal, inter.is_switching_point), (false, 2, true));
         let flexible = PayloadDescriptor::vp9(&[0xf8, 0x11, 0x20, 0x02, 0]).unwrap_or_default();
         assert_eq!((flexible.picture, flexible.base, flexible.temporal), (Some(0x11), None, 1));
         assert!((0..5).all(|length| PayloadDescriptor::vp9(&key[..length]).is_none()));
@@ -178,7 +179,7 @@ mod tests {
     fn both_forms_of_a_picture_id_are_read_and_rewritten() {
         let long = [0x90, 0xe0, 0x81, 0x02, 7, 0x60, 0];
         let vp8 = PayloadDescriptor::vp8(&long).unwrap_or_default();
-        assert_eq!((vp8.picture, vp8.base, vp8.temporal, vp8.syncs), (Some(0x102), Some(7), 1, true));
+        assert_eq!((vp8.picture, vp8.base, vp8.temporal, vp8.is_switching_point), (Some(0x102), Some(7), 1, true));
         assert!(vp8.begins_picture && vp8.begins_keyframe);
         assert_eq!(renumbered(&long, 0x7fff, 9), [0x90, 0xe0, 0xff, 0xff, 9, 0x60, 0]);
         let short = [0x90, 0xc0, 0x11, 7, 1];

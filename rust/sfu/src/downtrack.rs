@@ -99,13 +99,13 @@ impl Downtrack {
     }
 
     /// Record whether the subscriber has negotiated the codec of the source. Return the change to report, if any.
-    pub(crate) fn note_codec(&mut self, is_known: bool) -> Option<LayerStatus> {
-        if self.lacks_codec != is_known {
+    pub(crate) fn set_has_codec(&mut self, has_codec: bool) -> Option<LayerStatus> {
+        if self.lacks_codec != has_codec {
             return None;
         }
-        self.lacks_codec = !is_known;
+        self.lacks_codec = !has_codec;
         (self.is_started, self.reported) = (false, None);
-        if is_known {
+        if has_codec {
             return Some(LayerStatus { spatial: 0, temporal: self.temporal, reason: LayerSelectionReason::Requested });
         }
         Some(LayerStatus { spatial: -1, temporal: 0, reason: LayerSelectionReason::Codec })
@@ -117,24 +117,24 @@ impl Downtrack {
     }
 
     /// Return whether the downtrack waits for a key frame of the layer to change to.
-    pub(crate) fn waits(&self) -> bool {
+    pub(crate) fn awaits_keyframe(&self) -> bool {
         !self.lacks_codec && self.target.is_some_and(|target| !self.is_started || self.layer != target)
     }
 
     /// Return how to treat a packet of the source, or None for packets of other layers, which do not affect the numbering.
     pub(crate) fn action(&mut self, packet: &Packet) -> Option<ForwardingAction> {
         let mut action = ForwardingAction::Forward;
-        if Some(packet.layer) == self.target && packet.starts_keyframe && self.waits() {
+        if Some(packet.layer) == self.target && packet.starts_keyframe && self.awaits_keyframe() {
             action = ForwardingAction::Start;
             (self.layer, self.temporal, self.is_started) = (packet.layer, self.highest_temporal(), true);
         } else if packet.layer != self.layer || !self.is_started {
             return None;
         }
-        let Some(found) = packet.descriptor else { return Some(action) };
-        if found.begins_picture {
-            let may_rise = found.syncs && found.temporal > self.temporal;
-            self.temporal = self.highest_temporal().min(if may_rise { found.temporal } else { self.temporal });
+        let Some(descriptor) = packet.descriptor else { return Some(action) };
+        if descriptor.begins_picture {
+            let may_rise = descriptor.is_switching_point && descriptor.temporal > self.temporal;
+            self.temporal = self.highest_temporal().min(if may_rise { descriptor.temporal } else { self.temporal });
         }
-        Some(if found.temporal <= self.temporal { action } else { ForwardingAction::Skip })
+        Some(if descriptor.temporal <= self.temporal { action } else { ForwardingAction::Skip })
     }
 }

@@ -133,7 +133,7 @@ impl Egress {
             // The rest of the previous layer is useless now, and so are its retransmissions.
             self.video_queue.clear(mid);
             self.retransmissions.retain(|&(other, _)| other != mid);
-            self.streams.get_mut(&mid).into_iter().for_each(OutgoingRtpStream::forget);
+            self.streams.get_mut(&mid).into_iter().for_each(OutgoingRtpStream::clear_history);
         }
         self.video_queue.push(QueuedPacket { mid, packet, action });
     }
@@ -151,7 +151,7 @@ impl Egress {
 
     /// Write the packets that the pacer allows to the outbox. Return whether more are queued.
     pub(crate) fn write_packets(&mut self, now: Instant, outbox: &mut Outbox) -> bool {
-        let (Some(route), true) = (self.route, self.is_open()) else { return false };
+        let Some(route) = self.route.filter(|_| self.is_open()) else { return false };
         while let Some(queued) = self.audio_queue.pop_front() {
             self.send(queued, route, now, outbox);
         }
@@ -160,8 +160,8 @@ impl Egress {
                 self.resend(mid, number, route, now, outbox);
             } else if let Some(queued) = self.video_queue.pop(now) {
                 self.send(queued, route, now, outbox);
-            } else if let (true, Some(ProbePadding { mid, number, .. })) =
-                (self.estimator.is_probing(now), self.probe_padding)
+            } else if self.estimator.is_probing(now)
+                && let Some(ProbePadding { mid, number, .. }) = self.probe_padding
             {
                 if self.resend(mid, number, route, now, outbox).is_none() {
                     self.probe_padding = None;
@@ -174,7 +174,7 @@ impl Egress {
     }
 
     /// Return the approximate number of queued packets that the pacer allows at once.
-    pub(crate) fn ready(&self, now: Instant) -> usize {
+    pub(crate) fn sendable_packets(&self, now: Instant) -> usize {
         self.pacer.allowance(self.estimator.pace(), now).min(self.video_queue.len + self.retransmissions.len())
     }
 
@@ -191,7 +191,7 @@ impl Egress {
             outbox.write(route, |scratch, out| stream.send(packet, action, stamp, encryptor, scratch, out))?;
         // A report between the packets of a frame would split the frame into two messages to the kernel.
         if ends_frame {
-            outbox.write(route, |_, out| stream.report(now).map(|report| encryptor.report(&report, out)));
+            outbox.write(route, |_, out| stream.sender_report(now).map(|report| encryptor.encrypt_rtcp(&report, out)));
         }
         let has_feedback = stream.has_transport_feedback();
         self.record_sent(written.size, has_feedback, now);
@@ -226,7 +226,8 @@ impl Egress {
     /// Keep a large recent packet as padding for bandwidth probes, which then need fewer packets.
     fn keep_for_probes(&mut self, mid: Mid, written: &SentPacketRecord) {
         let Some(number) = written.kept else { return };
-        let is_old = |padding: ProbePadding| padding.mid == mid && padding.number + OutgoingRtpStream::FRESH < number;
+        let is_old =
+            |padding: ProbePadding| padding.mid == mid && padding.number + OutgoingRtpStream::SAFE_HISTORY_AGE < number;
         if self.probe_padding.is_none_or(|padding| written.size >= padding.size || is_old(padding)) {
             self.probe_padding = Some(ProbePadding { mid, number, size: written.size });
         }
@@ -235,23 +236,21 @@ impl Egress {
     /// Choose the quality of each video, as a position in `VideoDemand::steps` from 1, or 0 for no video. `audio` and `needed` are the
     /// current bitrates of all audio and of all video, in bits per second.
     pub(crate) fn allocate(&mut self, audio: f64, needed: f64, demands: &[VideoDemand], now: Instant) -> Vec<usize> {
-        if !self.streams.values().any(OutgoingRtpStream::has_transport_feedback) {
-            let mut budget = self.loss_control.budget(audio + needed, now);
+        let has_feedback = self.streams.values().any(OutgoingRtpStream::has_transport_feedback);
+        let mut budget = if has_feedback {
+            self.estimator.budget(audio + needed, now)
+        } else {
             self.estimator.set_fixed_pace(audio + needed, self.loss_control.pace());
-            budget.rate -= audio;
-            let allocation = bitrate_allocator::allocate(budget, demands);
-            if let Some(next) = allocation.next {
-                self.loss_control.probe_for(audio + next, now);
-            }
-            return allocation.counts;
-        }
-        let mut budget = self.estimator.budget(audio + needed, now);
+            self.loss_control.budget(audio + needed, now)
+        };
         budget.rate -= audio;
         let allocation = bitrate_allocator::allocate(budget, demands);
-        if let Some(next) = allocation.next
-            && self.estimator.probe_for(audio + next, self.probe_padding.is_some(), now)
-        {
-            self.pacer = Pacer::new(now); // a probe starts without credit or debt
+        if let Some(next) = allocation.next {
+            if !has_feedback {
+                self.loss_control.probe_for(audio + next, now);
+            } else if self.estimator.probe_for(audio + next, self.probe_padding.is_some(), now) {
+                self.pacer = Pacer::new(now); // a probe starts without credit or debt
+            }
         }
         allocation.counts
     }
@@ -261,53 +260,53 @@ impl Egress {
     /// Decrypt and process an SRTCP packet. Return None if authentication fails, or while there are no keys.
     pub(crate) fn receive_rtcp(&mut self, encrypted: &[u8], now: Instant) -> Option<ReactionsToRtcp> {
         let (_, decryptor) = self.ciphers.as_mut()?;
-        let bytes = decryptor.report(encrypted)?;
-        let mut feedback = ReactionsToRtcp::default();
+        let bytes = decryptor.decrypt(encrypted)?;
+        let mut reactions = ReactionsToRtcp::default();
         let streams = &mut self.streams;
-        rtcp::read(&bytes, |report| match report {
-            RtcpFeedbackItem::Lost(ssrc, numbers) => {
+        rtcp::parse(&bytes, |report| match report {
+            RtcpFeedbackItem::Nack(ssrc, numbers) => {
                 let Some((mid, stream)) = by_ssrc(streams, ssrc) else { return };
                 for number in numbers.into_iter().take(MAX_RETRANSMISSIONS.saturating_sub(self.retransmissions.len())) {
                     self.retransmissions.extend(stream.find_lost(number, now).map(|number| (mid, number)));
                 }
             }
-            RtcpFeedbackItem::NeedsKeyframe(ssrc) => {
-                feedback.keyframes.extend(by_ssrc(streams, ssrc).map(|(mid, _)| mid));
+            RtcpFeedbackItem::KeyframeRequest(ssrc) => {
+                reactions.keyframes.extend(by_ssrc(streams, ssrc).map(|(mid, _)| mid));
             }
-            RtcpFeedbackItem::Received(reception) => {
+            RtcpFeedbackItem::Reception(reception) => {
                 if let Some((_, stream)) = by_ssrc(streams, reception.ssrc) {
-                    stream.is_known = true;
+                    stream.is_ssrc_known = true;
                     if !stream.has_transport_feedback() {
-                        self.loss_control.note_reception(&reception, now);
-                        feedback.has_new_estimate = true;
+                        self.loss_control.record_reception(&reception, now);
+                        reactions.has_new_estimate = true;
                     }
                 }
             }
-            RtcpFeedbackItem::Estimate(rate) => {
-                self.loss_control.note_estimate(rate, now);
-                feedback.has_new_estimate = true;
+            RtcpFeedbackItem::Remb(rate) => {
+                self.loss_control.record_remb(rate, now);
+                reactions.has_new_estimate = true;
             }
-            RtcpFeedbackItem::Sends => feedback.has_sender_report = true,
-            RtcpFeedbackItem::Arrivals(first, arrivals) => {
+            RtcpFeedbackItem::SenderReport => reactions.has_sender_report = true,
+            RtcpFeedbackItem::TransportFeedback(first, arrivals) => {
                 self.estimator.record_feedback(first, &arrivals, now);
-                feedback.has_new_estimate |= self.estimator.has_new_budget(now);
+                reactions.has_new_estimate |= self.estimator.has_new_budget(now);
             }
         });
-        feedback.keyframes.retain(|&mid| !self.video_queue.has_keyframe_under_way(mid, now));
-        feedback.has_retransmissions = !self.retransmissions.is_empty();
-        Some(feedback)
+        reactions.keyframes.retain(|&mid| !self.video_queue.has_keyframe_under_way(mid, now));
+        reactions.has_retransmissions = !self.retransmissions.is_empty();
+        Some(reactions)
     }
 }
 
 impl VideoQueue {
     fn push(&mut self, queued: QueuedPacket) {
-        let place = self.sections.iter().position(|section| section.mid == queued.mid);
-        let place = place.unwrap_or_else(|| {
+        let index = self.sections.iter().position(|section| section.mid == queued.mid);
+        let index = index.unwrap_or_else(|| {
             let (mid, packets) = (queued.mid, VecDeque::new());
             self.sections.push(SectionPacketQueue { mid, packets, keyframe: None, keyframe_sent: None });
             self.sections.len() - 1
         });
-        let section = &mut self.sections[place];
+        let section = &mut self.sections[index];
         if queued.packet.starts_keyframe {
             (section.keyframe, section.keyframe_sent) = (Some(queued.packet.time), None);
         }

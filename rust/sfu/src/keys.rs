@@ -37,6 +37,10 @@ pub(crate) fn with_key_slot<T>(build: impl FnOnce() -> T) -> (T, KeySlot) {
     (built, NEWEST.take())
 }
 
+pub(crate) fn hmac(key: &[u8], parts: &[&[u8]]) -> [u8; 20] {
+    CRYPTO.sha1_hmac_provider.sha1_hmac(key, parts)
+}
+
 #[derive(Debug)]
 struct KeyExportingProvider;
 

@@ -10,22 +10,22 @@ use crate::bandwidth::BitrateBudget;
 use crate::rtcp::ReceptionReport;
 
 /// Initial and maximum rate in bits per second, so that a new receiver starts with the highest layers.
-const HIGHEST: f64 = 10e6;
-const LOWEST: f64 = 50e3;
+const MAX_RATE: f64 = 10e6;
+const MIN_RATE: f64 = 50e3;
 /// Share of lost packets that means congestion (draft-ietf-rmcat-gcc-02 § 6).
 const CONGESTED_LOSS: f64 = 0.1;
 /// Minimum number of packets for a meaningful loss rate.
-const ENOUGH: u32 = 20;
+const MIN_LOSS_SAMPLE: u32 = 20;
 /// Approximate interval between receiver reports. Reports within this time after a rate reduction are outdated, and are ignored.
-const REPORTED: Duration = Duration::from_millis(1_000);
+const REPORT_INTERVAL: Duration = Duration::from_millis(1_000);
 /// Share of the sent bitrate below which a REMB means congestion. Without congestion, a REMB just follows the sent bitrate.
-const BELOW: f64 = 0.9;
+const CONGESTED_REMB: f64 = 0.9;
 /// Headroom for varying bitrates: the factor by which the allowed rate exceeds a newly tried bitrate, and pacing exceeds the allowed rate.
 const MARGIN: f64 = 1.2;
 /// Time after a rate increase within which congestion counts as a failure of that increase.
-const TRIED: Duration = Duration::from_secs(10);
-const FIRST_PAUSE: Duration = Duration::from_secs(4);
-const LONGEST_PAUSE: Duration = Duration::from_secs(64);
+const TRIAL_PERIOD: Duration = Duration::from_secs(10);
+const INITIAL_BACKOFF: Duration = Duration::from_secs(4);
+const MAX_BACKOFF: Duration = Duration::from_secs(64);
 
 pub(crate) struct LossBasedRateController {
     /// Allowed rate in bits per second.
@@ -37,30 +37,30 @@ pub(crate) struct LossBasedRateController {
     /// Number of packets covered by receiver reports since the loss rate was last evaluated. `lost` counts the lost ones among them.
     expected: u32,
     lost: f64,
-    lowered: Option<Instant>,
+    lowered_at: Option<Instant>,
     /// Time of the latest rate increase, and the previous rate to fall back to, in bits per second.
     raised: Option<(Instant, f64)>,
     next_probe: Option<Instant>,
-    pause: Duration,
+    backoff: Duration,
 }
 
 impl LossBasedRateController {
     pub(crate) fn new() -> Self {
         Self {
-            rate: HIGHEST,
+            rate: MAX_RATE,
             needed: 0.0,
             highest: HashMap::new(),
             expected: 0,
             lost: 0.0,
-            lowered: None,
+            lowered_at: None,
             raised: None,
             next_probe: None,
-            pause: FIRST_PAUSE,
+            backoff: INITIAL_BACKOFF,
         }
     }
 
     /// Process a report block about one stream.
-    pub(crate) fn note_reception(&mut self, reception: &ReceptionReport, now: Instant) {
+    pub(crate) fn record_reception(&mut self, reception: &ReceptionReport, now: Instant) {
         let before = self.highest.insert(reception.ssrc, reception.highest);
         let count = before.map_or(0, |before| reception.highest.wrapping_sub(before));
         if count > u32::from(u16::MAX) {
@@ -68,7 +68,7 @@ impl LossBasedRateController {
         }
         self.expected += count;
         self.lost += f64::from(count) * reception.lost;
-        if self.expected < ENOUGH {
+        if self.expected < MIN_LOSS_SAMPLE {
             return;
         }
         let loss = self.lost / f64::from(self.expected);
@@ -79,27 +79,27 @@ impl LossBasedRateController {
     }
 
     /// Process the receiver's own estimate (REMB), in bits per second.
-    pub(crate) fn note_estimate(&mut self, rate: f64, now: Instant) {
-        if rate < BELOW * self.needed {
+    pub(crate) fn record_remb(&mut self, rate: f64, now: Instant) {
+        if rate < CONGESTED_REMB * self.needed {
             self.lower(rate, now);
         }
     }
 
     fn lower(&mut self, rate: f64, now: Instant) {
-        if self.lowered.is_some_and(|at| now < at + REPORTED) {
+        if self.lowered_at.is_some_and(|at| now < at + REPORT_INTERVAL) {
             return;
         }
-        let mut rate = self.rate.min(rate).max(LOWEST);
+        let mut rate = self.rate.min(rate).max(MIN_RATE);
         match self.raised.take() {
-            Some((at, previous_rate)) if now < at + TRIED => {
-                self.pause = (2 * self.pause).min(LONGEST_PAUSE);
+            Some((at, previous_rate)) if now < at + TRIAL_PERIOD => {
+                self.backoff = (2 * self.backoff).min(MAX_BACKOFF);
                 rate = rate.max(previous_rate);
             }
-            _ if self.lowered.is_none_or(|at| now >= at + TRIED) => self.pause = FIRST_PAUSE,
+            _ if self.lowered_at.is_none_or(|at| now >= at + TRIAL_PERIOD) => self.backoff = INITIAL_BACKOFF,
             _ => {}
         }
         self.rate = rate;
-        (self.lowered, self.next_probe) = (Some(now), Some(now + self.pause));
+        (self.lowered_at, self.next_probe) = (Some(now), Some(now + self.backoff));
     }
 
     /// Return the budget for all streams, which take `needed` bits per second at present.
@@ -111,13 +111,13 @@ impl LossBasedRateController {
     /// Raise the rate to allow a total bitrate of `wanted` bits per second, unless the backoff is still running.
     pub(crate) fn probe_for(&mut self, wanted: f64, now: Instant) {
         if self.next_probe.is_none_or(|at| now >= at) {
-            (self.raised, self.next_probe) = (Some((now, self.rate)), Some(now + FIRST_PAUSE));
-            self.rate = self.rate.max(MARGIN * wanted).min(HIGHEST);
+            (self.raised, self.next_probe) = (Some((now, self.rate)), Some(now + INITIAL_BACKOFF));
+            self.rate = self.rate.max(MARGIN * wanted).min(MAX_RATE);
         }
     }
 
     /// Return the pacing rate in bits per second.
     pub(crate) fn pace(&self) -> f64 {
-        (MARGIN * self.rate).min(HIGHEST)
+        (MARGIN * self.rate).min(MAX_RATE)
     }
 }

@@ -7,14 +7,13 @@ use str0m::format::{Codec, PayloadParams};
 use str0m::rtp::{ExtensionValues, RtpPacket};
 
 use crate::descriptor::PayloadDescriptor;
+use crate::keyframes;
 use crate::tracks::Section;
-use crate::{h264, h265, red};
 
 /// RTP clock rate of G.722, which differs from its sampling rate of 16 kHz (RFC 3551 § 4.5.2).
 const G722_CLOCK: u32 = 8_000;
-/// Z bit of the AV1 aggregation header (RTP payload format for AV1 § 4.4): the packet continues an OBU. The N bit starts a video sequence.
-const AV1_CONTINUES: u8 = 0x80;
-const AV1_STARTS_SEQUENCE: u8 = 0x08;
+/// Size of the block header of a redundant audio payload, in bytes. The header of the primary payload has one byte.
+const RED_BLOCK_HEADER: usize = 4;
 
 // The alignment keeps the reference count of an `Arc<Packet>`, which all sending threads change, out of the cache lines that they read.
 #[repr(align(64))]
@@ -45,10 +44,10 @@ pub(crate) struct Packet {
 
 impl Packet {
     /// Parse a packet. Return None if it is malformed.
-    pub(crate) fn read(packet: RtpPacket, source: Section, layer: u8, format: PayloadParams) -> Option<Self> {
+    pub(crate) fn parse(packet: RtpPacket, source: Section, layer: u8, format: PayloadParams) -> Option<Self> {
         let codec = format.spec().codec;
         let primary_offset = if format.red() == Some(packet.header.payload_type) {
-            Some(red::primary(&packet.payload, *format.pt())?)
+            Some(red_primary_offset(&packet.payload, *format.pt())?)
         } else {
             None
         };
@@ -65,17 +64,14 @@ impl Packet {
             marker: packet.header.marker,
             format,
             starts_keyframe: match codec {
-                Codec::Vp8 | Codec::Vp9 => descriptor.is_some_and(|found| found.begins_keyframe),
-                Codec::H264 => h264::begins_keyframe(&packet.payload),
-                Codec::H265 => h265::begins_keyframe(&packet.payload),
-                Codec::Av1 => packet
-                    .payload
-                    .first()
-                    .is_some_and(|head| head & (AV1_CONTINUES | AV1_STARTS_SEQUENCE) == AV1_STARTS_SEQUENCE),
+                Codec::Vp8 | Codec::Vp9 => descriptor.is_some_and(|descriptor| descriptor.begins_keyframe),
+                Codec::H264 => keyframes::starts_h264(&packet.payload),
+                Codec::H265 => keyframes::starts_h265(&packet.payload),
+                Codec::Av1 => keyframes::starts_av1(&packet.payload),
                 _ => true,
             },
             descriptor,
-            extensions: passed_on(packet.header.ext_vals),
+            extensions: forwarded_extensions(packet.header.ext_vals),
             primary_offset,
             payload: packet.payload,
             padding: 0,
@@ -88,7 +84,7 @@ impl Packet {
         self.format.spec().codec.is_audio()
     }
 
-    pub(crate) fn clock(&self) -> u32 {
+    pub(crate) fn clock_rate(&self) -> u32 {
         let spec = self.format.spec();
         if spec.codec == Codec::G722 { G722_CLOCK } else { spec.clock_rate.get() }
     }
@@ -100,10 +96,50 @@ impl Packet {
 }
 
 /// Return the header extensions that are forwarded to receivers. The others describe a single connection.
-fn passed_on(values: ExtensionValues) -> ExtensionValues {
+fn forwarded_extensions(values: ExtensionValues) -> ExtensionValues {
     ExtensionValues {
         audio_level: values.audio_level,
         voice_activity: values.voice_activity,
         ..ExtensionValues::default()
+    }
+}
+
+/// Return the offset of the primary payload behind the redundant copies (RED, RFC 2198), or None if the packet is malformed or has another
+/// codec.
+fn red_primary_offset(payload: &[u8], codec: u8) -> Option<usize> {
+    let (mut at, mut copies) = (0, 0);
+    while let &[first, ref rest @ ..] = payload.get(at..)? {
+        if first & 0x7f != codec {
+            return None;
+        }
+        if first & 0x80 == 0 {
+            let offset = at + 1 + copies;
+            return (offset <= payload.len()).then_some(offset);
+        }
+        let &[_, high, low, ..] = rest else { return None };
+        copies += usize::from(u16::from_be_bytes([high, low]) & 0x3ff);
+        at += RED_BLOCK_HEADER;
+    }
+    None
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_packet_stands_behind_its_copies() {
+        assert_eq!(red_primary_offset(&[111, 7, 7], 111), Some(1));
+        assert_eq!(red_primary_offset(&[0xef, 0, 0, 2, 111, 1, 1, 7], 111), Some(7));
+        assert_eq!(red_primary_offset(&[0xef, 0, 0, 1, 0xef, 0, 0, 1, 111, 1, 2], 111), Some(11), "silence");
+    }
+
+    #[test]
+    fn what_is_malformed_is_no_packet() {
+        for payload in
+            [&[][..], &[0xef], &[0xef, 0, 0, 9, 111, 1], &[0xef, 0, 0, 0], &[8, 7], &[0xef, 0, 0, 1, 8, 1, 7]]
+        {
+            assert_eq!(red_primary_offset(payload, 111), None, "{payload:?}");
+        }
     }
 }

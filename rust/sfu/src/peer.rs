@@ -18,8 +18,7 @@ use str0m::{Candidate, Input, Output, Rtc, RtcError};
 use crate::capabilities::negotiable;
 use crate::data::{DataMessage, MAX_BUFFERED_BYTES, MAX_CHANNELS, MAX_MESSAGE_BYTES, SendQueues};
 use crate::egress::Egress;
-use crate::keys::{CRYPTO, with_key_slot};
-use crate::local_addresses::LocalAddresses;
+use crate::keys::{CRYPTO, hmac, with_key_slot};
 use crate::packet::Packet;
 use crate::stream::{OutgoingRtpStream, Ssrcs};
 
@@ -27,9 +26,12 @@ use crate::stream::{OutgoingRtpStream, Ssrcs};
 const UNUSED_SSRC: u32 = 0;
 
 /// Maximum number of source addresses whose ICE connectivity checks are remembered for one peer, for `nominate_early`.
-const CHECKS: usize = 32;
+const MAX_CHECKS: usize = 32;
 /// Maximum size of a STUN connectivity check in bytes. The user name alone can have 513 bytes.
-const STUN_SIZE: usize = 1024;
+const MAX_STUN_BYTES: usize = 1024;
+
+/// Maximum number of unadvertised local addresses that become candidates. The limit is needed because a host may own a whole IPv6 prefix.
+const MAX_TRANSLATED: usize = 8;
 
 /// SCTP stream id of an unused data channel, which gives an offer without media a section to connect with. Clients count from 0.
 const UNUSED_STREAM: u16 = 65_534;
@@ -38,7 +40,7 @@ const UNUSED_STREAM: u16 = 65_534;
 pub type PeerId = u64;
 
 /// State of a connection. `Failed` and `Closed` are final.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub enum State {
     /// ICE has started: the peer has reached the node.
     Connecting,
@@ -51,9 +53,13 @@ pub enum State {
 }
 
 pub(crate) struct Peer {
-    rtc: Rtc,
-    addresses: LocalAddresses,
+    pub(crate) rtc: Rtc,
+    /// Addresses of the candidates that the node offers to the peer.
+    advertised: Vec<SocketAddr>,
+    /// Private addresses that a NAT has translated the advertised addresses to.
+    translated: Vec<SocketAddr>,
     pub(crate) egress: Egress,
+    /// Offer of the node that has no answer yet, and its SDP.
     pending: Option<(SdpPendingOffer, String)>,
     pub(crate) state: Option<State>,
     /// Time of str0m's next timeout for this connection.
@@ -71,7 +77,7 @@ pub(crate) struct Peer {
     /// Latest connectivity check from each address since ICE started or restarted. None once data has arrived.
     checks: Option<Vec<ConnectivityCheck>>,
     /// Messages for reliable data channels that SCTP does not buffer yet.
-    unsent: SendQueues,
+    pub(crate) unsent: SendQueues,
     /// Whether an unused data channel has been added, which gives an offer without media a section for ICE and DTLS to connect with.
     has_unused_stream: bool,
 }
@@ -96,11 +102,11 @@ impl Peer {
         for candidate in candidates {
             rtc.add_local_candidate(candidate.clone());
         }
-        let egress = Egress::new(keys, now);
         Self {
             rtc,
-            addresses: LocalAddresses::new(candidates),
-            egress,
+            advertised: candidates.iter().map(Candidate::addr).collect(),
+            translated: Vec::new(),
+            egress: Egress::new(keys, now),
             pending: None,
             state: None,
             due: None,
@@ -126,15 +132,15 @@ impl Peer {
         self.lend_streams();
         let answer = guarded(|| self.rtc.sdp_api().accept_offer(offer)).map(|answer| answer.to_sdp_string());
         self.take_streams(answer.as_deref().unwrap_or_default());
-        self.forget_checks_unless(&ufrag);
-        answer.map(|answer| self.addresses.hide_translated(answer))
+        self.forget_checks_if_restarted(&ufrag);
+        answer.map(|answer| self.hide_translated(answer))
     }
 
     /// Create an offer with one additional section for each kind. An offer without any media has a section for data channels, so that the
     /// peer can connect. Return None if there is nothing to offer.
     pub(crate) fn offer(&mut self, kinds: &[MediaKind], restarts_ice: bool) -> Option<String> {
         self.lend_streams();
-        let sending: Vec<Mid> = self.egress.streams.keys().copied().filter(|&mid| self.sends(mid)).collect();
+        let sending: Vec<Mid> = self.egress.streams.keys().copied().filter(|&mid| self.is_sending(mid)).collect();
         let mut changes = self.rtc.sdp_api();
         for &kind in kinds {
             changes.add_media(kind, Direction::SendOnly, None, None, None);
@@ -157,7 +163,7 @@ impl Peer {
         let offer = changes.apply().map(|(offer, pending)| (offer.to_sdp_string(), pending));
         self.take_streams("");
         let (offer, pending) = offer?;
-        let offer = self.addresses.hide_translated(offer);
+        let offer = self.hide_translated(offer);
         self.pending = Some((pending, offer.clone()));
         Some(offer)
     }
@@ -168,19 +174,19 @@ impl Peer {
         self.lend_streams();
         let accepted = guarded(|| self.rtc.sdp_api().accept_answer(pending, answer));
         self.take_streams(&offer);
-        self.forget_checks_unless(&ufrag);
+        self.forget_checks_if_restarted(&ufrag);
         accepted
     }
 
     /// Forget the connectivity checks so far if ICE was restarted, which changes the node's username fragment.
-    fn forget_checks_unless(&mut self, ufrag: &str) {
-        if self.ufrag() != ufrag {
+    fn forget_checks_if_restarted(&mut self, old_ufrag: &str) {
+        if self.ufrag() != old_ufrag {
             self.checks = (!self.is_full_agent).then(Vec::new);
         }
     }
 
     /// Return whether the peer has accepted to receive media on a section.
-    fn sends(&self, mid: Mid) -> bool {
+    fn is_sending(&self, mid: Mid) -> bool {
         self.rtc.media(mid).is_some_and(|media| media.direction() == Direction::SendOnly)
     }
 
@@ -232,7 +238,7 @@ impl Peer {
     }
 
     /// Remember the address of a connectivity check that the peer has sent.
-    pub(crate) fn note_check(&mut self, protocol: Protocol, from: SocketAddr, bytes: &[u8]) {
+    pub(crate) fn record_check(&mut self, protocol: Protocol, from: SocketAddr, bytes: &[u8]) {
         if self.checks.is_none() {
             return;
         }
@@ -244,7 +250,7 @@ impl Peer {
         };
         let user = user.to_owned();
         checks.retain(|check| (check.protocol, check.from) != (protocol, from));
-        if checks.len() < CHECKS {
+        if checks.len() < MAX_CHECKS {
             checks.push(ConnectivityCheck { protocol, from, user });
         }
     }
@@ -262,17 +268,46 @@ impl Peer {
         self.checks = None;
         let password = self.rtc.direct_api().local_ice_credentials().pass;
         let check = StunMessage::binding_request(&user, TransId::new(), true, 0, 0, true);
-        let mut bytes = [0; STUN_SIZE];
-        let hmac = |key: &[u8], parts: &[&[u8]]| CRYPTO.sha1_hmac_provider.sha1_hmac(key, parts);
+        let mut bytes = [0; MAX_STUN_BYTES];
         let Ok(length) = check.to_bytes(Some(password.as_bytes()), &mut bytes, hmac) else { return };
         if let Ok(received) = Receive::new(protocol, from, to, &bytes[..length]) {
             let _ = self.handle(Input::Receive(now, received)); // on failure, the peer nominates the pair later
         }
     }
 
-    /// Return the local ICE candidate to report to str0m for a datagram that arrived at `local`, which may be a private address behind NAT.
+    /// Return the local ICE candidate to report to str0m for a datagram that arrived at `local`.
+    ///
+    /// str0m answers only STUN requests to its own candidates, and replies from the same address. An unknown address (behind NAT)
+    /// therefore becomes a new candidate. Beyond `MAX_TRANSLATED` such addresses, an advertised candidate is used instead.
     pub(crate) fn candidate_for(&mut self, local: SocketAddr) -> SocketAddr {
-        self.addresses.candidate_for(local, &mut self.rtc)
+        if self.advertised.contains(&local) || self.translated.contains(&local) {
+            return local;
+        }
+        if self.translated.len() < MAX_TRANSLATED
+            && let Ok(candidate) = Candidate::host(local, "udp")
+        {
+            self.rtc.add_local_candidate(candidate);
+            self.translated.push(local);
+            return local;
+        }
+        let same_family = |address: &&SocketAddr| address.is_ipv4() == local.is_ipv4();
+        self.advertised.iter().find(same_family).copied().unwrap_or(local)
+    }
+
+    /// Remove the candidates with the node's private addresses (behind NAT) from an offer or answer, because peers cannot reach them.
+    fn hide_translated(&self, description: String) -> String {
+        if self.translated.is_empty() {
+            return description;
+        }
+        let is_public = |line: &&str| {
+            let Some(candidate) = line.strip_prefix("a=candidate:") else { return true };
+            let mut fields = candidate.split_ascii_whitespace().skip(4); // RFC 8839 § 5.1
+            let address = fields.next().and_then(|ip| ip.parse().ok());
+            let port = fields.next().and_then(|port| port.parse().ok());
+            let address = address.zip(port).map(|(ip, port)| SocketAddr::new(ip, port));
+            address.is_none_or(|address| !self.translated.contains(&address))
+        };
+        description.split_inclusive('\n').filter(is_public).collect()
     }
 
     /// Return whether the input comes from this peer, by its ICE credentials or its address.
@@ -311,7 +346,7 @@ impl Peer {
     }
 
     /// Send a message on an unreliable data channel, or drop it if too much is buffered.
-    pub(crate) fn write(&mut self, id: ChannelId, data: &DataMessage) {
+    pub(crate) fn write_unreliably(&mut self, id: ChannelId, data: &DataMessage) {
         let _ = guarded(|| {
             let Some(mut channel) = self.rtc.channel(id) else { return Ok(false) };
             Ok(channel.buffered_amount() <= MAX_BUFFERED_BYTES && channel.write(!data.is_text, &data.bytes)?)
@@ -326,7 +361,7 @@ impl Peer {
             self.close_channel(slowest);
             return Err((slowest, "the client reads more slowly than others send".to_owned()));
         }
-        self.write_unsent(id).map_err(|why| (id, why))
+        self.write_unsent(id).map_err(|reason| (id, reason))
     }
 
     /// Pass queued messages to SCTP until its buffer is full. If a write fails, close the channel and return the reason.
@@ -349,23 +384,9 @@ impl Peer {
         })
     }
 
-    /// Return the total size of the messages queued for the peer's reliable data channels, in bytes.
-    pub(crate) fn unsent_bytes(&self) -> usize {
-        self.unsent.bytes()
-    }
-
     fn close_channel(&mut self, id: ChannelId) {
-        self.forget_channel(id);
-        self.rtc.direct_api().close_data_channel(id);
-    }
-
-    /// Drop the queued messages of a closed data channel.
-    pub(crate) fn forget_channel(&mut self, id: ChannelId) {
         self.unsent.forget(id);
-    }
-
-    pub(crate) fn rtc(&mut self) -> &mut Rtc {
-        &mut self.rtc
+        self.rtc.direct_api().close_data_channel(id);
     }
 }
 

@@ -86,13 +86,14 @@ impl Peers {
 
     /// Return the peer whose packets have waited longest, and unmark it.
     pub(crate) fn next_scheduled(&mut self) -> Option<PeerId> {
-        let next = self.scheduled.pop_front();
-        match next.and_then(|id| self.by_id.get_mut(&id)) {
-            Some(peer) => peer.is_scheduled = false,
-            None if next.is_none() => (self.scheduled_at, self.packets) = (None, 0),
-            None => {}
+        let Some(id) = self.scheduled.pop_front() else {
+            (self.scheduled_at, self.packets) = (None, 0);
+            return None;
+        };
+        if let Some(peer) = self.by_id.get_mut(&id) {
+            peer.is_scheduled = false;
         }
-        next
+        Some(id)
     }
 
     /// Retry a peer at the next tick, because its pacer allows no more packets now.
@@ -124,7 +125,7 @@ impl Peers {
             for id in std::mem::take(&mut self.paced) {
                 if let Some(peer) = self.by_id.get_mut(&id) {
                     peer.is_paced = false;
-                    let packets = peer.egress.ready(now);
+                    let packets = peer.egress.sendable_packets(now);
                     self.schedule(id, packets, now);
                 }
             }

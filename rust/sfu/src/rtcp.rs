@@ -3,18 +3,18 @@
 use std::sync::LazyLock;
 use std::time::{Instant, SystemTime, UNIX_EPOCH};
 
-const HEAD: usize = 4;
+const HEADER: usize = 4;
 /// Size of a feedback message up to the payload in bytes: header, SSRC of its sender, SSRC of the media.
-const FEEDBACK: usize = 12;
+const FEEDBACK_HEADER: usize = 12;
 const SENDER_REPORT: u8 = 200;
 const RECEIVER_REPORT: u8 = 201;
 const GOODBYE: u8 = 203;
 const TRANSPORT_FEEDBACK: u8 = 205;
 const PAYLOAD_FEEDBACK: u8 = 206;
-/// RTCP feedback message type (FMT) of a generic NACK. `NACK` and `ARRIVALS` are types of `TRANSPORT_FEEDBACK` packets; `PICTURE_LOSS`,
-/// `FULL_INTRA` and `APPLICATION` are types of `PAYLOAD_FEEDBACK` packets.
+// Feedback message types (FMT) of `TRANSPORT_FEEDBACK` packets.
 const NACK: u8 = 1;
-const ARRIVALS: u8 = 15;
+const TRANSPORT_WIDE: u8 = 15;
+// Feedback message types (FMT) of `PAYLOAD_FEEDBACK` packets.
 const PICTURE_LOSS: u8 = 1;
 const FULL_INTRA: u8 = 4;
 const APPLICATION: u8 = 15;
@@ -28,27 +28,27 @@ pub(crate) const CLOCK_PERIOD: i64 = REFERENCE_MICROS << 24;
 /// Reference point that maps monotonic time to wall-clock time in sender reports. All streams share one mapping to stay in sync.
 static START: LazyLock<(Instant, SystemTime)> = LazyLock::new(|| (Instant::now(), SystemTime::now()));
 /// Maximum number of packets in one transport-wide feedback. Receivers send several a second, so a greater number is invalid.
-const MOST: usize = 4_096;
+const MAX_FEEDBACK_PACKETS: usize = 4_096;
 /// Size of a report block (RFC 3550 § 6.4.1) in bytes. `SENDER_INFO` is the size of the sender information in a sender report.
-const BLOCK: usize = 24;
+const REPORT_BLOCK: usize = 24;
 const SENDER_INFO: usize = 20;
 
 /// One item of feedback from a peer.
 #[derive(Debug, PartialEq)]
 pub(crate) enum RtcpFeedbackItem {
-    /// SSRC and sequence numbers of lost packets (NACK).
-    Lost(u32, Vec<u16>),
+    /// SSRC and sequence numbers of lost packets.
+    Nack(u32, Vec<u16>),
     /// SSRC of a stream that its receiver cannot decode without a key frame (PLI or FIR).
-    NeedsKeyframe(u32),
+    KeyframeRequest(u32),
     /// Transport-wide feedback: the first sequence number, then the arrival time of each packet from there on, or None for lost packets.
     /// Times are in microseconds by the receiver's clock, which wraps after `CLOCK_PERIOD`.
-    Arrivals(u16, Vec<Option<i64>>),
+    TransportFeedback(u16, Vec<Option<i64>>),
     /// Reception statistics of one stream.
-    Received(ReceptionReport),
-    /// The receiver's own bandwidth estimate in bits per second (REMB).
-    Estimate(f64),
-    /// The packet contains a report about the streams that the peer itself sends.
-    Sends,
+    Reception(ReceptionReport),
+    /// The receiver's own bandwidth estimate in bits per second.
+    Remb(f64),
+    /// Sender report or BYE, which concerns the streams that the peer itself sends.
+    SenderReport,
 }
 
 /// Report block about one stream (RFC 3550 § 6.4.1).
@@ -61,50 +61,50 @@ pub(crate) struct ReceptionReport {
     pub(crate) highest: u32,
 }
 
-/// Parse a compound RTCP packet, and call `take` for each item. Stop at the first malformed part.
-pub(crate) fn read(mut bytes: &[u8], mut take: impl FnMut(RtcpFeedbackItem)) {
-    while let Some(&[first, kind, high, low]) = bytes.first_chunk::<HEAD>() {
-        let length = HEAD * (1 + usize::from(u16::from_be_bytes([high, low])));
+/// Parse a compound RTCP packet, and call `handle` for each item. Stop at the first malformed part.
+pub(crate) fn parse(mut bytes: &[u8], mut handle: impl FnMut(RtcpFeedbackItem)) {
+    while let Some(&[first, kind, high, low]) = bytes.first_chunk::<HEADER>() {
+        let length = HEADER * (1 + usize::from(u16::from_be_bytes([high, low])));
         let Some(report) = bytes.split_off(..length) else { return };
         let count = first & 0x1f;
         match (kind, count) {
             (SENDER_REPORT, _) => {
-                take(RtcpFeedbackItem::Sends);
-                receptions(report, 2 * HEAD + SENDER_INFO, count, &mut take);
+                handle(RtcpFeedbackItem::SenderReport);
+                parse_report_blocks(report, 2 * HEADER + SENDER_INFO, count, &mut handle);
             }
-            (GOODBYE, _) => take(RtcpFeedbackItem::Sends),
-            (RECEIVER_REPORT, _) => receptions(report, 2 * HEAD, count, &mut take),
+            (GOODBYE, _) => handle(RtcpFeedbackItem::SenderReport),
+            (RECEIVER_REPORT, _) => parse_report_blocks(report, 2 * HEADER, count, &mut handle),
             (TRANSPORT_FEEDBACK, NACK) => {
-                let Some(ssrc) = word(report, 8) else { continue };
+                let Some(ssrc) = u32_at(report, 8) else { continue };
                 let mut lost = Vec::new();
-                for pair in report[FEEDBACK..].chunks_exact(4) {
+                for pair in report[FEEDBACK_HEADER..].chunks_exact(4) {
                     let number = u16::from_be_bytes([pair[0], pair[1]]);
                     let mask = u16::from_be_bytes([pair[2], pair[3]]);
                     lost.push(number);
                     lost.extend((0..16).filter(|bit| mask >> bit & 1 == 1).map(|bit| number.wrapping_add(bit + 1)));
                 }
-                take(RtcpFeedbackItem::Lost(ssrc, lost));
+                handle(RtcpFeedbackItem::Nack(ssrc, lost));
             }
-            (TRANSPORT_FEEDBACK, ARRIVALS) => {
-                if let Some((first, arrivals)) = arrivals(report) {
-                    take(RtcpFeedbackItem::Arrivals(first, arrivals));
+            (TRANSPORT_FEEDBACK, TRANSPORT_WIDE) => {
+                if let Some((first, arrivals)) = parse_transport_feedback(report) {
+                    handle(RtcpFeedbackItem::TransportFeedback(first, arrivals));
                 }
             }
             (PAYLOAD_FEEDBACK, PICTURE_LOSS) => {
-                if let Some(ssrc) = word(report, 8) {
-                    take(RtcpFeedbackItem::NeedsKeyframe(ssrc));
+                if let Some(ssrc) = u32_at(report, 8) {
+                    handle(RtcpFeedbackItem::KeyframeRequest(ssrc));
                 }
             }
             (PAYLOAD_FEEDBACK, FULL_INTRA) => {
-                for entry in report.get(FEEDBACK..).unwrap_or_default().chunks_exact(8) {
-                    word(entry, 0).into_iter().for_each(|ssrc| take(RtcpFeedbackItem::NeedsKeyframe(ssrc)));
+                for entry in report.get(FEEDBACK_HEADER..).unwrap_or_default().chunks_exact(8) {
+                    u32_at(entry, 0).into_iter().for_each(|ssrc| handle(RtcpFeedbackItem::KeyframeRequest(ssrc)));
                 }
             }
             // draft-alvestrand-rmcat-remb-03 § 2.2
             (PAYLOAD_FEEDBACK, APPLICATION) => {
-                if let Some([b'R', b'E', b'M', b'B', _, high, middle, low]) = report.get(FEEDBACK..FEEDBACK + 8) {
+                if let Some([b'R', b'E', b'M', b'B', _, high, middle, low, ..]) = report.get(FEEDBACK_HEADER..) {
                     let mantissa = u32::from_be_bytes([0, high & 3, *middle, *low]);
-                    take(RtcpFeedbackItem::Estimate(f64::from(mantissa) * f64::from(high >> 2).exp2()));
+                    handle(RtcpFeedbackItem::Remb(f64::from(mantissa) * f64::from(high >> 2).exp2()));
                 }
             }
             _ => {}
@@ -113,15 +113,15 @@ pub(crate) fn read(mut bytes: &[u8], mut take: impl FnMut(RtcpFeedbackItem)) {
 }
 
 /// Parse the report blocks that start at offset `at`.
-fn receptions(report: &[u8], at: usize, count: u8, take: &mut impl FnMut(RtcpFeedbackItem)) {
-    for block in report.get(at..).unwrap_or_default().chunks_exact(BLOCK).take(usize::from(count)) {
-        if let (Some(ssrc), Some(highest)) = (word(block, 0), word(block, 8)) {
-            take(RtcpFeedbackItem::Received(ReceptionReport { ssrc, lost: f64::from(block[4]) / 256.0, highest }));
+fn parse_report_blocks(report: &[u8], at: usize, count: u8, handle: &mut impl FnMut(RtcpFeedbackItem)) {
+    for block in report.get(at..).unwrap_or_default().chunks_exact(REPORT_BLOCK).take(usize::from(count)) {
+        if let (Some(ssrc), Some(highest)) = (u32_at(block, 0), u32_at(block, 8)) {
+            handle(RtcpFeedbackItem::Reception(ReceptionReport { ssrc, lost: f64::from(block[4]) / 256.0, highest }));
         }
     }
 }
 
-fn word(bytes: &[u8], at: usize) -> Option<u32> {
+fn u32_at(bytes: &[u8], at: usize) -> Option<u32> {
     Some(u32::from_be_bytes(*bytes.get(at..)?.first_chunk()?))
 }
 
@@ -131,33 +131,34 @@ fn take_two(bytes: &mut &[u8]) -> Option<[u8; 2]> {
 
 /// Parse transport-wide feedback (draft-holmer-rmcat-transport-wide-cc-extensions-01 § 3.1): chunks with the status of each packet, then
 /// the time differences between arrived packets.
-fn arrivals(report: &[u8]) -> Option<(u16, Vec<Option<i64>>)> {
-    let &[high, low, count_high, count_low, time_high, time, time_low, _] = report.get(FEEDBACK..)?.first_chunk()?;
+fn parse_transport_feedback(report: &[u8]) -> Option<(u16, Vec<Option<i64>>)> {
+    let &[high, low, count_high, count_low, time_high, time, time_low, _] =
+        report.get(FEEDBACK_HEADER..)?.first_chunk()?;
     let count = usize::from(u16::from_be_bytes([count_high, count_low]));
-    let mut rest = &report[FEEDBACK + 8..];
-    if count > MOST {
+    let mut rest = &report[FEEDBACK_HEADER + 8..];
+    if count > MAX_FEEDBACK_PACKETS {
         return None;
     }
-    let mut fates: Vec<u8> = Vec::with_capacity(count);
-    while fates.len() < count {
+    let mut statuses: Vec<u8> = Vec::with_capacity(count);
+    while statuses.len() < count {
         let chunk = u16::from_be_bytes(take_two(&mut rest)?);
         match chunk >> 14 {
             0 | 1 => {
-                let run = usize::from(chunk & 0x1fff).min(count - fates.len());
-                fates.resize(fates.len() + run, (chunk >> 13 & 3) as u8);
+                let run = usize::from(chunk & 0x1fff).min(count - statuses.len());
+                statuses.resize(statuses.len() + run, (chunk >> 13 & 3) as u8);
                 if run == 0 {
                     return None; // an empty run would loop forever
                 }
             }
-            2 => fates.extend((0..14).rev().map(|bit| (chunk >> bit & 1) as u8)),
-            _ => fates.extend((0..7).rev().map(|pair| (chunk >> (2 * pair) & 3) as u8)),
+            2 => statuses.extend((0..14).rev().map(|bit| (chunk >> bit & 1) as u8)),
+            _ => statuses.extend((0..7).rev().map(|pair| (chunk >> (2 * pair) & 3) as u8)),
         }
     }
-    fates.truncate(count);
+    statuses.truncate(count);
     let mut now = i64::from(u32::from_be_bytes([0, time_high, time, time_low])) * REFERENCE_MICROS;
     let mut arrivals = Vec::with_capacity(count);
-    for fate in fates {
-        let step = match fate {
+    for status in statuses {
+        let step = match status {
             1 => i64::from(*rest.split_off_first()?),
             2 => i64::from(i16::from_be_bytes(take_two(&mut rest)?)),
             _ => {
@@ -173,8 +174,8 @@ fn arrivals(report: &[u8]) -> Option<(u16, Vec<Option<i64>>)> {
 
 /// Return a sender report, which relates RTP time to wall-clock time, so that receivers can synchronise audio and video.
 pub(crate) fn sender_report(ssrc: u32, time: u32, now: Instant, packets: u32, octets: u32) -> [u8; 28] {
-    let (then, date) = *START;
-    let since = date.duration_since(UNIX_EPOCH).unwrap_or_default() + now.saturating_duration_since(then);
+    let (then, wall_time) = *START;
+    let since = wall_time.duration_since(UNIX_EPOCH).unwrap_or_default() + now.saturating_duration_since(then);
     let fraction = (u64::from(since.subsec_nanos()) << 32) / 1_000_000_000;
     let words = [
         u32::from_be_bytes([0x80, SENDER_REPORT, 0, 6]),
@@ -186,8 +187,8 @@ pub(crate) fn sender_report(ssrc: u32, time: u32, now: Instant, packets: u32, oc
         octets,
     ];
     let mut report = [0; 28];
-    for (place, word) in report.chunks_exact_mut(4).zip(words) {
-        place.copy_from_slice(&word.to_be_bytes());
+    for (bytes, word) in report.chunks_exact_mut(4).zip(words) {
+        bytes.copy_from_slice(&word.to_be_bytes());
     }
     report
 }
@@ -198,7 +199,7 @@ mod tests {
 
     fn reports(bytes: &[u8]) -> Vec<RtcpFeedbackItem> {
         let mut reports = Vec::new();
-        read(bytes, |report| reports.push(report));
+        parse(bytes, |report| reports.push(report));
         reports
     }
 
@@ -209,11 +210,11 @@ mod tests {
         bytes.extend([0x81, 205, 0, 3, 0, 0, 0, 9, 0, 0, 0, 7, 0xff, 0xff, 0, 5]);
         bytes.extend([0x81, 206, 0, 2, 0, 0, 0, 9, 0, 0, 0, 7]);
         bytes.extend([0x84, 206, 0, 4, 0, 0, 0, 9, 0, 0, 0, 0, 0, 0, 0, 8, 1, 0, 0, 0]);
-        let received = RtcpFeedbackItem::Received(ReceptionReport { ssrc: 7, lost: 0.25, highest: 0x1_0002 });
-        let lost = RtcpFeedbackItem::Lost(7, vec![0xffff, 0, 2]);
+        let received = RtcpFeedbackItem::Reception(ReceptionReport { ssrc: 7, lost: 0.25, highest: 0x1_0002 });
+        let lost = RtcpFeedbackItem::Nack(7, vec![0xffff, 0, 2]);
         assert_eq!(
             reports(&bytes),
-            [received, lost, RtcpFeedbackItem::NeedsKeyframe(7), RtcpFeedbackItem::NeedsKeyframe(8)]
+            [received, lost, RtcpFeedbackItem::KeyframeRequest(7), RtcpFeedbackItem::KeyframeRequest(8)]
         );
     }
 
@@ -221,7 +222,7 @@ mod tests {
     fn the_estimate_of_a_receiver_is_read() {
         let mut bytes = vec![0x8f, 206, 0, 5, 0, 0, 0, 9, 0, 0, 0, 0];
         bytes.extend([b'R', b'E', b'M', b'B', 1, 3 << 2 | 1, 0x86, 0xa0, 0, 0, 0, 7]);
-        assert_eq!(reports(&bytes), [RtcpFeedbackItem::Estimate(800_000.0)]);
+        assert_eq!(reports(&bytes), [RtcpFeedbackItem::Remb(800_000.0)]);
     }
 
     #[test]
@@ -232,10 +233,10 @@ mod tests {
         let mut bytes = head(7, 6, 1);
         bytes.extend([0x20, 2, 0xc9, 0, 4, 4, 0xff, 0xfc, 8, 0, 0, 0]); // a run of two, then two-bit symbols with a negative difference
         let expected = vec![Some(65_000), Some(66_000), None, Some(65_000), Some(67_000), None];
-        assert_eq!(reports(&bytes), [RtcpFeedbackItem::Arrivals(250, expected)]);
+        assert_eq!(reports(&bytes), [RtcpFeedbackItem::TransportFeedback(250, expected)]);
         let mut bytes = head(5, 2, 0);
         bytes.extend([0x90, 0, 4, 0]); // one-bit symbols
-        assert_eq!(reports(&bytes), [RtcpFeedbackItem::Arrivals(250, vec![None, Some(1_000)])]);
+        assert_eq!(reports(&bytes), [RtcpFeedbackItem::TransportFeedback(250, vec![None, Some(1_000)])]);
     }
 
     #[test]

@@ -7,17 +7,17 @@ use crate::descriptor::PayloadPatch;
 use crate::packet::Packet;
 
 /// Initial outgoing sequence number. Far below 65,536, so that sender and receiver start with the same SRTP rollover counter.
-const FIRST: u64 = 1_000;
+const FIRST_SEQ: u64 = 1_000;
 /// Jump of the RTP timestamp between two packets, beyond the elapsed time, above which the publisher's clock counts as reset.
-const LEAP: Duration = Duration::from_secs(5);
+const MAX_CLOCK_JUMP: Duration = Duration::from_secs(5);
 /// Maximum number of past offsets (`OffsetRange`) that are kept to renumber packets that arrive out of order.
-const RUNS: usize = 64;
+const MAX_RANGES: usize = 64;
 
 /// Maps sequence numbers, timestamps and picture ids of changing sources to those of one outgoing stream.
 #[derive(Default)]
 pub(crate) struct RtpRewriter {
     /// Offsets that renumber each range of source packets, newest last. Empty until the first packet after a source change or a pause.
-    runs: VecDeque<OffsetRange>,
+    ranges: VecDeque<OffsetRange>,
     /// Highest sequence number of the source, whether forwarded or dropped.
     newest: u64,
     last_seq: u64,
@@ -41,9 +41,9 @@ struct OffsetRange {
 #[derive(Clone, Copy)]
 struct LastTimestamps {
     source: u32,
-    ours: u32,
+    outgoing: u32,
     captured: Instant,
-    clock: u32,
+    clock_rate: u32,
 }
 
 /// Sequence number, timestamp and payload changes of an outgoing packet.
@@ -56,45 +56,45 @@ pub(crate) struct RewrittenFields {
 impl RtpRewriter {
     /// Discard the offsets, because the next packet comes from another source or follows a pause.
     pub(crate) fn reset(&mut self) {
-        self.runs.clear();
+        self.ranges.clear();
     }
 
     /// Return the outgoing RTP timestamp that corresponds to `now`, for sender reports, or None before the first packet.
     pub(crate) fn time_at(&self, now: Instant) -> Option<u32> {
         let last = self.last?;
-        let ahead = ticks(last.captured.saturating_duration_since(now), last.clock);
-        let behind = ticks(now.saturating_duration_since(last.captured), last.clock);
-        Some(last.ours.wrapping_add(behind).wrapping_sub(ahead))
+        let ahead = ticks(last.captured.saturating_duration_since(now), last.clock_rate);
+        let behind = ticks(now.saturating_duration_since(last.captured), last.clock_rate);
+        Some(last.outgoing.wrapping_add(behind).wrapping_sub(ahead))
     }
 
     /// Return the outgoing sequence number, timestamp and picture id of a packet, or None if the packet predates all known offsets. The
     /// first packet after `reset` must start a key frame.
-    pub(crate) fn next(&mut self, packet: &Packet) -> Option<RewrittenFields> {
-        if self.runs.is_empty() {
+    pub(crate) fn rewrite(&mut self, packet: &Packet) -> Option<RewrittenFields> {
+        if self.ranges.is_empty() {
             self.begin(packet);
         }
-        let run = *self.runs.iter().rev().find(|run| run.from <= packet.seq)?;
-        let seq = packet.seq.wrapping_add(run.seqs);
+        let range = *self.ranges.iter().rev().find(|range| range.from <= packet.seq)?;
+        let seq = packet.seq.wrapping_add(range.seqs);
         let is_newest = seq > self.last_seq;
         if is_newest {
             if let Some(last) = self.last
                 && packet.time != last.source
-                && last.leaps_to(packet)
+                && last.is_reset_by(packet)
             {
-                self.time_shift = last.after(packet).wrapping_sub(packet.time);
+                self.time_shift = last.next_timestamp(packet).wrapping_sub(packet.time);
             }
             self.newest = self.newest.max(packet.seq);
             self.last_seq = seq;
         }
         let time = packet.time.wrapping_add(self.time_shift);
         let descriptor = packet.descriptor.unwrap_or_default();
-        let picture = descriptor.picture.map_or(0, |id| id.wrapping_add(run.pictures) & 0x7fff);
+        let picture = descriptor.picture.map_or(0, |id| id.wrapping_add(range.pictures) & 0x7fff);
         let base = descriptor.base.map_or(0, |base| base.wrapping_add(self.base_shift));
         if is_newest {
             // A B-frame has an earlier timestamp than the frame before it, and must not move `last` backwards.
-            if self.last.is_none_or(|last| time.wrapping_sub(last.ours).cast_signed() >= 0) {
-                let (source, captured, clock) = (packet.time, packet.captured, packet.clock());
-                self.last = Some(LastTimestamps { source, ours: time, captured, clock });
+            if self.last.is_none_or(|last| time.wrapping_sub(last.outgoing).cast_signed() >= 0) {
+                let (source, captured, clock_rate) = (packet.time, packet.captured, packet.clock_rate());
+                self.last = Some(LastTimestamps { source, outgoing: time, captured, clock_rate });
             }
             (self.last_picture, self.last_base) = (picture, base);
         }
@@ -105,55 +105,56 @@ impl RtpRewriter {
         let mut pictures = 0;
         self.time_shift = 0;
         if let Some(last) = self.last {
-            self.time_shift = last.after(packet).wrapping_sub(packet.time);
+            self.time_shift = last.next_timestamp(packet).wrapping_sub(packet.time);
             let descriptor = packet.descriptor.unwrap_or_default();
             pictures = self.last_picture.wrapping_add(1).wrapping_sub(descriptor.picture.unwrap_or(0));
             self.base_shift = self.last_base.wrapping_add(1).wrapping_sub(descriptor.base.unwrap_or(0));
         }
-        let seqs = (self.last_seq.max(FIRST) + 1).wrapping_sub(packet.seq);
-        self.runs.push_back(OffsetRange { from: packet.seq, seqs, pictures });
+        let seqs = (self.last_seq.max(FIRST_SEQ) + 1).wrapping_sub(packet.seq);
+        self.ranges.push_back(OffsetRange { from: packet.seq, seqs, pictures });
         (self.newest, self.skipped_picture) = (packet.seq, None);
     }
 
     /// Drop a packet without leaving a gap in the outgoing sequence numbers. Only a packet that arrives out of order leaves a gap.
     pub(crate) fn skip(&mut self, packet: &Packet) {
-        let Some(&run) = self.runs.back() else { return };
+        let Some(&range) = self.ranges.back() else { return };
         if packet.seq <= self.newest {
             return;
         }
         self.newest = packet.seq;
-        let picture = packet.descriptor.filter(|found| found.closes_gaps).and_then(|found| found.picture);
-        let is_next = picture != std::mem::replace(&mut self.skipped_picture, picture);
-        if run.from == packet.seq {
-            self.runs.pop_back(); // no packet has used this run
-        } else if self.runs.len() == RUNS {
-            self.runs.pop_front();
+        let picture =
+            packet.descriptor.filter(|descriptor| descriptor.closes_gaps).and_then(|descriptor| descriptor.picture);
+        let is_new_picture = picture != std::mem::replace(&mut self.skipped_picture, picture);
+        if range.from == packet.seq {
+            self.ranges.pop_back(); // no packet has used this range
+        } else if self.ranges.len() == MAX_RANGES {
+            self.ranges.pop_front();
         }
-        self.runs.push_back(OffsetRange {
+        self.ranges.push_back(OffsetRange {
             from: packet.seq + 1,
-            seqs: run.seqs.wrapping_sub(1),
-            pictures: run.pictures.wrapping_sub(u16::from(is_next)),
+            seqs: range.seqs.wrapping_sub(1),
+            pictures: range.pictures.wrapping_sub(u16::from(is_new_picture)),
         });
     }
 }
 
 impl LastTimestamps {
     /// Return the outgoing RTP timestamp for the first packet of a new source: the last timestamp plus the elapsed time, at least 1.
-    fn after(self, packet: &Packet) -> u32 {
-        let passed = packet.captured.saturating_duration_since(self.captured);
-        self.ours.wrapping_add(ticks(passed, packet.clock()).max(1))
+    fn next_timestamp(self, packet: &Packet) -> u32 {
+        let elapsed = packet.captured.saturating_duration_since(self.captured);
+        self.outgoing.wrapping_add(ticks(elapsed, packet.clock_rate()).max(1))
     }
 
     /// Return whether the sender has reset its clock: RTP time is ahead of the elapsed time, or further back than reordered B-frames go.
-    fn leaps_to(self, packet: &Packet) -> bool {
+    fn is_reset_by(self, packet: &Packet) -> bool {
         let step = packet.time.wrapping_sub(self.source).cast_signed();
-        let passed = ticks(packet.captured.saturating_duration_since(self.captured) + LEAP, packet.clock());
-        if step < 0 { step.unsigned_abs() > ticks(LEAP, packet.clock()) } else { step.unsigned_abs() > passed }
+        let elapsed = if step < 0 { Duration::ZERO } else { packet.captured.saturating_duration_since(self.captured) };
+        step.unsigned_abs() > ticks(elapsed + MAX_CLOCK_JUMP, packet.clock_rate())
     }
 }
 
-fn ticks(duration: Duration, clock: u32) -> u32 {
-    (duration.as_secs_f64() * f64::from(clock)).min(f64::from(u32::MAX / 2)) as u32
+fn ticks(duration: Duration, clock_rate: u32) -> u32 {
+    (duration.as_secs_f64() * f64::from(clock_rate)).min(f64::from(u32::MAX / 2)) as u32
 }
 
 #[cfg(test)]
@@ -170,7 +171,7 @@ mod tests {
         let mut rewriter = RtpRewriter::default();
         let frames = times.iter().zip(0..).filter_map(|(&time, count)| {
             let arrived = start + Duration::from_millis(33) * count;
-            rewriter.next(&Packet {
+            rewriter.rewrite(&Packet {
                 source: Section { peer: 1, mid: "0".into() },
                 layer: 0,
                 seq: 100 + u64::from(count),

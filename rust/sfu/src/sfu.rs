@@ -7,7 +7,7 @@ use std::time::Instant;
 use str0m::change::{SdpAnswer, SdpOffer};
 use str0m::config::DtlsCert;
 use str0m::crypto::from_feature_flags;
-use str0m::media::MediaKind;
+use str0m::media::{MediaKind, Mid};
 use str0m::net::{Protocol, Receive};
 use str0m::rtp::RtpPacket;
 use str0m::{Candidate, Event as RtcEvent, IceConnectionState, Input, Output, RtcError};
@@ -16,11 +16,15 @@ use crate::data::{DataChannels, DataMessage};
 use crate::downtrack::{LayerPreference, LayerStatus};
 use crate::outbox::{Outbox, TransportTuple};
 use crate::peer::{Peer, PeerId, State, guarded};
+use crate::peer_demux::PeerDemux;
 use crate::peers::Peers;
-use crate::routes::PeerDemux;
-use crate::send_batch::{BATCH_RECEIVERS, BatchedSubscriber, OUTBOX_CAPACITY, SendBatch};
 use crate::speakers::{ActiveSpeakerDetector, AudioForwardingDecision};
 use crate::tracks::{Section, Tracks};
+
+/// Number of datagrams in an outbox at which it must be sent before more are written. A small outbox stays in the processor's cache.
+const OUTBOX_CAPACITY: usize = 64;
+/// Maximum number of receivers in a batch. With small batches, threads finish at about the same time.
+const BATCH_RECEIVERS: usize = 16;
 
 /// A datagram that arrived at a socket.
 #[derive(Clone, Copy, Debug)]
@@ -79,7 +83,7 @@ pub struct Sfu {
     certificate: DtlsCert,
     candidates: Vec<Candidate>,
     peers: Peers,
-    routes: PeerDemux,
+    demux: PeerDemux,
     tracks: Tracks,
     speakers: ActiveSpeakerDetector,
     channels: DataChannels,
@@ -94,7 +98,7 @@ impl Sfu {
             certificate: from_feature_flags().dtls_provider.generate_certificate()?,
             candidates,
             peers: Peers::default(),
-            routes: PeerDemux::default(),
+            demux: PeerDemux::default(),
             tracks: Tracks::default(),
             speakers: ActiveSpeakerDetector::default(),
             channels: DataChannels::default(),
@@ -107,17 +111,13 @@ impl Sfu {
     pub fn answer(&mut self, id: PeerId, offer: &str, now: Instant) -> Result<String, NegotiationError> {
         let parse = || guarded(|| SdpOffer::from_sdp_string(offer).map_err(RtcError::Sdp));
         let is_from_lite_agent = offer.lines().any(|line| line == "a=ice-lite");
-        let peer = match self.peers.get(id) {
-            None => {
-                let mut new_peer = Peer::new(&self.certificate, &self.candidates, is_from_lite_agent, now);
-                let answer = new_peer.answer(parse()?)?;
-                self.add_peer(id, new_peer, now);
-                return Ok(answer);
-            }
-            Some(peer) => peer,
+        // A failing offer leaves str0m half changed, so a new connection tries the offer first, even if the peer exists.
+        let mut new_peer = Peer::new(&self.certificate, &self.candidates, is_from_lite_agent, now);
+        let answer = new_peer.answer(parse()?)?;
+        let Some(peer) = self.peers.get(id) else {
+            self.add_peer(id, new_peer, now);
+            return Ok(answer);
         };
-        // A failing offer leaves str0m half changed, so a throwaway connection tries it first.
-        Peer::new(&self.certificate, &self.candidates, is_from_lite_agent, now).answer(parse()?)?;
         let answer = peer.answer(parse()?)?;
         self.finish_negotiation(id, now);
         Ok(answer)
@@ -155,10 +155,10 @@ impl Sfu {
         self.finish_negotiation(id, now);
     }
 
-    /// Update the route to a peer after a negotiation, because an ICE restart changes the local username fragment.
+    /// Update the lookup of a peer after a negotiation, because an ICE restart changes the local username fragment.
     fn finish_negotiation(&mut self, id: PeerId, now: Instant) {
         let Some(peer) = self.peers.get(id) else { return };
-        self.routes.set_ufrag(peer.ufrag(), id);
+        self.demux.set_ufrag(peer.ufrag(), id);
         self.peers.mark_for_poll(id);
         self.flush(now);
     }
@@ -212,13 +212,13 @@ impl Sfu {
     /// Process an incoming datagram. A datagram from an unknown peer is dropped at the cost of one hash lookup.
     pub fn receive(&mut self, datagram: &Datagram<'_>, now: Instant) {
         let &Datagram { protocol, from, bytes, .. } = datagram;
-        let Some((id, is_known_source)) = self.routes.find(protocol, from, bytes) else { return };
+        let Some((id, is_known_source)) = self.demux.find(protocol, from, bytes) else { return };
         let result = guarded(|| {
             self.process(id, is_known_source, datagram, now);
             Ok(())
         });
-        if let Err(fault) = result {
-            self.fail(id, &fault);
+        if let Err(error) = result {
+            self.fail(id, &error);
             self.peers.mark_all_for_poll(); // the panic may have interrupted the processing of other peers
             self.flush(now);
         }
@@ -240,13 +240,13 @@ impl Sfu {
             if !peer.accepts(&input) {
                 return;
             }
-            self.routes.admit(protocol, from, id);
+            self.demux.admit(protocol, from, id);
         }
         if is_stun(bytes) {
             if peer.egress.route.is_some_and(|route| route.to != from) {
                 peer.discover_route(); // the peer may be about to change its address
             }
-            peer.note_check(protocol, from, bytes);
+            peer.record_check(protocol, from, bytes);
         } else {
             peer.nominate_early(protocol, from, to, now);
         }
@@ -264,7 +264,7 @@ impl Sfu {
             self.peers.schedule(id, 1, now);
         }
         for mid in feedback.keyframes {
-            self.tracks.wants_keyframe(Section { peer: id, mid }, &mut self.peers, now);
+            self.tracks.request_keyframe_for(Section { peer: id, mid }, &mut self.peers, now);
         }
         if feedback.has_new_estimate && self.tracks.allocate_bandwidth(id, &mut self.peers, now) {
             self.tracks.request_keyframes(&mut self.peers, now);
@@ -355,8 +355,8 @@ impl Sfu {
             let result = peer.handle(Input::Timeout(now));
             self.drain_output(id, result, now);
         }
-        self.events
-            .extend(self.tracks.layer_changes.drain(..).map(|(subscriber, share)| Event::Layer(subscriber, share)));
+        let changes = self.tracks.layer_changes.drain(..);
+        self.events.extend(changes.map(|(subscriber, status)| Event::Layer(subscriber, status)));
     }
 
     /// Process all output of a peer's str0m connection. `result` is the outcome of the preceding str0m call; an error removes the peer.
@@ -378,7 +378,7 @@ impl Sfu {
                         let (from, to) = (transmit.source, transmit.destination);
                         peer.egress.route = Some(TransportTuple { protocol: transmit.proto, from, to });
                     } else if peer.is_full_agent {
-                        self.routes.expect(transmit.proto, transmit.destination, id);
+                        self.demux.expect(transmit.proto, transmit.destination, id);
                     }
                     self.outbox.push(&transmit);
                 }
@@ -406,15 +406,15 @@ impl Sfu {
                         }
                     }
                     RtcEvent::ChannelClose(channel) => {
-                        peer.forget_channel(channel);
+                        peer.unsent.forget(channel);
                         self.events.extend(self.channels.closed(id, channel))
                     }
                     RtcEvent::ChannelBufferedAmountLow(channel) => {
-                        if let Err(why) = peer.write_unsent(channel) {
-                            self.events.extend(self.channels.broken(id, channel, why));
+                        if let Err(reason) = peer.write_unsent(channel) {
+                            self.events.extend(self.channels.broken(id, channel, reason));
                         }
                     }
-                    RtcEvent::ChannelData(data) => self.events.extend(self.channels.take(id, data, now)),
+                    RtcEvent::ChannelData(data) => self.events.extend(self.channels.receive(id, data, now)),
                     _ => {}
                 },
                 Err(error) => return self.fail(id, &error),
@@ -430,10 +430,10 @@ impl Sfu {
     }
 
     fn forward(&mut self, from: PeerId, packet: RtpPacket, now: Instant) {
-        let Some(packet) = self.tracks.read(from, packet, &mut self.peers) else { return };
+        let Some(packet) = self.tracks.parse(from, packet, &mut self.peers) else { return };
         let source = packet.source;
         match self.speakers.record_level(source, packet.extensions.audio_level, now) {
-            AudioForwardingDecision::Buffer => return self.speakers.buffer(source, packet),
+            AudioForwardingDecision::Buffer => return self.speakers.buffer(packet),
             AudioForwardingDecision::Activate => {
                 self.tracks.resume(source);
                 for buffered in self.speakers.take_buffered(source, now) {
@@ -457,7 +457,7 @@ impl Sfu {
     /// Report a new connection state. States are reported once each and in ascending order only.
     fn report_state(&mut self, id: PeerId, state: State) {
         if let Some(peer) = self.peers.get(id)
-            && peer.state.is_none_or(|before| (before as u8) < state as u8)
+            && peer.state.is_none_or(|before| before < state)
         {
             peer.state = Some(state);
             self.events.push(Event::State(id, state));
@@ -477,7 +477,7 @@ impl Sfu {
 
     fn remove_peer(&mut self, id: PeerId) {
         self.peers.remove(id);
-        self.routes.forget(id);
+        self.demux.forget(id);
         self.tracks.forget(id);
         self.speakers.forget(id);
         self.channels.forget(id);
@@ -488,7 +488,7 @@ impl Sfu {
         self.outbox.clear();
         self.events.extend(self.peers.ids().map(|id| Event::State(id, State::Failed)));
         self.peers = Peers::default();
-        self.routes = PeerDemux::default();
+        self.demux = PeerDemux::default();
         self.tracks = Tracks::default();
         self.speakers = ActiveSpeakerDetector::default();
         self.channels = DataChannels::default();
@@ -500,8 +500,37 @@ impl Sfu {
     }
 }
 
+/// Receivers with queued packets, taken out of the SFU so that another thread can encrypt and send the packets. The caller must `run` the
+/// batch and return it with `Sfu::return_batch` before it calls any other method of the SFU.
+pub struct SendBatch {
+    receivers: Vec<BatchedSubscriber>,
+}
+
+struct BatchedSubscriber {
+    id: PeerId,
+    peer: Box<Peer>,
+    /// Whether packets remain queued because the pacer does not allow more yet.
+    is_busy: bool,
+    /// Sections that need a key frame because their queued video was too old and has been dropped.
+    interrupted: Vec<Mid>,
+}
+
+impl SendBatch {
+    /// Write the packets that the pacers allow into `outbox`. Call `send` when the outbox is full and at the end; `send` must empty it.
+    pub fn run(&mut self, now: Instant, outbox: &mut Outbox, mut send: impl FnMut(&mut Outbox)) {
+        for receiver in &mut self.receivers {
+            receiver.interrupted = receiver.peer.egress.drop_stale(now);
+            receiver.is_busy = receiver.peer.egress.write_packets(now, outbox);
+            if outbox.len() >= OUTBOX_CAPACITY {
+                send(outbox);
+            }
+        }
+        send(outbox);
+    }
+}
+
 /// Return whether a datagram is a STUN message (RFC 7983 § 7).
-fn is_stun(bytes: &[u8]) -> bool {
+pub(crate) fn is_stun(bytes: &[u8]) -> bool {
     bytes.first().is_some_and(|&first| first < 4)
 }
 

@@ -1,5 +1,5 @@
-//! Active speaker detection, and the choice of the audio tracks that are forwarded in a room, by the audio levels in RTP packets (RFC
-//! 6464).
+//! Active speaker detection, and the choice of the audio tracks that are forwarded in a room, by the audio levels in RTP packets
+//! (RFC 6464).
 //!
 //! Time is divided into slots of 50 ms. A participant starts to speak when four of the last eight slots are loud, and stops after a second
 //! of silence. So a cough does not count as speech, and a breath does not end it.
@@ -16,16 +16,16 @@ use crate::{Event, PeerId, Section};
 
 const SLOT: Duration = Duration::from_millis(50);
 /// Minimum level of speech in dBov, the unit of all levels here: 0 is the maximum, -127 is silence. A quiet room is below this level.
-const SPEECH: i8 = -40;
+const SPEECH_LEVEL: i8 = -40;
 /// Number of loud slots among the last eight (`RECENT_SLOTS`) with which a participant starts to speak.
 const MIN_LOUD_SLOTS: u32 = 4;
 const RECENT_SLOTS: u32 = 0xff;
 /// Bit mask that selects the 20 time slots of the last second in `AudioTrackActivity::slots`.
-const SECOND: u32 = (1 << 20) - 1;
+const LAST_SECOND: u32 = (1 << 20) - 1;
 /// Decrease of a track's loudness per second since its latest packet, in dB.
-const FADING: f32 = 10.0;
+const DECAY: f32 = 10.0;
 /// Hysteresis in dB: a track counts as louder than another only by this margin, so that similar tracks do not keep swapping places.
-const LOUDER: f32 = 6.0;
+const HYSTERESIS: f32 = 6.0;
 /// Maximum number of audio tracks that are forwarded in a room. With more, listeners understand nobody.
 const MAX_FORWARDED: usize = 5;
 /// Age up to which earlier packets of a track are forwarded when it becomes active, because words start softly.
@@ -43,7 +43,7 @@ pub(crate) enum AudioForwardingDecision {
     Forward,
     /// Forward the packet after the track's earlier packets, which `take_buffered` returns.
     Activate,
-    /// Hold the packet back with `ActiveSpeakerDetector::buffer`. The packet is only forwarded if its track becomes one of the loudest within a moment.
+    /// Hold the packet back with `buffer`, in case its track becomes one of the loudest within a moment.
     Buffer,
 }
 
@@ -53,10 +53,11 @@ struct AudioTrackActivity {
     /// Bit map of recent 50 ms time slots, with a bit set for each slot at speech level. The lowest bit is the newest slot.
     slots: u32,
     /// Start time of the newest 50 ms slot of speech detection.
-    newest: Instant,
+    slot_start: Instant,
+    /// Loudness at the time `peaked_at`, in dBov.
     peak: f32,
-    peaked: Instant,
-    speaks: bool,
+    peaked_at: Instant,
+    is_speaking: bool,
     buffered: VecDeque<Packet>,
 }
 
@@ -81,11 +82,8 @@ pub(crate) struct ActiveSpeakerDetector {
 impl ActiveSpeakerDetector {
     /// Register a section as the microphone of a speaker in a room.
     pub(crate) fn add_microphone(&mut self, section: Section, room: &str, speaker: &str, now: Instant) {
-        if self
-            .microphones
-            .get(&section)
-            .is_some_and(|microphone| *microphone.room == *room && *microphone.speaker == *speaker)
-        {
+        let known = self.microphones.get(&section);
+        if known.is_some_and(|known| *known.room == *room && *known.speaker == *speaker) {
             return;
         }
         self.remove_microphone(section);
@@ -95,10 +93,10 @@ impl ActiveSpeakerDetector {
             room,
             speaker: speaker.into(),
             slots: 0,
-            newest: now,
+            slot_start: now,
             peak: f32::from(i8::MIN),
-            peaked: now,
-            speaks: false,
+            peaked_at: now,
+            is_speaking: false,
             buffered: VecDeque::new(),
         };
         self.microphones.insert(section, microphone);
@@ -135,7 +133,7 @@ impl ActiveSpeakerDetector {
         let Some(level) = level else { return AudioForwardingDecision::Forward };
         let Some(microphone) = self.microphones.get_mut(&section) else { return AudioForwardingDecision::Forward };
         let Some(room) = self.rooms.get_mut(&microphone.room) else { return AudioForwardingDecision::Forward };
-        if level >= SPEECH {
+        if level >= SPEECH_LEVEL {
             microphone.advance(now);
             microphone.slots |= 1;
             if !room.recently_loud.contains(&section) {
@@ -144,7 +142,7 @@ impl ActiveSpeakerDetector {
             }
         }
         microphone.peak = microphone.loudness(now).max(f32::from(level));
-        microphone.peaked = now;
+        microphone.peaked_at = now;
         let loudness = microphone.peak;
         if room.forwarded.contains(&section) {
             return AudioForwardingDecision::Forward;
@@ -156,8 +154,8 @@ impl ActiveSpeakerDetector {
         let loudness_of = |section: &Section| self.microphones[section].loudness(now);
         let softest = room.forwarded.iter_mut().min_by(|a, b| loudness_of(a).total_cmp(&loudness_of(b)));
         match softest {
-            Some(place) if loudness > loudness_of(place) + LOUDER => {
-                *place = section;
+            Some(softest) if loudness > loudness_of(softest) + HYSTERESIS => {
+                *softest = section;
                 AudioForwardingDecision::Activate
             }
             _ => AudioForwardingDecision::Buffer,
@@ -165,8 +163,8 @@ impl ActiveSpeakerDetector {
     }
 
     /// Keep a packet for which `record_level` has returned `Buffer`.
-    pub(crate) fn buffer(&mut self, section: Section, packet: Packet) {
-        if let Some(microphone) = self.microphones.get_mut(&section) {
+    pub(crate) fn buffer(&mut self, packet: Packet) {
+        if let Some(microphone) = self.microphones.get_mut(&packet.source) {
             microphone.buffered.truncate(MAX_BUFFERED_PACKETS - 1);
             microphone.buffered.push_front(packet);
         }
@@ -181,7 +179,8 @@ impl ActiveSpeakerDetector {
 
     /// Return all active speakers of all rooms.
     pub(crate) fn speaking(&self) -> HashSet<PeerId> {
-        self.microphones.iter().filter(|(_, microphone)| microphone.speaks).map(|(section, _)| section.peer).collect()
+        let speaking = self.microphones.iter().filter(|(_, microphone)| microphone.is_speaking);
+        speaking.map(|(section, _)| section.peer).collect()
     }
 
     /// Update who speaks. Return an event for each room whose speakers have changed.
@@ -195,8 +194,8 @@ impl ActiveSpeakerDetector {
             room.update_speakers(&mut self.microphones, now);
             let speakers = room.speakers(&self.microphones);
             if speakers != room.reported && room.reported_at.is_none_or(|at| now >= at + REPORT_INTERVAL) {
-                let shown = speakers.iter().map(|other| other.to_string()).collect();
-                events.push(Event::Speakers(name.to_string(), shown));
+                let names = speakers.iter().map(|speaker| speaker.to_string()).collect();
+                events.push(Event::Speakers(name.to_string(), names));
                 (room.reported, room.reported_at) = (speakers, Some(now));
             }
             is_active |= !room.recently_loud.is_empty() || !room.reported.is_empty();
@@ -212,14 +211,16 @@ impl RoomSpeakerState {
         self.recently_loud.retain(|section| {
             let Some(microphone) = microphones.get_mut(section) else { return false };
             microphone.advance(now);
-            microphone.speaks = microphone.slots & SECOND != 0
-                && (microphone.speaks || (microphone.slots & RECENT_SLOTS).count_ones() >= MIN_LOUD_SLOTS);
-            microphone.slots & SECOND != 0
+            let was_loud = microphone.slots & LAST_SECOND != 0;
+            let starts_speaking = (microphone.slots & RECENT_SLOTS).count_ones() >= MIN_LOUD_SLOTS;
+            microphone.is_speaking = was_loud && (microphone.is_speaking || starts_speaking);
+            was_loud
         });
         let loudness = |section: &Section| microphones[section].loudness(now);
+        // An insertion sort, because the hysteresis makes the comparison no total order.
         for index in 1..self.recently_loud.len() {
             let mut at = index;
-            while at > 0 && loudness(&self.recently_loud[at]) > loudness(&self.recently_loud[at - 1]) + LOUDER {
+            while at > 0 && loudness(&self.recently_loud[at]) > loudness(&self.recently_loud[at - 1]) + HYSTERESIS {
                 self.recently_loud.swap(at, at - 1);
                 at -= 1;
             }
@@ -228,10 +229,8 @@ impl RoomSpeakerState {
 
     fn speakers(&self, microphones: &HashMap<Section, AudioTrackActivity>) -> Vec<Arc<str>> {
         let mut speakers: Vec<Arc<str>> = Vec::new();
-        for microphone in
-            self.recently_loud.iter().map(|section| &microphones[section]).filter(|microphone| microphone.speaks)
-        {
-            if speakers.len() < MAX_REPORTED && !speakers.contains(&microphone.speaker) {
+        for microphone in self.recently_loud.iter().map(|section| &microphones[section]) {
+            if microphone.is_speaking && speakers.len() < MAX_REPORTED && !speakers.contains(&microphone.speaker) {
                 speakers.push(microphone.speaker.clone());
             }
         }
@@ -241,14 +240,14 @@ impl RoomSpeakerState {
 
 impl AudioTrackActivity {
     fn advance(&mut self, now: Instant) {
-        let passed_slots = now.saturating_duration_since(self.newest).as_millis() / SLOT.as_millis();
+        let passed_slots = now.saturating_duration_since(self.slot_start).as_millis() / SLOT.as_millis();
         let passed_slots = u32::try_from(passed_slots).unwrap_or(u32::MAX);
         self.slots = self.slots.checked_shl(passed_slots).unwrap_or(0);
-        self.newest += SLOT * passed_slots;
+        self.slot_start += SLOT * passed_slots;
     }
 
     fn loudness(&self, now: Instant) -> f32 {
-        self.peak - FADING * now.saturating_duration_since(self.peaked).as_secs_f32()
+        self.peak - DECAY * now.saturating_duration_since(self.peaked_at).as_secs_f32()
     }
 }
 
@@ -265,15 +264,19 @@ mod tests {
         now: Instant,
         reported: Vec<Vec<String>>,
         /// Decisions about the packets of each track.
-        places: HashMap<u64, Vec<AudioForwardingDecision>>,
+        decisions: HashMap<u64, Vec<AudioForwardingDecision>>,
     }
 
     impl Talk {
         /// Create a room with this number of microphones.
         fn new(people: u64) -> Self {
             let now = Instant::now();
-            let mut talk =
-                Self { speakers: ActiveSpeakerDetector::default(), now, reported: Vec::new(), places: HashMap::new() };
+            let mut talk = Self {
+                speakers: ActiveSpeakerDetector::default(),
+                now,
+                reported: Vec::new(),
+                decisions: HashMap::new(),
+            };
             for other in 0..people {
                 talk.speakers.add_microphone(section(other), "garden", &other.to_string(), now);
             }
@@ -288,8 +291,8 @@ mod tests {
                 let people: Vec<Section> = self.speakers.microphones.keys().copied().collect();
                 for section in people {
                     let level = levels.iter().find(|(id, _)| *id == section.peer).map_or(SILENCE, |other| other.1);
-                    let place = self.speakers.record_level(section, Some(level), self.now);
-                    self.places.entry(section.peer).or_default().push(place);
+                    let decision = self.speakers.record_level(section, Some(level), self.now);
+                    self.decisions.entry(section.peer).or_default().push(decision);
                 }
                 self.update();
             }
@@ -304,8 +307,8 @@ mod tests {
             }
         }
 
-        fn places(&mut self, of: u64) -> Vec<AudioForwardingDecision> {
-            self.places.remove(&of).unwrap_or_default()
+        fn decisions(&mut self, of: u64) -> Vec<AudioForwardingDecision> {
+            self.decisions.remove(&of).unwrap_or_default()
         }
     }
 
@@ -365,7 +368,7 @@ mod tests {
         let mut talk = Talk::new(MAX_FORWARDED as u64);
         talk.go_on(1000, &[(0, -30)]);
         for other in 0..MAX_FORWARDED as u64 {
-            assert!(!talk.places(other).contains(&AudioForwardingDecision::Buffer));
+            assert!(!talk.decisions(other).contains(&AudioForwardingDecision::Buffer));
         }
     }
 
@@ -374,29 +377,35 @@ mod tests {
         let mut talk = Talk::new(30);
         talk.go_on(3000, &[(0, -20), (1, -20), (2, -20), (3, -20), (4, -20)]);
         talk.go_on(1000, &[(0, -20), (1, -20), (2, -20), (3, -20)]);
-        talk.places.clear();
+        talk.decisions.clear();
         talk.go_on(40, &[(9, -50), (0, -20)]); // a soft consonant
         talk.go_on(500, &[(9, -22), (0, -20)]);
-        let places = talk.places(9);
-        let starts_keyframe = places.iter().position(|place| *place == AudioForwardingDecision::Activate);
-        assert!(starts_keyframe.is_some_and(|at| at <= 2), "{places:?}");
+        let decisions = talk.decisions(9);
+        let activated = decisions.iter().position(|decision| *decision == AudioForwardingDecision::Activate);
+        assert!(activated.is_some_and(|at| at <= 2), "{decisions:?}");
         assert!(
-            places[starts_keyframe.unwrap_or(0) + 1..].iter().all(|place| *place == AudioForwardingDecision::Forward)
+            decisions[activated.unwrap_or(0) + 1..]
+                .iter()
+                .all(|decision| *decision == AudioForwardingDecision::Forward)
         );
-        assert!(!talk.places(0).contains(&AudioForwardingDecision::Buffer));
+        assert!(!talk.decisions(0).contains(&AudioForwardingDecision::Buffer));
     }
 
     #[test]
     fn noise_in_many_rooms_behind_microphones_changes_nothing() {
         let mut talk = Talk::new(30);
         talk.go_on(1000, &[]);
-        talk.places.clear();
+        talk.decisions.clear();
         for step in 0..100_u64 {
             let noise: Vec<(u64, i8)> = (0..30).map(|id| (id, -55 + ((step + id) % 5) as i8)).collect();
             talk.go_on(20, &noise);
         }
-        let changes: usize =
-            talk.places.values().flatten().filter(|place| **place == AudioForwardingDecision::Activate).count();
+        let changes: usize = talk
+            .decisions
+            .values()
+            .flatten()
+            .filter(|decision| **decision == AudioForwardingDecision::Activate)
+            .count();
         assert!(changes <= MAX_FORWARDED, "{changes}");
         assert!(talk.reported.is_empty());
     }

@@ -30,9 +30,9 @@ const HEADER: usize = FIXED + PREFIX + 24;
 /// Padding bit (P) in the first byte of the RTP header.
 const HAS_PADDING: u8 = 0x20;
 /// Profile of extensions with a one-byte header (RFC 8285 § 4.2).
-const ONE_BYTE: [u8; 2] = [0xbe, 0xde];
+const ONE_BYTE_PROFILE: [u8; 2] = [0xbe, 0xde];
 /// Highest id that an extension with a one-byte header can have.
-const LAST_ID: u8 = 14;
+const MAX_EXTENSION_ID: u8 = 14;
 
 /// SSRCs of a stream, as in the session description.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -50,14 +50,14 @@ pub(crate) struct OutgoingRtpStream {
     format: Option<(Section, Pt, Option<PayloadTypes>)>,
     rewriter: RtpRewriter,
     /// Ring buffer of sent packets for retransmission, indexed by sequence number modulo `HISTORY`. Empty for audio.
-    sent: Vec<Option<RetransmittablePacket>>,
+    history: Vec<Option<RetransmittablePacket>>,
     /// Latest sequence number of the RTX stream.
-    resent: u64,
+    rtx_seq: u64,
     packets: u32,
     octets: u32,
-    reported: Option<Instant>,
+    reported_at: Option<Instant>,
     /// Whether the receiver has sent a report about this SSRC, after which packets no longer need the `mid` extension.
-    pub(crate) is_known: bool,
+    pub(crate) is_ssrc_known: bool,
 }
 
 #[derive(Clone, Copy)]
@@ -71,10 +71,17 @@ struct PayloadTypes {
 /// Extension ids that the receiver has negotiated; 0 stands for none.
 #[derive(Clone, Copy, Default)]
 struct HeaderExtensionIds {
-    level: u8,
-    count: u8,
-    time: u8,
+    audio_level: u8,
+    transport_seq: u8,
+    send_time: u8,
     mid: u8,
+}
+
+struct FixedHeader {
+    pt: u8,
+    number: u16,
+    time: u32,
+    ssrc: u32,
 }
 
 struct RetransmittablePacket {
@@ -95,7 +102,7 @@ pub(crate) struct SentPacketRecord {
 
 impl OutgoingRtpStream {
     /// Age, in packets, up to which a sent packet is certain to be in the retransmission history.
-    pub(crate) const FRESH: u64 = HISTORY as u64 / 2;
+    pub(crate) const SAFE_HISTORY_AGE: u64 = HISTORY as u64 / 2;
 
     pub(crate) fn new(mid: Mid, ssrcs: Ssrcs) -> Self {
         Self {
@@ -104,23 +111,23 @@ impl OutgoingRtpStream {
             extensions: HeaderExtensionIds::default(),
             format: None,
             rewriter: RtpRewriter::default(),
-            sent: Vec::new(),
-            resent: 0,
+            history: Vec::new(),
+            rtx_seq: 0,
             packets: 0,
             octets: 0,
-            reported: None,
-            is_known: false,
+            reported_at: None,
+            is_ssrc_known: false,
         }
     }
 
     /// Apply the result of a negotiation with the receiver.
     pub(crate) fn apply_negotiation(&mut self, media: &Media) {
         let map: &ExtensionMap = media.remote_extmap();
-        let id = |extension| map.id_of(extension).filter(|&id| id <= LAST_ID).unwrap_or(0);
+        let id = |extension| map.id_of(extension).filter(|&id| id <= MAX_EXTENSION_ID).unwrap_or(0);
         self.extensions = HeaderExtensionIds {
-            level: id(Extension::AudioLevel),
-            count: id(Extension::TransportSequenceNumber),
-            time: id(Extension::AbsoluteSendTime),
+            audio_level: id(Extension::AudioLevel),
+            transport_seq: id(Extension::TransportSequenceNumber),
+            send_time: id(Extension::AbsoluteSendTime),
             mid: id(Extension::RtpMid),
         };
         self.format = None;
@@ -128,18 +135,18 @@ impl OutgoingRtpStream {
 
     /// Return whether packets carry a transport-wide sequence number, so that the receiver reports their arrival times.
     pub(crate) fn has_transport_feedback(&self) -> bool {
-        self.extensions.count > 0
+        self.extensions.transport_seq > 0
     }
 
     /// Return whether the receiver has negotiated the format of this packet. `find` returns the receiver's parameters for the format.
     pub(crate) fn has_format(&mut self, packet: &Packet, find: impl FnOnce() -> Option<PayloadParams>) -> bool {
         let sent = packet.format.pt();
         if !matches!(self.format, Some((source, pt, _)) if source == packet.source && pt == sent) {
-            let format = find().map(|found| PayloadTypes {
-                pt: *found.pt(),
-                rtx: found.resend().map(|pt| *pt),
+            let format = find().map(|params| PayloadTypes {
+                pt: *params.pt(),
+                rtx: params.resend().map(|pt| *pt),
                 // Redundant copies contain the payload type of their format, so it must be the same on both sides.
-                red: found.red().filter(|_| found.pt() == sent).map(|pt| *pt),
+                red: params.red().filter(|_| params.pt() == sent).map(|pt| *pt),
             });
             self.format = Some((packet.source, sent, format));
         }
@@ -165,14 +172,14 @@ impl OutgoingRtpStream {
             ForwardingAction::Forward => {}
         }
         let format = self.format.and_then(|(_, _, format)| format)?;
-        let rewritten = self.rewriter.next(&packet)?;
+        let rewritten = self.rewriter.rewrite(&packet)?;
         let start = out.len();
         let (pt, payload) = match (packet.primary_offset, format.red) {
             (Some(_), Some(pt)) => (pt, &packet.payload[..]),
             (offset, _) => (format.pt, &packet.payload[offset.unwrap_or(0)..]),
         };
         let fixed = FixedHeader { pt, number: rewritten.seq as u16, time: rewritten.time, ssrc: self.ssrcs.ssrc };
-        let (mut header, length) = self.header(&fixed, &packet, stamp, !self.is_known);
+        let (mut header, length) = self.header(&fixed, &packet, stamp, !self.is_ssrc_known);
         scratch.clear();
         scratch.extend_from_slice(payload);
         rewritten.patch.apply(scratch);
@@ -182,15 +189,15 @@ impl OutgoingRtpStream {
             scratch.resize(payload.len() + usize::from(packet.padding) - 1, 0);
             scratch.push(packet.padding);
         }
-        encryptor.packet(&header[..length], self.ssrcs.ssrc, rewritten.seq, scratch, out);
+        encryptor.encrypt_rtp(&header[..length], self.ssrcs.ssrc, rewritten.seq, scratch, out);
         self.packets = self.packets.wrapping_add(1);
         self.octets = self.octets.wrapping_add(payload.len() as u32);
         let kept = (format.rtx.is_some() && self.ssrcs.rtx.is_some()).then_some(rewritten.seq);
         if kept.is_some() {
-            if self.sent.is_empty() {
-                self.sent.resize_with(HISTORY, || None);
+            if self.history.is_empty() {
+                self.history.resize_with(HISTORY, || None);
             }
-            self.sent[rewritten.seq as usize % HISTORY] = Some(RetransmittablePacket {
+            self.history[rewritten.seq as usize % HISTORY] = Some(RetransmittablePacket {
                 number: rewritten.seq,
                 time: rewritten.time,
                 patch: rewritten.patch,
@@ -202,13 +209,13 @@ impl OutgoingRtpStream {
     }
 
     /// Drop all packets kept for retransmission.
-    pub(crate) fn forget(&mut self) {
-        self.sent.clear();
+    pub(crate) fn clear_history(&mut self) {
+        self.history.clear();
     }
 
     /// Return the extended sequence number of a packet that the receiver has reported as lost, if it can be retransmitted now.
     pub(crate) fn find_lost(&mut self, number: u16, now: Instant) -> Option<u64> {
-        let sent = self.sent.get_mut(usize::from(number) % HISTORY)?.as_mut()?;
+        let sent = self.history.get_mut(usize::from(number) % HISTORY)?.as_mut()?;
         if sent.number as u16 != number || sent.resent_at.is_some_and(|at| now < at + RESEND_INTERVAL) {
             return None;
         }
@@ -228,26 +235,26 @@ impl OutgoingRtpStream {
     ) -> Option<usize> {
         let ssrc = self.ssrcs.rtx?;
         let pt = self.format.and_then(|(_, _, format)| format)?.rtx?;
-        let sent = self.sent.get(number as usize % HISTORY)?.as_ref().filter(|sent| sent.number == number)?;
+        let sent = self.history.get(number as usize % HISTORY)?.as_ref().filter(|sent| sent.number == number)?;
         let start = out.len();
-        self.resent += 1;
-        let fixed = FixedHeader { pt, number: self.resent as u16, time: sent.time, ssrc };
+        self.rtx_seq += 1;
+        let fixed = FixedHeader { pt, number: self.rtx_seq as u16, time: sent.time, ssrc };
         let (header, length) = self.header(&fixed, &sent.packet, stamp, true);
         scratch.clear();
         scratch.extend_from_slice(&(number as u16).to_be_bytes());
         scratch.extend_from_slice(&sent.packet.payload);
         sent.patch.apply(&mut scratch[2..]);
-        encryptor.packet(&header[..length], ssrc, self.resent, scratch, out);
+        encryptor.encrypt_rtp(&header[..length], ssrc, self.rtx_seq, scratch, out);
         Some(out.len() - start)
     }
 
     /// Return a sender report if one is due.
-    pub(crate) fn report(&mut self, now: Instant) -> Option<[u8; 28]> {
-        if self.reported.is_some_and(|at| now < at + REPORT_INTERVAL) {
+    pub(crate) fn sender_report(&mut self, now: Instant) -> Option<[u8; 28]> {
+        if self.reported_at.is_some_and(|at| now < at + REPORT_INTERVAL) {
             return None;
         }
         let time = self.rewriter.time_at(now)?;
-        self.reported = Some(now);
+        self.reported_at = Some(now);
         Some(rtcp::sender_report(self.ssrcs.ssrc, time, now, self.packets, self.octets))
     }
 
@@ -264,7 +271,7 @@ impl OutgoingRtpStream {
         header[2..4].copy_from_slice(&fixed.number.to_be_bytes());
         header[4..8].copy_from_slice(&fixed.time.to_be_bytes());
         header[8..12].copy_from_slice(&fixed.ssrc.to_be_bytes());
-        header[12..14].copy_from_slice(&ONE_BYTE);
+        header[12..14].copy_from_slice(&ONE_BYTE_PROFILE);
         let mut at = FIXED + PREFIX;
         let mut put = |id: u8, value: &[u8]| {
             if id > 0 && !value.is_empty() {
@@ -273,14 +280,14 @@ impl OutgoingRtpStream {
                 at += 1 + value.len();
             }
         };
-        put(self.extensions.count, &stamp.count.to_be_bytes());
+        put(self.extensions.transport_seq, &stamp.seq.to_be_bytes());
         if !self.has_transport_feedback() {
-            put(self.extensions.time, &stamp.time.to_be_bytes()[1..]); // the receiver estimates its bandwidth itself (REMB)
+            put(self.extensions.send_time, &stamp.time.to_be_bytes()[1..]); // the receiver estimates its bandwidth itself (REMB)
         }
         let values = &packet.extensions;
         if let Some(level) = values.audio_level {
-            let speaks = values.voice_activity.unwrap_or(false);
-            put(self.extensions.level, &[u8::from(speaks) << 7 | level.unsigned_abs() & 0x7f]);
+            let has_voice = values.voice_activity.unwrap_or(false);
+            put(self.extensions.audio_level, &[u8::from(has_voice) << 7 | level.unsigned_abs() & 0x7f]);
         }
         if with_mid {
             put(self.extensions.mid, self.mid.as_bytes());
@@ -289,11 +296,4 @@ impl OutgoingRtpStream {
         header[14..16].copy_from_slice(&(words as u16).to_be_bytes());
         (header, FIXED + PREFIX + 4 * words)
     }
-}
-
-struct FixedHeader {
-    pt: u8,
-    number: u16,
-    time: u32,
-    ssrc: u32,
 }

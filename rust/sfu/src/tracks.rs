@@ -11,12 +11,12 @@ use str0m::rtp::{RtpPacket, Ssrc};
 
 use crate::bitrate_allocator::VideoDemand;
 use crate::bitrate_meter::BitrateMeter;
-use crate::clock::PublisherClock;
 use crate::downtrack::{Downtrack, ForwardingAction, LayerPreference, LayerSelectionReason, LayerStatus};
 use crate::frames::PendingFrames;
 use crate::packet::Packet;
 use crate::peer::PeerId;
 use crate::peers::Peers;
+use crate::publisher_clock::PublisherClock;
 
 /// Minimum interval between key frame requests for one layer, however many subscribers wait for one.
 const REQUEST_INTERVAL: Duration = Duration::from_millis(500);
@@ -25,9 +25,9 @@ const REQUEST_INTERVAL: Duration = Duration::from_millis(500);
 const SWITCH_INTERVAL: Duration = Duration::from_millis(1_000);
 /// Interval at which the layers of a track are checked for activity.
 const REVIEW_INTERVAL: Duration = Duration::from_millis(250);
-/// Time without a packet after which a layer is inactive, provided that the other layers have sent `SILENT_FRAMES` frames meanwhile.
-const SILENT: Duration = Duration::from_millis(500);
-const SILENT_FRAMES: u64 = 8;
+/// Time without a packet after which a layer is inactive, provided that the other layers have sent `INACTIVE_FRAMES` frames meanwhile.
+const INACTIVE_AFTER: Duration = Duration::from_millis(500);
+const INACTIVE_FRAMES: u64 = 8;
 /// Duration of a packet loss beyond which the publisher no longer retransmits, so that subscribers need a key frame.
 const MAX_GAP: Duration = Duration::from_millis(500);
 /// Bitrate assumed for the lowest layer until the bitrate has been measured, in bits per second.
@@ -61,7 +61,7 @@ struct Track {
     downtracks: Vec<Section>,
     /// Index in `downtracks` at which the latest fan-out started. The index rotates, so that no subscriber is always served last.
     first: usize,
-    reviewed: Option<Instant>,
+    reviewed_at: Option<Instant>,
 }
 
 /// One simulcast layer of a video, or an audio track.
@@ -86,11 +86,11 @@ struct Layer {
     /// Frame count of the whole track at this layer's latest packet, for detecting that the layer has stopped while others continue.
     frames_at_last_packet: u64,
     /// Time of the latest key frame request.
-    requested: Option<Instant>,
+    requested_at: Option<Instant>,
     /// Arrival time of the latest key frame. Browsers send key frames for all layers, whichever was requested.
-    began: Option<Instant>,
+    keyframe_at: Option<Instant>,
     /// Whether a receiver cannot decode the layer without a new key frame.
-    is_wanted: bool,
+    needs_keyframe: bool,
 }
 
 /// A quality that a subscriber can receive: a simulcast layer with its temporal layers up to `temporal`.
@@ -118,6 +118,7 @@ pub(crate) struct Tracks {
     /// Sources whose subscribers may wait for a key frame. Checking all tracks instead would take quadratic time on a busy node.
     may_need_keyframes: HashSet<Section>,
     downtracks: HashMap<Section, Downtrack>,
+    /// Section and simulcast layer of each SSRC of each publisher.
     senders: HashMap<(PeerId, Ssrc), (Mid, u8)>,
     clocks: HashMap<PeerId, PublisherClock>,
 }
@@ -161,21 +162,21 @@ impl Tracks {
     /// Set the highest layers and the priority that a subscriber wants for one downtrack.
     pub(crate) fn set_preference(
         &mut self,
-        downtrack: Section,
+        section: Section,
         preference: LayerPreference,
         peers: &mut Peers,
         now: Instant,
     ) {
-        let Some(found) = self.downtracks.get_mut(&downtrack) else { return };
-        found.preference = preference;
-        self.allocate_bandwidth(downtrack.peer, peers, now);
+        let Some(downtrack) = self.downtracks.get_mut(&section) else { return };
+        downtrack.preference = preference;
+        self.allocate_bandwidth(section.peer, peers, now);
         self.request_keyframes(peers, now);
     }
 
     /// Choose the simulcast layer of every subscriber of a track again, by reallocating each subscriber's bandwidth.
     fn review(&mut self, source: Section, peers: &mut Peers, now: Instant) {
         let Some(track) = self.by_source.get_mut(&source) else { return };
-        track.reviewed = Some(now);
+        track.reviewed_at = Some(now);
         self.may_need_keyframes.insert(source);
         let receivers: Vec<PeerId> = track.downtracks.iter().map(|downtrack| downtrack.peer).collect();
         for id in receivers {
@@ -187,10 +188,10 @@ impl Tracks {
     pub(crate) fn allocate_bandwidth(&mut self, id: PeerId, peers: &mut Peers, now: Instant) -> bool {
         let Some(peer) = peers.get(id) else { return false };
         let (mut audio, mut needed) = (0.0, 0.0);
-        let (mut audio_sections, mut sections, mut demands) = (Vec::new(), Vec::new(), Vec::new());
+        let (mut sections, mut demands) = (Vec::new(), Vec::new());
         for &mid in peer.egress.streams.keys() {
             let section = Section { peer: id, mid };
-            let Some(downtrack) = self.downtracks.get(&section).filter(|downtrack| downtrack.gets_media()) else {
+            let Some(downtrack) = self.downtracks.get_mut(&section).filter(|downtrack| downtrack.gets_media()) else {
                 continue;
             };
             let Some(track) = self.by_source.get(&downtrack.source) else { continue };
@@ -198,20 +199,20 @@ impl Tracks {
             let Some(&first) = steps.first() else { continue };
             if track.is_audio {
                 audio += first.rate;
-                audio_sections.push(section);
+                downtrack.target = Some(0);
                 continue;
             }
             // For a new subscriber, the bitrate of the lowest layer is assumed.
             let present = match (downtrack.target, downtrack.reported) {
                 (None, Some(_)) => 0,
                 (target, _) => {
-                    let has = (target.unwrap_or(first.layer), downtrack.temporal_limit);
-                    steps.partition_point(|step| (step.layer, step.temporal) <= has).max(1)
+                    let current = (target.unwrap_or(first.layer), downtrack.temporal_limit);
+                    steps.partition_point(|step| (step.layer, step.temporal) <= current).max(1)
                 }
             };
             needed += present.checked_sub(1).map_or(0.0, |top| steps[top].rate);
-            let speaks = self.speaking.contains(&downtrack.source.peer);
-            let rank = 2 * u16::from(downtrack.preference.priority) + u16::from(speaks);
+            let is_speaking = self.speaking.contains(&downtrack.source.peer);
+            let rank = 2 * u16::from(downtrack.preference.priority) + u16::from(is_speaking);
             demands.push(VideoDemand {
                 rank,
                 steps: steps.iter().map(|step| step.rate).collect(),
@@ -223,11 +224,6 @@ impl Tracks {
         let counts = peer.egress.allocate(audio, needed, &demands, now);
         if peer.egress.is_busy(now) {
             peers.schedule(id, 1, now);
-        }
-        for section in audio_sections {
-            if let Some(downtrack) = self.downtracks.get_mut(&section) {
-                downtrack.target = Some(0);
-            }
         }
         let mut waits = false;
         for ((section, steps), count) in sections.into_iter().zip(counts) {
@@ -245,7 +241,7 @@ impl Tracks {
                 Some(layer) if layer == wanted => LayerSelectionReason::Requested,
                 _ => LayerSelectionReason::Publisher,
             };
-            if downtrack.waits() {
+            if downtrack.awaits_keyframe() {
                 self.may_need_keyframes.insert(downtrack.source);
             } else if top > 0 || downtrack.reported.is_some() || reason == LayerSelectionReason::Bandwidth {
                 let spatial = target.map_or(-1, |layer| layer as i8);
@@ -271,29 +267,29 @@ impl Tracks {
                 let waiting = track.downtracks.iter().filter_map(|section| {
                     let downtrack = self.downtracks.get(section)?;
                     let waits = downtrack.target.map(usize::from) == Some(index)
-                        && downtrack.waits()
+                        && downtrack.awaits_keyframe()
                         && peers.get(section.peer)?.egress.is_open();
                     waits.then_some(downtrack.is_started)
                 });
                 let all_are_switching = waiting.reduce(|all, is_started| all && is_started);
-                let (last, pause) = match all_are_switching {
-                    None if !layer.is_wanted => continue,
-                    Some(true) if !layer.is_wanted => (layer.requested.max(layer.began), SWITCH_INTERVAL),
-                    _ => (layer.requested, REQUEST_INTERVAL),
+                let (last, interval) = match all_are_switching {
+                    None if !layer.needs_keyframe => continue,
+                    Some(true) if !layer.needs_keyframe => (layer.requested_at.max(layer.keyframe_at), SWITCH_INTERVAL),
+                    _ => (layer.requested_at, REQUEST_INTERVAL),
                 };
-                let mut due = last.map_or(now, |at| at + pause);
+                let mut due = last.map_or(now, |at| at + interval);
                 if due <= now
                     && let Some(peer) = peers.get(source.peer)
                 {
                     peer.request_keyframe(sender);
                     peers.mark_for_poll(source.peer);
-                    (layer.requested, layer.is_wanted) = (Some(now), false);
+                    (layer.requested_at, layer.needs_keyframe) = (Some(now), false);
                     due = now + REQUEST_INTERVAL; // repeat the request until a key frame arrives, because feedback can be lost
                 }
                 self.next_request = Some(self.next_request.map_or(due, |next| next.min(due)));
             }
-            track.layers.iter().any(|layer| layer.is_wanted)
-                || track.downtracks.iter().any(|section| self.downtracks.get(section).is_some_and(Downtrack::waits))
+            let mut downtracks = track.downtracks.iter().filter_map(|section| self.downtracks.get(section));
+            track.layers.iter().any(|layer| layer.needs_keyframe) || downtracks.any(Downtrack::awaits_keyframe)
         });
     }
 
@@ -302,7 +298,7 @@ impl Tracks {
         if let Some(&(mid, layer)) = self.senders.get(&(from, ssrc)) {
             return Some((Section { peer: from, mid }, layer));
         }
-        let rtc = peers.get(from)?.rtc();
+        let rtc = &mut peers.get(from)?.rtc;
         let mut api = rtc.direct_api();
         let stream = api.stream_rx(&ssrc)?;
         let (mid, rid) = (stream.mid(), stream.rid());
@@ -325,8 +321,8 @@ impl Tracks {
     }
 
     /// Make a section wait for the next key frame, because its queued video was too old and has been dropped.
-    pub(crate) fn interrupt(&mut self, downtrack: Section) {
-        if let Some(downtrack) = self.downtracks.get_mut(&downtrack) {
+    pub(crate) fn interrupt(&mut self, section: Section) {
+        if let Some(downtrack) = self.downtracks.get_mut(&section) {
             downtrack.is_started = false;
         }
     }
@@ -341,19 +337,15 @@ impl Tracks {
     }
 
     /// Parse a packet of a publisher. Return None if it is malformed or belongs to no known stream.
-    pub(crate) fn read(&mut self, from: PeerId, packet: RtpPacket, peers: &mut Peers) -> Option<Packet> {
+    pub(crate) fn parse(&mut self, from: PeerId, packet: RtpPacket, peers: &mut Peers) -> Option<Packet> {
         let (source, layer) = self.find_layer(from, packet.header.ssrc, peers)?;
-        let sent = packet.header.payload_type;
-        let format = peers
-            .get(from)?
-            .rtc()
-            .codec_config()
-            .find(|format| format.pt() == sent || format.red() == Some(sent))
-            .copied()?;
+        let pt = packet.header.payload_type;
+        let codecs = peers.get(from)?.rtc.codec_config();
+        let format = *codecs.find(|format| format.pt() == pt || format.red() == Some(pt))?;
         let report = packet.last_sender_info;
-        let mut packet = Packet::read(packet, source, layer, format)?;
+        let mut packet = Packet::parse(packet, source, layer, format)?;
         let clock = self.clocks.entry(from).or_default();
-        packet.captured = clock.captured_at(packet.time, packet.clock(), packet.arrived, report);
+        packet.captured = clock.captured_at(packet.time, packet.clock_rate(), packet.arrived, report);
         Some(packet)
     }
 
@@ -366,9 +358,9 @@ impl Tracks {
             && let Some(order) = track.sort_layers()
         {
             has_changed = true;
-            let place_of = |layer: u8| order.iter().position(|&from| from == usize::from(layer)).unwrap_or(0) as u8;
+            let new_index = |layer: u8| order.iter().position(|&from| from == usize::from(layer)).unwrap_or(0) as u8;
             for packet in self.pending_frames.packets_of(source).chain([&mut packet]) {
-                packet.layer = place_of(packet.layer);
+                packet.layer = new_index(packet.layer);
             }
             for (layer, place) in track.layers.iter().zip(0..) {
                 if let Some(ssrc) = layer.sender {
@@ -377,7 +369,7 @@ impl Tracks {
             }
             for section in &track.downtracks {
                 if let Some(downtrack) = self.downtracks.get_mut(section) {
-                    (downtrack.layer, downtrack.target) = (place_of(downtrack.layer), downtrack.target.map(place_of));
+                    (downtrack.layer, downtrack.target) = (new_index(downtrack.layer), downtrack.target.map(new_index));
                 }
             }
         }
@@ -385,7 +377,7 @@ impl Tracks {
             return;
         }
         let may_wait = track.downtracks.len() >= MANY_SUBSCRIBERS;
-        let is_due = !track.is_audio && track.reviewed.is_none_or(|at| now >= at + REVIEW_INTERVAL);
+        let is_due = !track.is_audio && track.reviewed_at.is_none_or(|at| now >= at + REVIEW_INTERVAL);
         if has_changed || is_due {
             self.review(source, peers, now);
             self.request_keyframes(peers, now);
@@ -409,7 +401,7 @@ impl Tracks {
             let mut queued = 0;
             for packet in &packets {
                 let Some(has_codec) = receiver.has_codec(section.mid, packet) else { break };
-                self.layer_changes.extend(downtrack.note_codec(has_codec).map(|status| (*section, status)));
+                self.layer_changes.extend(downtrack.set_has_codec(has_codec).map(|status| (*section, status)));
                 if has_codec && let Some(action) = downtrack.action(packet) {
                     receiver.egress.push(section.mid, packet.clone(), action);
                     self.forwarded += u64::from(action != ForwardingAction::Skip && packet.ends_frame());
@@ -423,14 +415,14 @@ impl Tracks {
     }
 
     /// Request a key frame that a receiver needs, unless the receiver gets no video at present.
-    pub(crate) fn wants_keyframe(&mut self, receiver: Section, peers: &mut Peers, now: Instant) {
+    pub(crate) fn request_keyframe_for(&mut self, receiver: Section, peers: &mut Peers, now: Instant) {
         let Some(downtrack) = self.downtracks.get(&receiver).filter(|downtrack| downtrack.target.is_some()) else {
             return;
         };
         if let Some(track) = self.by_source.get_mut(&downtrack.source)
             && let Some(layer) = track.layers.get_mut(usize::from(downtrack.layer))
         {
-            layer.is_wanted = true;
+            layer.needs_keyframe = true;
             self.may_need_keyframes.insert(downtrack.source);
             self.request_keyframes(peers, now);
         }
@@ -462,7 +454,7 @@ impl Track {
         let had_gap = packet.seq > layer.newest + 1
             && layer.last_packet.is_some_and(|at| now >= at + MAX_GAP)
             && !packet.starts_keyframe;
-        layer.is_wanted |= had_gap && !self.is_audio;
+        layer.needs_keyframe |= had_gap && !self.is_audio;
         if packet.starts_keyframe && !self.is_audio && layer.keyframe != Some(packet.time) {
             (layer.keyframe, layer.keyframe_bytes, layer.is_keyframe_whole) = (Some(packet.time), 0, false);
             layer.pixels = vp8_pixels(packet);
@@ -472,10 +464,12 @@ impl Track {
             layer.keyframe_bytes += packet.payload.len();
             layer.is_keyframe_whole |= packet.marker;
         } else {
-            layer.meter.add(packet.payload.len(), packet.descriptor.map_or(0, |found| found.temporal), now);
+            layer.meter.add(packet.payload.len(), packet.descriptor.map_or(0, |descriptor| descriptor.temporal), now);
         }
         packet.starts_keyframe &= packet.seq > layer.newest; // a late key frame is useless, because the packets after it have been dropped
-        layer.began = if packet.starts_keyframe { Some(now) } else { layer.began };
+        if packet.starts_keyframe {
+            layer.keyframe_at = Some(now);
+        }
         layer.newest = layer.newest.max(packet.seq);
         (layer.last_packet, layer.frames_at_last_packet) = (Some(now), self.frames);
         has_changed || had_gap
@@ -489,10 +483,11 @@ impl Track {
     /// order (RFC 8853 § 5.2). Return the previous position of each layer if the order has changed.
     fn sort_layers(&mut self) -> Option<Vec<usize>> {
         let layers = &self.layers;
-        let newest = layers.iter().filter(|layer| layer.is_keyframe_whole).filter_map(|layer| layer.began).max()?;
+        let newest =
+            layers.iter().filter(|layer| layer.is_keyframe_whole).filter_map(|layer| layer.keyframe_at).max()?;
         let is_comparable = |&place: &usize| {
             let layer = &layers[place];
-            layer.is_keyframe_whole && layer.began.is_some_and(|at| newest < at + SAME_FRAME)
+            layer.is_keyframe_whole && layer.keyframe_at.is_some_and(|at| newest < at + SAME_FRAME)
         };
         let places: Vec<usize> = (0..layers.len()).filter(is_comparable).collect();
         let size = |place: usize| layers[place].pixels.unwrap_or(layers[place].keyframe_bytes);
@@ -516,27 +511,28 @@ impl Track {
         let active: Vec<usize> =
             (0..self.layers.len()).filter(|&index| self.is_active(&self.layers[index], now)).collect();
         let below = active.iter().take_while(|&&index| index <= usize::from(preference.spatial)).count().max(1);
-        let (mut steps, mut most): (Vec<VideoQualityLevel>, f64) = (Vec::new(), 0.0);
+        let (mut steps, mut max_rate): (Vec<VideoQualityLevel>, f64) = (Vec::new(), 0.0);
         for &index in active.iter().take(below) {
             let meter = &self.layers[index].meter;
             let temporal: Vec<u8> = meter.temporal_layers(now).collect();
-            if let (true, Some((_, lower))) = (steps.is_empty(), temporal.split_last()) {
+            if steps.is_empty()
+                && let Some((_, lower)) = temporal.split_last()
+            {
                 let wanted = lower.iter().filter(|&&temporal| temporal < preference.temporal);
                 steps.extend(wanted.filter_map(|&temporal| {
                     Some(VideoQualityLevel { layer: index as u8, temporal, rate: meter.rate(temporal)? })
                 }));
             }
-            most =
-                most.max(meter.rate(preference.temporal).unwrap_or(ASSUMED_BITRATE * LAYER_FACTOR.powi(index as i32)));
-            steps.push(VideoQualityLevel { layer: index as u8, temporal: u8::MAX, rate: most });
+            let assumed = ASSUMED_BITRATE * LAYER_FACTOR.powi(index as i32);
+            max_rate = max_rate.max(meter.rate(preference.temporal).unwrap_or(assumed));
+            steps.push(VideoQualityLevel { layer: index as u8, temporal: u8::MAX, rate: max_rate });
         }
         steps
     }
 
     fn is_active(&self, layer: &Layer, now: Instant) -> bool {
-        layer
-            .last_packet
-            .is_some_and(|at| now < at + SILENT || self.frames < layer.frames_at_last_packet + SILENT_FRAMES)
+        let Some(at) = layer.last_packet else { return false };
+        now < at + INACTIVE_AFTER || self.frames < layer.frames_at_last_packet + INACTIVE_FRAMES
     }
 }
 

@@ -8,10 +8,8 @@
 mod descriptor;
 #[path = "../../../media/src/framing.rs"]
 mod framing;
-#[path = "../../../sfu/src/h264.rs"]
-mod h264;
-#[path = "../../../sfu/src/h265.rs"]
-mod h265;
+#[path = "../../../sfu/src/keyframes.rs"]
+mod keyframes;
 #[path = "../../../sfu/src/rtcp.rs"]
 mod rtcp;
 
@@ -31,9 +29,9 @@ fn packets<'a>(pieces: impl Iterator<Item = &'a [u8]>) -> (Vec<Vec<u8>>, bool) {
 }
 
 fuzz_target!(|bytes: &[u8]| {
-    h264::begins_keyframe(bytes);
-    rtcp::read(bytes, |_| {});
-    h265::begins_keyframe(bytes);
+    keyframes::starts_h264(bytes);
+    keyframes::starts_h265(bytes);
+    rtcp::parse(bytes, |_| {});
     for read in [PayloadDescriptor::vp8, PayloadDescriptor::vp9] {
         let Some(found) = read(bytes) else { continue };
         let mut copy = bytes.to_vec();

@@ -8,6 +8,7 @@ use str0m::ice::StunMessage;
 use str0m::net::Protocol;
 
 use crate::peer::PeerId;
+use crate::sfu::is_stun;
 
 /// Maximum number of source addresses of one peer, which may try several and change networks. A new address replaces the oldest.
 const MAX_ADDRESSES: usize = 32;
@@ -19,37 +20,37 @@ type SourceAddress = (Protocol, SocketAddr);
 #[derive(Default)]
 pub(crate) struct PeerDemux {
     by_ufrag: HashMap<String, PeerId>,
-    addresses: HashMap<SourceAddress, PeerId>,
-    of_peer: HashMap<PeerId, PeerAddresses>,
+    by_address: HashMap<SourceAddress, PeerId>,
+    by_peer: HashMap<PeerId, PeerAddresses>,
 }
 
 #[derive(Default)]
 struct PeerAddresses {
-    name: String,
+    ufrag: String,
     addresses: VecDeque<SourceAddress>,
 }
 
 impl PeerDemux {
     /// Set the ICE username fragment that a peer addresses the node by. An ICE restart changes it.
-    pub(crate) fn set_ufrag(&mut self, name: String, id: PeerId) {
-        let known = self.of_peer.entry(id).or_default();
-        if known.name != name {
-            self.by_ufrag.remove(&known.name);
-            known.name.clone_from(&name);
-            self.by_ufrag.insert(name, id);
+    pub(crate) fn set_ufrag(&mut self, ufrag: String, id: PeerId) {
+        let known = self.by_peer.entry(id).or_default();
+        if known.ufrag != ufrag {
+            self.by_ufrag.remove(&known.ufrag);
+            known.ufrag.clone_from(&ufrag);
+            self.by_ufrag.insert(ufrag, id);
         }
     }
 
     /// Return the peer that a datagram claims to be from, and whether that peer is known to use the source address. An unknown address
     /// needs authentication before `admit`. A STUN request is matched by user name instead of address, because NATs reassign ports.
     pub(crate) fn find(&self, protocol: Protocol, from: SocketAddr, bytes: &[u8]) -> Option<(PeerId, bool)> {
-        let known = self.addresses.get(&(protocol, from)).copied();
+        let known = self.by_address.get(&(protocol, from)).copied();
         let id = self.find_by_ufrag(bytes).or(known)?;
         Some((id, known == Some(id)))
     }
 
     fn find_by_ufrag(&self, bytes: &[u8]) -> Option<PeerId> {
-        if bytes.first().is_none_or(|&first| first > 3) {
+        if !is_stun(bytes) {
             return None;
         }
         let message = StunMessage::parse(bytes).ok()?;
@@ -59,32 +60,32 @@ impl PeerDemux {
     /// Add a source address of a peer, after the peer has authenticated there.
     pub(crate) fn admit(&mut self, protocol: Protocol, from: SocketAddr, id: PeerId) {
         let address = (protocol, from);
-        if let Some(before) = self.addresses.insert(address, id)
-            && let Some(known) = self.of_peer.get_mut(&before)
+        if let Some(before) = self.by_address.insert(address, id)
+            && let Some(known) = self.by_peer.get_mut(&before)
         {
             known.addresses.retain(|other| *other != address);
         }
-        let known = self.of_peer.entry(id).or_default();
+        let known = self.by_peer.entry(id).or_default();
         known.addresses.push_back(address);
         if known.addresses.len() > MAX_ADDRESSES
             && let Some(oldest) = known.addresses.pop_front()
         {
-            self.addresses.remove(&oldest);
+            self.by_address.remove(&oldest);
         }
     }
 
     /// Add the target address of one of the node's own connectivity checks, so that responses are routed. Skip an address already in use.
     pub(crate) fn expect(&mut self, protocol: Protocol, from: SocketAddr, id: PeerId) {
-        if !self.addresses.contains_key(&(protocol, from)) {
+        if !self.by_address.contains_key(&(protocol, from)) {
             self.admit(protocol, from, id);
         }
     }
 
     pub(crate) fn forget(&mut self, id: PeerId) {
-        let Some(known) = self.of_peer.remove(&id) else { return };
-        self.by_ufrag.remove(&known.name);
+        let Some(known) = self.by_peer.remove(&id) else { return };
+        self.by_ufrag.remove(&known.ufrag);
         for address in known.addresses {
-            self.addresses.remove(&address);
+            self.by_address.remove(&address);
         }
     }
 }
@@ -99,39 +100,39 @@ mod tests {
         SocketAddr::from(([10, 0, 0, 1], port))
     }
 
-    fn found(routes: &PeerDemux, port: u16) -> Option<PeerId> {
-        routes.find(Protocol::Udp, at(port), &MEDIA).map(|(id, _)| id)
+    fn found(demux: &PeerDemux, port: u16) -> Option<PeerId> {
+        demux.find(Protocol::Udp, at(port), &MEDIA).map(|(id, _)| id)
     }
 
     #[test]
     fn the_oldest_address_of_a_peer_gives_way_to_the_latest() {
-        let mut routes = PeerDemux::default();
+        let mut demux = PeerDemux::default();
         for port in 1..=100 {
-            routes.admit(Protocol::Udp, at(port), 7);
+            demux.admit(Protocol::Udp, at(port), 7);
         }
-        assert_eq!((found(&routes, 68), found(&routes, 69), found(&routes, 100)), (None, Some(7), Some(7)));
-        assert_eq!(routes.addresses.len(), MAX_ADDRESSES);
+        assert_eq!((found(&demux, 68), found(&demux, 69), found(&demux, 100)), (None, Some(7), Some(7)));
+        assert_eq!(demux.by_address.len(), MAX_ADDRESSES);
     }
 
     #[test]
     fn an_address_that_another_peer_has_got_stays_with_that_one() {
-        let mut routes = PeerDemux::default();
-        routes.admit(Protocol::Udp, at(1), 7);
-        routes.admit(Protocol::Udp, at(1), 8);
-        routes.forget(7);
-        assert_eq!(found(&routes, 1), Some(8));
-        routes.forget(8);
-        assert!(routes.addresses.is_empty() && routes.of_peer.is_empty());
+        let mut demux = PeerDemux::default();
+        demux.admit(Protocol::Udp, at(1), 7);
+        demux.admit(Protocol::Udp, at(1), 8);
+        demux.forget(7);
+        assert_eq!(found(&demux, 1), Some(8));
+        demux.forget(8);
+        assert!(demux.by_address.is_empty() && demux.by_peer.is_empty());
     }
 
     #[test]
     fn a_peer_has_one_name() {
-        let mut routes = PeerDemux::default();
-        for name in ["first", "first", "second"] {
-            routes.set_ufrag(name.to_owned(), 7);
+        let mut demux = PeerDemux::default();
+        for ufrag in ["first", "first", "second"] {
+            demux.set_ufrag(ufrag.to_owned(), 7);
         }
-        assert_eq!(routes.by_ufrag.keys().collect::<Vec<_>>(), ["second"]);
-        routes.forget(7);
-        assert!(routes.by_ufrag.is_empty());
+        assert_eq!(demux.by_ufrag.keys().collect::<Vec<_>>(), ["second"]);
+        demux.forget(7);
+        assert!(demux.by_ufrag.is_empty());
     }
 }

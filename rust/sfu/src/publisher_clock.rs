@@ -5,7 +5,7 @@ use std::time::{Duration, Instant, SystemTime};
 use str0m::rtp::rtcp::SenderInfo;
 
 /// Maximum plausible time between capture and arrival of a packet. A greater difference means that the publisher has reset its clock.
-const LONGEST_WAY: Duration = Duration::from_secs(5);
+const MAX_CAPTURE_DELAY: Duration = Duration::from_secs(5);
 
 /// Mapping from the RTP times of all streams of one publisher to the node's clock.
 ///
@@ -31,20 +31,20 @@ impl PublisherClock {
         let captured = report.and_then(|report| {
             let since_report = time.wrapping_sub(report.rtp_time.numer() as u32).cast_signed();
             let distance = Duration::from_secs_f64(f64::from(since_report.unsigned_abs()) / f64::from(clock_rate));
-            let date = if since_report < 0 {
+            let wall_time = if since_report < 0 {
                 report.ntp_time.checked_sub(distance)
             } else {
                 report.ntp_time.checked_add(distance)
             }?;
-            let (anchor_date, anchor) = *self.anchor.get_or_insert((date, arrived));
-            match date.duration_since(anchor_date) {
+            let (anchor_wall_time, anchor) = *self.anchor.get_or_insert((wall_time, arrived));
+            match wall_time.duration_since(anchor_wall_time) {
                 Ok(later) => anchor.checked_add(later),
                 Err(earlier) => anchor.checked_sub(earlier.duration()),
             }
         });
-        let is_close = |captured: &Instant| {
-            captured.max(&arrived).saturating_duration_since(*captured.min(&arrived)) < LONGEST_WAY
+        let is_plausible = |captured: &Instant| {
+            captured.max(&arrived).saturating_duration_since(*captured.min(&arrived)) < MAX_CAPTURE_DELAY
         };
-        captured.filter(is_close).unwrap_or(arrived)
+        captured.filter(is_plausible).unwrap_or(arrived)
     }
 }
