@@ -25,11 +25,12 @@ use crate::sockets;
 /// Native media engine. Its thread forwards media between all peers, which share one UDP and TCP port.
 #[pyclass(frozen, module = "palaver.media._engine")]
 pub(crate) struct Engine {
-    jobs: Mutex<Sender<Job>>,
+    jobs: Sender<Job>,
     waker: Waker,
     event_queue: Arc<EventQueue>,
-    counts: Arc<ReactorCounters>,
+    counters: Arc<ReactorCounters>,
     thread: Mutex<Option<JoinHandle<()>>>,
+    #[pyo3(get)]
     port: u16,
 }
 
@@ -45,28 +46,24 @@ impl Engine {
         let port = sockets[0].advertised[0].port();
         let sfu = Sfu::new(sockets::candidates(&sockets))
             .ok_or_else(|| PyOSError::new_err("cannot generate a certificate"))?;
-        let (poll, event_queue, counts) =
-            (Poll::new()?, Arc::new(EventQueue::new()?), Arc::new(ReactorCounters::default()));
+        let poll = Poll::new()?;
+        let event_queue = Arc::new(EventQueue::new()?);
+        let counters = Arc::new(ReactorCounters::default());
         let waker = Waker::new(poll.registry(), WAKER)?;
         let (jobs, inbox) = channel();
-        let reactor = Reactor::new(sfu, event_queue.clone(), poll, sockets, inbox, counts.clone())?;
+        let reactor = Reactor::new(sfu, event_queue.clone(), poll, sockets, inbox, counters.clone())?;
         let thread = Builder::new().name("palaver-media".into()).spawn(|| reactor.run())?;
-        Ok(Self { jobs: Mutex::new(jobs), waker, event_queue, counts, thread: Mutex::new(Some(thread)), port })
-    }
-
-    #[getter]
-    fn port(&self) -> u16 {
-        self.port
+        Ok(Self { jobs, waker, event_queue, counters, thread: Mutex::new(Some(thread)), port })
     }
 
     #[getter]
     fn forwarded(&self) -> u64 {
-        self.counts.forwarded.load(Relaxed)
+        self.counters.forwarded.load(Relaxed)
     }
 
     #[getter]
     fn heard(&self) -> (u64, u64) {
-        (self.counts.datagrams.load(Relaxed), self.counts.packets.load(Relaxed))
+        (self.counters.udp_packets.load(Relaxed), self.counters.tcp_packets.load(Relaxed))
     }
 
     fn fileno(&self) -> i32 {
@@ -90,25 +87,25 @@ impl Engine {
 
     fn plug(&self, peer: PeerId, mid: &str, outlets: Vec<(PeerId, String)>) -> PyResult<()> {
         let source = Section { peer, mid: Mid::from(mid) };
-        let outlets: Vec<Section> =
+        let subscribers: Vec<Section> =
             outlets.iter().map(|(peer, mid)| Section { peer: *peer, mid: Mid::from(mid.as_str()) }).collect();
-        self.job(move |reactor| reactor.sfu.subscribe(source, &outlets, Instant::now()))
+        self.submit(move |reactor| reactor.sfu.subscribe(source, &subscribers, Instant::now()))
     }
 
     fn listen(&self, peer: PeerId, mid: &str, room: String, speaker: String) -> PyResult<()> {
         let section = Section { peer, mid: Mid::from(mid) };
-        self.job(move |reactor| reactor.sfu.add_microphone(section, &room, &speaker, Instant::now()))
+        self.submit(move |reactor| reactor.sfu.add_microphone(section, &room, &speaker, Instant::now()))
     }
 
     fn ignore(&self, peer: PeerId, mid: &str) -> PyResult<()> {
         let section = Section { peer, mid: Mid::from(mid) };
-        self.job(move |reactor| reactor.sfu.remove_microphone(section))
+        self.submit(move |reactor| reactor.sfu.remove_microphone(section))
     }
 
     fn prefer(&self, peer: PeerId, mid: &str, spatial: u8, temporal: u8, priority: u8) -> PyResult<()> {
-        let outlet = Section { peer, mid: Mid::from(mid) };
-        let wish = LayerPreference { spatial, temporal, priority };
-        self.job(move |reactor| reactor.sfu.set_preference(outlet, wish, Instant::now()))
+        let subscriber = Section { peer, mid: Mid::from(mid) };
+        let preference = LayerPreference { spatial, temporal, priority };
+        self.submit(move |reactor| reactor.sfu.set_preference(subscriber, preference, Instant::now()))
     }
 
     #[pyo3(signature = (to, label, data, is_text, sender = None))]
@@ -121,39 +118,62 @@ impl Engine {
         sender: Option<PeerId>,
     ) -> PyResult<()> {
         let data = DataMessage { is_text, bytes: data };
-        self.job(move |reactor| reactor.sfu.send(sender, &to, &label, data, Instant::now()))
+        self.submit(move |reactor| reactor.sfu.send(sender, &to, &label, data, Instant::now()))
     }
 
     fn end(&self, peer: PeerId) -> PyResult<()> {
-        self.job(move |reactor| reactor.sfu.close(peer))
+        self.submit(move |reactor| reactor.sfu.close(peer))
     }
 
     fn fail(&self, why: String) -> PyResult<()> {
-        self.job(move |_| panic!("{why}"))
+        self.submit(move |_| panic!("{why}"))
     }
 
-    fn events(&self, python: Python<'_>) -> PyResult<Vec<Py<PyAny>>> {
-        self.event_queue
-            .take()
-            .into_iter()
-            .map(|event| match event {
-                EngineEvent::Done(request, text) => ("done", request, text).into_py_any(python),
-                EngineEvent::Refused(request, why) => ("refused", request, why).into_py_any(python),
-                EngineEvent::Fault(why) => ("fault", why).into_py_any(python),
-                EngineEvent::Sfu(event) => event_to_python(python, event),
-            })
-            .collect()
+    fn events(&self, py: Python<'_>) -> PyResult<Vec<Py<PyAny>>> {
+        self.event_queue.take().into_iter().map(|event| event_to_python(py, event)).collect()
     }
 
-    fn close(&self, python: Python<'_>) -> PyResult<()> {
-        self.job(|reactor| reactor.is_closed = true)?;
+    fn close(&self, py: Python<'_>) -> PyResult<()> {
+        self.submit(|reactor| reactor.is_closed = true)?;
         let thread = self.thread.lock().unwrap_or_else(PoisonError::into_inner).take();
-        python.detach(|| thread.map(JoinHandle::join));
+        py.detach(|| thread.map(JoinHandle::join));
         Ok(())
     }
 }
 
-fn event_to_python(python: Python<'_>, event: Event) -> PyResult<Py<PyAny>> {
+impl Engine {
+    fn submit(&self, job: impl FnOnce(&mut Reactor) + Send + 'static) -> PyResult<()> {
+        // Sending fails only after `close` has ended the thread. Then there is nothing left to do.
+        let _ = self.jobs.send(Box::new(job));
+        Ok(self.waker.wake()?)
+    }
+
+    fn request_reply(
+        &self,
+        request: u64,
+        work: impl FnOnce(&mut Sfu, Instant) -> Result<String, NegotiationError> + Send + 'static,
+    ) -> PyResult<()> {
+        self.submit(move |reactor| {
+            let event = match work(&mut reactor.sfu, Instant::now()) {
+                Ok(text) => EngineEvent::Done(request, text),
+                Err(NegotiationError::Description(reason)) => EngineEvent::Refused(request, reason),
+                Err(NegotiationError::NothingToNegotiate) => EngineEvent::Refused(request, String::new()),
+            };
+            reactor.event_queue.push(event);
+        })
+    }
+}
+
+fn event_to_python(py: Python<'_>, event: EngineEvent) -> PyResult<Py<PyAny>> {
+    match event {
+        EngineEvent::Done(request, text) => ("done", request, text).into_py_any(py),
+        EngineEvent::Refused(request, reason) => ("refused", request, reason).into_py_any(py),
+        EngineEvent::Fault(reason) => ("fault", reason).into_py_any(py),
+        EngineEvent::Sfu(event) => sfu_event_to_python(py, event),
+    }
+}
+
+fn sfu_event_to_python(py: Python<'_>, event: Event) -> PyResult<Py<PyAny>> {
     match event {
         Event::State(peer, state) => {
             let name = match state {
@@ -162,23 +182,23 @@ fn event_to_python(python: Python<'_>, event: Event) -> PyResult<Py<PyAny>> {
                 State::Failed => "failed",
                 State::Closed => "closed",
             };
-            ("state", peer, name).into_py_any(python)
+            ("state", peer, name).into_py_any(py)
         }
         Event::Layer(Section { peer, mid }, LayerStatus { spatial, temporal, reason }) => {
-            let why = match reason {
+            let reason = match reason {
                 LayerSelectionReason::Requested => "asked",
                 LayerSelectionReason::Publisher => "publisher",
                 LayerSelectionReason::Bandwidth => "line",
                 LayerSelectionReason::Codec => "codec",
             };
-            ("share", peer, (mid.to_string(), spatial, temporal, why)).into_py_any(python)
+            ("share", peer, (mid.to_string(), spatial, temporal, reason)).into_py_any(py)
         }
-        Event::Broken(peer, why) => ("broken", peer, why).into_py_any(python),
-        Event::Speakers(room, speakers) => ("speakers", room, speakers).into_py_any(python),
-        Event::Channel(peer, label, is_open) => ("channel", peer, label, is_open).into_py_any(python),
-        Event::ChannelBroken(peer, label, why) => ("channel_broken", peer, label, why).into_py_any(python),
+        Event::Broken(peer, reason) => ("broken", peer, reason).into_py_any(py),
+        Event::Speakers(room, speakers) => ("speakers", room, speakers).into_py_any(py),
+        Event::Channel(peer, label, is_open) => ("channel", peer, label, is_open).into_py_any(py),
+        Event::ChannelBroken(peer, label, reason) => ("channel_broken", peer, label, reason).into_py_any(py),
         Event::Data(peer, label, DataMessage { is_text, bytes }) => {
-            ("data", peer, label, PyBytes::new(python, &bytes), is_text).into_py_any(python)
+            ("data", peer, label, PyBytes::new(py, &bytes), is_text).into_py_any(py)
         }
     }
 }
@@ -188,28 +208,5 @@ fn with_errno(error: io::Error) -> PyErr {
     match error.raw_os_error() {
         Some(code) => PyOSError::new_err((code, error.to_string())),
         None => error.into(),
-    }
-}
-
-impl Engine {
-    fn job(&self, job: impl FnOnce(&mut Reactor) + Send + 'static) -> PyResult<()> {
-        // Sending fails only after `close` has ended the thread. Then there is nothing left to do.
-        let _ = self.jobs.lock().unwrap_or_else(PoisonError::into_inner).send(Box::new(job));
-        Ok(self.waker.wake()?)
-    }
-
-    fn request_reply(
-        &self,
-        request: u64,
-        work: impl FnOnce(&mut Sfu, Instant) -> Result<String, NegotiationError> + Send + 'static,
-    ) -> PyResult<()> {
-        self.job(move |reactor| {
-            let event = match work(&mut reactor.sfu, Instant::now()) {
-                Ok(text) => EngineEvent::Done(request, text),
-                Err(NegotiationError::Description(why)) => EngineEvent::Refused(request, why),
-                Err(NegotiationError::NothingToNegotiate) => EngineEvent::Refused(request, String::new()),
-            };
-            reactor.event_queue.push(event);
-        })
     }
 }

@@ -2,7 +2,7 @@
 
 use std::io;
 use std::os::fd::{AsRawFd, OwnedFd, RawFd};
-use std::sync::{Mutex, PoisonError};
+use std::sync::{Mutex, MutexGuard, PoisonError};
 
 use palaver_sfu::Event;
 use rustix::event::{EventfdFlags, eventfd};
@@ -23,36 +23,40 @@ struct EventQueueState {
 }
 
 pub(crate) struct EventQueue {
-    waiting: Mutex<EventQueueState>,
+    state: Mutex<EventQueueState>,
     descriptor: OwnedFd,
 }
 
 impl EventQueue {
     pub(crate) fn new() -> io::Result<Self> {
-        Ok(Self { waiting: Mutex::default(), descriptor: eventfd(0, EventfdFlags::NONBLOCK | EventfdFlags::CLOEXEC)? })
+        Ok(Self { state: Mutex::default(), descriptor: eventfd(0, EventfdFlags::NONBLOCK | EventfdFlags::CLOEXEC)? })
+    }
+
+    fn lock(&self) -> MutexGuard<'_, EventQueueState> {
+        self.state.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
     pub(crate) fn push(&self, event: EngineEvent) {
-        let mut waiting = self.waiting.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut state = self.lock();
         if let EngineEvent::Sfu(Event::Data(_, _, data)) = &event {
-            waiting.bytes += data.bytes.len();
+            state.bytes += data.bytes.len();
         }
-        if waiting.events.is_empty() {
+        if state.events.is_empty() {
             let _ = rustix::io::write(&self.descriptor, &1u64.to_ne_bytes()); // fails only when the counter is full, and then it is readable anyway
         }
-        waiting.events.push(event);
+        state.events.push(event);
     }
 
     /// Return the total size of the queued data channel messages in bytes. The SFU throttles senders when this backlog is large, so that
     /// peers cannot fill the memory while Python's event loop is busy.
     pub(crate) fn data_bytes(&self) -> usize {
-        self.waiting.lock().unwrap_or_else(PoisonError::into_inner).bytes
+        self.lock().bytes
     }
 
     pub(crate) fn take(&self) -> Vec<EngineEvent> {
-        let mut waiting = self.waiting.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut state = self.lock();
         let _ = rustix::io::read(&self.descriptor, &mut [0; 8]); // fails if the queue was emptied before
-        std::mem::take(&mut *waiting).events
+        std::mem::take(&mut *state).events
     }
 
     pub(crate) fn descriptor(&self) -> RawFd {

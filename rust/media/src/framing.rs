@@ -1,18 +1,18 @@
 //! Framing of packets over TCP: each packet is preceded by its length in two bytes (RFC 4571).
 
 /// Maximum size of a packet in bytes. WebRTC packets are smaller, so a larger length means that the client speaks another protocol.
-const PACKET: usize = 2048;
+const MAX_PACKET_BYTES: usize = 2048;
 
-/// Call `take` for each complete packet, and leave the rest in `received`. Return false if the data is not WebRTC.
-pub(crate) fn take_packets(received: &mut Vec<u8>, mut take: impl FnMut(&[u8])) -> bool {
+/// Call `handle` for each complete packet, and leave the rest in `received`. Return false if the data is not WebRTC.
+pub(crate) fn take_packets(received: &mut Vec<u8>, mut handle: impl FnMut(&[u8])) -> bool {
     let mut at = 0;
     while let Some(&[high, low]) = received.get(at..at + 2) {
         let length = usize::from(u16::from_be_bytes([high, low]));
-        if length > PACKET {
+        if length > MAX_PACKET_BYTES {
             return false;
         }
         let Some(packet) = received.get(at + 2..at + 2 + length) else { break };
-        take(packet);
+        handle(packet);
         at += 2 + length;
     }
     received.drain(..at);

@@ -1,6 +1,5 @@
 //! The Python module `palaver.media._engine`, which runs the forwarding unit on its own thread. `_engine.pyi` documents it.
 
-mod batch_send;
 mod engine;
 mod events;
 mod framing;

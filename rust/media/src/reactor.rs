@@ -13,10 +13,9 @@ use mio::{Events, Interest, Poll, Token};
 use palaver_datagrams::{Inbox, ReceivedDatagram};
 use palaver_sfu::{Datagram, Protocol, Sfu};
 
-use crate::batch_send;
 use crate::events::{EngineEvent, EventQueue};
 use crate::send_pool::SendPool;
-use crate::sockets::UdpTcpSocketPair;
+use crate::sockets::{UdpTcpSocketPair, send_outbox};
 use crate::tcp::TcpConnections;
 use crate::wakeups::WakeupCoalescing;
 
@@ -24,23 +23,21 @@ pub(crate) const WAKER: Token = Token(0);
 /// `mio` token of the first UDP socket. Each local address has two tokens: UDP, then TCP.
 const FIRST_SOCKET: usize = 1;
 /// Maximum number of `recvmmsg` batches read from a socket before timers and requests get their turn.
-const INBOXES: usize = 2;
+const MAX_RECEIVE_BATCHES: usize = 2;
 /// Maximum number of batches of outgoing datagrams sent before more input is read.
-const OUTBOXES: usize = 64;
+const MAX_SEND_BATCHES: usize = 64;
 /// Interval of the check for idle TCP connections.
-const SWEEP: Duration = Duration::from_secs(1);
+const SWEEP_INTERVAL: Duration = Duration::from_secs(1);
 
 /// Pause after a panic, so that a crash loop does not starve other threads of CPU time.
-const AFTER_FAULT: Duration = Duration::from_millis(100);
+const PAUSE_AFTER_PANIC: Duration = Duration::from_millis(100);
 
 /// Packet counters for metrics. Separate counts for UDP and TCP reveal a firewall that blocks one of the two.
 #[derive(Default)]
 pub(crate) struct ReactorCounters {
     pub(crate) forwarded: AtomicU64,
-    /// Datagrams received over UDP.
-    pub(crate) datagrams: AtomicU64,
-    /// Packets received over TCP.
-    pub(crate) packets: AtomicU64,
+    pub(crate) udp_packets: AtomicU64,
+    pub(crate) tcp_packets: AtomicU64,
 }
 
 /// Request from Python, to be run on the media thread.
@@ -57,7 +54,7 @@ pub(crate) struct Reactor {
     connections: TcpConnections,
     send_pool: SendPool,
     jobs: Receiver<Job>,
-    counts: Arc<ReactorCounters>,
+    counters: Arc<ReactorCounters>,
 }
 
 impl Reactor {
@@ -67,7 +64,7 @@ impl Reactor {
         poll: Poll,
         mut sockets: Vec<UdpTcpSocketPair>,
         jobs: Receiver<Job>,
-        counts: Arc<ReactorCounters>,
+        counters: Arc<ReactorCounters>,
     ) -> io::Result<Self> {
         for (index, pair) in sockets.iter_mut().enumerate() {
             let token = FIRST_SOCKET + 2 * index;
@@ -87,34 +84,34 @@ impl Reactor {
             connections,
             send_pool,
             jobs,
-            counts,
+            counters,
         })
     }
 
     /// Run until a job sets `is_closed`. A panic not caused by a single peer ends all connections, and the SFU restarts at the same port.
     pub(crate) fn run(mut self) {
         while !self.is_closed {
-            if let Err(fault) = catch_unwind(AssertUnwindSafe(|| self.work())) {
+            if let Err(fault) = catch_unwind(AssertUnwindSafe(|| self.run_loop())) {
                 self.sfu.reset();
                 self.send();
                 self.event_queue.push(EngineEvent::Fault(panic_message(fault.as_ref())));
-                std::thread::sleep(AFTER_FAULT);
+                std::thread::sleep(PAUSE_AFTER_PANIC);
             }
         }
     }
 
-    fn work(&mut self) {
+    fn run_loop(&mut self) {
         let mut events = Events::with_capacity(256);
-        let mut swept = Instant::now();
-        let mut waiting = vec![true; self.sockets.len()]; // epoll does not report datagrams again that a panic left unread
+        let mut swept_at = Instant::now();
+        let mut readable = vec![true; self.sockets.len()]; // epoll does not report datagrams again that a panic left unread
         while !self.is_closed {
             let now = Instant::now();
-            let due = self.sfu.deadline().map_or(SWEEP, |due| due.saturating_duration_since(now)).min(SWEEP);
-            let timeout = if waiting.contains(&true) { Duration::ZERO } else { due };
+            let until_due = self.sfu.deadline().map_or(SWEEP_INTERVAL, |due| due.saturating_duration_since(now));
+            let timeout = if readable.contains(&true) { Duration::ZERO } else { until_due.min(SWEEP_INTERVAL) };
             if let Err(error) = self.poll.poll(&mut events, Some(timeout))
                 && error.kind() != io::ErrorKind::Interrupted
             {
-                panic!("the kernel does not say what has come: {error}");
+                panic!("cannot poll the sockets: {error}");
             }
             for event in &events {
                 match event.token() {
@@ -122,24 +119,18 @@ impl Reactor {
                     Token(token) if token < FIRST_SOCKET + 2 * self.sockets.len() => {
                         let (index, is_tcp) = ((token - FIRST_SOCKET) / 2, (token - FIRST_SOCKET) % 2 == 1);
                         if is_tcp {
-                            let pair = &self.sockets[index];
-                            self.connections.accept(
-                                &pair.tcp,
-                                pair.advertised[0],
-                                self.poll.registry(),
-                                Instant::now(),
-                            );
+                            self.connections.accept(&self.sockets[index], self.poll.registry(), Instant::now());
                         } else {
-                            waiting[index] = true;
+                            readable[index] = true;
                         }
                     }
-                    token => self.stream_ready(token),
+                    token => self.receive_tcp(token),
                 }
             }
             self.sfu.set_unhandled_data(self.event_queue.data_bytes());
-            for (index, waits) in waiting.iter_mut().enumerate() {
-                if *waits {
-                    *waits = self.receive(index);
+            for (index, is_readable) in readable.iter_mut().enumerate() {
+                if *is_readable {
+                    *is_readable = self.receive_udp(index);
                 }
             }
             while let Ok(job) = self.jobs.try_recv() {
@@ -148,21 +139,21 @@ impl Reactor {
             }
             self.send();
             let mut now = Instant::now();
-            for _ in 0..OUTBOXES {
+            for _ in 0..MAX_SEND_BATCHES {
                 if self.sfu.deadline().is_none_or(|due| due > now) {
                     break;
                 }
-                self.send_pool.serve(&mut self.sfu, now);
+                self.send_pool.send_in_parallel(&mut self.sfu, now);
                 self.sfu.wake(now);
                 self.send();
                 now = Instant::now();
             }
-            if now.duration_since(swept) > SWEEP {
-                swept = now;
-                self.connections.sweep(now);
+            if now.duration_since(swept_at) > SWEEP_INTERVAL {
+                swept_at = now;
+                self.connections.close_idle(now);
             }
             let pause = self.wakeups.end_round(self.sfu.peer_count(), now);
-            if !pause.is_zero() && !waiting.contains(&true) {
+            if !pause.is_zero() && !readable.contains(&true) {
                 let until_packets = self.sfu.send_deadline().map_or(pause, |due| due.saturating_duration_since(now));
                 std::thread::sleep(pause.min(until_packets));
             }
@@ -170,15 +161,15 @@ impl Reactor {
     }
 
     /// Read datagrams from a socket. Return whether more may be waiting.
-    fn receive(&mut self, index: usize) -> bool {
+    fn receive_udp(&mut self, index: usize) -> bool {
         let socket = &self.sockets[index].udp;
-        for _ in 0..INBOXES {
+        for _ in 0..MAX_RECEIVE_BATCHES {
             match socket.receive(&mut self.inbox) {
                 Ok(()) => {}
                 Err(error) if error.kind() == io::ErrorKind::WouldBlock => return false,
                 Err(_) => continue, // an ICMP error about an earlier datagram
             }
-            self.counts.datagrams.fetch_add(self.inbox.iter().len() as u64, Relaxed);
+            self.counters.udp_packets.fetch_add(self.inbox.iter().len() as u64, Relaxed);
             for ReceivedDatagram { from, to, bytes } in self.inbox.iter() {
                 let to = SocketAddr::new(to, socket.bound().port());
                 let datagram = Datagram { protocol: Protocol::Udp, from, to, bytes };
@@ -192,10 +183,10 @@ impl Reactor {
         true
     }
 
-    fn stream_ready(&mut self, token: Token) {
-        let (sfu, counts, now) = (&mut self.sfu, &self.counts, Instant::now());
-        self.connections.ready(token, now, |from, to, bytes| {
-            counts.packets.fetch_add(1, Relaxed);
+    fn receive_tcp(&mut self, token: Token) {
+        let (sfu, counters, now) = (&mut self.sfu, &self.counters, Instant::now());
+        self.connections.receive(token, now, |from, to, bytes| {
+            counters.tcp_packets.fetch_add(1, Relaxed);
             let datagram = Datagram { protocol: Protocol::Tcp, from, to, bytes };
             self.wakeups.record(datagram.is_control());
             sfu.receive(&datagram, now);
@@ -206,7 +197,7 @@ impl Reactor {
     fn send(&mut self) {
         if !self.sfu.outbox.is_empty() {
             for pair in &self.sockets {
-                batch_send::send(&pair.udp, &self.sfu.outbox);
+                send_outbox(&pair.udp, &self.sfu.outbox);
             }
             for (route, bytes) in self.sfu.outbox.iter().filter(|(route, _)| route.protocol != Protocol::Udp) {
                 self.connections.send(route.to, bytes);
@@ -216,7 +207,7 @@ impl Reactor {
         for event in self.sfu.events.drain(..) {
             self.event_queue.push(EngineEvent::Sfu(event));
         }
-        self.counts.forwarded.store(self.sfu.forwarded(), Relaxed);
+        self.counters.forwarded.store(self.sfu.forwarded(), Relaxed);
     }
 }
 

@@ -12,8 +12,7 @@ use std::time::Instant;
 use palaver_datagrams::DatagramSocket;
 use palaver_sfu::{Outbox, SendBatch, Sfu};
 
-use crate::batch_send;
-use crate::sockets::UdpTcpSocketPair;
+use crate::sockets::{UdpTcpSocketPair, send_outbox};
 
 /// Maximum number of threads. With more, the reactor spends its time on waiting for them.
 const MAX_THREADS: usize = 7;
@@ -30,7 +29,7 @@ type Queue = Mutex<VecDeque<(SendBatch, Instant)>>;
 pub(crate) struct SendPool {
     wakers: Vec<Sender<()>>,
     /// Worker that runs on the reactor's thread.
-    own: Worker,
+    local_worker: Worker,
     finished: Receiver<(SendBatch, Outcome)>,
 }
 
@@ -56,29 +55,29 @@ impl SendPool {
             Builder::new().name(format!("palaver-media-{number}")).spawn(work)?;
             wakers.push(waker);
         }
-        Ok(Self { wakers, own: new_worker()?, finished })
+        Ok(Self { wakers, local_worker: new_worker()?, finished })
     }
 
     /// Send the queued packets of the SFU in parallel, if there are enough of them.
-    pub(crate) fn serve(&mut self, sfu: &mut Sfu, now: Instant) {
+    pub(crate) fn send_in_parallel(&mut self, sfu: &mut Sfu, now: Instant) {
         if self.wakers.is_empty() {
             return;
         }
         let batches = sfu.split_for_threads((self.wakers.len() + 1) * PACKETS_PER_THREAD, now);
         let count = batches.len();
         let batches = batches.into_iter().map(|batch| (batch, now));
-        self.own.queue.lock().unwrap_or_else(PoisonError::into_inner).extend(batches);
+        self.local_worker.queue.lock().unwrap_or_else(PoisonError::into_inner).extend(batches);
         for waker in self.wakers.iter().take(count.saturating_sub(1)) {
             let _ = waker.send(()); // if a thread has ended, the others take its share
         }
-        self.own.drain_queue();
+        self.local_worker.drain_queue();
         let mut outcome = Ok(());
         for (batch, result) in self.finished.iter().take(count) {
             sfu.return_batch(batch, now);
             outcome = outcome.and(result);
         }
-        if let Err(fault) = outcome {
-            resume_unwind(fault); // only now, because the SFU has all its receivers again
+        if let Err(panic) = outcome {
+            resume_unwind(panic); // only now, because the SFU has all its receivers again
         }
     }
 }
@@ -97,7 +96,7 @@ impl Worker {
 /// Send all datagrams of the outbox, and clear it.
 fn send_all(sockets: &[DatagramSocket], outbox: &mut Outbox) {
     for socket in sockets {
-        batch_send::send(socket, outbox);
+        send_outbox(socket, outbox);
     }
     outbox.clear();
 }

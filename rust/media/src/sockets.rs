@@ -4,15 +4,15 @@ use std::io;
 use std::net::{IpAddr, Ipv4Addr, Ipv6Addr, SocketAddr};
 
 use mio::net::{TcpListener, UdpSocket};
-use palaver_datagrams::DatagramSocket;
-use palaver_sfu::{Candidate, TcpType};
-use socket2::{Domain, Protocol, Socket, Type};
+use palaver_datagrams::{DatagramSocket, OutgoingDatagram};
+use palaver_sfu::{Candidate, Outbox, Protocol, TcpType, TransportTuple};
+use socket2::{Domain, Socket, Type};
 
 /// Size of the socket buffers in bytes. A key frame for hundreds of receivers is sent at once.
-const BUFFER: usize = 4 << 20;
+const BUFFER_BYTES: usize = 4 << 20;
 const BACKLOG: i32 = 128;
 /// Number of attempts to find a port number that is free for both UDP and TCP.
-const TRIES: usize = 16;
+const BIND_ATTEMPTS: usize = 16;
 
 /// UDP and TCP socket of one local address.
 pub(crate) struct UdpTcpSocketPair {
@@ -31,12 +31,12 @@ pub(crate) fn open(addresses: &[IpAddr], advertised: &[IpAddr], port: u16) -> io
         let all = [(IpAddr::V4(Ipv4Addr::UNSPECIFIED), v4), (IpAddr::V6(Ipv6Addr::UNSPECIFIED), v6)];
         all.into_iter().filter(|(_, advertised)| !advertised.is_empty()).collect()
     };
-    let mut tries = if port == 0 { TRIES } else { 1 };
+    let mut attempts = if port == 0 { BIND_ATTEMPTS } else { 1 };
     loop {
-        tries -= 1;
+        attempts -= 1;
         match open_all(&wanted, port) {
-            Err(error) if error.kind() == io::ErrorKind::AddrInUse && tries > 0 => {}
-            done => return done,
+            Err(error) if error.kind() == io::ErrorKind::AddrInUse && attempts > 0 => {}
+            result => return result,
         }
     }
 }
@@ -44,12 +44,12 @@ pub(crate) fn open(addresses: &[IpAddr], advertised: &[IpAddr], port: u16) -> io
 fn open_all(wanted: &[(IpAddr, Vec<IpAddr>)], mut port: u16) -> io::Result<Vec<UdpTcpSocketPair>> {
     let mut sockets = Vec::new();
     for (at, advertised) in wanted {
-        let udp = bound(SocketAddr::new(*at, port), Type::DGRAM, Protocol::UDP)?;
-        udp.set_recv_buffer_size(BUFFER)?;
-        udp.set_send_buffer_size(BUFFER)?;
+        let udp = bind(SocketAddr::new(*at, port), Type::DGRAM)?;
+        udp.set_recv_buffer_size(BUFFER_BYTES)?;
+        udp.set_send_buffer_size(BUFFER_BYTES)?;
         let udp = DatagramSocket::new(UdpSocket::from_std(udp.into()))?;
         port = udp.bound().port();
-        let tcp = bound(SocketAddr::new(*at, port), Type::STREAM, Protocol::TCP)?;
+        let tcp = bind(SocketAddr::new(*at, port), Type::STREAM)?;
         tcp.listen(BACKLOG)?;
         let advertised = advertised.iter().map(|&ip| SocketAddr::new(ip, port)).collect();
         sockets.push(UdpTcpSocketPair { udp, tcp: TcpListener::from_std(tcp.into()), advertised });
@@ -57,8 +57,8 @@ fn open_all(wanted: &[(IpAddr, Vec<IpAddr>)], mut port: u16) -> io::Result<Vec<U
     Ok(sockets)
 }
 
-fn bound(at: SocketAddr, kind: Type, protocol: Protocol) -> io::Result<Socket> {
-    let socket = Socket::new(Domain::for_address(at), kind, Some(protocol))?;
+fn bind(at: SocketAddr, kind: Type) -> io::Result<Socket> {
+    let socket = Socket::new(Domain::for_address(at), kind, None)?;
     if at.is_ipv6() {
         socket.set_only_v6(true)?;
     }
@@ -77,4 +77,17 @@ pub(crate) fn candidates(sockets: &[UdpTcpSocketPair]) -> Vec<Candidate> {
     let tcp = advertised()
         .filter_map(|address| Candidate::builder().tcp().host(address).tcptype(TcpType::Passive).build().ok());
     udp.chain(tcp).collect()
+}
+
+/// Send the outbox's datagrams that are routed through this socket, each from its route's local address. Refused datagrams are lost.
+pub(crate) fn send_outbox(socket: &DatagramSocket, outbox: &Outbox) {
+    let own = outbox.iter().filter(|(route, _)| leaves_through(socket, route));
+    socket.send(own.map(|(route, bytes)| OutgoingDatagram { from: Some(route.from.ip()), to: route.to, bytes }));
+}
+
+fn leaves_through(socket: &DatagramSocket, route: &TransportTuple) -> bool {
+    let bound = socket.bound();
+    let is_own =
+        if bound.ip().is_unspecified() { route.from.is_ipv4() == bound.is_ipv4() } else { route.from == bound };
+    route.protocol == Protocol::Udp && is_own
 }

@@ -1,14 +1,15 @@
 //! TCP connections of peers (ICE-TCP, RFC 6544), with limits on their number, buffers and idle time.
 
 use std::collections::HashMap;
-use std::io::{self, Read, Write};
+use std::io::{self, ErrorKind, Read, Write};
 use std::net::SocketAddr;
 use std::time::{Duration, Instant};
 
-use mio::net::{TcpListener, TcpStream};
+use mio::net::TcpStream;
 use mio::{Interest, Registry, Token};
 
 use crate::framing::take_packets;
+use crate::sockets::UdpTcpSocketPair;
 
 /// Maximum number of connections. Further ones are closed at once.
 const MAX_CONNECTIONS: usize = 4096;
@@ -30,24 +31,24 @@ struct Connection {
 pub(crate) struct TcpConnections {
     by_token: HashMap<Token, Connection>,
     by_address: HashMap<SocketAddr, Token>,
-    next: usize,
+    next_token: usize,
 }
 
 impl TcpConnections {
-    pub(crate) fn new(first: usize) -> Self {
-        Self { by_token: HashMap::new(), by_address: HashMap::new(), next: first }
+    pub(crate) fn new(first_token: usize) -> Self {
+        Self { by_token: HashMap::new(), by_address: HashMap::new(), next_token: first_token }
     }
 
-    pub(crate) fn accept(&mut self, listener: &TcpListener, to: SocketAddr, registry: &Registry, now: Instant) {
+    pub(crate) fn accept(&mut self, pair: &UdpTcpSocketPair, registry: &Registry, now: Instant) {
+        let to = pair.advertised[0];
         loop {
-            let (mut socket, from) = match listener.accept() {
-                Ok(found) => found,
-                Err(error) if error.kind() == io::ErrorKind::WouldBlock => return,
-                Err(error) if error.kind() == io::ErrorKind::ConnectionAborted => continue,
-                Err(_) => return, // out of file descriptors; the next connection attempt leads here again
+            let (mut socket, from) = match pair.tcp.accept() {
+                Ok(accepted) => accepted,
+                Err(error) if error.kind() == ErrorKind::ConnectionAborted => continue,
+                Err(_) => return, // none is left, or no file descriptor is free; the next connection attempt leads here again
             };
-            let token = Token(self.next);
-            self.next += 1;
+            let token = Token(self.next_token);
+            self.next_token += 1;
             let interest = Interest::READABLE | Interest::WRITABLE;
             if self.by_token.len() >= MAX_CONNECTIONS || registry.register(&mut socket, token, interest).is_err() {
                 continue;
@@ -60,7 +61,7 @@ impl TcpConnections {
     }
 
     /// Read from a connection, and call `take(from, to, packet)` for each complete packet.
-    pub(crate) fn ready(&mut self, token: Token, now: Instant, mut take: impl FnMut(SocketAddr, SocketAddr, &[u8])) {
+    pub(crate) fn receive(&mut self, token: Token, now: Instant, mut take: impl FnMut(SocketAddr, SocketAddr, &[u8])) {
         let Some(connection) = self.by_token.get_mut(&token) else { return };
         let mut is_closed = connection.write().is_err();
         let mut scratch = [0; 16 << 10];
@@ -73,13 +74,13 @@ impl TcpConnections {
                     let (from, to) = (connection.from, connection.to);
                     is_closed = !take_packets(&mut connection.received, |packet| take(from, to, packet));
                 }
-                Err(error) if error.kind() == io::ErrorKind::WouldBlock => break,
-                Err(error) if error.kind() == io::ErrorKind::Interrupted => {}
+                Err(error) if error.kind() == ErrorKind::WouldBlock => break,
+                Err(error) if error.kind() == ErrorKind::Interrupted => {}
                 Err(_) => is_closed = true,
             }
         }
         if is_closed {
-            self.drop(token);
+            self.close(token);
         }
     }
 
@@ -91,25 +92,17 @@ impl TcpConnections {
             connection.unsent.extend_from_slice(&length.to_be_bytes());
             connection.unsent.extend_from_slice(packet);
             if connection.write().is_err() {
-                self.drop(token);
+                self.close(token);
             }
         }
     }
 
-    /// Close all connections that have been idle for too long.
-    pub(crate) fn sweep(&mut self, now: Instant) {
-        let silent: Vec<Token> = self
-            .by_token
-            .iter()
-            .filter(|(_, connection)| now.saturating_duration_since(connection.last_read) > IDLE_TIMEOUT)
-            .map(|(&token, _)| token)
-            .collect();
-        for token in silent {
-            self.drop(token);
-        }
+    pub(crate) fn close_idle(&mut self, now: Instant) {
+        self.by_token.retain(|_, connection| now.saturating_duration_since(connection.last_read) <= IDLE_TIMEOUT);
+        self.by_address.retain(|_, token| self.by_token.contains_key(token));
     }
 
-    fn drop(&mut self, token: Token) {
+    fn close(&mut self, token: Token) {
         if let Some(connection) = self.by_token.remove(&token)
             && self.by_address.get(&connection.from) == Some(&token)
         {
@@ -123,9 +116,8 @@ impl Connection {
         while !self.unsent.is_empty() {
             match self.socket.write(&self.unsent) {
                 Ok(count) => drop(self.unsent.drain(..count)),
-                Err(error) if error.kind() == io::ErrorKind::WouldBlock => break,
-                Err(error) if error.kind() == io::ErrorKind::Interrupted => {}
-                Err(error) if error.kind() == io::ErrorKind::NotConnected => break,
+                Err(error) if matches!(error.kind(), ErrorKind::WouldBlock | ErrorKind::NotConnected) => break,
+                Err(error) if error.kind() == ErrorKind::Interrupted => {}
                 Err(error) => return Err(error),
             }
         }
