@@ -1306,7 +1306,7 @@ class FastPathContext:
         seconds: Mapping[str, Histogram],
         unless: Sequence[list[Any]],
     ) -> FastPathContext:
-        """Create the state that the native message handlers (FastPath) of all clients of a node share.
+        """Create the context.
 
         ``calls`` and ``seconds`` collect the number and durations of requests by method. ``unless`` suspends native handling:
         while one of its lists is not empty, such as that of injected faults, Python handles all messages.
@@ -1471,10 +1471,7 @@ class RelayReplicationQueue:
     """Queue of relayed offers, answers and candidates for the room replicas on another node."""
 
     def __new__(cls, link: ClientTrafficLink, /) -> RelayReplicationQueue:
-        """Create the replication queue for the link to one node.
-
-        Events enter the link's EncryptedLinkPipe at once. If the link has no pipe, they are buffered until ``leave`` sends them.
-        """
+        """Create the queue. Events enter the link's EncryptedLinkPipe at once, or wait for ``leave`` if the link has no pipe."""
     def leave(self) -> bool:
         """Send the queued offers, answers and candidates to the replicas' node, in messages of at most 64 KiB or one event.
 
@@ -1549,7 +1546,7 @@ class HeartbeatReplyContext:
         owner_hears: float,
         at_most: float,
     ) -> Self:
-        """Create the state that all HeartbeatReplyCache objects of a node share to answer heartbeats for rooms on other nodes.
+        """Create the context.
 
         ``doors`` returns the node URLs that are announced to clients, ``wall`` Unix time in seconds. ``calls`` counts
         requests by method.

@@ -46,18 +46,19 @@ mod _native {
         client_link::{ClientProxy, ClientTrafficLink},
         fast_path::{FastPath, FastPathContext},
         frame_parser::FrameParser,
+        functions::{
+            first_bad_sdp_line, hs256, json_shape, media_of_sdp, narrow_sdp, replace_lone_surrogates, token_parts,
+            upgrade_request,
+        },
         heartbeat_cache::{HeartbeatReplyCache, HeartbeatReplyContext},
         histogram::Histogram,
-        jws::{hs256, token_parts},
-        listener::{RoomEventListener, broadcast_event},
         log_tail::EventLogTail,
         offer_answer::OfferAnswer,
         outbox::{Outbox, Outboxes},
         rate_limit::RateLimit,
         relay_replication::RelayReplicationQueue,
         request_tracker::RequestTracker,
-        text::{first_bad_sdp_line, json_shape, media_of_sdp, narrow_sdp, replace_lone_surrogates},
-        upgrade::upgrade_request,
+        room_event_listener::{RoomEventListener, broadcast_event},
     };
     #[pymodule_export]
     use crate::toolkit::{

@@ -60,19 +60,19 @@ pub fn process_frames<E>(
     max_payload: usize,
     mut take: impl FnMut(ClientFrame<'_>) -> Result<FastPathOutcome, E>,
 ) -> Result<ProcessedFrameTotals, E> {
-    let mut taken = ProcessedFrameTotals::default();
-    while let Some((frame, length)) = ClientFrame::read(&bytes[taken.bytes..], opcode, max_payload) {
-        let step = take(frame)?;
-        if step != FastPathOutcome::SlowPath {
-            taken.bytes += length;
-            taken.messages += 1;
-            taken.payload += frame.size();
+    let mut totals = ProcessedFrameTotals::default();
+    while let Some((frame, length)) = ClientFrame::read(&bytes[totals.bytes..], opcode, max_payload) {
+        let outcome = take(frame)?;
+        if outcome != FastPathOutcome::SlowPath {
+            totals.bytes += length;
+            totals.messages += 1;
+            totals.payload += frame.size();
         }
-        if step != FastPathOutcome::Handled {
+        if outcome != FastPathOutcome::Handled {
             break;
         }
     }
-    Ok(taken)
+    Ok(totals)
 }
 
 #[cfg(test)]

@@ -66,8 +66,8 @@ impl fmt::Display for FrameFailure {
             Self::Protocol(rule) => f.write_str(rule),
             Self::OtherType => f.write_str("the first message decides between text and binary"),
             Self::BadText => f.write_str("text is not UTF-8"),
-            Self::TooManyBytes(most) => write!(f, "message of more than {most} bytes"),
-            Self::TooManyFragments(most) => write!(f, "message of more than {most} fragments"),
+            Self::TooManyBytes(limit) => write!(f, "message of more than {limit} bytes"),
+            Self::TooManyFragments(limit) => write!(f, "message of more than {limit} fragments"),
         }
     }
 }
@@ -97,7 +97,7 @@ impl FrameHeader {
     pub(crate) fn read(bytes: &[u8]) -> Result<Option<Self>, FrameFailure> {
         let [first, second, rest @ ..] = bytes else { return Ok(None) };
         let (opcode, is_final, short_size) = (first & 0x0F, first & FINAL != 0, second & !MASKED);
-        let broken = match opcode {
+        let violation = match opcode {
             _ if first & RESERVED != 0 => Some("a reserved bit is set, and no extension was agreed on"),
             _ if second & MASKED == 0 => Some("a frame of a client has no mask"),
             CONTINUATION | TEXT | BINARY => None,
@@ -108,10 +108,10 @@ impl FrameHeader {
             CLOSE | PING | PONG => None,
             _ => Some("a frame has a reserved opcode"),
         };
-        if let Some(rule) = broken {
+        if let Some(rule) = violation {
             return Err(FrameFailure::Protocol(rule));
         }
-        let (size, least, rest) = match short_size {
+        let (size, min_size, rest) = match short_size {
             LENGTH_16 => {
                 let Some((size, rest)) = rest.split_first_chunk() else { return Ok(None) };
                 (u64::from(u16::from_be_bytes(*size)), u64::from(LENGTH_16), rest)
@@ -122,7 +122,7 @@ impl FrameHeader {
             }
             size => (u64::from(size), 0, rest),
         };
-        if size < least || size >> 63 != 0 {
+        if size < min_size || size >> 63 != 0 {
             return Err(FrameFailure::Protocol("a frame has a size in a wrong form"));
         }
         let Some((mask, rest)) = rest.split_first_chunk() else { return Ok(None) };
@@ -207,44 +207,43 @@ impl FrameParser {
         limits: MessageLimits,
         mut take: impl FnMut(&[u8]),
     ) -> Result<(usize, Option<ControlFrame>), FrameFailure> {
-        let (mut taken, mut has_message) = (0, false);
+        let (mut consumed, mut has_message) = (0, false);
         let control = loop {
-            match self.step(&bytes[taken..], limits) {
-                Ok((size, step)) => {
-                    taken += size;
-                    match step {
-                        ParseStep::Wait => break None,
-                        ParseStep::Fragment => {}
-                        ParseStep::Message => {
-                            take(&self.message);
-                            self.message.clear();
-                            has_message = true;
-                        }
-                        ParseStep::Control(frame) => break Some(frame),
-                    }
-                }
+            let (size, step) = match self.step(&bytes[consumed..], limits) {
+                Ok(parsed) => parsed,
                 Err(_) if has_message => break None,
                 Err(failure) => return Err(failure),
+            };
+            consumed += size;
+            match step {
+                ParseStep::Wait => break None,
+                ParseStep::Fragment => {}
+                ParseStep::Message => {
+                    take(&self.message);
+                    self.message.clear();
+                    has_message = true;
+                }
+                ParseStep::Control(frame) => break Some(frame),
             }
         };
         if self.message.is_empty() {
             self.message = Vec::new();
         }
-        Ok((taken, control))
+        Ok((consumed, control))
     }
 
     /// Parse up to the end of a frame or of `bytes`. Return the number of processed bytes. None are processed if this fails.
     fn step(&mut self, bytes: &[u8], limits: MessageLimits) -> Result<(usize, ParseStep), FrameFailure> {
-        let kept = usize::from(self.head_bytes);
-        let more = bytes.len().min(MAX_HEAD_BYTES - kept);
-        self.head[kept..kept + more].copy_from_slice(&bytes[..more]);
-        let Some(head) = FrameHeader::read(&self.head[..kept + more])? else {
+        let buffered = usize::from(self.head_bytes);
+        let more = bytes.len().min(MAX_HEAD_BYTES - buffered);
+        self.head[buffered..buffered + more].copy_from_slice(&bytes[..more]);
+        let Some(head) = FrameHeader::read(&self.head[..buffered + more])? else {
             self.head_bytes += more as u8; // at most 13
             return Ok((more, ParseStep::Wait));
         };
-        self.admit(&head, limits)?;
+        self.check_header(&head, limits)?;
 
-        let before = head.length - kept;
+        let before = head.length - buffered;
         let missing = head.size - self.payload_bytes;
         let piece = &bytes[before..bytes.len().min(before.saturating_add(missing))];
         let payload = if head.is_control() { &mut self.control } else { &mut self.message };
@@ -252,10 +251,10 @@ impl FrameParser {
         payload.extend_from_slice(piece);
         unmask(&mut payload[start..], head.mask, self.payload_bytes);
 
-        let taken = before + piece.len();
+        let consumed = before + piece.len();
         if piece.len() < missing {
             (self.head_bytes, self.payload_bytes) = (head.length as u8, self.payload_bytes + piece.len());
-            return Ok((taken, ParseStep::Wait));
+            return Ok((consumed, ParseStep::Wait));
         }
         let step = if head.is_control() {
             ParseStep::Control(ControlFrame { opcode: head.opcode, payload: std::mem::take(&mut self.control) })
@@ -263,11 +262,11 @@ impl FrameParser {
             self.end_fragment(head.is_final).inspect_err(|_| self.message.truncate(start))?
         };
         (self.head_bytes, self.payload_bytes) = (0, 0);
-        Ok((taken, step))
+        Ok((consumed, step))
     }
 
     /// Check that a frame's opcode is allowed at this point of the message (§ 5.4), and that the message stays within its limits.
-    fn admit(&mut self, head: &FrameHeader, limits: MessageLimits) -> Result<(), FrameFailure> {
+    fn check_header(&mut self, head: &FrameHeader, limits: MessageLimits) -> Result<(), FrameFailure> {
         match (head.opcode, self.fragments) {
             (CLOSE | PING | PONG, _) => return Ok(()),
             (CONTINUATION, 0) => return Err(FrameFailure::Protocol("continuation of nothing")),
@@ -358,9 +357,9 @@ pub(crate) mod tests {
             let mut rest = *piece;
             while !rest.is_empty() {
                 match parser.parse(rest, limits, |payload| parsed.push(message(payload))) {
-                    Ok((taken, control)) => {
+                    Ok((consumed, control)) => {
                         parsed.extend(control.map(|frame| Parsed::Control(frame.opcode, frame.payload)));
-                        rest = &rest[taken..];
+                        rest = &rest[consumed..];
                     }
                     Err(failure) => {
                         parsed.push(Parsed::Failure(failure));
@@ -471,10 +470,10 @@ pub(crate) mod tests {
 
         #[test]
         fn the_fast_path_takes_what_the_parser_finds(stream in anything()) {
-            if let Some((frame, taken)) = ClientFrame::read(&stream, BINARY, LIMITS.bytes) {
+            if let Some((frame, consumed)) = ClientFrame::read(&stream, BINARY, LIMITS.bytes) {
                 let mut into = vec![0; frame.size()];
                 frame.unmask(&mut into);
-                let parsed = parse_with(&mut FrameParser::default(), &[&stream[..taken]], LIMITS);
+                let parsed = parse_with(&mut FrameParser::default(), &[&stream[..consumed]], LIMITS);
                 prop_assert_eq!(parsed, [message(&into)]);
             }
         }
@@ -557,9 +556,9 @@ pub(crate) mod tests {
     fn a_message_may_raise_the_limit_for_the_next_one() {
         let stream = [frame(0x81, b"token"), frame(0x81, &[b'x'; 1001])].concat();
         let (mut parser, mut parsed) = (FrameParser::default(), Vec::new());
-        let (taken, _) = parser.parse(&stream, LIMITS, |payload| parsed.push(payload.to_vec())).unwrap();
-        assert_eq!((taken, &parsed[..]), (11, &[b"token".to_vec()][..]));
+        let (consumed, _) = parser.parse(&stream, LIMITS, |payload| parsed.push(payload.to_vec())).unwrap();
+        assert_eq!((consumed, &parsed[..]), (11, &[b"token".to_vec()][..]));
         let raised = MessageLimits { bytes: 1001, ..LIMITS };
-        assert_eq!(parse_with(&mut parser, &[&stream[taken..]], raised), [message(&[b'x'; 1001])]);
+        assert_eq!(parse_with(&mut parser, &[&stream[consumed..]], raised), [message(&[b'x'; 1001])]);
     }
 }

@@ -1,12 +1,12 @@
 //! Encoder for the replies and events of the fast path, as JSON or MessagePack in WebSocket frames.
 
-use crate::plain::Encoding;
+use crate::fast_path_parser::Encoding;
 use crate::request::RequestId;
 
 const FINAL_TEXT: u8 = 0x81;
 const FINAL_BINARY: u8 = 0x82;
 /// Maximum payload size that fits into the 7-bit length field of a WebSocket frame, in bytes.
-const MAX_SHORT: u8 = 125;
+const MAX_SHORT_PAYLOAD: u8 = 125;
 
 /// Return the header of a server frame (RFC 6455 § 5.2), and its length.
 pub(crate) fn header(encoding: Encoding, size: u16) -> ([u8; 4], usize) {
@@ -15,7 +15,7 @@ pub(crate) fn header(encoding: Encoding, size: u16) -> ([u8; 4], usize) {
         Encoding::MessagePack => FINAL_BINARY,
     };
     let [high, low] = size.to_be_bytes();
-    if size <= MAX_SHORT.into() { ([first, low, 0, 0], 2) } else { ([first, 126, high, low], 4) }
+    if size <= MAX_SHORT_PAYLOAD.into() { ([first, low, 0, 0], 2) } else { ([first, 126, high, low], 4) }
 }
 
 /// Encode a JSON-RPC reply as a WebSocket frame, or return None above 64 KiB. `result` writes a result object with `fields` members.
@@ -106,12 +106,12 @@ impl MessageEncoder {
         }
         match u8::try_from(number) {
             Ok(short @ 0..0x80) => self.bytes.push(short),
-            _ => self.wide(0xcc, number),
+            _ => self.sized_number(0xcc, number),
         }
     }
 
     /// Write a MessagePack number or length in one, two, four or eight bytes. `mark` is the format byte of the one-byte variant.
-    pub(crate) fn wide(&mut self, mark: u8, number: u64) {
+    pub(crate) fn sized_number(&mut self, mark: u8, number: u64) {
         let size = (u64::BITS - number.leading_zeros()).div_ceil(8).max(1).next_power_of_two();
         self.bytes.push(mark + size.trailing_zeros() as u8);
         self.bytes.extend_from_slice(&number.to_be_bytes()[8 - size as usize..]);

@@ -3,11 +3,11 @@
 //! The fields and their limits are those of `palaver/protocol/methods/session.py`; `tests/unit/signaling/test_relayed_fields.py` compares
 //! the two.
 
+use crate::fast_path_parser::{Encoding, FastPathParser};
 use crate::frame_writer::reply;
 use crate::json::JsonCursor;
 use crate::msgpack::MsgpackCursor;
-use crate::plain::{Encoding, FastPathParser};
-use crate::request::{JsonRpcEnvelopeFields, RequestId, at_most, set};
+use crate::request::{JsonRpcEnvelopeFields, RequestId, number_up_to, set_once};
 
 const MAX_CLOCK: u64 = 1 << 53;
 const MAX_COUNT: u64 = (1 << 53) - 1;
@@ -50,22 +50,22 @@ impl<'a> Heartbeat<'a> {
 }
 
 fn read<'a, P: FastPathParser<'a>>(mut cursor: P) -> Option<Heartbeat<'a>> {
-    let mut head = JsonRpcEnvelopeFields::default();
+    let mut envelope = JsonRpcEnvelopeFields::default();
     let [mut method, mut rtt] = [None; 2];
     let [mut t, mut seq_seen] = [None; 2];
     cursor.object(|cursor, key| match key {
-        b"method" => set(&mut method, (cursor.string()?.0 == b"heartbeat").then_some(())?),
+        b"method" => set_once(&mut method, (cursor.string()?.0 == b"heartbeat").then_some(())?),
         b"params" => cursor.object(|cursor, key| match key {
-            b"t" => set(&mut t, at_most(cursor, MAX_CLOCK)?),
-            b"rttMs" => set(&mut rtt, cursor.null_or(|cursor| at_most(cursor, MAX_MILLIS).map(|_| ()))?),
-            b"seqSeen" => set(&mut seq_seen, at_most(cursor, MAX_COUNT)?),
+            b"t" => set_once(&mut t, number_up_to(cursor, MAX_CLOCK)?),
+            b"rttMs" => set_once(&mut rtt, cursor.null_or(|cursor| number_up_to(cursor, MAX_MILLIS).map(|_| ()))?),
+            b"seqSeen" => set_once(&mut seq_seen, number_up_to(cursor, MAX_COUNT)?),
             _ => cursor.scalar(),
         }),
-        _ => head.field(cursor, key),
+        _ => envelope.field(cursor, key),
     })?;
     cursor.finish()?;
     method?;
-    Some(Heartbeat { encoding: P::ENCODING, id: head.finish()?, t: t?, seq_seen })
+    Some(Heartbeat { encoding: P::ENCODING, id: envelope.finish()?, t: t?, seq_seen })
 }
 
 #[cfg(test)]

@@ -5,7 +5,7 @@ use std::ops::Range;
 
 use memchr::memchr2;
 
-use crate::plain::{Encoding, FastPathParser, is_printable};
+use crate::fast_path_parser::{Encoding, FastPathParser, is_printable};
 use crate::sdp::valid_json_prefix;
 
 /// Read position in a JSON message. All reading methods skip white space first.

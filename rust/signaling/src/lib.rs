@@ -3,12 +3,12 @@
 //! | modules | content |
 //! |---|---|
 //! | `upgrade`, `frame_parser`, `client_frames`, `frame_queue` | a client's WebSocket: handshake, incoming frames, outgoing queue |
-//! | `plain`, `json`, `msgpack`, `shape`, `lone_surrogates`, `request` | parsing of messages in both encodings |
+//! | `fast_path_parser`, `json`, `msgpack`, `shape`, `lone_surrogates`, `request` | parsing of messages in both encodings |
 //! | `fast_path`, `heartbeat`, `relay`, `relay_frames`, `frame_writer` | messages that are answered or relayed on the fast path |
 //! | `sdp`, `sdp_media`, `offer_answer` | session descriptions, and the negotiation of two peers |
 //! | `jws`, `rate_limit`, `histogram` | tokens, rate limits, and request durations |
-//! | `log_tail`, `frame_tail` | the log of a room |
-//! | `node_message`, `message_kind`, `heartbeat_cache`, `relay_copy` | clients whose room is on another node, and replicas of rooms |
+//! | `log_tail` | the log of a room |
+//! | `node_message`, `message_kind`, `heartbeat_cache`, `relay_replication` | clients whose room is on another node, and replicas |
 //!
 //! The fast path handles messages in the usual form. Its parsers return None for everything else, valid or not, which the slow path in
 //! Python then handles. This file only re-exports.
@@ -16,9 +16,9 @@
 
 mod client_frames;
 mod fast_path;
+mod fast_path_parser;
 mod frame_parser;
 mod frame_queue;
-mod frame_tail;
 mod frame_writer;
 mod heartbeat;
 mod heartbeat_cache;
@@ -31,11 +31,10 @@ mod message_kind;
 mod msgpack;
 mod node_message;
 mod offer_answer;
-mod plain;
 mod rate_limit;
 mod relay;
-mod relay_copy;
 mod relay_frames;
+mod relay_replication;
 mod request;
 mod sdp;
 mod sdp_media;
@@ -44,6 +43,7 @@ mod upgrade;
 
 pub use client_frames::{ClientFrame, ProcessedFrameTotals, is_plain, process_frames};
 pub use fast_path::{AcknowledgedPosition, FastPathOutcome, PeerNegotiationState, negotiation_key};
+pub use fast_path_parser::Encoding;
 pub use frame_parser::{BINARY, ControlFrame, FrameFailure, FrameParser, MessageLimits, TEXT};
 pub use frame_queue::FrameQueue;
 pub use heartbeat::Heartbeat;
@@ -56,11 +56,10 @@ pub use message_kind::{ClientMessageKind, ServerMessageKind, classify_frames, ne
 pub use node_message::NodeMessage;
 pub use offer_answer::{GlareRole, OfferAnswer, SdpAnswerOutcome, SdpOfferOutcome};
 pub use palaver_base::Error;
-pub use plain::Encoding;
 pub use rate_limit::{BucketStates, RateLimit};
 pub use relay::{RelayContent, RelayMethod, RelayRequest, read_relay};
-pub use relay_copy::{RelayBatcher, ReplicatedRelayMessage};
 pub use relay_frames::{EventPosition, RelayEventFrame};
+pub use relay_replication::{RelayBatcher, ReplicatedRelayMessage};
 pub use request::RequestId;
 pub use sdp::first_bad_line;
 pub use sdp_media::{AUDIO, DATA, MediaKind, MediaKindsByDirection, VIDEO, media_of, narrow};

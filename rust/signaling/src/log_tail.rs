@@ -2,8 +2,6 @@
 
 use std::collections::VecDeque;
 
-use crate::frame_tail::FrameRingBuffer;
-
 /// Bounded log of a room's newest events, for replay to clients that resume. An entry is an event object (`E`), or an event that is already
 /// encoded as a WebSocket frame for one recipient (`R`).
 #[derive(Debug)]
@@ -23,7 +21,7 @@ enum StoredLogEntry<R, E> {
     /// Event that is stored as an encoded WebSocket frame in `EventLogTail::frames`. The value is the event's only recipient.
     Frame(R),
     /// Event that is stored as an object instead of a WebSocket frame, with the bytes that it counts towards the log's size limit.
-    Other(E, usize),
+    Object(E, usize),
 }
 
 /// Borrowed view of one event in a room's log, as [`EventLogTail::newest`] returns it.
@@ -32,7 +30,7 @@ pub enum LogEntryView<'a, R, E> {
     /// Recipient of an encoded event, and its WebSocket frame as two slices of the ring buffer.
     Frame(&'a R, (&'a [u8], &'a [u8])),
     /// Event that was appended as an object with [`EventLogTail::push`], instead of as a WebSocket frame.
-    Other(&'a E),
+    Object(&'a E),
 }
 
 impl<R, E> EventLogTail<R, E> {
@@ -72,7 +70,7 @@ impl<R, E> EventLogTail<R, E> {
         let Some(bytes) = self.bytes.checked_add(size) else { return false };
         self.bytes = bytes;
         self.seq += 1;
-        self.entries.push_back(StoredLogEntry::Other(entry, size));
+        self.entries.push_back(StoredLogEntry::Object(entry, size));
         self.shorten(self.max_entries);
         true
     }
@@ -104,7 +102,7 @@ impl<R, E> EventLogTail<R, E> {
             let Some(oldest) = self.entries.pop_front() else { return };
             self.bytes -= match oldest {
                 StoredLogEntry::Frame(_) => self.frames.pop(),
-                StoredLogEntry::Other(_, size) => size,
+                StoredLogEntry::Object(_, size) => size,
             };
         }
         if self.entries.is_empty() {
@@ -119,14 +117,86 @@ impl<R, E> EventLogTail<R, E> {
         let mut frames = self.frames.newest(framed);
         entries.map(move |entry| match entry {
             StoredLogEntry::Frame(receiver) => LogEntryView::Frame(receiver, frames.next().unwrap_or_default()),
-            StoredLogEntry::Other(entry, _) => LogEntryView::Other(entry),
+            StoredLogEntry::Object(entry, _) => LogEntryView::Object(entry),
+        })
+    }
+}
+
+/// Ring buffer of frames in order of arrival. One shared buffer causes fewer allocations and cache misses than one for each frame.
+#[derive(Clone, Debug, Default)]
+struct FrameRingBuffer {
+    bytes: VecDeque<u8>,
+    sizes: VecDeque<usize>,
+}
+
+impl FrameRingBuffer {
+    /// Append a frame. Takes amortised O(bytes) time: the buffer grows by a sixteenth.
+    fn push(&mut self, frame: &[u8]) {
+        let free = self.bytes.capacity() - self.bytes.len();
+        if frame.len() > free {
+            self.bytes.reserve_exact(frame.len().max(self.bytes.len() / 16));
+        }
+        self.bytes.extend(frame);
+        self.sizes.push_back(frame.len());
+    }
+
+    /// Remove the oldest frame, and return its size or 0. The memory is released with the last frame.
+    fn pop(&mut self) -> usize {
+        let Some(size) = self.sizes.pop_front() else { return 0 };
+        if self.sizes.is_empty() {
+            *self = Self::default();
+        } else {
+            self.bytes.drain(..size);
+        }
+        size
+    }
+
+    /// Iterate over the newest `count` frames, oldest first. Each comes as two slices, because it may wrap around the end of the buffer.
+    fn newest(&self, count: usize) -> impl Iterator<Item = (&[u8], &[u8])> {
+        let (front, rest) = self.bytes.as_slices();
+        let cut = front.len();
+        let sizes = self.sizes.range(self.sizes.len().saturating_sub(count)..);
+        let mut end = self.bytes.len() - sizes.clone().sum::<usize>();
+        sizes.map(move |size| {
+            let start = end;
+            end += size;
+            (&front[start.min(cut)..end.min(cut)], &rest[start.max(cut) - cut..end.max(cut) - cut])
         })
     }
 }
 
 #[cfg(test)]
 mod tests {
-    use super::{EventLogTail, LogEntryView};
+    use std::collections::VecDeque;
+
+    use proptest::prelude::*;
+
+    use super::{EventLogTail, FrameRingBuffer, LogEntryView};
+
+    proptest! {
+        #[test]
+        fn the_ring_buffer_holds_what_a_queue_of_frames_holds(steps in proptest::collection::vec(proptest::option::of(0..40usize), 0..200)) {
+            let mut tail = FrameRingBuffer::default();
+            let mut model: VecDeque<Vec<u8>> = VecDeque::new();
+            for (number, step) in steps.into_iter().enumerate() {
+                match step {
+                    Some(size) => {
+                        let frame = vec![u8::try_from(number).unwrap(); size];
+                        tail.push(&frame);
+                        model.push_back(frame);
+                    }
+                    None => prop_assert_eq!(tail.pop(), model.pop_front().map_or(0, |frame| frame.len())),
+                }
+                prop_assert_eq!(tail.sizes.len(), model.len());
+                for count in [0, 1, model.len() / 2, model.len(), model.len() + 1] {
+                    let newest: Vec<_> = tail.newest(count).map(|(one, other)| [one, other].concat()).collect();
+                    let older = model.len().saturating_sub(count);
+                    prop_assert_eq!(newest, model.range(older..).cloned().collect::<Vec<_>>());
+                }
+                prop_assert!(!model.is_empty() || tail.bytes.capacity() == 0);
+            }
+        }
+    }
 
     fn shown(log: &EventLogTail<&str, char>, count: usize) -> Vec<String> {
         log.newest(count)
@@ -134,7 +204,7 @@ mod tests {
                 LogEntryView::Frame(receiver, (front, rest)) => {
                     format!("{receiver}:{}", String::from_utf8([front, rest].concat()).unwrap())
                 }
-                LogEntryView::Other(entry) => entry.to_string(),
+                LogEntryView::Object(entry) => entry.to_string(),
             })
             .collect()
     }

@@ -3,7 +3,7 @@
 
 use memchr::memchr;
 
-use crate::plain::Encoding;
+use crate::fast_path_parser::Encoding;
 use crate::sdp::utf16_unit;
 
 /// Return the message with U+FFFD for each lone surrogate, or None if there is none. The message keeps its length, and other encoding
@@ -13,11 +13,11 @@ pub fn replace_lone_surrogates(message: &[u8], encoding: Encoding) -> Option<Vec
         Encoding::Json => (lone_json_surrogates(message), br"\ufffd"),
         Encoding::MessagePack => (lone_msgpack_surrogates(message).unwrap_or_default(), "\u{fffd}".as_bytes()),
     };
-    let mut mended = (!offsets.is_empty()).then(|| message.to_vec())?;
+    let mut repaired = (!offsets.is_empty()).then(|| message.to_vec())?;
     for at in offsets {
-        mended[at..at + replacement.len()].copy_from_slice(replacement);
+        repaired[at..at + replacement.len()].copy_from_slice(replacement);
     }
-    Some(mended)
+    Some(repaired)
 }
 
 /// Return the offsets of escapes for lone surrogates (RFC 8259 § 7).
@@ -63,9 +63,9 @@ fn lone_msgpack_surrogates(message: &[u8]) -> Option<Vec<usize>> {
         };
         let value = message.get(at..at + length)?;
         if matches!(first, 0xa0..=0xbf | 0xd9..=0xdb) {
-            let halved =
+            let surrogates =
                 value.windows(3).enumerate().filter(|(_, three)| matches!(three, [0xed, 0xa0..=0xbf, 0x80..=0xbf]));
-            offsets.extend(halved.map(|(place, _)| at + place));
+            offsets.extend(surrogates.map(|(offset, _)| at + offset));
         }
         at += length;
     }
@@ -80,14 +80,14 @@ mod tests {
 
     #[test]
     fn halves_of_pairs_are_replaced_in_json() {
-        for (text, mended) in [
+        for (text, repaired) in [
             (r"see you \ud83d", r"see you \ufffd"),
             (r"\uDE00!", r"\ufffd!"),
             (r"\ud83d\ud83d\ude00\ude00", r"\ufffd\ud83d\ude00\ufffd"),
             (r"\\\ud83d\n", r"\\\ufffd\n"),
             (r"\ud83d\\ude00", r"\ufffd\\ude00"),
         ] {
-            assert_eq!(replace_lone_surrogates(text.as_bytes(), Encoding::Json), Some(mended.into()), "{text}");
+            assert_eq!(replace_lone_surrogates(text.as_bytes(), Encoding::Json), Some(repaired.into()), "{text}");
         }
         for text in [r"\ud83d\ude00", r"\\ud83d", r"\ud83", r"\u00e9", "\\", "😀"] {
             assert_eq!(replace_lone_surrogates(text.as_bytes(), Encoding::Json), None, "{text}");
@@ -98,8 +98,8 @@ mod tests {
     fn halves_are_replaced_in_texts_of_messagepack_alone() {
         let half = [0xed, 0xa0, 0xbd];
         for head in [&[0x92, 0xa3][..], &[0xcb, 0, 0, 0, 0, 0, 0, 0, 0, 0xd9, 3], &[0xda, 0, 3], &[0xdb, 0, 0, 0, 3]] {
-            let mended = [head, "\u{fffd}".as_bytes(), &[7]].concat();
-            assert_eq!(replace_lone_surrogates(&[head, &half, &[7]].concat(), Encoding::MessagePack), Some(mended));
+            let repaired = [head, "\u{fffd}".as_bytes(), &[7]].concat();
+            assert_eq!(replace_lone_surrogates(&[head, &half, &[7]].concat(), Encoding::MessagePack), Some(repaired));
         }
         for head in [&[0xc4, 3][..], &[0xc7, 3, 0], &[0xcb, 0, 0, 0, 0, 0], &[0xce, 0], &[0xd6, 0, 0], &[0xa4]] {
             assert_eq!(replace_lone_surrogates(&[head, &half].concat(), Encoding::MessagePack), None, "{head:?}");
@@ -112,9 +112,9 @@ mod tests {
             any::<u8>(), Just(b'\\'), Just(b'u'), Just(b'd'), Just(b'8'), Just(0xed), Just(0xa0), Just(0xbf),
         ], 0..40)) {
             for encoding in [Encoding::Json, Encoding::MessagePack] {
-                if let Some(mended) = replace_lone_surrogates(&bytes, encoding) {
-                    prop_assert_eq!(mended.len(), bytes.len());
-                    prop_assert_eq!(replace_lone_surrogates(&mended, encoding), None);
+                if let Some(repaired) = replace_lone_surrogates(&bytes, encoding) {
+                    prop_assert_eq!(repaired.len(), bytes.len());
+                    prop_assert_eq!(replace_lone_surrogates(&repaired, encoding), None);
                 }
             }
         }

@@ -2,7 +2,7 @@
 
 use std::ops::Range;
 
-use crate::plain::{Encoding, FastPathParser, is_printable};
+use crate::fast_path_parser::{Encoding, FastPathParser, is_printable};
 use crate::sdp::first_bad_line;
 
 const NIL: u8 = 0xc0;
@@ -29,8 +29,7 @@ impl<'a> MsgpackCursor<'a> {
         Some(taken)
     }
 
-    /// Parse a big-endian number of `bytes` bytes.
-    fn wide(&mut self, bytes: usize) -> Option<u64> {
+    fn big_endian(&mut self, bytes: usize) -> Option<u64> {
         Some(self.take(bytes)?.iter().fold(0, |number, byte| number << 8 | u64::from(*byte)))
     }
 
@@ -42,7 +41,7 @@ impl<'a> MsgpackCursor<'a> {
             return Some(usize::from(first & mask));
         }
         let bytes = 1 << wide.iter().position(|byte| *byte == first && first != NIL)?;
-        usize::try_from(self.wide(bytes)?).ok()
+        usize::try_from(self.big_endian(bytes)?).ok()
     }
 
     pub(crate) fn text(&mut self) -> Option<&'a [u8]> {
@@ -52,7 +51,7 @@ impl<'a> MsgpackCursor<'a> {
 
     pub(crate) fn binary(&mut self) -> Option<&'a [u8]> {
         let size = match self.take(1)?[0] {
-            mark @ 0xc4..=0xc6 => self.wide(1 << (mark - 0xc4))?,
+            mark @ 0xc4..=0xc6 => self.big_endian(1 << (mark - 0xc4))?,
             _ => return None,
         };
         self.take(usize::try_from(size).ok()?)
@@ -76,15 +75,15 @@ impl<'a> FastPathParser<'a> for MsgpackCursor<'a> {
         let text = self.text().filter(|text| text.len() <= max_bytes)?;
         // Without an early exit, the loop is vectorized.
         let unusual = |byte: &u8| (*byte < 0x20) & !matches!(byte, b'\r' | b'\n' | b'\t');
-        let controls = text.iter().fold(false, |found, byte| found | unusual(byte));
-        let is_sound = !controls && str::from_utf8(text).is_ok() && first_bad_line(text).is_none();
-        is_sound.then_some(start..self.at)
+        let has_controls = text.iter().fold(false, |found, byte| found | unusual(byte));
+        let is_valid = !has_controls && str::from_utf8(text).is_ok() && first_bad_line(text).is_none();
+        is_valid.then_some(start..self.at)
     }
 
     fn number(&mut self) -> Option<u64> {
         match self.take(1)?[0] {
             number @ 0..0x80 => Some(number.into()),
-            wide @ 0xcc..=0xcf => self.wide(1 << (wide - 0xcc)),
+            wide @ 0xcc..=0xcf => self.big_endian(1 << (wide - 0xcc)),
             _ => None,
         }
     }

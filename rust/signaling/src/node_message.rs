@@ -4,9 +4,9 @@
 //! Messages with relayed events start with a byte that no MessagePack array starts with. The other two are `MessagesFromClient` and
 //! `FramesToClient` of `palaver/sharing/wire.py` as MessagePack arrays; `tests/unit/sharing/test_client_links.py` compares the codecs.
 
+use crate::fast_path_parser::{Encoding, FastPathParser};
 use crate::frame_writer::MessageEncoder;
 use crate::msgpack::MsgpackCursor;
-use crate::plain::{Encoding, FastPathParser};
 
 /// First byte of a message that carries relayed events to a room's replica.
 pub(crate) const RELAYS: u8 = 1;
@@ -20,7 +20,7 @@ pub enum NodeMessage<'a> {
     /// Relayed offers, answers and candidates for a room's replica: see [`ReplicatedRelayMessage::read`](crate::ReplicatedRelayMessage::read).
     Relays(&'a [u8]),
     /// Message from a client, with the id that the client's own node has assigned to the client.
-    ClientMessageKind(u64, &'a [u8]),
+    MessageFromClient(u64, &'a [u8]),
     /// WebSocket frames for a client, with the id that the client's own node has assigned to the client.
     FramesToClient(u64, &'a [u8]),
 }
@@ -34,7 +34,7 @@ impl<'a> NodeMessage<'a> {
         let mut rest = MsgpackCursor::new(message.strip_prefix(&[ARRAY_OF_THREE])?);
         let (name, client) = (rest.text()?, rest.number()?);
         let parsed = match name {
-            b"Said" if rest.take(1)? == [ARRAY_OF_ONE] => Self::ClientMessageKind(client, rest.binary()?),
+            b"Said" if rest.take(1)? == [ARRAY_OF_ONE] => Self::MessageFromClient(client, rest.binary()?),
             b"Told" => Self::FramesToClient(client, rest.binary()?),
             _ => return None,
         };
@@ -58,7 +58,7 @@ fn write_header(name: &[u8], client: u64, list: &[u8], size: usize) -> Vec<u8> {
     head.text(name);
     head.number(client);
     head.bytes.extend_from_slice(list);
-    head.wide(0xc4, size as u64);
+    head.sized_number(0xc4, size as u64);
     head.bytes
 }
 
@@ -78,7 +78,7 @@ mod tests {
         ) {
             let (client, payload) = (client >> bits, vec![7; size]);
             let (expected, head) = if is_client_message {
-                (NodeMessage::ClientMessageKind(client, &payload), NodeMessage::client_message_header(client, size))
+                (NodeMessage::MessageFromClient(client, &payload), NodeMessage::client_message_header(client, size))
             } else {
                 (NodeMessage::FramesToClient(client, &payload), NodeMessage::client_frames_header(client, size))
             };

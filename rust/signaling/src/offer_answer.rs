@@ -127,12 +127,8 @@ impl OfferAnswer {
         if self.answered == Some((by, generation)) {
             return SdpAnswerOutcome::Repeat;
         }
-        let (Some(offerer), Some(current)) = (self.offerer, self.generation) else {
-            return SdpAnswerOutcome::Unasked;
-        };
-        if offerer == by {
-            return SdpAnswerOutcome::Unasked;
-        }
+        let is_asked = self.offerer.is_some_and(|offerer| offerer != by);
+        let Some(current) = self.generation.filter(|_| is_asked) else { return SdpAnswerOutcome::Unasked };
         if generation != current {
             return if generation < current { SdpAnswerOutcome::Stale } else { SdpAnswerOutcome::Ahead };
         }

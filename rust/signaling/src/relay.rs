@@ -6,10 +6,10 @@
 
 use std::ops::Range;
 
+use crate::fast_path_parser::{Encoding, FastPathParser};
 use crate::json::JsonCursor;
 use crate::msgpack::MsgpackCursor;
-use crate::plain::{Encoding, FastPathParser};
-use crate::request::{JsonRpcEnvelopeFields, RequestId, at_most, set};
+use crate::request::{JsonRpcEnvelopeFields, RequestId, number_up_to, set_once};
 
 const MAX_NAME: usize = 128;
 const MAX_GENERATION: u64 = i32::MAX as u64;
@@ -80,10 +80,10 @@ fn read<'a, P: FastPathParser<'a>>(mut cursor: P, max_sdp: usize) -> Option<Rela
                 b"iceCandidate" => RelayMethod::Candidates,
                 _ => return None,
             };
-            set(&mut fields.method, method)
+            set_once(&mut fields.method, method)
         }
         b"params" => cursor.object(|cursor, key| fields.param(cursor, key, max_sdp)),
-        _ => fields.head.field(cursor, key),
+        _ => fields.envelope.field(cursor, key),
     })?;
     cursor.finish()?;
     fields.relay(P::ENCODING)
@@ -91,7 +91,7 @@ fn read<'a, P: FastPathParser<'a>>(mut cursor: P, max_sdp: usize) -> Option<Rela
 
 #[derive(Default)]
 struct RelayRequestFields<'a> {
-    head: JsonRpcEnvelopeFields<'a>,
+    envelope: JsonRpcEnvelopeFields<'a>,
     method: Option<RelayMethod>,
     transport: Option<Range<usize>>,
     to: Option<&'a str>,
@@ -106,11 +106,11 @@ impl<'a> RelayRequestFields<'a> {
     /// Parse the value of the request parameter `key`, and store it. Return None if the message needs the slow path.
     fn param<P: FastPathParser<'a>>(&mut self, cursor: &mut P, key: &[u8], max_sdp: usize) -> Option<()> {
         match key {
-            b"transport" => set(&mut self.transport, name(cursor)?.1),
-            b"to" => set(&mut self.to, str::from_utf8(name(cursor)?.0).ok()?),
-            b"generation" => set(&mut self.generation, u32::try_from(at_most(cursor, MAX_GENERATION)?).ok()?),
-            b"direction" => set(&mut self.direction, (cursor.string()?.0 == b"p2p").then_some(())?),
-            b"sdp" => set(&mut self.sdp, cursor.sdp(max_sdp)?),
+            b"transport" => set_once(&mut self.transport, name(cursor)?.1),
+            b"to" => set_once(&mut self.to, str::from_utf8(name(cursor)?.0).ok()?),
+            b"generation" => set_once(&mut self.generation, u32::try_from(number_up_to(cursor, MAX_GENERATION)?).ok()?),
+            b"direction" => set_once(&mut self.direction, (cursor.string()?.0 == b"p2p").then_some(())?),
+            b"sdp" => set_once(&mut self.sdp, cursor.sdp(max_sdp)?),
             b"candidates" => {
                 let mut count = 0;
                 let all = cursor.array(|cursor| {
@@ -118,16 +118,16 @@ impl<'a> RelayRequestFields<'a> {
                     (count <= MAX_CANDIDATES).then_some(())?;
                     candidate(cursor)
                 })?;
-                set(&mut self.candidates, all)
+                set_once(&mut self.candidates, all)
             }
-            b"end" => set(&mut self.end, cursor.boolean()?),
+            b"end" => set_once(&mut self.end, cursor.boolean()?),
             _ => cursor.scalar(),
         }
     }
 
     /// Build the request from the parsed fields. Return None if a field is missing, or does not belong to the method.
     fn relay(self, encoding: Encoding) -> Option<RelayRequest<'a>> {
-        let id = self.head.finish()?;
+        let id = self.envelope.finish()?;
         let method = self.method?;
         let payload = match (method, self.direction, self.sdp, self.candidates, self.end) {
             (RelayMethod::Offer, Some(()), Some(sdp), None, None) => sdp,
@@ -160,10 +160,12 @@ fn candidate<'a, P: FastPathParser<'a>>(cursor: &mut P) -> Option<()> {
     }
     let [mut line, mut mid, mut index, mut fragment] = [None; 4];
     cursor.object(|cursor, key| match key {
-        b"candidate" => set(&mut line, text(cursor, MAX_CANDIDATE)?),
-        b"sdpMid" => set(&mut mid, cursor.null_or(|cursor| text(cursor, MAX_MID))?),
-        b"sdpMLineIndex" => set(&mut index, cursor.null_or(|cursor| at_most(cursor, MAX_LINE_INDEX).map(|_| ()))?),
-        b"usernameFragment" => set(&mut fragment, cursor.null_or(|cursor| text(cursor, MAX_FRAGMENT))?),
+        b"candidate" => set_once(&mut line, text(cursor, MAX_CANDIDATE)?),
+        b"sdpMid" => set_once(&mut mid, cursor.null_or(|cursor| text(cursor, MAX_MID))?),
+        b"sdpMLineIndex" => {
+            set_once(&mut index, cursor.null_or(|cursor| number_up_to(cursor, MAX_LINE_INDEX).map(|_| ()))?)
+        }
+        b"usernameFragment" => set_once(&mut fragment, cursor.null_or(|cursor| text(cursor, MAX_FRAGMENT))?),
         _ => None,
     })?;
     line

@@ -6,9 +6,9 @@ use crate::relay::{RelayContent, RelayMethod, RelayRequest};
 impl RelayRequest<'_> {
     /// Return the positive reply as a complete server frame, or None for a notification.
     pub fn reply(&self) -> Option<Vec<u8>> {
-        let delivers = self.content.method == RelayMethod::Offer;
-        reply(self.content.encoding, self.id?, delivers.into(), |result| {
-            if delivers {
+        let is_offer = self.content.method == RelayMethod::Offer;
+        reply(self.content.encoding, self.id?, is_offer.into(), |result| {
+            if is_offer {
                 result.key("delivered");
                 result.write_true();
             }

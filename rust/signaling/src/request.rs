@@ -1,6 +1,6 @@
 //! Fast path for the common fields of all client requests (JSON-RPC 2.0 § 4).
 
-use crate::plain::FastPathParser;
+use crate::fast_path_parser::FastPathParser;
 
 const MAX_ID_NUMBER: u64 = i64::MAX as u64;
 const MAX_ID_CHARACTERS: usize = 64;
@@ -25,8 +25,8 @@ impl<'a> JsonRpcEnvelopeFields<'a> {
     /// Parse the value of the top-level field `key`. Return None if the message needs the slow path.
     pub(crate) fn field<P: FastPathParser<'a>>(&mut self, cursor: &mut P, key: &[u8]) -> Option<()> {
         match key {
-            b"jsonrpc" => set(&mut self.version, (cursor.string()?.0 == b"2.0").then_some(())?),
-            b"id" => set(&mut self.id, request_id(cursor)?),
+            b"jsonrpc" => set_once(&mut self.version, (cursor.string()?.0 == b"2.0").then_some(())?),
+            b"id" => set_once(&mut self.id, request_id(cursor)?),
             b"traceparent" => None,
             _ => cursor.scalar(),
         }
@@ -39,7 +39,7 @@ impl<'a> JsonRpcEnvelopeFields<'a> {
 }
 
 /// Store a parsed value in an empty field. Return None if the field was already set, because a duplicate key needs the slow path.
-pub(crate) fn set<T>(field: &mut Option<T>, value: T) -> Option<()> {
+pub(crate) fn set_once<T>(field: &mut Option<T>, value: T) -> Option<()> {
     field.replace(value).is_none().then_some(())
 }
 
@@ -48,9 +48,9 @@ fn request_id<'a>(cursor: &mut impl FastPathParser<'a>) -> Option<RequestId<'a>>
         let (text, _) = cursor.string()?;
         return (text.len() <= MAX_ID_CHARACTERS).then_some(RequestId::Text(str::from_utf8(text).ok()?));
     }
-    Some(RequestId::Number(at_most(cursor, MAX_ID_NUMBER)?))
+    Some(RequestId::Number(number_up_to(cursor, MAX_ID_NUMBER)?))
 }
 
-pub(crate) fn at_most<'a>(cursor: &mut impl FastPathParser<'a>, limit: u64) -> Option<u64> {
+pub(crate) fn number_up_to<'a>(cursor: &mut impl FastPathParser<'a>, limit: u64) -> Option<u64> {
     cursor.number().filter(|number| *number <= limit)
 }

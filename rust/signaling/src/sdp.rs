@@ -40,8 +40,8 @@ pub(crate) fn valid_json_prefix(rest: &[u8], max_bytes: usize) -> Option<usize> 
 fn common_json_prefix(rest: &[u8], max_bytes: usize) -> Option<usize> {
     let length = memchr(b'"', rest).filter(|length| *length <= max_bytes)?;
     let text = &rest[..length];
-    let behind = |distance: usize| rest.get(distance..length + distance);
-    let (second, third, fourth) = (behind(1)?, behind(2)?, behind(3)?); // an SDP is never at the very end of a message
+    let shifted = |distance: usize| rest.get(distance..length + distance);
+    let (second, third, fourth) = (shifted(1)?, shifted(2)?, shifted(3)?); // an SDP is never at the very end of a message
     let mut unusual = !(text.starts_with(br"v=0\r\n") || text.starts_with(br"v=0\n"));
     for (((first, second), third), fourth) in text.iter().zip(second).zip(third).zip(fourth) {
         let (escapes, ends_line) = (*first == b'\\', *second == b'n');
@@ -79,9 +79,9 @@ fn any_json_prefix(rest: &[u8], max_bytes: usize) -> Option<usize> {
     }
     let text = &window[..at];
     // Without an early exit, the loop is vectorized.
-    let controls = text.iter().fold(false, |found, byte| found | (*byte < 0x20));
+    let has_controls = text.iter().fold(false, |found, byte| found | (*byte < 0x20));
     let is_whole = line > 0 && (line == at || is_line(&text[line..], false));
-    (is_whole && !controls && str::from_utf8(text).is_ok()).then_some(at)
+    (is_whole && !has_controls && str::from_utf8(text).is_ok()).then_some(at)
 }
 
 /// Return the length of a `\u` escape behind the `\u`, which includes a second escape for a surrogate pair (RFC 8259 § 7). Return None for
@@ -113,7 +113,7 @@ mod tests {
 
     use super::{any_json_prefix, common_json_prefix, first_bad_line, valid_json_prefix};
 
-    fn is_sound(quoted: &[u8], max_bytes: usize) -> bool {
+    fn is_valid(quoted: &[u8], max_bytes: usize) -> bool {
         let Some((b'"', rest)) = quoted.split_first() else { return false };
         valid_json_prefix(rest, max_bytes).is_some_and(|length| length + 1 == rest.len())
     }
@@ -128,8 +128,8 @@ mod tests {
             r#""v=0\na=ü\n""#,
         ];
         for quoted in good {
-            assert!(is_sound(quoted.as_bytes(), 100), "{quoted}");
-            assert!(!is_sound(quoted.as_bytes(), 5), "{quoted}");
+            assert!(is_valid(quoted.as_bytes(), 100), "{quoted}");
+            assert!(!is_valid(quoted.as_bytes(), 5), "{quoted}");
         }
         let bad = [
             r#""v=0""#,
@@ -153,9 +153,9 @@ mod tests {
             "null",
         ];
         for quoted in bad {
-            assert!(!is_sound(quoted.as_bytes(), 100), "{quoted}");
+            assert!(!is_valid(quoted.as_bytes(), 100), "{quoted}");
         }
-        assert!(!is_sound(b"\"v=0\\na=\xff\"", 100));
+        assert!(!is_valid(b"\"v=0\\na=\xff\"", 100));
     }
 
     proptest! {

@@ -37,20 +37,20 @@ const DEFAULT: Direction = (true, true);
 
 /// Return the media kinds that the creator of a valid SDP sends and receives. Takes O(bytes) time.
 pub fn media_of(sdp: &str) -> MediaKindsByDirection {
-    let (session, sections) = read(sdp);
+    let (session, sections) = split_sections(sdp);
     let inherited = session.direction.unwrap_or(DEFAULT);
-    sections.iter().filter(|section| !section.is_stopped()).fold(MediaKindsByDirection::default(), |flow, section| {
+    let mut kinds = MediaKindsByDirection::default();
+    for section in sections.iter().filter(|section| !section.is_stopped()) {
         let (sends, receives) = if section.kind == DATA { DEFAULT } else { section.direction.unwrap_or(inherited) };
-        MediaKindsByDirection {
-            sends: flow.sends | if sends { section.kind } else { 0 },
-            receives: flow.receives | if receives { section.kind } else { 0 },
-        }
-    })
+        kinds.sends |= if sends { section.kind } else { 0 };
+        kinds.receives |= if receives { section.kind } else { 0 };
+    }
+    kinds
 }
 
 /// Return a valid SDP without the media that its creator has no right to, or None if no change is needed. Takes O(bytes) time.
 pub fn narrow(sdp: &str, rights: MediaKindsByDirection) -> Option<String> {
-    let (session, sections) = read(sdp);
+    let (session, sections) = split_sections(sdp);
     let inherited = session.direction.unwrap_or(DEFAULT);
     let changes: Vec<_> = sections.iter().map(|section| section.change(inherited, rights)).collect();
     if changes.iter().all(|change| *change == SectionChange::Nothing) {
@@ -71,7 +71,7 @@ pub fn narrow(sdp: &str, rights: MediaKindsByDirection) -> Option<String> {
     for (section, change) in sections.iter().zip(changes) {
         match change {
             SectionChange::Nothing => out.push_str(section.text),
-            SectionChange::Direct(direction) => section.push_directed(&mut out, direction),
+            SectionChange::SetDirection(direction) => section.push_directed(&mut out, direction),
             SectionChange::Reject => section.push_rejected(&mut out),
         }
     }
@@ -81,7 +81,7 @@ pub fn narrow(sdp: &str, rights: MediaKindsByDirection) -> Option<String> {
 #[derive(Clone, Copy, PartialEq, Eq)]
 enum SectionChange {
     Nothing,
-    Direct(Direction),
+    SetDirection(Direction),
     Reject,
 }
 
@@ -94,16 +94,16 @@ struct Section<'a> {
     port: &'a str,
     /// Direction from the section's last `a=sendrecv`, `a=sendonly`, `a=recvonly` or `a=inactive` line, or None without such a line.
     direction: Option<Direction>,
-    directions: usize,
+    direction_lines: usize,
     mid: Option<&'a str>,
     is_bundle_only: bool,
 }
 
-fn read(sdp: &str) -> (Section<'_>, Vec<Section<'_>>) {
+fn split_sections(sdp: &str) -> (Section<'_>, Vec<Section<'_>>) {
     let mut edges = vec![0];
     edges.extend(sdp.match_indices("\nm=").map(|(end, _)| end + 1));
     edges.push(sdp.len());
-    let mut all: Vec<_> = edges.windows(2).map(|edges| Section::of(&sdp[edges[0]..edges[1]])).collect();
+    let mut all: Vec<_> = edges.windows(2).map(|edges| Section::parse(&sdp[edges[0]..edges[1]])).collect();
     let session = all.remove(0);
     (session, all)
 }
@@ -115,7 +115,7 @@ fn direction_of(line: &str) -> Option<Direction> {
 }
 
 impl<'a> Section<'a> {
-    fn of(text: &'a str) -> Self {
+    fn parse(text: &'a str) -> Self {
         let first = text.lines().next().and_then(|line| line.get(2..)).unwrap_or_default();
         let mut words = first.split_whitespace();
         let kind = words.next().map_or(0, |kind| match kind.to_ascii_lowercase().as_str() {
@@ -132,7 +132,7 @@ impl<'a> Section<'a> {
     fn add_line(&mut self, line: &'a str) {
         if let Some(direction) = direction_of(line) {
             self.direction = Some(direction);
-            self.directions += 1;
+            self.direction_lines += 1;
         } else if let Some(mid) = line.strip_prefix("a=mid:") {
             self.mid = mid.split_whitespace().next();
         } else if is_bundle_only(line) {
@@ -159,10 +159,10 @@ impl<'a> Section<'a> {
         }
         let direction = self.direction.unwrap_or(inherited);
         let left = (direction.0 && may.0, direction.1 && may.1);
-        if self.direction == Some(left) && self.directions == 1 {
+        if self.direction == Some(left) && self.direction_lines == 1 {
             SectionChange::Nothing
         } else {
-            SectionChange::Direct(left)
+            SectionChange::SetDirection(left)
         }
     }
 

@@ -19,11 +19,11 @@ pub(crate) fn take_messages<'py>(
     max_payload: usize,
 ) -> PyResult<(Vec<Bound<'py, PyBytes>>, usize, usize)> {
     let mut messages = Vec::new();
-    let taken = process_messages(py, &buffer, size, opcode, max_payload, |message| {
+    let totals = process_messages(py, &buffer, size, opcode, max_payload, |message| {
         messages.push(message);
         Ok(FastPathOutcome::Handled)
     })?;
-    Ok((messages, taken.payload, taken.bytes))
+    Ok((messages, totals.payload, totals.bytes))
 }
 
 /// Unmask each WebSocket message in `buffer` and pass it to `take` as `bytes`, up to the first one that needs the slow path.

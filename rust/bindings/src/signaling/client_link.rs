@@ -13,7 +13,7 @@ use crate::signaling::client_frames::{join, process_messages};
 use crate::signaling::fast_path::FastPath;
 use crate::signaling::heartbeat_cache::HeartbeatReplyCache;
 use crate::signaling::outbox::{FrameSink, Outbox};
-use crate::signaling::relay_replication::copy_relays;
+use crate::signaling::relay_replication::apply_relays;
 use crate::signaling::request_tracker::RequestTracker;
 
 /// Fast path of a link to another node, which forwards client messages in both directions and applies relayed events to room replicas.
@@ -22,7 +22,7 @@ pub(crate) struct ClientTrafficLink {
     member: Py<PyAny>,
     pub(crate) send: Py<PyAny>,
     pub(crate) pipe: Option<Py<EncryptedLinkPipe>>,
-    copies: Py<PyDict>,
+    replicas: Py<PyDict>,
     /// Clients connected to the other node whose rooms this node owns, by the client number that the other node assigned.
     #[pyo3(get)]
     remote_clients: Py<PyDict>,
@@ -42,7 +42,7 @@ impl ClientTrafficLink {
         copies: Py<PyDict>,
     ) -> Self {
         let [remote_clients, proxies] = [(); 2].map(|()| PyDict::new(py).unbind());
-        Self { member, send, pipe, copies, remote_clients, proxies }
+        Self { member, send, pipe, replicas: copies, remote_clients, proxies }
     }
 
     #[pyo3(signature = (message, /))]
@@ -63,18 +63,15 @@ impl ClientTrafficLink {
                 return self.schedule_write(py);
             }
             let frames: Vec<_> = frames.iter().map(|frame| frame.as_bytes(py)).collect();
-            self.forward(
-                py,
-                &NodeMessage::client_frames_header(client, frames.iter().map(|frame| frame.len()).sum()),
-                &frames,
-            )?;
+            let size = frames.iter().map(|frame| frame.len()).sum();
+            self.forward(py, &NodeMessage::client_frames_header(client, size), &frames)?;
         }
     }
 
     fn __traverse__(&self, visit: PyVisit<'_>) -> Result<(), PyTraverseError> {
         visit.call(&self.send)?;
         visit.call(&self.pipe)?;
-        [&self.copies, &self.remote_clients, &self.proxies].into_iter().try_for_each(|dict| visit.call(dict))
+        [&self.replicas, &self.remote_clients, &self.proxies].into_iter().try_for_each(|dict| visit.call(dict))
     }
 }
 
@@ -83,9 +80,9 @@ impl ClientTrafficLink {
     pub(crate) fn take_bytes(&self, py: Python<'_>, message: &[u8]) -> PyResult<bool> {
         match NodeMessage::read(message) {
             Some(NodeMessage::Relays(relays)) => {
-                copy_relays(relays, self.copies.bind(py), self.member.bind(py)).map(|()| true)
+                apply_relays(relays, self.replicas.bind(py), self.member.bind(py)).map(|()| true)
             }
-            Some(NodeMessage::ClientMessageKind(client, message)) => self.handle_message(py, client, message),
+            Some(NodeMessage::MessageFromClient(client, message)) => self.handle_message(py, client, message),
             Some(NodeMessage::FramesToClient(client, frames)) => self.deliver_frames(py, client, frames),
             None => Ok(false),
         }
@@ -107,14 +104,14 @@ impl ClientTrafficLink {
     fn deliver_frames(&self, py: Python<'_>, client: u64, frames: &[u8]) -> PyResult<bool> {
         let Some(proxy) = self.proxies.bind(py).get_item(client)? else { return Ok(false) };
         let proxy = proxy.cast_into::<ClientProxy>()?;
-        let ClientProxy { sink, dialogue, .. } = proxy.get();
+        let ClientProxy { sink, requests, .. } = proxy.get();
         let sink = FrameSink::of(sink.bind(py));
         if sink.is_slow()? {
             return Ok(false);
         }
         let Some(frames) = classify_frames(frames) else { return Ok(false) };
         for (frame, kind) in frames {
-            dialogue.borrow_mut(py).record(py, kind)?;
+            requests.borrow_mut(py).record(py, kind)?;
             sink.send_frame(&PyBytes::new(py, frame), false)?;
         }
         Ok(true)
@@ -141,7 +138,7 @@ pub(crate) struct ClientProxy {
     link: Py<ClientTrafficLink>,
     client: u64,
     sink: Py<PyAny>,
-    dialogue: Py<RequestTracker>,
+    requests: Py<RequestTracker>,
     heartbeats: Py<HeartbeatReplyCache>,
 }
 
@@ -155,7 +152,7 @@ impl ClientProxy {
         dialogue: Py<RequestTracker>,
         heartbeats: Py<HeartbeatReplyCache>,
     ) -> Self {
-        Self { link, client, sink, dialogue, heartbeats }
+        Self { link, client, sink, requests: dialogue, heartbeats }
     }
 
     #[pyo3(signature = (message, /))]
@@ -183,7 +180,7 @@ impl ClientProxy {
     fn __traverse__(&self, visit: PyVisit<'_>) -> Result<(), PyTraverseError> {
         visit.call(&self.link)?;
         visit.call(&self.sink)?;
-        visit.call(&self.dialogue)?;
+        visit.call(&self.requests)?;
         visit.call(&self.heartbeats)
     }
 }
@@ -195,7 +192,7 @@ impl ClientProxy {
             FrameSink::of(self.sink.bind(py)).send_frame(&reply, false)?;
             return Ok(true);
         }
-        if !self.dialogue.borrow(py).keep_plain(message)? {
+        if !self.requests.borrow(py).keep_plain(message)? {
             return Ok(false);
         }
         let head = NodeMessage::client_message_header(self.client, bytes.len());

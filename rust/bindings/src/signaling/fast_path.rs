@@ -3,8 +3,8 @@
 use std::cell::Cell;
 
 use palaver_signaling::{
-    BINARY, Encoding, EventPosition, FastPathOutcome, GlareRole, Heartbeat, PeerNegotiationState, RelayMethod,
-    RelayRequest, TEXT, is_plain, negotiation_key, process_frames, read_relay,
+    AcknowledgedPosition, BINARY, Encoding, EventPosition, FastPathOutcome, GlareRole, Heartbeat, PeerNegotiationState,
+    RelayMethod, RelayRequest, TEXT, is_plain, negotiation_key, process_frames, read_relay,
 };
 use pyo3::buffer::PyBuffer;
 use pyo3::gc::PyVisit;
@@ -13,18 +13,17 @@ use pyo3::types::{PyBytes, PyDict, PyList, PyString};
 use pyo3::{PyTraverseError, intern};
 
 use crate::signaling::client_frames::{bytes_of, join};
-use crate::signaling::heartbeats::HeartbeatResponder;
 use crate::signaling::histogram::Histogram;
-use crate::signaling::listener::RoomEventListener;
 use crate::signaling::log_tail::EventLogTail;
 use crate::signaling::offer_answer::OfferAnswer;
 use crate::signaling::outbox::FrameSink;
 use crate::signaling::rate_limit::{RateLimit, charge};
+use crate::signaling::room_event_listener::RoomEventListener;
 
 /// Rate limit, and the index of its leaky-bucket state in the Python list of floats that each client, address and identity has.
-pub(crate) type IndexedLimit = (Py<RateLimit>, usize);
+type IndexedLimit = (Py<RateLimit>, usize);
 
-pub(crate) const SLOW_PATH: PyResult<FastPathOutcome> = Ok(FastPathOutcome::SlowPath);
+const SLOW_PATH: PyResult<FastPathOutcome> = Ok(FastPathOutcome::SlowPath);
 
 thread_local! {
     /// Reusable buffer for a client's WebSocket payload after unmasking (RFC 6455 § 5.3).
@@ -38,9 +37,10 @@ pub(crate) struct FastPathContext {
     calls: Py<PyDict>,
     /// Request duration histogram for each [`RelayMethod`], indexed by the variant.
     seconds: [Py<Histogram>; 3],
+    /// Lists that suspend the fast path while any of them is not empty, such as the list of injected faults.
     unless: Vec<Py<PyList>>,
     limits: Option<RelayLimits>,
-    heartbeats: Option<HeartbeatResponder>,
+    heartbeats: Option<HeartbeatContext>,
 }
 
 struct RelayLimits {
@@ -48,6 +48,15 @@ struct RelayLimits {
     rates: [IndexedLimit; 3],
     large_bytes: usize,
     large: IndexedLimit,
+}
+
+/// Rate limit, wall clock and duration histogram for the heartbeats of a node's clients.
+struct HeartbeatContext {
+    rate: IndexedLimit,
+    wall: Py<PyAny>,
+    seconds: Py<Histogram>,
+    /// Callable that returns whether a client needs a new list of nodes to reconnect to.
+    has_news: Py<PyAny>,
 }
 
 #[pymethods]
@@ -77,13 +86,13 @@ impl FastPathContext {
 
     #[pyo3(signature = (*, rate, wall, seconds, has_news))]
     fn answer_heartbeats(&mut self, rate: IndexedLimit, wall: Py<PyAny>, seconds: Py<Histogram>, has_news: Py<PyAny>) {
-        self.heartbeats = Some(HeartbeatResponder { rate, wall, seconds, has_news });
+        self.heartbeats = Some(HeartbeatContext { rate, wall, seconds, has_news });
     }
 
     fn __traverse__(&self, visit: PyVisit<'_>) -> Result<(), PyTraverseError> {
         visit.call(&self.clock)?;
         visit.call(&self.calls)?;
-        if let Some(HeartbeatResponder { wall, has_news, .. }) = &self.heartbeats {
+        if let Some(HeartbeatContext { wall, has_news, .. }) = &self.heartbeats {
             visit.call(wall)?;
             visit.call(has_news)?;
         }
@@ -97,7 +106,7 @@ impl FastPathContext {
     }
 
     /// Count a processed request and its duration since `now`, and set `now` to the current time.
-    pub(crate) fn count(
+    fn count(
         &self,
         py: Python<'_>,
         method: &Bound<'_, PyString>,
@@ -129,33 +138,32 @@ struct PeerRoute {
     key: String,
     receiver_id: Py<PyString>,
     by: GlareRole,
-    link: Py<OfferAnswer>,
+    negotiation: Py<OfferAnswer>,
     receiver: Py<RoomEventListener>,
 }
 
 /// Cache of the peers to which a client relays SDP and candidates. On a miss, the Python function `find` looks the peer up in the room.
 struct PeerRoutes {
     find: Py<PyAny>,
-    known: Vec<PeerRoute>,
+    cached: Vec<PeerRoute>,
 }
 
 impl PeerRoutes {
     /// Return the route to the peer `to`, or None if the two peers have no connection yet.
-    fn to(&mut self, py: Python<'_>, from: &str, transport: &str, to: &str) -> PyResult<Option<&PeerRoute>> {
+    fn get(&mut self, py: Python<'_>, from: &str, transport: &str, to: &str) -> PyResult<Option<&PeerRoute>> {
         let is_match =
-            |route: &PeerRoute| route.to == to && route.transport == transport && !route.link.borrow(py).is_over;
-        if let Some(at) = self.known.iter().position(is_match) {
-            return Ok(Some(&self.known[at]));
+            |route: &PeerRoute| route.to == to && route.transport == transport && !route.negotiation.borrow(py).is_over;
+        if let Some(at) = self.cached.iter().position(is_match) {
+            return Ok(Some(&self.cached[at]));
         }
-        let found = self.find.call1(py, (transport, to))?;
-        let Some((link, receiver)) = found.extract::<Option<(Py<OfferAnswer>, Py<RoomEventListener>)>>(py)? else {
-            return Ok(None);
-        };
+        let found: Option<(Py<OfferAnswer>, Py<RoomEventListener>)> =
+            self.find.call1(py, (transport, to))?.extract(py)?;
+        let Some((negotiation, receiver)) = found else { return Ok(None) };
         let (by, key) = negotiation_key(transport, from, to);
         let (transport, to, receiver_id) = (transport.to_owned(), to.to_owned(), PyString::new(py, to).unbind());
-        self.known.retain(|route| !route.link.borrow(py).is_over);
-        self.known.push(PeerRoute { transport, to, key, receiver_id, by, link, receiver });
-        Ok(self.known.last())
+        self.cached.retain(|route| !route.negotiation.borrow(py).is_over);
+        self.cached.push(PeerRoute { transport, to, key, receiver_id, by, negotiation, receiver });
+        Ok(self.cached.last())
     }
 }
 
@@ -163,12 +171,13 @@ impl PeerRoutes {
 #[pyclass(module = "palaver.core")]
 pub(crate) struct FastPath {
     shared: Py<FastPathContext>,
-    pub(crate) sender: Py<RoomEventListener>,
-    pub(crate) sink: Py<PyAny>,
+    sender: Py<RoomEventListener>,
+    sink: Py<PyAny>,
     encoding: Encoding,
-    pub(crate) log: Py<EventLogTail>,
+    log: Py<EventLogTail>,
     peer: String,
-    pub(crate) meters: Vec<Py<PyList>>,
+    /// Leaky-bucket states of the client's accounts. The last list belongs to the client's identity.
+    meters: Vec<Py<PyList>>,
     routes: PeerRoutes,
 }
 
@@ -186,7 +195,7 @@ impl FastPath {
     ) -> PyResult<Self> {
         let is_binary = FrameSink::of(sink).binary()?;
         let encoding = if is_binary { Encoding::MessagePack } else { Encoding::Json };
-        let routes = PeerRoutes { find, known: Vec::new() };
+        let routes = PeerRoutes { find, cached: Vec::new() };
         Ok(Self { shared, sender, sink: sink.clone().unbind(), encoding, log, peer, meters, routes })
     }
 
@@ -225,14 +234,14 @@ impl FastPath {
         visit.call(&self.sink)?;
         visit.call(&self.log)?;
         visit.call(&self.routes.find)?;
-        self.routes.known.iter().try_for_each(|route| {
-            visit.call(&route.link)?;
+        self.routes.cached.iter().try_for_each(|route| {
+            visit.call(&route.negotiation)?;
             visit.call(&route.receiver)
         })
     }
 
     fn __clear__(&mut self) {
-        self.routes.known.clear();
+        self.routes.cached.clear();
     }
 }
 
@@ -258,9 +267,44 @@ impl FastPath {
         if let Some(heartbeats) = &shared.heartbeats
             && let Some(heartbeat) = Heartbeat::read(message, self.encoding)
         {
-            return heartbeats.answer(py, shared, self, &heartbeat, now);
+            return self.answer_heartbeat(py, shared, heartbeats, &heartbeat, now);
         }
         self.relay(py, shared, message, now)
+    }
+
+    /// Answer a heartbeat, unless it acknowledges new events or otherwise needs the slow path. The checks run in the slow path's order.
+    fn answer_heartbeat(
+        &self,
+        py: Python<'_>,
+        shared: &FastPathContext,
+        context: &HeartbeatContext,
+        heartbeat: &Heartbeat<'_>,
+        now: &mut f64,
+    ) -> PyResult<FastPathOutcome> {
+        let RoomEventListener { last_seq, corked, .. } = *self.sender.borrow(py);
+        if corked
+            || !self.is_acknowledged(py, heartbeat.seq_seen, last_seq)?
+            || context.has_news.call1(py, (&self.sink,))?.is_truthy(py)?
+        {
+            return SLOW_PATH;
+        }
+        let (limit, index) = &context.rate;
+        let Some(due) = limit.get().check(py, *now, 1, *index, &self.meters)? else { return SLOW_PATH };
+        charge(py, &due, *index, &self.meters)?;
+        let outcome = send_reply(self.sink.bind(py), heartbeat.reply(unix_millis(py, &context.wall)?, last_seq))?;
+        shared.count(py, intern!(py, "heartbeat"), &context.seconds, now)?;
+        Ok(outcome)
+    }
+
+    /// Return whether the room already knows that the client has received the events up to `seen` (see `SessionManager.acknowledge`).
+    fn is_acknowledged(&self, py: Python<'_>, seen: Option<u64>, last_seq: u64) -> PyResult<bool> {
+        let Some(seen) = seen else { return Ok(true) };
+        let sender = self.sender.bind(py);
+        let position = AcknowledgedPosition {
+            seen: sender.getattr(intern!(py, "seq_seen"))?.extract()?,
+            done: sender.getattr(intern!(py, "seq_done"))?.extract()?,
+        };
+        Ok(position.covers(seen, last_seq, self.log.borrow(py).tail.seq()))
     }
 
     /// Relay a client's offer, answer or ICE candidates to another peer, or return `SlowPath` to leave the message to Python. The checks
@@ -275,7 +319,7 @@ impl FastPath {
         let Some(limits) = &shared.limits else { return SLOW_PATH };
         // The cost of a large message is its parsing, so its size is charged first.
         let (identity, (large, size_index)) = (&self.meters[self.meters.len() - 1..], &limits.large);
-        let bytes = if message.len() > limits.large_bytes {
+        let size_due = if message.len() > limits.large_bytes {
             let size = u32::try_from(message.len()).unwrap_or(u32::MAX);
             let Some(due) = large.get().check(py, *now, size, *size_index, identity)? else {
                 return SLOW_PATH;
@@ -287,55 +331,57 @@ impl FastPath {
         let Some(relay) = read_relay(message, self.encoding, limits.sdp_bytes) else { return SLOW_PATH };
         let RelayRequest { to, content, .. } = &relay;
         let Ok(transport) = str::from_utf8(&message[content.transport.clone()]) else { return SLOW_PATH };
-        let Some(route) = self.routes.to(py, &self.peer, transport, to)? else { return SLOW_PATH };
+        let Some(route) = self.routes.get(py, &self.peer, transport, to)? else { return SLOW_PATH };
 
-        let receiver = route.receiver.borrow(py);
-        let Some(sink) = receiver.sink.as_ref().filter(|_| !receiver.corked) else { return SLOW_PATH };
-        let sink = sink.bind(py).clone();
-        drop(receiver);
+        let Some(sink) = route.receiver.borrow(py).open_sink(py) else { return SLOW_PATH };
         let sink = FrameSink::of(&sink);
         if sink.binary()? != (self.encoding == Encoding::MessagePack) || sink.is_slow()? {
             return SLOW_PATH;
         }
 
-        let link = route.link.borrow(py);
-        let before = link.exchange;
-        let (has_early, is_guarded) = (link.has_early, link.is_guarded);
-        drop(link);
-        let exchange = PeerNegotiationState { progress: before, has_early, is_guarded };
-        let Some(exchange) = exchange.after(content.method, route.by, content.generation) else {
-            return SLOW_PATH;
-        };
+        let OfferAnswer { exchange: before, has_early, is_guarded, .. } = *route.negotiation.borrow(py);
+        let state = PeerNegotiationState { progress: before, has_early, is_guarded };
+        let Some(exchange) = state.after(content.method, route.by, content.generation) else { return SLOW_PATH };
         let (limit, index) = &limits.rates[content.method as usize];
         let Some(due) = limit.get().check(py, *now, 1, *index, &self.meters)? else { return SLOW_PATH };
         charge(py, &due, *index, &self.meters)?;
-        if let Some(due) = bytes {
+        if let Some(due) = size_due {
             charge(py, &due, *size_index, identity)?;
         }
-        route.link.borrow_mut(py).exchange = exchange;
+        route.negotiation.borrow_mut(py).exchange = exchange;
         let changed = (before != exchange).then(|| (route.key.as_str(), exchange.to_bytes()));
 
-        let mut result = FastPathOutcome::Handled;
-        if let Some(reply) = relay.reply()
-            && !FrameSink::of(self.sink.bind(py)).send_frame(&PyBytes::new(py, &reply), false)?
-        {
-            result = FastPathOutcome::Close;
-        }
+        let outcome = send_reply(self.sink.bind(py), relay.reply())?;
         let mut log = self.log.borrow_mut(py);
         let seq = log.tail.seq() + 1;
         let prev = std::mem::replace(&mut route.receiver.borrow_mut(py).last_seq, seq);
         let position = EventPosition { epoch: log.tail.epoch(), seq, prev };
-        let event =
-            content.notification(message, &self.peer, position).expect("what is read as a relay has at most 48 KiB");
+        let event = content.notification(message, &self.peer, position).expect("a relayed payload has at most 48 KiB");
         let frame = join(py, &event.parts())?;
         let is_replicated = log.push_frame(frame.as_bytes(), route.receiver_id.bind(py), changed)?;
         drop(log);
-        if let (false, Some(_), Some(news)) = (is_replicated, changed, &route.link.borrow(py).news) {
-            news.bind(py).append(&route.link)?;
+        if !is_replicated
+            && changed.is_some()
+            && let Some(news) = &route.negotiation.borrow(py).news
+        {
+            news.bind(py).append(&route.negotiation)?;
         }
         sink.send_frame(&frame, false)?;
 
         shared.count(py, name_of(py, content.method), &shared.seconds[content.method as usize], now)?;
-        Ok(result)
+        Ok(outcome)
     }
+}
+
+/// Queue the reply to a request; a notification has none. Return `Close` if the connection refuses the reply.
+fn send_reply(sink: &Bound<'_, PyAny>, reply: Option<Vec<u8>>) -> PyResult<FastPathOutcome> {
+    let Some(reply) = reply else { return Ok(FastPathOutcome::Handled) };
+    let is_queued = FrameSink::of(sink).send_frame(&PyBytes::new(sink.py(), &reply), false)?;
+    Ok(if is_queued { FastPathOutcome::Handled } else { FastPathOutcome::Close })
+}
+
+/// Call `wall`, which returns Unix time in seconds, and convert the result to milliseconds.
+pub(crate) fn unix_millis(py: Python<'_>, wall: &Py<PyAny>) -> PyResult<u64> {
+    let seconds: f64 = wall.call0(py)?.extract(py)?;
+    Ok((seconds * 1000.0) as u64)
 }

@@ -11,7 +11,7 @@ use crate::signaling::client_frames::bytes_of;
 pyo3::import_exception!(palaver.core.errors, FrameError);
 pyo3::import_exception!(palaver.core.errors, MessageSizeError);
 
-fn refused(failure: FrameFailure) -> PyErr {
+fn to_exception(failure: FrameFailure) -> PyErr {
     let arguments = (failure.to_string(), failure.close_code());
     match failure {
         FrameFailure::TooManyBytes(_) => MessageSizeError::new_err(arguments),
@@ -62,8 +62,8 @@ impl FrameParser {
             messages.push(PyBytes::new(py, message));
             payload += message.len();
         });
-        let (taken, control) = parsed.map_err(refused)?;
+        let (consumed, control) = parsed.map_err(to_exception)?;
         let control = control.map(|frame| (frame.opcode, PyBytes::new(py, &frame.payload)));
-        Ok((start + taken, messages, payload, control))
+        Ok((start + consumed, messages, payload, control))
     }
 }

@@ -7,13 +7,13 @@ use pyo3::gc::PyVisit;
 use pyo3::prelude::*;
 use pyo3::types::{PyBytes, PyDict, PyString};
 
-use crate::signaling::heartbeats::reply;
+use crate::signaling::fast_path::unix_millis;
 use crate::signaling::request_tracker::RequestTracker;
 
 /// Clocks, intervals and counters that all HeartbeatReplyCache objects of a node share.
 #[pyclass(frozen, subclass, module = "palaver.core")]
 pub(crate) struct HeartbeatReplyContext {
-    doors: Py<PyAny>,
+    node_urls: Py<PyAny>,
     clock: Py<PyAny>,
     wall: Py<PyAny>,
     calls: Py<PyDict>,
@@ -32,11 +32,11 @@ impl HeartbeatReplyContext {
         at_most: f64,
     ) -> Self {
         let intervals = HeartbeatIntervals { max_interval: owner_hears, min_interval: at_most };
-        Self { doors, clock, wall, calls, intervals }
+        Self { node_urls: doors, clock, wall, calls, intervals }
     }
 
     fn __traverse__(&self, visit: PyVisit<'_>) -> Result<(), PyTraverseError> {
-        visit.call(&self.doors)?;
+        visit.call(&self.node_urls)?;
         visit.call(&self.clock)?;
         visit.call(&self.wall)?;
         visit.call(&self.calls)
@@ -46,8 +46,8 @@ impl HeartbeatReplyContext {
 /// Cache that answers a client's heartbeats on behalf of the node that owns its room, except heartbeats that acknowledge new events.
 #[pyclass(subclass, module = "palaver.core")]
 pub(crate) struct HeartbeatReplyCache {
-    caches: Py<HeartbeatReplyContext>,
-    dialogue: Py<RequestTracker>,
+    context: Py<HeartbeatReplyContext>,
+    requests: Py<RequestTracker>,
     encoding: Encoding,
     cache: signaling::HeartbeatReplyCache,
     /// Request id of the latest heartbeat forwarded to the room's owner, and the URLs for reconnecting that clients were given at that
@@ -61,37 +61,38 @@ impl HeartbeatReplyCache {
     fn new(caches: Py<HeartbeatReplyContext>, dialogue: Py<RequestTracker>, binary: bool) -> Self {
         let encoding = if binary { Encoding::MessagePack } else { Encoding::Json };
         let cache = signaling::HeartbeatReplyCache::new(caches.get().intervals);
-        Self { caches, dialogue, encoding, cache, forwarded: None }
+        Self { context: caches, requests: dialogue, encoding, cache, forwarded: None }
     }
 
     #[pyo3(signature = (message, /))]
     pub(crate) fn answer<'py>(&mut self, py: Python<'py>, message: &[u8]) -> PyResult<Option<Bound<'py, PyBytes>>> {
-        let dialogue = self.dialogue.borrow(py);
-        let (caches, Some(last_seq)) = (self.caches.get(), dialogue.last_seq) else { return Ok(None) };
+        let requests = self.requests.borrow(py);
+        let (context, Some(last_seq)) = (self.context.get(), requests.last_seq) else { return Ok(None) };
         let Some(heartbeat) = Heartbeat::read(message, self.encoding) else { return Ok(None) };
         let Some(id) = heartbeat.id else { return Ok(None) };
-        let now: f64 = caches.clock.call0(py)?.extract(py)?;
-        let doors = caches.doors.call0(py)?;
+        let now: f64 = context.clock.call0(py)?.extract(py)?;
+        let node_urls = context.node_urls.call0(py)?;
         if self.cache.may_answer(now, heartbeat.seq_seen, last_seq)
-            && let Some((forwarded, doors_before)) = &self.forwarded
-            && doors_before.bind(py).eq(&doors)?
-            && !dialogue.unanswered.bind(py).contains(forwarded)?
+            && let Some((forwarded, urls_before)) = &self.forwarded
+            && urls_before.bind(py).eq(&node_urls)?
+            && !requests.unanswered.bind(py).contains(forwarded)?
         {
-            let calls = caches.calls.bind(py);
+            let calls = context.calls.bind(py);
             calls.set_item("heartbeat", calls.as_any().get_item("heartbeat")?.add(1)?)?;
-            return reply(py, &heartbeat, &caches.wall, last_seq);
+            let reply = heartbeat.reply(unix_millis(py, &context.wall)?, last_seq);
+            return Ok(reply.map(|reply| PyBytes::new(py, &reply)));
         }
         let id = match id {
             RequestId::Number(number) => number.into_pyobject(py)?.into_any().unbind(),
             RequestId::Text(text) => PyString::new(py, text).into_any().unbind(),
         };
         self.cache.record_forwarded(now, heartbeat.seq_seen, last_seq);
-        self.forwarded = Some((id, doors));
+        self.forwarded = Some((id, node_urls));
         Ok(None)
     }
 
     fn __traverse__(&self, visit: PyVisit<'_>) -> Result<(), PyTraverseError> {
-        visit.call(&self.caches)?;
-        visit.call(&self.dialogue)
+        visit.call(&self.context)?;
+        visit.call(&self.requests)
     }
 }

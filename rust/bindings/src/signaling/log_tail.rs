@@ -14,7 +14,7 @@ use crate::signaling::relay_replication::RelayReplicationQueue;
 #[pyclass(subclass, module = "palaver.core")]
 pub(crate) struct EventLogTail {
     pub(crate) tail: signaling::EventLogTail<Py<PyString>, Py<PyAny>>,
-    news: Option<DirtyFlag>,
+    dirty: Option<DirtyFlag>,
     /// Name of the room, and the queue that takes relayed events to the room's replica.
     replica: Option<(String, Py<RelayReplicationQueue>)>,
 }
@@ -40,12 +40,13 @@ impl EventLogTail {
         changed: Option<NegotiationUpdate<'_>>,
     ) -> PyResult<bool> {
         let is_replicated = self.tail.push_frame(frame, to.clone().unbind());
-        let Some((room, copies)) = self.replica.as_ref().filter(|_| is_replicated) else {
+        let Some((room, queue)) = self.replica.as_ref().filter(|_| is_replicated) else {
             return self.stir(to.py()).map(|()| false);
         };
-        let (link, progress) = changed.unwrap_or_default();
-        let relay = ReplicatedRelayMessage { room, seq: self.tail.seq(), to: to.to_str()?, frame, link, progress };
-        copies.borrow_mut(to.py()).push(to.py(), &relay);
+        let (negotiation, progress) = changed.unwrap_or_default();
+        let relay =
+            ReplicatedRelayMessage { room, seq: self.tail.seq(), to: to.to_str()?, frame, negotiation, progress };
+        queue.borrow_mut(to.py()).push(to.py(), &relay);
         Ok(true)
     }
 }
@@ -56,7 +57,7 @@ impl EventLogTail {
     #[pyo3(signature = (epoch, max_entries, max_bytes, seq = 0))]
     fn new(epoch: u64, max_entries: usize, max_bytes: usize, seq: u64) -> Self {
         let tail = signaling::EventLogTail::new(epoch, seq, max_entries, max_bytes);
-        Self { tail, news: None, replica: None }
+        Self { tail, dirty: None, replica: None }
     }
 
     #[getter]
@@ -91,7 +92,7 @@ impl EventLogTail {
     #[pyo3(signature = (copies, name, /))]
     fn follow(&mut self, copies: Option<Py<RelayReplicationQueue>>, name: String) {
         self.tail.set_replicated(copies.is_some());
-        self.replica = copies.map(|copies| (name, copies));
+        self.replica = copies.map(|queue| (name, queue));
     }
 
     #[getter]
@@ -101,22 +102,22 @@ impl EventLogTail {
 
     #[pyo3(signature = (names, name, /))]
     fn report(&mut self, names: Option<Py<PyList>>, name: Py<PyString>) {
-        self.news = names.map(|names| DirtyFlag { names, name, is_reported: false });
+        self.dirty = names.map(|names| DirtyFlag { names, name, is_reported: false });
     }
 
     fn stir(&mut self, py: Python<'_>) -> PyResult<()> {
-        match &mut self.news {
-            Some(news) if !news.is_reported => {
-                news.is_reported = true;
-                news.names.bind(py).append(&news.name)
+        match &mut self.dirty {
+            Some(dirty) if !dirty.is_reported => {
+                dirty.is_reported = true;
+                dirty.names.bind(py).append(&dirty.name)
             }
             _ => Ok(()),
         }
     }
 
     fn settle(&mut self) {
-        if let Some(news) = &mut self.news {
-            news.is_reported = false;
+        if let Some(dirty) = &mut self.dirty {
+            dirty.is_reported = false;
         }
     }
 
@@ -128,9 +129,9 @@ impl EventLogTail {
     #[pyo3(signature = (count, /))]
     fn newest<'py>(&self, py: Python<'py>, count: usize) -> PyResult<Bound<'py, PyList>> {
         let newest = PyList::empty(py);
-        for kept in self.tail.newest(count) {
-            newest.append(match kept {
-                LogEntryView::Other(entry) => entry.bind(py).clone(),
+        for entry in self.tail.newest(count) {
+            newest.append(match entry {
+                LogEntryView::Object(entry) => entry.bind(py).clone(),
                 LogEntryView::Frame(to, (front, rest)) => {
                     (to.bind(py), join(py, &[front, rest])?).into_bound_py_any(py)?
                 }

@@ -39,9 +39,9 @@ impl Outbox {
     /// Remove and return the oldest frames for one write, up to the frame with which their size reaches `Outboxes::piece_bytes`.
     pub(crate) fn take_oldest(&mut self, py: Python<'_>) -> Vec<Py<PyBytes>> {
         let mut outboxes = self.shared.borrow_mut(py);
-        let (taken, size) = self.frames.take_oldest(outboxes.piece_bytes, |frame| frame.as_bytes(py).len());
+        let (frames, size) = self.frames.take_oldest(outboxes.piece_bytes, |frame| frame.as_bytes(py).len());
         outboxes.bytes_out += size as u64;
-        taken
+        frames
     }
 
     /// Empty the queue for one socket write. If there are several frames, they are concatenated at the end of `joined`.
@@ -200,16 +200,16 @@ pub(crate) struct Outboxes {
 }
 
 impl Outboxes {
-    /// Write one batch of the outboxes in `due` to their sockets. Append to `left` the outboxes that an asyncio transport must take over,
-    /// each with the bytes that its socket did not accept.
-    fn write_next<'py>(
+    /// Write one batch of the outboxes in `due` to their sockets. Append to `unwritten` the outboxes that an asyncio transport must take
+    /// over, each with the bytes that its socket did not accept.
+    fn write_batch<'py>(
         &mut self,
         py: Python<'py>,
         due: &mut slice::Iter<'_, Py<Outbox>>,
-        left: &mut Vec<(Py<Outbox>, Bound<'py, PyBytes>)>,
+        unwritten: &mut Vec<(Py<Outbox>, Bound<'py, PyBytes>)>,
     ) {
-        let mut taken = Vec::with_capacity(due.len().min(MAX_BATCH));
-        while taken.len() < MAX_BATCH
+        let mut batch = Vec::with_capacity(due.len().min(MAX_BATCH));
+        while batch.len() < MAX_BATCH
             && self.joined.len() <= JOINED_BYTES
             && let Some(handle) = due.next()
         {
@@ -218,25 +218,25 @@ impl Outboxes {
             let waiting = outbox.frames.bytes();
             if outbox.is_clear && outbox.descriptor >= 0 && (1..=self.piece_bytes).contains(&waiting) {
                 self.bytes_out += waiting as u64;
-                taken.push((handle, outbox.descriptor, outbox.take_all(py, &mut self.joined)));
+                batch.push((handle, outbox.descriptor, outbox.take_all(py, &mut self.joined)));
             } else {
-                left.push((handle.clone_ref(py), PyBytes::new(py, b"")));
+                unwritten.push((handle.clone_ref(py), PyBytes::new(py, b"")));
             }
         }
         // The connection runs on this thread, and keeps `descriptor` open while `is_clear` is set.
-        let mut writes: Vec<_> = taken
+        let mut writes: Vec<_> = batch
             .iter()
             .map(|&(_, descriptor, ref data)| SocketWrite {
                 descriptor,
                 bytes: data.bytes(py, &self.joined),
-                taken: None,
+                sent: None,
             })
             .collect();
         self.sender.send(&mut writes);
-        for (write, (outbox, ..)) in writes.iter().zip(&taken) {
-            let rest = &write.bytes[write.taken.unwrap_or(0)..];
+        for (write, (outbox, ..)) in writes.iter().zip(&batch) {
+            let rest = &write.bytes[write.sent.unwrap_or(0)..];
             if !rest.is_empty() {
-                left.push((outbox.clone_ref(py), PyBytes::new(py, rest)));
+                unwritten.push((outbox.clone_ref(py), PyBytes::new(py, rest)));
             }
         }
         self.joined.clear();
@@ -262,13 +262,13 @@ impl Outboxes {
 
     fn flush<'py>(slf: &Bound<'py, Self>) -> Vec<(Py<Outbox>, Bound<'py, PyBytes>)> {
         let mut outboxes = slf.borrow_mut();
-        let (all, mut left) = (mem::take(&mut outboxes.due), Vec::new());
+        let (all, mut unwritten) = (mem::take(&mut outboxes.due), Vec::new());
         let mut due = all.iter();
         while due.len() > 0 {
-            outboxes.write_next(slf.py(), &mut due, &mut left);
+            outboxes.write_batch(slf.py(), &mut due, &mut unwritten);
         }
         drop(outboxes);
-        left // only now, because freeing an outbox while it is borrowed would fail
+        unwritten // only now, because freeing an outbox while it is borrowed would fail
     }
 
     fn __traverse__(&self, visit: PyVisit<'_>) -> Result<(), PyTraverseError> {

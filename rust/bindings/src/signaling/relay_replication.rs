@@ -18,17 +18,18 @@ use crate::signaling::log_tail::EventLogTail;
 #[pyclass(module = "palaver.core")]
 pub(crate) struct RelayReplicationQueue {
     link: Py<ClientTrafficLink>,
-    /// Relayed events that wait to be sent in a batch through Python. Only used if the link to the replica's node has no native `EncryptedLinkPipe`.
-    waiting: signaling::RelayBatcher,
+    /// Relayed events that wait to be sent through Python, because the link has no native `EncryptedLinkPipe`.
+    batcher: signaling::RelayBatcher,
     /// Reusable buffer for the header of one replicated event.
     head: Vec<u8>,
+    /// Whether events have been queued since the last call of `leave`.
     has_news: bool,
 }
 
 impl RelayReplicationQueue {
     pub(crate) fn push(&mut self, py: Python<'_>, relay: &ReplicatedRelayMessage<'_>) {
         self.has_news = true;
-        let Some(pipe) = &self.link.get().pipe else { return self.waiting.push(relay) };
+        let Some(pipe) = &self.link.get().pipe else { return self.batcher.push(relay) };
         self.head.clear();
         relay.begin_message(&mut self.head);
         pipe.borrow_mut(py).put_parts(py, &[&self.head, relay.frame]);
@@ -40,15 +41,15 @@ impl RelayReplicationQueue {
     #[new]
     #[pyo3(signature = (link, /))]
     fn new(link: Py<ClientTrafficLink>) -> Self {
-        Self { link, waiting: signaling::RelayBatcher::default(), head: Vec::new(), has_news: false }
+        Self { link, batcher: signaling::RelayBatcher::default(), head: Vec::new(), has_news: false }
     }
 
     fn leave(slf: &Bound<'_, Self>) -> PyResult<bool> {
         let py = slf.py();
-        let mut copies = slf.borrow_mut();
-        let has_news = mem::take(&mut copies.has_news);
-        let (messages, link) = (copies.waiting.take(), copies.link.clone_ref(py));
-        drop(copies);
+        let mut queue = slf.borrow_mut();
+        let has_news = mem::take(&mut queue.has_news);
+        let (messages, link) = (queue.batcher.take(), queue.link.clone_ref(py));
+        drop(queue);
         messages.iter().try_for_each(|message| link.get().send.call1(py, (PyBytes::new(py, message),)).map(|_| ()))?;
         Ok(has_news)
     }
@@ -58,22 +59,22 @@ impl RelayReplicationQueue {
     }
 }
 
-/// Decode relayed events from a room's `owner`, and append each to the log of the room's replica in `copies`.
-pub(crate) fn copy_relays(mut relays: &[u8], copies: &Bound<'_, PyDict>, owner: &Bound<'_, PyAny>) -> PyResult<()> {
-    let py = copies.py();
-    let (mut room, mut copy, mut to) = ("", None, PyString::new(py, ""));
+/// Decode relayed events from a room's `owner`, and append each to the log of the room's replica in `replicas`.
+pub(crate) fn apply_relays(mut relays: &[u8], replicas: &Bound<'_, PyDict>, owner: &Bound<'_, PyAny>) -> PyResult<()> {
+    let py = replicas.py();
+    let (mut room, mut replica, mut to) = ("", None, PyString::new(py, ""));
     while let Some(relay) = ReplicatedRelayMessage::read(&mut relays).map_err(CoreException::from)? {
         if relay.room != room {
             room = relay.room;
-            copy = match copies.get_item(room)? {
-                Some(copy) if copy.getattr(intern!(py, "owner"))?.eq(owner)? => {
-                    let log = copy.getattr(intern!(py, "log"))?.cast_into::<EventLogTail>()?;
-                    Some((log, copy.getattr(intern!(py, "progress"))?))
+            replica = match replicas.get_item(room)? {
+                Some(replica) if replica.getattr(intern!(py, "owner"))?.eq(owner)? => {
+                    let log = replica.getattr(intern!(py, "log"))?.cast_into::<EventLogTail>()?;
+                    Some((log, replica.getattr(intern!(py, "progress"))?))
                 }
                 _ => None,
             };
         }
-        let Some((log, progress)) = &copy else { continue };
+        let Some((log, progress)) = &replica else { continue };
         let mut log = log.borrow_mut();
         if log.tail.seq().wrapping_add(1) != relay.seq {
             log.tail.restart_after(relay.seq.saturating_sub(1));
@@ -83,8 +84,8 @@ pub(crate) fn copy_relays(mut relays: &[u8], copies: &Bound<'_, PyDict>, owner: 
         }
         log.push_frame(relay.frame, &to, None)?;
         drop(log);
-        if !relay.link.is_empty() {
-            progress.set_item(relay.link, PyBytes::new(py, &relay.progress))?;
+        if !relay.negotiation.is_empty() {
+            progress.set_item(relay.negotiation, PyBytes::new(py, &relay.progress))?;
         }
     }
     Ok(())

@@ -16,7 +16,7 @@ pub(crate) struct SocketWrite<'a> {
     pub(crate) descriptor: RawFd,
     pub(crate) bytes: &'a [u8],
     /// Number of bytes accepted by the socket, or 0 after an error. `None` before the attempt.
-    pub(crate) taken: Option<usize>,
+    pub(crate) sent: Option<usize>,
 }
 
 /// Sender that uses io_uring(7), or `send` if the kernel, a container's seccomp profile or a limit forbids that.
@@ -44,7 +44,7 @@ impl BatchSender {
             return;
         }
         *self = Self::OneByOne; // dropping the ring cancels operations that have not started
-        writes.iter_mut().filter(|write| write.taken.is_none()).for_each(SocketWrite::send);
+        writes.iter_mut().filter(|write| write.sent.is_none()).for_each(SocketWrite::send);
     }
 }
 
@@ -52,7 +52,7 @@ impl SocketWrite<'_> {
     fn send(&mut self) {
         // SAFETY: the creator of this value ensures that the descriptor is open. An invalid one would only cause EBADF.
         let socket = unsafe { BorrowedFd::borrow_raw(self.descriptor) };
-        self.taken = Some(send(socket, self.bytes, FLAGS).unwrap_or(0));
+        self.sent = Some(send(socket, self.bytes, FLAGS).unwrap_or(0));
     }
 }
 
@@ -82,7 +82,7 @@ fn send_with_ring(ring: &mut IoUring, writes: &mut [SocketWrite<'_>]) -> bool {
         let _ = ring.submit(); // the completions show how many were submitted
         let before = missing;
         for completed in ring.completion() {
-            writes[completed.user_data() as usize].taken = Some(completed.result().try_into().unwrap_or(0));
+            writes[completed.user_data() as usize].sent = Some(completed.result().try_into().unwrap_or(0));
             missing -= 1;
         }
         if missing == before {

@@ -16,14 +16,14 @@ fuzz_target!(|message: &[u8]| {
         assert_eq!(reply.is_some(), is_request);
     }
     let Some(relay) = read_relay(message, encoding, 1000) else { return };
-    let place = EventPosition { epoch: 1, seq: 2, prev: 1 };
-    let notification = relay.content.notification(message, "peer", place).expect("less than 64 KiB");
+    let position = EventPosition { epoch: 1, seq: 2, prev: 1 };
+    let notification = relay.content.notification(message, "peer", position).expect("less than 64 KiB");
     let [header, rest @ ..] = notification.parts();
     let size = rest.iter().map(|part| part.len()).sum::<usize>();
-    let told = if header.len() == 2 {
+    let declared = if header.len() == 2 {
         usize::from(header[1])
     } else {
         usize::from(u16::from_be_bytes([header[2], header[3]]))
     };
-    assert_eq!(size, told);
+    assert_eq!(size, declared);
 });

@@ -41,7 +41,7 @@ impl RoomEventListener {
 
 impl RoomEventListener {
     /// Return the connection that gets the listener's events, or None if it is disconnected or its events are held back (corked).
-    fn open_sink<'py>(&self, py: Python<'py>) -> Option<Bound<'py, PyAny>> {
+    pub(crate) fn open_sink<'py>(&self, py: Python<'py>) -> Option<Bound<'py, PyAny>> {
         Some(self.sink.as_ref().filter(|_| !self.corked)?.bind(py).clone())
     }
 }
@@ -63,9 +63,9 @@ pub(crate) fn broadcast_event<'py>(
         if but.is_some_and(|but| but.is(&listener)) {
             continue;
         }
-        let known = listener.borrow();
-        let (last, sink) = (known.last_seq, known.open_sink(py));
-        drop(known);
+        let state = listener.borrow();
+        let (last, sink) = (state.last_seq, state.open_sink(py));
+        drop(state);
         let is_next = last + 1 == seq;
         let Some(sink) = sink.filter(|_| is_next || (last < seq && frame_after.is_some())) else {
             slow_path.push(listener);
@@ -99,15 +99,15 @@ struct BroadcastFrameCache<'py> {
 impl<'py> BroadcastFrameCache<'py> {
     fn get_or_create(
         &mut self,
-        seen: FrameKey,
+        key: FrameKey,
         make: impl FnOnce() -> PyResult<Bound<'py, PyAny>>,
     ) -> PyResult<&Bound<'py, PyBytes>> {
-        if self.newest.as_ref().is_none_or(|(known, _)| *known != seen) {
-            let frame = match self.all.entry(seen) {
-                Entry::Occupied(known) => known.get().clone(),
-                Entry::Vacant(none) => none.insert(make()?.cast_into::<PyBytes>()?).clone(),
+        if self.newest.as_ref().is_none_or(|(known, _)| *known != key) {
+            let frame = match self.all.entry(key) {
+                Entry::Occupied(entry) => entry.get().clone(),
+                Entry::Vacant(entry) => entry.insert(make()?.cast_into::<PyBytes>()?).clone(),
             };
-            self.newest = Some((seen, frame));
+            self.newest = Some((key, frame));
         }
         Ok(&self.newest.as_ref().expect("it was just found").1)
     }

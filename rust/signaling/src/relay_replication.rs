@@ -5,6 +5,7 @@ use std::mem;
 use crate::node_message::RELAYS;
 use crate::{Error, OfferAnswer};
 
+/// Size of a record's header in bytes: the sequence number, and the sizes of the frame and of three names.
 const FIXED_BYTES: usize = 18;
 
 /// Relayed offer, answer or ICE candidates, as the owner of a room sends them to the room's replica.
@@ -19,7 +20,7 @@ pub struct ReplicatedRelayMessage<'a> {
     /// Event as a complete server frame.
     pub frame: &'a [u8],
     /// Key of the negotiation whose state has changed, from `negotiation_key`. Empty if no state has changed.
-    pub link: &'a str,
+    pub negotiation: &'a str,
     /// New state of the negotiation: see [`OfferAnswer::to_bytes`].
     pub progress: [u8; OfferAnswer::BYTES],
 }
@@ -31,13 +32,13 @@ impl<'a> ReplicatedRelayMessage<'a> {
         let frame = u32::try_from(self.frame.len()).expect("a frame of a relay has at most 64 KiB");
         into.extend_from_slice(&self.seq.to_le_bytes());
         into.extend_from_slice(&frame.to_le_bytes());
-        for name in [self.room, self.to, self.link] {
+        for name in [self.room, self.to, self.negotiation] {
             into.extend_from_slice(&size(name));
         }
-        for name in [self.room, self.to, self.link] {
+        for name in [self.room, self.to, self.negotiation] {
             into.extend_from_slice(name.as_bytes());
         }
-        if !self.link.is_empty() {
+        if !self.negotiation.is_empty() {
             into.extend_from_slice(&self.progress);
         }
     }
@@ -61,15 +62,15 @@ impl<'a> ReplicatedRelayMessage<'a> {
             return None;
         };
         let seq = u64::from_le_bytes(seq.try_into().ok()?);
-        let [room, to, link] = [[*r0, *r1], [*t0, *t1], [*l0, *l1]].map(|size| u16::from_le_bytes(size).into());
+        let [room, to, negotiation] = [[*r0, *r1], [*t0, *t1], [*l0, *l1]].map(|size| u16::from_le_bytes(size).into());
         let mut name = |size| str::from_utf8(bytes.split_off(..size)?).ok();
-        let (room, to, link) = (name(room)?, name(to)?, name(link)?);
+        let (room, to, negotiation) = (name(room)?, name(to)?, name(negotiation)?);
         let mut progress = [0; OfferAnswer::BYTES];
-        if !link.is_empty() {
+        if !negotiation.is_empty() {
             progress.copy_from_slice(bytes.split_off(..OfferAnswer::BYTES)?);
         }
         let frame = bytes.split_off(..u32::from_le_bytes([*f0, *f1, *f2, *f3]).try_into().ok()?)?;
-        Some(Self { room, seq, to, frame, link, progress })
+        Some(Self { room, seq, to, frame, negotiation, progress })
     }
 }
 
@@ -81,12 +82,12 @@ pub struct RelayBatcher {
 }
 
 /// Size in bytes above which a batch is complete, and the next record starts a new message.
-const MAX_MESSAGE: usize = 60 << 10;
+const FULL_BATCH_BYTES: usize = 60 << 10;
 
 impl RelayBatcher {
     /// Add a record to the current batch.
     pub fn push(&mut self, relay: &ReplicatedRelayMessage<'_>) {
-        if self.last.len() >= MAX_MESSAGE {
+        if self.last.len() >= FULL_BATCH_BYTES {
             self.full.push(mem::take(&mut self.last));
         }
         if self.last.is_empty() {
@@ -121,13 +122,13 @@ mod tests {
         ) {
             let relays: Vec<_> = relays
                 .iter()
-                .map(|(room, seq, to, link, frame)| ReplicatedRelayMessage {
+                .map(|(room, seq, to, negotiation, frame)| ReplicatedRelayMessage {
                     room,
                     seq: *seq,
                     to,
                     frame,
-                    link,
-                    progress: if link.is_empty() { [0; OfferAnswer::BYTES] } else { progress },
+                    negotiation,
+                    progress: if negotiation.is_empty() { [0; OfferAnswer::BYTES] } else { progress },
                 })
                 .collect();
             let mut written = Vec::new();
@@ -144,20 +145,20 @@ mod tests {
 
         #[test]
         fn copies_go_in_messages_of_some_60_kib(sizes in prop::collection::vec(0_usize..30_000, 0..9)) {
-            let mut copies = RelayBatcher::default();
+            let mut batcher = RelayBatcher::default();
             let frames: Vec<_> = sizes.iter().map(|size| vec![7; *size]).collect();
-            let relay = |frame| ReplicatedRelayMessage { room: "r", seq: 1, to: "p", frame, link: "", progress: [0; OfferAnswer::BYTES] };
-            frames.iter().for_each(|frame| copies.push(&relay(frame)));
-            let (messages, mut read) = (copies.take(), Vec::new());
+            let relay = |frame| ReplicatedRelayMessage { room: "r", seq: 1, to: "p", frame, negotiation: "", progress: [0; OfferAnswer::BYTES] };
+            frames.iter().for_each(|frame| batcher.push(&relay(frame)));
+            let (messages, mut read) = (batcher.take(), Vec::new());
             for message in &messages {
-                prop_assert!(message.len() < MAX_MESSAGE + 30_100);
+                prop_assert!(message.len() < FULL_BATCH_BYTES + 30_100);
                 let Some(NodeMessage::Relays(mut relays)) = NodeMessage::read(message) else { panic!("{message:?}") };
                 while let Some(relay) = ReplicatedRelayMessage::read(&mut relays).unwrap() {
                     read.push(relay.frame);
                 }
             }
             prop_assert_eq!(read, frames.iter().map(|frame| &frame[..]).collect::<Vec<_>>());
-            prop_assert!(copies.take().is_empty());
+            prop_assert!(batcher.take().is_empty());
         }
 
         #[test]

@@ -1,8 +1,8 @@
-//! Python functions that validate and filter SDP, and check or repair the encoding of client messages.
+//! Python functions without state, for what clients send: SDP, the encoding of messages, tokens and upgrade requests.
 
 use std::collections::HashSet;
 
-use palaver_signaling::{self as signaling, Encoding, MediaKind, MediaKindsByDirection};
+use palaver_signaling::{self as signaling, Encoding, MediaKind, MediaKindsByDirection, UpgradeRequest};
 use pyo3::prelude::*;
 use pyo3::types::PyBytes;
 
@@ -52,7 +52,32 @@ pub(crate) fn json_shape(message: &[u8], levels: usize) -> u8 {
 pub(crate) fn replace_lone_surrogates<'py>(message: &Bound<'py, PyBytes>, binary: bool) -> Bound<'py, PyBytes> {
     let encoding = if binary { Encoding::MessagePack } else { Encoding::Json };
     match signaling::replace_lone_surrogates(message.as_bytes(), encoding) {
-        Some(mended) => PyBytes::new(message.py(), &mended),
+        Some(repaired) => PyBytes::new(message.py(), &repaired),
         None => message.clone(),
     }
+}
+
+/// Return the decoded header, payload and signature of a token in JWS compact form (RFC 7515 § 7.1), without verification.
+#[pyfunction]
+#[pyo3(signature = (token, /))]
+pub(crate) fn token_parts<'py>(py: Python<'py>, token: &[u8]) -> Option<[Bound<'py, PyBytes>; 3]> {
+    Some(signaling::token_parts(token)?.map(|part| PyBytes::new(py, &part)))
+}
+
+/// Return the HMAC-SHA256 signature of a token (RFC 7518 § 3.2), 32 bytes.
+#[pyfunction]
+#[pyo3(signature = (signed, secret, /))]
+pub(crate) fn hs256<'py>(py: Python<'py>, signed: &[u8], secret: &[u8]) -> Bound<'py, PyBytes> {
+    PyBytes::new(py, &signaling::hs256(signed, secret))
+}
+
+/// Python tuple of a WebSocket upgrade request: target, Host, Sec-WebSocket-Key, Origin, Sec-WebSocket-Protocol, X-Forwarded-For.
+type UpgradeFields<'a> = (&'a str, &'a str, &'a str, Option<&'a str>, Option<&'a str>, Option<&'a str>);
+
+/// Parse a WebSocket upgrade request in the usual form (RFC 6455 § 4.2.1), in 1 µs.
+#[pyfunction]
+#[pyo3(signature = (head, /))]
+pub(crate) fn upgrade_request(head: &[u8]) -> Option<UpgradeFields<'_>> {
+    let UpgradeRequest { target, host, key, origin, protocols, forwarded_for } = UpgradeRequest::read(head)?;
+    Some((target, host, key, origin, protocols, forwarded_for))
 }
