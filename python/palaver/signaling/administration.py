@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import re
 from collections.abc import Callable, Iterable, Iterator
-from dataclasses import dataclass
+from dataclasses import dataclass, field
 from datetime import UTC, datetime
 from functools import partial
 from typing import TYPE_CHECKING, Final, Literal
@@ -88,6 +88,7 @@ def caller_as_moderator(message: Message) -> tuple[Room, Principal]:
     return room, participant_as_principal(participant)
 
 
+@dataclass(eq=False, repr=False)
 class ModerationService:
     """Operations of moderators and operators: locks, roles, kicks, bans, invitations.
 
@@ -95,27 +96,16 @@ class ModerationService:
     returns seconds since the Unix epoch.
     """
 
-    def __init__(
-        self,
-        sessions: SessionManager,
-        rulings: BanStore,
-        wall: Callable[[], float],
-        invitations: Invitations,
-        prepared: Callable[[], PreparedRooms],
-    ) -> None:
-        self.invitations = invitations
-        self._prepared = prepared
-        self._sessions = sessions
-        self._rulings = rulings
-        self.wall = wall
-
-    @property
-    def prepared(self) -> PreparedRooms:
-        return self._prepared()
+    sessions: SessionManager
+    ban_store: BanStore
+    wall: Callable[[], float]
+    invitations: Invitations
+    prepared: PreparedRooms = field(init=False)
+    """Prepared rooms, which the caller must assign before the first use. PreparedRooms needs this service, too."""
 
     def find_room(self, id: str) -> Room:
         """Return an open room. Raise ProtocolError not_found."""
-        room = self._sessions.rooms.get(id)
+        room = self.sessions.rooms.get(id)
         if room is None:
             is_prepared = self.prepared.get(id) is not None
             rule = "the room has not been opened yet: change its prepared settings with PATCH /v1/rooms/{room}"
@@ -164,7 +154,7 @@ class ModerationService:
         attributes = changed_attributes(target.attributes, params.attributes)
         if (name, attributes) != (target.name, target.attributes):
             room.update_participant(target, name, attributes, actor.peer)
-            self._sessions.updates.report(room, target, actor.peer)
+            self.sessions.updates.report(room, target, actor.peer)
         return UpdatePeerResult(room.version, name, attributes)
 
     def set_grants(self, room: Room, target: Participant, grants: JoinGrants) -> None:
@@ -186,12 +176,12 @@ class ModerationService:
         check_retention(params, is_for_all=to is None)
         check_data(params.data)
         kind = events.LossyMessage if params.lossy else events.Message
-        id, at = self._sessions.new_id("m"), int(self.wall() * 1000)
+        id, at = self.sessions.new_id("m"), int(self.wall() * 1000)
         event = kind(actor.peer, actor.identity, params.topic, params.data, id, at)
         if to is None or to:
             room.messages.send(event, to)
         if params.keep:
-            room.messages.retain(event, self._sessions.limits)
+            room.messages.retain(event, self.sessions.limits)
         return SendMessageResult(id, at)
 
     def set_role(self, room: Room, params: SetRole, actor: Principal) -> SetRoleResult:
@@ -264,7 +254,7 @@ class ModerationService:
             self._remove_participant(room, target, actor, params.reason, ban_id)
             removed = 1
         removed += self._remove_identity(identity, rulings, actor, params.reason, ban_id)
-        has_converged = not rulings or not self._rulings.has_others()
+        has_converged = not rulings or not self.ban_store.has_others()
         return KickUserResult(removed > 0, has_converged, ban_id)
 
     def ban(
@@ -277,7 +267,7 @@ class ModerationService:
         """
         self.catch_up()
         rulings = [self._ban(identity, room, ttl_seconds, reason, actor)]
-        (ban,) = self._apply_rulings(rulings, actor, self._sessions.rooms.get(room))
+        (ban,) = self._apply_rulings(rulings, actor, self.sessions.rooms.get(room))
         return ban, self._remove_identity(identity, rulings, actor, reason, ban.id)
 
     def catch_up(self) -> None:
@@ -285,7 +275,7 @@ class ModerationService:
 
         Participants of the same or a higher rank than the ban's author stay, but cannot join again.
         """
-        self._enforce(self._rulings.catch_up())
+        self._enforce(self.ban_store.catch_up())
 
     def apply_replicated(self, rulings: Iterable[BanRecord], sent_at: float) -> None:
         """Apply bans and revocations from another node of the cluster, and remove the affected participants.
@@ -296,7 +286,7 @@ class ModerationService:
         # Bans of this node's workers must be read first, because they may be among those received.
         self.catch_up()
         now = self.wall()
-        self._enforce(self._rulings.apply_replicated([ruling.shift_clock(now - sent_at) for ruling in rulings], now))
+        self._enforce(self.ban_store.apply_replicated([ruling.shift_clock(now - sent_at) for ruling in rulings], now))
 
     def _enforce(self, rulings: list[BanRecord]) -> None:
         for ruling in rulings:
@@ -324,27 +314,27 @@ class ModerationService:
 
     def _participations(self, identity: str) -> list[tuple[Room, Participant]]:
         """Return each room that an identity is in, paired with the identity's participant in that room."""
-        pairs = ((session.room, session.participant) for session in self._sessions.index.sessions_of(identity))
+        pairs = ((session.room, session.participant) for session in self.sessions.index.sessions_of(identity))
         return [(room, participant) for room, participant in pairs if room is not None and participant is not None]
 
     def bans(self) -> list[BanRecord]:
         """Return the bans in force, oldest first."""
         self.catch_up()
-        return self._rulings.bans(self.wall())
+        return self.ban_store.bans(self.wall())
 
     def bans_after(self, id: str) -> Iterator[BanRecord]:
         """Yield the bans with ids greater than `id`, sorted by id, for pagination."""
         self.catch_up()
-        return self._rulings.bans_after(id, self.wall())
+        return self.ban_store.bans_after(id, self.wall())
 
     def lift_ban(self, id: str, actor: Principal = OPERATOR) -> None:
         """Lift a ban. Raise ProtocolError not_found or unavailable."""
         self.catch_up()
-        ban = self._rulings.get(id)
+        ban = self.ban_store.get(id)
         if ban is None or ban.kind != "ban" or ban.lifted or ban.has_expired(self.wall()):
             raise ProtocolError("not_found", "there is no such ban")
-        self._rulings.lift(id)
-        self._observe_ruling("ban_lifted", ban, actor, self._sessions.rooms.get(ban.room))
+        self.ban_store.lift(id)
+        self._observe_ruling("ban_lifted", ban, actor, self.sessions.rooms.get(ban.room))
 
     def invite(self, room: str, request: CreateInvitation, actor: Principal) -> Invitation:
         """Create an invitation, also for a room that is not open yet. Raise what `Invitations.create` raises."""
@@ -365,12 +355,12 @@ class ModerationService:
     def close_room(self, room: Room, actor: Principal, reason: str = "") -> int:
         """Remove all participants and close the room. Return how many there were."""
         cause = RemovalCause(_actor_in(room, actor), reason)
-        return self._sessions.close_room(room, reason or "the room is closed", by=actor.peer, cause=cause)
+        return self.sessions.close_room(room, reason or "the room is closed", by=actor.peer, cause=cause)
 
     def _apply_rulings(self, rulings: list[BanRecord], actor: Principal, room: Room | None) -> list[BanRecord]:
         """Store bans and revocations atomically, and report the new and extended ones to webhooks."""
-        previous = [self._rulings.find(ruling, ruling.made_at) for ruling in rulings]
-        in_force = self._rulings.add(rulings) if rulings else []
+        previous = [self.ban_store.find(ruling, ruling.made_at) for ruling in rulings]
+        in_force = self.ban_store.add(rulings) if rulings else []
         for before, ruling in zip(previous, in_force, strict=True):
             if ruling != before:
                 event: EventName = "participant_banned" if ruling.kind == "ban" else "tokens_revoked"
@@ -383,7 +373,7 @@ class ModerationService:
         )
         by = _actor_in(room, actor)
         if room is None:
-            self._sessions.observe(RoomChangeEvent(event, ruling.room, 0, by=by, details=details, is_independent=True))
+            self.sessions.observe(RoomChangeEvent(event, ruling.room, 0, by=by, details=details, is_independent=True))
         else:
             room.observe(event, room.find_participant(ruling.identity), by=by, details=details)
 
@@ -391,10 +381,10 @@ class ModerationService:
         details = WebhookInvitation(
             invitation.id, invitation.role, invitation.until, invitation.uses, invitation.knock, invitation.name, guest
         )
-        room = self._sessions.rooms.get(invitation.room)
+        room = self.sessions.rooms.get(invitation.room)
         by = _actor_in(room, actor)
         if room is None:
-            self._sessions.observe(
+            self.sessions.observe(
                 RoomChangeEvent(event, invitation.room, 0, by=by, details=details, is_independent=True)
             )
         else:
@@ -403,12 +393,12 @@ class ModerationService:
     def _ban(self, identity: str, room: str, ttl: int | None, reason: str, actor: Principal) -> BanRecord:
         now = self.wall()
         until = None if ttl is None else now + ttl
-        id, rank = self._sessions.new_id("b"), actor.rank_in(room)
+        id, rank = self.sessions.new_id("b"), actor.rank_in(room)
         return BanRecord(id, "ban", identity, now, actor.identity, room, until, reason=reason, rank=rank)
 
     def _revocation(self, identity: str, room: str, before: float, actor: Principal) -> BanRecord:
         now = self.wall()
-        id, rank = self._sessions.new_id("b"), actor.rank_in(room)
+        id, rank = self.sessions.new_id("b"), actor.rank_in(room)
         return BanRecord(id, "revoke", identity, now, actor.identity, room, before=min(before, now), rank=rank)
 
     def _remove_participant(
@@ -418,7 +408,7 @@ class ModerationService:
         webhook_actor = _actor_in(room, actor)
         by = webhook_actor.sid or EXTERNAL_ACTOR
         room.notify(events.YouKicked(room.dispatcher.visible_actor(by), reason, ban_id), to=target.peer)
-        self._sessions.end(target.session, "kicked", by=by, cause=RemovalCause(webhook_actor, reason))
+        self.sessions.end(target.session, "kicked", by=by, cause=RemovalCause(webhook_actor, reason))
         if sink is not None:
             sink.close(CloseCode.KICKED if ban_id is None else CloseCode.BANNED, reason or "kicked")
 

@@ -221,9 +221,8 @@ class AdmissionController:
         self._addresses.idle = self._identities.idle = limits.remembered_callers
 
     def new_caller(self, connection: Connection, session: SignalingSession) -> ClientConnectionState:
-        return ClientConnectionState(
-            connection, session, RateLimitState(len(RATE_CLASSES)), self._addresses.of(connection.address)
-        )
+        own, address = RateLimitState(len(RATE_CLASSES)), self._addresses.of(connection.address)
+        return ClientConnectionState(connection, session, own, address, token=connection.bearer)
 
     def update_overload(self, seconds: float) -> None:
         """Set the overload level from the average lag of the event loop."""

@@ -8,6 +8,7 @@ import hmac
 import re
 from collections import Counter
 from collections.abc import Awaitable, Callable, Iterable, Mapping, Sequence
+from dataclasses import dataclass, field
 from functools import lru_cache
 from typing import Final, Protocol, TypeVar
 
@@ -83,58 +84,47 @@ def turn_name(identity: str) -> str:
     return f"{plain[: MAX_TURN_NAME - HASH_DIGITS - 1]}-{hashlib.sha256(identity.encode()).hexdigest()[:HASH_DIGITS]}"
 
 
+@dataclass(eq=False, repr=False)
 class StreamRouter:
     """Assignment of rooms to media nodes. A room gets its media node when it first needs one, and stays there."""
 
-    def __init__(
-        self,
-        sessions: SessionManager,
-        nodes: Mapping[str, MediaNode],
-        settings: LiveSettings,
-        wall: Callable[[], float],
-        place: Callable[[object], str] | None = None,
-        *,
-        expects_media: bool = False,
-    ) -> None:
-        """Create a router that has not assigned any room yet.
-
-        `place(client)` returns the media node for a room whose first offer comes from this client; by default, the one
-        with the fewest rooms. `expects_media`: a media node will connect soon, even if there is none yet.
-        """
-        self._sessions = sessions
-        self._nodes = nodes
-        self._settings = settings
-        self._wall = wall
-        self._place = place or self._least_busy
-        self._expects_media = expects_media
+    sessions: SessionManager
+    nodes: Mapping[str, MediaNode]
+    settings: LiveSettings
+    wall: Callable[[], float]
+    place: Callable[[object], str] | None = None
+    """Function that returns the media node for a room whose first offer comes from a given client. None: the media node with
+    the fewest rooms."""
+    expects_media: bool = False
+    """Whether a media node will connect soon, even if there is none yet."""
 
     def ice_servers(self, identity: str) -> list[IceServer]:
         """Return the STUN and TURN servers for a client, with fresh credentials."""
-        return ice_servers(self._settings.media, identity, self._wall())
+        return ice_servers(self.settings.media, identity, self.wall())
 
     def choose_node(self, room: str, client: object = None) -> MediaNode:
         """Return the media node that serves the room, or that would serve it if this client sent the first offer.
 
         Raise ProtocolError media_unavailable if there is none.
         """
-        if not self._nodes:
-            if self._expects_media:
+        if not self.nodes:
+            if self.expects_media:
                 raise ProtocolError("media_unavailable", "the media node is starting", after_ms=500, retry="same")
             raise ProtocolError("media_unavailable", "this node has no media node; use a peer-to-peer call")
-        open_room = self._sessions.rooms.get(room)
-        if open_room is not None and open_room.media.media_at in self._nodes:
-            return self._nodes[open_room.media.media_at]
-        return self._nodes[self._place(client)]
+        open_room = self.sessions.rooms.get(room)
+        if open_room is not None and open_room.media.media_at in self.nodes:
+            return self.nodes[open_room.media.media_at]
+        return self.nodes[self._least_busy() if self.place is None else self.place(client)]
 
-    def _least_busy(self, client: object) -> str:
-        if len(self._nodes) == 1:
-            return next(iter(self._nodes))
-        serving = Counter(room.media.media_at for room in self._sessions.rooms.values())
-        return min(self._nodes, key=lambda name: (serving[name], name))
+    def _least_busy(self) -> str:
+        if len(self.nodes) == 1:
+            return next(iter(self.nodes))
+        serving = Counter(room.media.media_at for room in self.sessions.rooms.values())
+        return min(self.nodes, key=lambda name: (serving[name], name))
 
     def kind_of_call(self, requested: CallKind | None) -> CallKind:
         """Return whether a new room uses the SFU ("node") or peer-to-peer media. Without a media node, only "p2p" is possible."""
-        return (requested or self._settings.rooms.call) if self._nodes or self._expects_media else "p2p"
+        return (requested or self.settings.rooms.call) if self.nodes or self.expects_media else "p2p"
 
     def assign_node(self, room: Room, client: object = None) -> MediaNode:
         """Return the media node of the room, assigning one if needed. Raise what `choose_node` raises."""
@@ -145,22 +135,22 @@ class StreamRouter:
 
     def is_connected(self, node: MediaNode) -> bool:
         """Return whether this media node is still among the available ones."""
-        return any(media is node for media in self._nodes.values())
+        return any(media is node for media in self.nodes.values())
 
     def may_serve(self, room: str, node: MediaNode) -> bool:
         """Return whether a media node is available, and the room is assigned either to that node or to none."""
-        open_room = self._sessions.rooms.get(room)
-        assigned = None if open_room is None else self._nodes.get(open_room.media.media_at)
+        open_room = self.sessions.rooms.get(room)
+        assigned = None if open_room is None else self.nodes.get(open_room.media.media_at)
         return self.is_connected(node) and assigned in (None, node)
 
     def assign(self, room: Room, node: MediaNode) -> None:
         room.media.commands, room.media.media_node = node, node.node
-        room.media.media_at = next(name for name, media in self._nodes.items() if media is node)
+        room.media.media_at = next(name for name, media in self.nodes.items() if media is node)
         room.mark_changed("")
 
     def find_node(self, room: Room, client: object = None) -> MediaNode | None:
         """Return the room's media node, assigning one if needed, or None if there are no media nodes."""
-        return self.assign_node(room, client) if self._nodes else None
+        return self.assign_node(room, client) if self.nodes else None
 
     # --- rooms taken over from another process ---
 
@@ -169,7 +159,7 @@ class StreamRouter:
 
         Return False if the media node cannot be reached.
         """
-        media = self._nodes.get(room.media.media_at)
+        media = self.nodes.get(room.media.media_at)
         if media is None:
             return False
         room.media.commands, room.media.media_node = media, media.node
@@ -195,11 +185,11 @@ class StreamRouter:
 
     def supports_data_channels(self, room: Room) -> bool:
         """Return whether clients may offer data channels to the room's media node."""
-        return room.call == "node" and bool(self._nodes) and self.choose_node(room.id).data_channels
+        return room.call == "node" and bool(self.nodes) and self.choose_node(room.id).data_channels
 
     def get_transport_for_session(self, session_id: str) -> list[SfuTransportId]:
         """Return the transports between a session and its room's media node. Raise KeyError for an unknown session."""
-        session = self._sessions.sessions[session_id]
+        session = self.sessions.sessions[session_id]
         room, participant = session.room, session.participant
         assert room is not None and participant is not None, "a registered session has joined a room"
         return [room.media.handle(participant, transport.id) for transport in participant.transports.values()]
@@ -254,13 +244,13 @@ class WaitWithTimeout(Protocol):
     def __call__(self, request: Awaitable[T], /) -> Awaitable[T]: ...
 
 
+@dataclass(eq=False, repr=False)
 class MediaNegotiator:
     """Validation of SDP, and offer/answer requests to media nodes, with a timeout and errors in the protocol's form."""
 
-    def __init__(self, streams: StreamRouter, settings: LiveSettings, with_timeout: WaitWithTimeout) -> None:
-        self._with_timeout = with_timeout
-        self._streams = streams
-        self._settings = settings
+    streams: StreamRouter
+    settings: LiveSettings
+    with_timeout: WaitWithTimeout
 
     def check(self, sdp: str, *, for_peer: bool = True) -> None:
         """Validate an SDP. Raise ProtocolError too_large or bad_sdp.
@@ -270,19 +260,19 @@ class MediaNegotiator:
         """
         if not for_peer:
             sdp = "\n".join(map(str.rstrip, sdp.rstrip().split("\n"))) + "\n"
-        check_sdp(sdp, self._settings.limits.sdp_bytes)
+        check_sdp(sdp, self.settings.limits.sdp_bytes)
 
     async def ask(self, request: Awaitable[T]) -> T:
         """Await a request to a media node. Raise ProtocolError bad_sdp, codec_unsupported, media_unavailable or timeout."""
         try:
-            return await self._with_timeout(request)
+            return await self.with_timeout(request)
         except TimeoutError:
             raise ProtocolError("timeout", "the media node does not answer") from None
         except (BadSdp, MediaUnavailable) as error:
             raise to_protocol_error(error) from None
 
     def result(self, answer: SdpWithConsumerMids, generation: int, identity: str) -> SdpOfferResult:
-        return SdpOfferResult(answer.sdp, generation, self._streams.ice_servers(identity), answer.consumers)
+        return SdpOfferResult(answer.sdp, generation, self.streams.ice_servers(identity), answer.consumers)
 
 
 def to_protocol_error(error: BadSdp | MediaUnavailable) -> ProtocolError:
@@ -299,13 +289,13 @@ MAX_ALLOWED_IDENTITIES: Final = 2000
 """Maximum number of identities in the allow-lists of all producers of a participant. Each may take half a KiB."""
 
 
+@dataclass(eq=False, repr=False)
 class ProducerManager:
     """Validation and creation of a participant's producers and of the transports that carry them."""
 
-    def __init__(self, sessions: SessionManager, streams: StreamRouter, settings: LiveSettings) -> None:
-        self._sessions = sessions
-        self._streams = streams
-        self._settings = settings
+    sessions: SessionManager
+    streams: StreamRouter
+    settings: LiveSettings
 
     def check_all(self, request: JoinRequest, producers: list[CreateProducer], offer: JoinOffer | None) -> None:
         """Raise ProtocolError if a producer of a join request could not be created after the join."""
@@ -313,14 +303,14 @@ class ProducerManager:
             return
         self._check_limits(len(producers), sum(len(producer.allow or ()) for producer in producers))
         transports = {item.transport for item in (*producers, *([offer] if offer is not None else ()))}
-        limit = self._settings.limits.media_transports_per_peer
+        limit = self.settings.limits.media_transports_per_peer
         if len(transports) > limit:
             raise ProtocolError("limit", f"a participant can have at most {limit} transports to the media node")
         named = [producer.id for producer in producers if producer.id is not None]
         if len(set(named)) < len(named):
             raise ProtocolError("invalid_params", "two producers have the same id", path="$.producers")
-        role = self._sessions.role_at(request.room, request.claims)
-        room = self._sessions.rooms.get(request.room)
+        role = self.sessions.role_at(request.room, request.claims)
+        room = self.sessions.rooms.get(request.room)
         replaced = None if room is None else room.find_participant(request.claims.identity)
         own = {} if replaced is None else replaced.producers
         for index, producer in enumerate(producers):
@@ -333,7 +323,7 @@ class ProducerManager:
 
     def _check_limits(self, producers: int, allowed_identities: int) -> None:
         """Raise ProtocolError limit for too many producers of one participant, or too many identities in their allow-lists."""
-        limit = self._settings.limits.producers_per_peer
+        limit = self.settings.limits.producers_per_peer
         if producers > limit:
             raise ProtocolError("limit", f"a participant can have at most {limit} producers")
         if allowed_identities > MAX_ALLOWED_IDENTITIES:
@@ -344,7 +334,7 @@ class ProducerManager:
         """Return the participant's transport with this id, creating it if needed. Raise ProtocolError limit."""
         transport = participant.transports.get(id)
         if transport is None:
-            limit = self._settings.limits.media_transports_per_peer
+            limit = self.settings.limits.media_transports_per_peer
             transport = room.media.add_transport(participant, id, limit)
         return transport
 
@@ -364,7 +354,7 @@ class ProducerManager:
         self._check_limits(len(owner.producers) + 1, allowed_identities + len(params.allow or ()))
         self.transport(room, owner, params.transport).is_referenced = True
         producer = Producer(
-            id=params.id or self._sessions.new_id("pr"),
+            id=params.id or self.sessions.new_id("pr"),
             peer=owner.peer,
             identity=owner.identity,
             transport=params.transport,
@@ -378,9 +368,9 @@ class ProducerManager:
         )
         room.media.add_producer(owner, producer)
         if len(owner.producers) == 1:
-            for listener in self._sessions.publish_listeners:
+            for listener in self.sessions.publish_listeners:
                 listener(room, owner)
-        media = self._streams.find_node(room, owner.session.sink)
+        media = self.streams.find_node(room, owner.session.sink)
         if media is not None:
             handle = room.media.handle(owner, producer.transport)
             media.produce(handle, producer.media_id, producer.kind, producer.mid, producer.paused, producer.is_voice)
@@ -409,7 +399,7 @@ class ProducerManager:
         ]
 
     def _client_limits(self) -> dict[str, int]:
-        return {"producers": self._settings.limits.producers_per_peer}
+        return {"producers": self.settings.limits.producers_per_peer}
 
 
 def check_source(grants: Grants, role: Role, kind: Kind, source: Source) -> None:
@@ -423,31 +413,29 @@ def check_source(grants: Grants, role: Role, kind: Kind, source: Source) -> None
     require_publishing(grants, role, source)
 
 
+@dataclass(eq=False, repr=False)
 class MediaEventHandler:
-    """Receiver of events from all media nodes (MediaEventListener).
+    """Receiver of events from all media nodes (MediaEventListener)."""
 
-    `on_lossy_message` handles messages from data channels with the label `lossy`.
-    """
-
-    def __init__(self, sessions: SessionManager, on_lossy_message: Callable[[SignalingSession, bytes], None]) -> None:
-        self._sessions = sessions
-        self._on_lossy_message = on_lossy_message
-        self.data_handlers: dict[str, DataChannelHandler] = {}
-        """Handlers of data channels with other labels than `lossy`, by label. Data channels without a handler are ignored."""
+    sessions: SessionManager
+    on_lossy_message: Callable[[SignalingSession, bytes], None]
+    """Handler of messages from data channels with the label `lossy`."""
+    data_handlers: dict[str, DataChannelHandler] = field(default_factory=dict)
+    """Handlers of data channels with other labels than `lossy`, by label. Data channels without a handler are ignored."""
 
     def media_node_lost(self, node: str) -> None:
         """Mark all transports with a lost media node as failed and notify their owners, who then negotiate with another one."""
-        for room in [room for room in self._sessions.rooms.values() if room.media.media_at == node]:
+        for room in [room for room in self.sessions.rooms.values() if room.media.media_at == node]:
             room.media.commands, room.media.media_at = None, ""
             room.media.lose_all_data_channels()
             for participant, transport in mark_transports_failed(room.participants.values()):
                 room.mark_changed(participant.peer)
                 room.media.announce_transport_state(participant.peer, transport)
-        self._sessions.deliver_all()
+        self.sessions.deliver_all()
 
     def transport_state(self, handle: SfuTransportId, state: TransportState) -> None:
         """Update the state of a transport and notify its owner. Ignore media nodes that no longer serve the room."""
-        room = self._sessions.rooms.get(handle.room)
+        room = self.sessions.rooms.get(handle.room)
         if room is None or room.media.media_node != handle.node:
             return
         participant = room.participants.get(handle.peer)
@@ -463,30 +451,30 @@ class MediaEventHandler:
             room.announce_speakers()
         room.mark_changed(handle.peer)
         room.media.announce_transport_state(handle.peer, transport)
-        self._sessions.deliver_all()
+        self.sessions.deliver_all()
 
     def speakers(self, room: str, peers: Sequence[str]) -> None:
         """Update the active speakers of a room and notify the participants."""
-        open_room = self._sessions.rooms.get(room)
+        open_room = self.sessions.rooms.get(room)
         if open_room is None:
             return
         if open_room.speakers.set_detected([peer for peer in peers if peer in open_room.participants]):
             open_room.mark_changed("")
             open_room.announce_speakers()
-            self._sessions.deliver_all()
+            self.sessions.deliver_all()
 
     def consumer_layers(self, room: str, consumer: str, spatial: int, temporal: int, reason: LayerReason) -> None:
         """Notify a subscriber of the simulcast layers that the media node now forwards to one of their consumers."""
-        open_room = self._sessions.rooms.get(room)
+        open_room = self.sessions.rooms.get(room)
         peer, _, id = consumer.partition("/")
         participant = open_room.participants.get(peer) if open_room is not None else None
         if open_room is not None and participant is not None and id in participant.consumers:
             open_room.notify(ConsumerLayers(id, spatial, temporal, reason), to=peer)
-            self._sessions.deliver_all()
+            self.sessions.deliver_all()
 
     def data_channel(self, handle: SfuTransportId, label: str, is_open: bool) -> None:
         """Record whether a client has a data channel with this label, and notify the handler of an open one."""
-        room = self._sessions.rooms.get(handle.room)
+        room = self.sessions.rooms.get(handle.room)
         handler = self.data_handlers.get(label)
         if room is None or room.media.media_node != handle.node or (handler is None and label != LOSSY_CHANNEL):
             return
@@ -494,20 +482,20 @@ class MediaEventHandler:
         participant = room.participants.get(handle.peer)
         if handler is not None and participant is not None and is_open:
             handler.opened(room, participant, label)
-            self._sessions.deliver_all()
+            self.sessions.deliver_all()
 
     def data(self, handle: SfuTransportId, label: str, data: bytes, is_text: bool) -> None:
         """Pass a data channel message to the handler of its label. A lossy message is handled as if received by WebSocket."""
-        room = self._sessions.rooms.get(handle.room)
+        room = self.sessions.rooms.get(handle.room)
         participant = room.participants.get(handle.peer) if room is not None else None
         if room is None or participant is None:
             return
         if label == LOSSY_CHANNEL:
             if is_text:
-                self._on_lossy_message(participant.session, data)
+                self.on_lossy_message(participant.session, data)
         elif (handler := self.data_handlers.get(label)) and "data" in participant.media_rights.sends:
             handler.received(room, participant, label, data, is_text)
-            self._sessions.deliver_all()
+            self.sessions.deliver_all()
 
 
 def mark_transports_failed(participants: Iterable[Participant]) -> list[tuple[Participant, WebRtcTransport]]:

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 from collections import OrderedDict
 from collections.abc import Callable, Sequence
+from dataclasses import dataclass, field
 from typing import Any, Final
 from weakref import WeakValueDictionary
 
@@ -88,63 +89,40 @@ class RateLimitTable:
         return meter
 
 
-_NONE: Final = Raw(b"")
 NO_NODES: Final[frozenset[str]] = frozenset()
-"""Shared empty default of `ClientConnectionState.nodes`, the failover URLs sent to a client.
-
-A separate set per caller would take 216 bytes.
-"""
+"""Empty set of failover URLs that all connections share. A separate set for each connection would take 216 bytes."""
 
 
+@dataclass(eq=False, repr=False, slots=True)
 class ClientConnectionState:
     """Connection of one client with its session, rate-limit state and recent errors."""
 
-    __slots__ = (
-        "address",
-        "batches",
-        "connected_at",
-        "connection",
-        "early",
-        "errors",
-        "identity",
-        "is_forwarded",
-        "meter",
-        "nodes",
-        "pending",
-        "refusals",
-        "session",
-        "token",
-    )
-
-    def __init__(
-        self, connection: Connection, session: SignalingSession, meter: RateLimitState, address: RateLimitState
-    ) -> None:
-        self.connection = connection
-        self.session = session
-        self.meter = meter
-        """Rate-limit state of this connection."""
-        self.address = address
-        """Rate-limit state shared by all connections from the client's address."""
-        self.identity: RateLimitState | None = None
-        """Rate-limit state shared by all connections of the client's identity; None before authentication."""
-        self.batches = 0
-        """Number of the client's JSON-RPC batches that have not been answered completely."""
-        self.early = 0
-        """Number of requests that the client has sent before authenticating."""
-        self.errors: list[float] = []
-        """Times of recent error replies, without those about rate limits."""
-        self.refusals = 0
-        """Number of consecutive requests over a rate limit."""
-        self.nodes = NO_NODES
-        """URLs of the other nodes that were last sent to the client for failover."""
-        self.connected_at = 0.0
-        """Time of the connection, in monotonic seconds."""
-        self.token = connection.bearer
-        """Token with which the client last authenticated before joining. Passed on if the connection is forwarded."""
-        self.is_forwarded = False
-        """Whether another node has accepted the client's token and forwarded the connection to this node."""
-        self.pending: dict[Message, BatchReplies | None] = {}
-        """Requests that wait for a media node or another node, with their batches."""
+    connection: Connection
+    session: SignalingSession
+    meter: RateLimitState
+    """Rate-limit state of this connection."""
+    address: RateLimitState
+    """Rate-limit state shared by all connections from the client's address."""
+    token: str | None
+    """Token with which the client last authenticated before joining. Passed on if the connection is forwarded."""
+    identity: RateLimitState | None = None
+    """Rate-limit state shared by all connections of the client's identity; None before authentication."""
+    batches: int = 0
+    """Number of the client's JSON-RPC batches that have not been answered completely."""
+    early: int = 0
+    """Number of requests that the client has sent before authenticating."""
+    errors: list[float] = field(default_factory=list)
+    """Times of recent error replies, without those about rate limits."""
+    refusals: int = 0
+    """Number of consecutive requests over a rate limit."""
+    nodes: frozenset[str] = NO_NODES
+    """URLs of the other nodes that were last sent to the client for failover."""
+    connected_at: float = 0.0
+    """Time of the connection, in monotonic seconds."""
+    is_forwarded: bool = False
+    """Whether another node has accepted the client's token and forwarded the connection to this node."""
+    pending: dict[Message, BatchReplies | None] = field(default_factory=dict)
+    """Requests that wait for a media node or another node, with their batches."""
 
     def has_outdated_nodes(self, nodes: Sequence[str]) -> bool:
         """Return whether the client's list of nodes for failover is outdated: a node has gone, or more are available."""
@@ -168,7 +146,7 @@ class Message(Struct, eq=False, gc=False):
     size: int
     """Size of the received message, in bytes."""
     params: Any = None
-    raw: Raw = _NONE
+    raw: Raw = Raw(b"")
     """Encoded params of the request, which the router decodes if `params` is still None."""
     reply_precedes_events: bool = False
     """Whether the reply must precede all events of the session, because the request has joined a room."""

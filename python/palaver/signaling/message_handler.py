@@ -5,6 +5,7 @@ from __future__ import annotations
 import logging
 import math
 from collections.abc import Callable, Coroutine
+from dataclasses import dataclass
 from functools import partial
 from types import CoroutineType
 from typing import Any, Final, cast
@@ -51,6 +52,7 @@ FAST_PATH_METHODS: Final = RELAYED | {"heartbeat"}
 """Methods that the native fast path can handle. A connection gets the fast path once one of these has succeeded in Python."""
 
 
+@dataclass(eq=False, repr=False, kw_only=True)
 class SignalingMessageHandler:
     """Entry point for client messages.
 
@@ -58,48 +60,37 @@ class SignalingMessageHandler:
     for a media node; `clock` returns monotonic seconds, `wall` seconds since the Unix epoch.
     """
 
-    def __init__(
-        self,
-        *,
-        router: SignalingRouter,
-        admission: AdmissionController,
-        sessions: SessionManager,
-        auth: AuthHandler,
-        settings: LiveSettings,
-        clock: Callable[[], float],
-        wall: Callable[[], float],
-        spawn: Callable[[Coroutine[Any, Any, None]], None],
-        tracer: Tracer | None,
-        forwarding: ClientForwarder | None,
-        directory: RoomDirectory,
-        refused_joins: RefusedJoins,
-    ) -> None:
-        self._error_limiter = ClientErrorLimiter(settings)
-        self._refused_joins = refused_joins
+    router: SignalingRouter
+    admission: AdmissionController
+    sessions: SessionManager
+    auth: AuthHandler
+    settings: LiveSettings
+    clock: Callable[[], float]
+    wall: Callable[[], float]
+    spawn: Callable[[Coroutine[Any, Any, None]], None]
+    tracer: Tracer | None
+    forwarding: ClientForwarder | None
+    directory: RoomDirectory
+    refused_joins: RefusedJoins
+
+    def __post_init__(self) -> None:
+        self._error_limiter = ClientErrorLimiter(self.settings)
         self.errors = self._error_limiter.by_reason
         """Number of error replies by reason, for metrics."""
         self.seconds = {method: Histogram(REQUEST_SECONDS) for method in METHODS}
         """Histograms of request durations by method, from decoding to reply, including the wait for media nodes."""
         self.join_seconds = Histogram(JOIN_SECONDS)
         """Durations from connecting to having joined a room."""
-        self._router = router
-        self._admission = admission
-        self._sessions = sessions
-        self._auth = auth
-        self._clock = clock
-        self._spawn = spawn
-        self._tracer = tracer
-        self._forwarding = forwarding
         self._callers: dict[int, ClientConnectionState] = {}
         self.relays = FastPathFactory(
-            admission=admission,
-            sessions=sessions,
-            settings=settings,
-            calls=router.calls,
+            admission=self.admission,
+            sessions=self.sessions,
+            settings=self.settings,
+            calls=self.router.calls,
             seconds=self.seconds,
-            clock=clock,
-            wall=wall,
-            has_news=lambda connection: self.caller(connection).has_outdated_nodes(directory.nodes(connection.host)),
+            clock=self.clock,
+            wall=self.wall,
+            has_news=self._has_outdated_nodes,
         )
 
     # --- interface for the gateway ---
@@ -110,14 +101,14 @@ class SignalingMessageHandler:
         `session` is the id of a session that began at another node. `last_seq` is given if this node has taken over the client's
         room, and is the last event that the client has received.
         """
-        caller = self._admission.new_caller(connection, self._sessions.new_session(connection, session))
-        caller.connected_at = self._clock()
+        caller = self.admission.new_caller(connection, self.sessions.new_session(connection, session))
+        caller.connected_at = self.clock()
         caller.is_forwarded = session is not None
         self._callers[connection.id] = caller
         if last_seq is not None:
             self._attach_to_moved_session(caller, last_seq)
         elif connection.bearer is not None:
-            self._auth.authenticate_handshake(caller, connection.bearer, self._spawn)
+            self.auth.authenticate_handshake(caller, connection.bearer)
 
     def caller(self, connection: Connection) -> ClientConnectionState:
         """Return the signaling state of an open connection. Raise KeyError if the connection was forwarded to another node."""
@@ -131,16 +122,16 @@ class SignalingMessageHandler:
         """Handle messages that were received together, in order, until the connection closes."""
         caller = self._callers.get(connection.id)
         if caller is None:
-            assert self._forwarding is not None, "a connection without a caller was forwarded to another node"
-            self._forwarding.received_together(connection, messages)
+            assert self.forwarding is not None, "a connection without a caller was forwarded to another node"
+            self.forwarding.received_together(connection, messages)
             return
-        faults = self._sessions.faults
+        faults = self.sessions.faults
         for index, message in enumerate(messages):
             if faults.active and faults.is_partitioned(caller.session):
                 return
             fast = connection.fast_path
             if fast is None or not fast.pass_on(message):
-                if len(message) > LARGE_BYTES and not self._admission.admits_large(caller, len(message), self._clock()):
+                if len(message) > LARGE_BYTES and not self.admission.admits_large(caller, len(message), self.clock()):
                     connection.close(CloseCode.RATE_LIMITED, "the client sends more bytes than the rate limit allows")
                     return
                 try:
@@ -158,8 +149,8 @@ class SignalingMessageHandler:
         ignored.
         """
         caller = self._caller_of(session)
-        now, size = self._clock(), len(message)
-        if caller is None or (size > LARGE_BYTES and not self._admission.admits_large(caller, size, now)):
+        now, size = self.clock(), len(message)
+        if caller is None or (size > LARGE_BYTES and not self.admission.admits_large(caller, size, now)):
             return
         request = JSON.request(message)
         if request is None or request.id is not UNSET:
@@ -176,9 +167,9 @@ class SignalingMessageHandler:
         if caller is not None:
             # Encoded, so that the limits of all fields apply.
             raw = msgspec.json.encode(params)
-            message = Message(caller, JSON, "sendMessage", UNSET, self._clock(), len(raw), raw=Raw(raw))
+            message = Message(caller, JSON, "sendMessage", UNSET, self.clock(), len(raw), raw=Raw(raw))
             try:
-                self._router.route(message)
+                self.router.route(message)
             except ProtocolError as error:
                 log.debug("a message from a data channel was refused: %s", error)
 
@@ -186,18 +177,21 @@ class SignalingMessageHandler:
         """Handle a closed socket. The participant stays in the room for the grace period."""
         caller = self._callers.pop(connection.id, None)
         if caller is None:
-            assert self._forwarding is not None, "a connection without a caller was forwarded to another node"
-            self._forwarding.disconnected(connection, code)
+            assert self.forwarding is not None, "a connection without a caller was forwarded to another node"
+            self.forwarding.disconnected(connection, code)
             return
         session = caller.session
         if session.sink is not connection:
             return  # another socket has resumed the session, or the session has ended
         if session.state == "joined":
-            lost_at = self._sessions.failure_noticed_by() if code == SOCKET_NODE_LOST else self._clock()
+            lost_at = self.sessions.failure_noticed_by() if code == SOCKET_NODE_LOST else self.clock()
             max_seconds = GOING_AWAY_SECONDS if code == GOING_AWAY else math.inf
-            self._sessions.suspend(session, lost_at, max_seconds)
+            self.sessions.suspend(session, lost_at, max_seconds)
         else:
-            self._sessions.end(session, "left")
+            self.sessions.end(session, "left")
+
+    def _has_outdated_nodes(self, connection: Connection) -> bool:
+        return self.caller(connection).has_outdated_nodes(self.directory.nodes(connection.host))
 
     def _caller_of(self, session: SignalingSession) -> ClientConnectionState | None:
         return None if session.sink is None else self._callers.get(cast("Connection", session.sink).id)
@@ -208,7 +202,7 @@ class SignalingMessageHandler:
         Close the connection with STATE_GAP if the client has to resume: its session is unknown, already has another socket, or
         `last_seq` comes from the other side of a partition.
         """
-        connection, session = caller.connection, self._sessions.sessions.get(caller.session.session_id)
+        connection, session = caller.connection, self.sessions.sessions.get(caller.session.session_id)
         if session is None or session.sink is not None or session.is_foreign_seq(last_seq):
             connection.close(CloseCode.STATE_GAP, "the session was not transferred with its room: resume")
             return
@@ -217,17 +211,17 @@ class SignalingMessageHandler:
         room, participant = session.room, session.participant
         if room is not None and participant is not None:
             room.media.announce_failed_transports(participant)
-        self._sessions.deliver_all()
+        self.sessions.deliver_all()
 
     def _forward(self, caller: ClientConnectionState, elsewhere: RoomOwnedByOtherNode, messages: list[bytes]) -> None:
         """Forward a connection to the node that owns the room, together with the message that asks to join."""
-        assert self._forwarding is not None, "a single node owns every room"
+        assert self.forwarding is not None, "a single node owns every room"
         connection, session = caller.connection, caller.session
         del self._callers[connection.id]
         session.sink = None
         session.transition("end")
         connection.authenticated = True  # The token of the join, or an earlier one, was valid.
-        self._forwarding.forward(
+        self.forwarding.forward(
             ForwardedClient(
                 connection, elsewhere.room, session.session_id, caller.token, messages, elsewhere.span, elsewhere.token
             )
@@ -248,7 +242,7 @@ class SignalingMessageHandler:
         return self._route_typed(caller, "iceCandidate", candidates)
 
     def _route_typed(self, caller: ClientConnectionState, method: str, params: Params) -> Outcome:
-        return self._router.route(Message(caller, JSON, method, UNSET, self._clock(), 0, params))
+        return self.router.route(Message(caller, JSON, method, UNSET, self.clock(), 0, params))
 
     # --- request processing ---
 
@@ -261,7 +255,7 @@ class SignalingMessageHandler:
         batch = self._begin_batch(caller, codec, len(requests)) if is_batch else None
         for entry in requests:
             if isinstance(entry, UndecodableRequest):
-                self._error_limiter.count(caller, entry.error, self._clock())
+                self._error_limiter.count(caller, entry.error, self.clock())
                 reply = None if entry.id is UNSET else codec.failure(entry.id, entry.error)
                 self._respond(caller, reply, None, batch)
             else:
@@ -275,14 +269,14 @@ class SignalingMessageHandler:
         size: int,
         batch: BatchReplies | None,
     ) -> None:
-        now = self._clock()
+        now = self.clock()
         caller.session.confirm_ticket()
         if isinstance(request, Envelope):
             message = Message(caller, codec, request.method, request.id, now, size, raw=request.params)
         else:
             message = Message(caller, codec, request.method, request.id, now, size, request.params)
-        if self._tracer is not None:
-            message.begin_span(self._tracer, request.traceparent)
+        if self.tracer is not None:
+            message.begin_span(self.tracer, request.traceparent)
         if request.traceparent is UNSET:
             self._route(message, batch)
         else:
@@ -293,7 +287,7 @@ class SignalingMessageHandler:
         if batch is not None:
             batch.joins += message.method == "join"
         try:
-            outcome = self._router.route(message)
+            outcome = self.router.route(message)
         except KeyRefreshPending as pending:
             outcome = self._route_after_key_refresh(message, pending)
         except RoomOwnedByOtherNode as elsewhere:
@@ -313,16 +307,16 @@ class SignalingMessageHandler:
             return
         if type(outcome) is CoroutineType:
             message.caller.pending[message] = batch
-            self._spawn(self._await_outcome(message, outcome, batch))
-        elif self._forwarding is not None and _needs_replication_first(message):
+            self.spawn(self._await_outcome(message, outcome, batch))
+        elif self.forwarding is not None and _needs_replication_first(message):
             message.caller.pending[message] = batch
-            self._reply_after_replication(message, outcome, batch, self._forwarding)
+            self._reply_after_replication(message, outcome, batch, self.forwarding)
         else:
             self._succeed(message, outcome, batch)
 
     async def _route_after_key_refresh(self, message: Message, pending: KeyRefreshPending) -> Any:
         await pending.fetched
-        outcome = self._router.route(message)
+        outcome = self.router.route(message)
         return await outcome if isinstance(outcome, Coroutine) else outcome
 
     async def _await_outcome(
@@ -338,14 +332,14 @@ class SignalingMessageHandler:
         except Exception as error:
             self._complete(message, error, batch)
         else:
-            if self._forwarding is not None and _needs_replication_first(message):
-                self._reply_after_replication(message, result, batch, self._forwarding)
+            if self.forwarding is not None and _needs_replication_first(message):
+                self._reply_after_replication(message, result, batch, self.forwarding)
             else:
                 self._complete(message, result, batch)
 
     def _ask_owner(self, room: str, message: Message, batch: BatchReplies | None) -> None:
         """Forward a request to the owner of the room and reply with the owner's answer."""
-        query_owner(self._forwarding, room, message, lambda result: self._complete(message, result, batch))
+        query_owner(self.forwarding, room, message, lambda result: self._complete(message, result, batch))
 
     def _reply_after_replication(
         self, message: Message, result: Any, batch: BatchReplies | None, forwarding: ClientForwarder
@@ -384,11 +378,11 @@ class SignalingMessageHandler:
 
     def _succeed(self, message: Message, result: Any, batch: BatchReplies | None) -> None:
         caller = message.caller
-        self.seconds[message.method].observe(self._clock() - message.now)
+        self.seconds[message.method].observe(self.clock() - message.now)
         caller.refusals = 0
         if METHODS[message.method].copied == "soon":
             caller.session.mark_changed()
-        if message.method in FAST_PATH_METHODS and self._tracer is None:
+        if message.method in FAST_PATH_METHODS and self.tracer is None:
             # With a tracer, every request must take the slow path to be traced.
             self.relays.enable(caller)
         if message.span is not None:
@@ -398,13 +392,13 @@ class SignalingMessageHandler:
 
     def _fail(self, message: Message, error: Exception, batch: BatchReplies | None) -> None:
         if not isinstance(error, ProtocolError):
-            reference = self._sessions.new_id("e")
+            reference = self.sessions.new_id("e")
             log.exception("handler failed", extra={"method": message.method, "ref": reference})
             error = ProtocolError("internal", ref=reference)
         if message.span is not None:
             message.span.end(message.session.session_id, message.session.room_id, error.code, error.reason)
         self._error_limiter.count(message.caller, error, message.now)
-        self._refused_joins.record_failure(message, error)
+        self.refused_joins.record_failure(message, error)
         reply = None if message.id is UNSET else message.codec.failure(message.id, error)
         self._respond(message.caller, reply, message, batch)
 
@@ -449,9 +443,9 @@ class SignalingMessageHandler:
     def _after_reply(self, message: Message) -> None:
         """Finish a request after its reply: send the events that it caused, then close the connection if requested."""
         if message.reply_precedes_events:
-            self.join_seconds.observe(self._clock() - message.caller.connected_at)
+            self.join_seconds.observe(self.clock() - message.caller.connected_at)
             self._uncork(message.caller)
-        self._sessions.deliver_all()
+        self.sessions.deliver_all()
         if message.close_after_reply is not None:
             self._answer_pending(message.caller)
             message.caller.connection.close(*message.close_after_reply)

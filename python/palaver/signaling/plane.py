@@ -125,10 +125,9 @@ class SignalingPlane:
         self.rulings = BanStore(ledger, live)
         self.register = ReplicatedEntryStore(getattr(ledger, "entries", None), live, wall)
         self.invitations = Invitations(self.register, node, wall, entropy)
-        self.administration = ModerationService(
-            self.sessions, self.rulings, wall, self.invitations, lambda: self.prepared
-        )
+        self.administration = ModerationService(self.sessions, self.rulings, wall, self.invitations)
         self.prepared = PreparedRooms(self.register, self.sessions, self.streams, self.administration, wall)
+        self.administration.prepared = self.prepared
         self.recordings = RecordingController(self.administration, live, wall, self.sessions, why_no_recording)
 
         self.room_queries = RoomQueryHandler(lambda: self.router, self.sessions, self.admission, directory)
@@ -142,6 +141,7 @@ class SignalingPlane:
             server=server,
             clock=clock,
             wall=wall,
+            spawn=spawn,
             is_here=self.room_queries.is_here,
             invitations=self.invitations,
             refetch_keys=refetch_keys,

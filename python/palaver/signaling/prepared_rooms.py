@@ -9,6 +9,7 @@ from __future__ import annotations
 import math
 from collections.abc import Callable, Iterator
 from contextlib import suppress
+from dataclasses import dataclass
 from datetime import UTC, datetime
 from typing import Final, NamedTuple
 
@@ -43,37 +44,32 @@ class PreparedRoom(NamedTuple):
     plan: PreparedRoomSettings
 
 
+@dataclass(eq=False, repr=False)
 class PreparedRooms:
     """Registry of the rooms that the operator has configured in advance. `wall()` returns seconds since the Unix epoch."""
 
-    def __init__(
-        self,
-        register: ReplicatedEntryStore,
-        sessions: SessionManager,
-        streams: StreamRouter,
-        administration: ModerationService,
-        wall: Callable[[], float],
-    ) -> None:
-        self._register = register
-        self._sessions = sessions
-        self._streams = streams
-        self._administration = administration
-        self._wall = wall
+    store: ReplicatedEntryStore
+    sessions: SessionManager
+    streams: StreamRouter
+    administration: ModerationService
+    wall: Callable[[], float]
+
+    def __post_init__(self) -> None:
         self._closing_timers: dict[str, Timer] = {}
         """Timers that close open rooms at their scheduled closing time, by room name."""
-        register.subscribe(ENTRY_KIND, lambda entry: self._on_entry_changed(entry.id))
+        self.store.subscribe(ENTRY_KIND, self._on_entry_changed)
 
     # --- interface for the operator ---
 
     def get(self, id: str) -> PreparedRoom | None:
-        self._register.catch_up()
-        entry = self._register.get(ENTRY_KIND, id)
-        return _prepared(entry) if entry is not None and entry.is_active(self._wall()) else None
+        self.store.catch_up()
+        entry = self.store.get(ENTRY_KIND, id)
+        return _prepared(entry) if entry is not None and entry.is_active(self.wall()) else None
 
     def names_after(self, id: str) -> Iterator[str]:
         """Return the names of the prepared rooms that sort after `id`, in order, for pagination."""
-        self._register.catch_up()
-        return (entry.id for entry in self._register.after(ENTRY_KIND, id))
+        self.store.catch_up()
+        return (entry.id for entry in self.store.after(ENTRY_KIND, id))
 
     def prepare(self, request: PrepareRoom) -> PreparedRoom:
         """Store the settings of a future room. Raise ProtocolError conflict, invalid_params, limit or unavailable."""
@@ -98,14 +94,14 @@ class PreparedRooms:
         Raise ProtocolError not_found, conflict for an outdated version, wrong_state for fields that only prepared rooms
         have, invalid_params, too_large or unavailable.
         """
-        room, prepared = self._sessions.rooms.get(id), self.get(id)
+        room, prepared = self.sessions.rooms.get(id), self.get(id)
         update = UpdateRoom(request.attributes, request.max_peers, request.if_version)
         if prepared is None:
-            room = self._administration.find_room(id)
+            room = self.administration.find_room(id)
             prepared_only = request.lock, request.call, request.opens_at, request.ends_at, request.empty_s
             if any(value is not UNSET for value in prepared_only):
                 raise ProtocolError("wrong_state", "this room is not prepared: use POST /v1/rooms to prepare it")
-            return self._administration.update_room(room, update, OPERATOR)
+            return self.administration.update_room(room, update, OPERATOR)
         version = prepared.version if room is None else room.version
         if request.if_version not in (None, version):
             raise ProtocolError("conflict", "the room has changed meanwhile", version=version)
@@ -117,9 +113,9 @@ class PreparedRooms:
             return RoomVersionResult(prepared.version, has_changed)
         update.if_version = None
         # Moderators may have changed the open room.
-        self._administration.update_room(room, update, OPERATOR)
+        self.administration.update_room(room, update, OPERATOR)
         if request.lock is not UNSET:
-            self._administration.set_lock(room, plan.lock, OPERATOR)
+            self.administration.set_lock(room, plan.lock, OPERATOR)
         return RoomVersionResult(room.version, has_changed or room.version != version)
 
     def close(self, id: str, reason: str) -> int:
@@ -128,13 +124,13 @@ class PreparedRooms:
         Return how many participants were in the room. Raise ProtocolError not_found, or unavailable if the deletion
         cannot be written.
         """
-        self._register.catch_up()
-        room, entry = self._sessions.rooms.get(id), self._register.get(ENTRY_KIND, id)
+        self.store.catch_up()
+        room, entry = self.sessions.rooms.get(id), self.store.get(ENTRY_KIND, id)
         if entry is None or entry.gone:
-            room = self._administration.find_room(id)
+            room = self.administration.find_room(id)
         else:
-            self._register.drop(ENTRY_KIND, id)
-        return 0 if room is None else self._administration.close_room(room, OPERATOR, reason)
+            self.store.drop(ENTRY_KIND, id)
+        return 0 if room is None else self.administration.close_room(room, OPERATOR, reason)
 
     def open(self, id: str, plan: PreparedRoomSettings, wait_seconds: float) -> Room:
         """Open a room with the settings `plan`, and close it again unless somebody joins within `wait_seconds`.
@@ -144,20 +140,20 @@ class PreparedRooms:
         """
         check_attributes(plan.attributes)
         is_prepared = self.admit(id) is not None
-        room = self._sessions.rooms.get(id)
+        room = self.sessions.rooms.get(id)
         if room is None:
-            room = self._sessions.open_room(id, self._streams.kind_of_call(plan.call), plan, wait_seconds)
+            room = self.sessions.open_room(id, self.streams.kind_of_call(plan.call), plan, wait_seconds)
             if not is_prepared:
                 return room
-        self._administration.update_room(room, UpdateRoom({**plan.attributes}, plan.max_peers), OPERATOR)
+        self.administration.update_room(room, UpdateRoom({**plan.attributes}, plan.max_peers), OPERATOR)
         return room
 
     def _put(self, id: str, plan: PreparedRoomSettings) -> PreparedRoom:
         opens, ends = plan.opens_at, plan.ends_at
-        if ends is not None and ends <= max(self._wall(), opens or 0.0):
+        if ends is not None and ends <= max(self.wall(), opens or 0.0):
             rule = "a room must close after it opens, and in the future"
             raise ProtocolError("invalid_params", rule, path="$.endsAt")
-        return _prepared(self._register.put(ENTRY_KIND, id, _encode(plan), ends))
+        return _prepared(self.store.put(ENTRY_KIND, id, _encode(plan), ends))
 
     # --- interface for joins ---
 
@@ -166,11 +162,11 @@ class PreparedRooms:
 
         Raise ProtocolError room_not_open or room_over.
         """
-        self._register.catch_up()
-        entry = self._register.get(ENTRY_KIND, id)
+        self.store.catch_up()
+        entry = self.store.get(ENTRY_KIND, id)
         if entry is None or entry.gone:
             return None
-        now, plan = self._wall(), _decode_plan(entry)
+        now, plan = self.wall(), _decode_plan(entry)
         if not entry.is_active(now):
             raise ProtocolError("room_over", endedAt=entry.until)
         if plan.opens_at is not None and now < plan.opens_at:
@@ -186,7 +182,7 @@ class PreparedRooms:
         if prepared is not None:
             room.plan = plan = prepared.plan
             room.attributes, room.max_peers, room.lock = plan.attributes, plan.max_peers, plan.lock
-            room.call = self._streams.kind_of_call(plan.call or room.call)
+            room.call = self.streams.kind_of_call(plan.call or room.call)
             self._schedule_end(room)
 
     # --- open rooms ---
@@ -206,29 +202,29 @@ class PreparedRooms:
             }
             max_peers = None if plan.max_peers == before.max_peers else plan.max_peers or 0
             with suppress(ProtocolError):  # Attributes set by moderators may leave no space for the new ones.
-                self._administration.update_room(room, UpdateRoom(changes, max_peers), OPERATOR)
+                self.administration.update_room(room, UpdateRoom(changes, max_peers), OPERATOR)
             if plan.lock != before.lock:
-                self._administration.set_lock(room, plan.lock, OPERATOR)
+                self.administration.set_lock(room, plan.lock, OPERATOR)
         self._schedule_end(room)
 
-    def _on_entry_changed(self, id: str) -> None:
-        if id in self._sessions.rooms:
-            self.apply_to_open_room(self._sessions.rooms[id])
+    def _on_entry_changed(self, entry: VersionedEntry) -> None:
+        if (room := self.sessions.rooms.get(entry.id)) is not None:
+            self.apply_to_open_room(room)
 
     def _schedule_end(self, room: Room) -> None:
         if (timer := self._closing_timers.pop(room.id, None)) is not None:
             timer.cancel()
         ends = None if room.plan is None else room.plan.ends_at
         if ends is not None:
-            when = self._sessions.now() + ends - self._wall()
-            self._closing_timers[room.id] = self._sessions.timers.call_at(when, lambda: self._end(room.id))
+            when = self.sessions.now() + ends - self.wall()
+            self._closing_timers[room.id] = self.sessions.timers.call_at(when, lambda: self._end(room.id))
 
     def _end(self, id: str) -> None:
         self._closing_timers.pop(id, None)
-        room = self._sessions.rooms.get(id)
+        room = self.sessions.rooms.get(id)
         if room is not None and room.plan is not None and room.plan.ends_at is not None:
-            if self._wall() >= room.plan.ends_at:
-                self._sessions.close_room(room, ROOM_EXPIRED)
+            if self.wall() >= room.plan.ends_at:
+                self.sessions.close_room(room, ROOM_EXPIRED)
             else:  # the system clock was changed
                 self._schedule_end(room)
 

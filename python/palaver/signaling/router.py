@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 from collections.abc import Callable, Coroutine, Iterable, Mapping
+from dataclasses import dataclass
 from functools import partial
 from typing import Any, Final, Protocol
 
@@ -171,26 +172,20 @@ def _decode_reply(answer: bytes | None) -> Any:
     return ProtocolError(reason, text, after_ms=after_ms, **extra)
 
 
+@dataclass(eq=False, repr=False)
 class RoomQueryHandler:
     """Handler of the queries about local rooms that other nodes forward for their clients."""
 
-    def __init__(
-        self,
-        router: Callable[[], SignalingRouter],
-        sessions: SessionManager,
-        admission: AdmissionController,
-        directory: RoomDirectory,
-    ) -> None:
-        self._directory = directory
-        self._room: str | None = None
-        """Room of the forwarded query being answered, or None. Counts as local, so that the query is not forwarded again."""
-        self._router = router
-        self._sessions = sessions
-        self._admission = admission
+    router: Callable[[], SignalingRouter]
+    sessions: SessionManager
+    admission: AdmissionController
+    directory: RoomDirectory
+    _room: str | None = None
+    """Room of the forwarded query being answered, or None."""
 
     def is_here(self, room: str) -> bool:
         """Return whether this node owns a room. True for the room of a forwarded query, which must not be forwarded again."""
-        return room == self._room or self._directory.is_here(room)
+        return room == self._room or self.directory.is_here(room)
 
     def answer(self, query: bytes, now: float) -> bytes:
         """Execute an encoded query from another node, and return the encoded result or error. Never raise."""
@@ -209,12 +204,12 @@ class RoomQueryHandler:
         decoded = msgspec.msgpack.decode(query, type=ForwardedRoomQuery)
         params = MSGPACK.decode_params(decoded.params, METHODS[decoded.method].params)
         connection = _ForwardedQueryConnection()
-        session = self._sessions.new_session(connection)
+        session = self.sessions.new_session(connection)
         session.state, session.claims = "authed", decoded.claims
-        caller = self._admission.new_caller(connection, session)
+        caller = self.admission.new_caller(connection, session)
         self._room = decoded.room
         try:
-            return self._router().call_handler(Message(caller, MSGPACK, decoded.method, UNSET, now, 0, params))
+            return self.router().call_handler(Message(caller, MSGPACK, decoded.method, UNSET, now, 0, params))
         finally:
             self._room = None
 

@@ -108,7 +108,7 @@ def test_a_far_room_is_asked_about_a_token_whose_key_has_to_be_read_first(cluste
             raise KeyRefreshPending(readings.pop())
         return verify(token)
 
-    auth._verifier.verify = unknown_at_first  # type: ignore[method-assign]
+    auth.verifier.verify = unknown_at_first  # type: ignore[method-assign]
     asked = lobby.request("validateToken", token=cluster.token("bob"), room=far, action="join")
     (work,) = cluster.spawned
     work.send(None)

@@ -19,7 +19,7 @@ from palaver.signaling.tokens import TokenVerifier
 def stage(media: bool = True, **rooms: Any) -> Stage:
     made = Stage(node_settings(rooms=rooms))
     if media:
-        made.plane.streams._nodes = {"media": SlowMedia()}
+        made.plane.streams.nodes = {"media": SlowMedia()}
     return made
 
 
@@ -71,7 +71,7 @@ def test_a_token_that_a_node_has_prolonged_still_says_it() -> None:
 def test_a_room_keeps_its_kind_where_another_node_takes_it_up() -> None:
     cluster = Cluster("a", "b", "c")
     for node in cluster.nodes.values():
-        node.plane.streams._nodes = {"media": object()}
+        node.plane.streams.nodes = {"media": object()}
     alice = cluster.connect_at("a")
     alice.join(token=cluster.token("alice"), call="p2p")
     cluster.advance(1.0)

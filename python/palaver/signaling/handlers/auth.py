@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import logging
 from collections.abc import Awaitable, Callable, Coroutine, Mapping
+from dataclasses import dataclass
 from typing import Any, Final, get_args
 
 from palaver.protocol.close_codes import CloseCode
@@ -56,43 +57,33 @@ RefetchKeys = Callable[[], Awaitable[None] | None]
 if the last fetch was too recent."""
 
 
+@dataclass(eq=False, repr=False, kw_only=True)
 class AuthHandler:
-    def __init__(
-        self,
-        *,
-        verifier: TokenVerifier,
-        rulings: BanStore,
-        sessions: SessionManager,
-        streams: StreamRouter,
-        settings: LiveSettings,
-        server: dict[str, str],
-        clock: Callable[[], float],
-        wall: Callable[[], float],
-        is_here: Callable[[str], bool],
-        invitations: Invitations,
-        refetch_keys: RefetchKeys,
-        refused_joins: RefusedJoins,
-    ) -> None:
-        self.invitations = invitations
-        self.tokens = TokenStatistics(clock)
-        self._refetch_keys = refetch_keys
+    """Handler of `auth`, `validateToken` and `refreshToken`, which also authenticates handshakes and joins."""
+
+    verifier: TokenVerifier
+    rulings: BanStore
+    sessions: SessionManager
+    streams: StreamRouter
+    settings: LiveSettings
+    server: dict[str, str]
+    clock: Callable[[], float]
+    wall: Callable[[], float]
+    spawn: Callable[[Coroutine[Any, Any, None]], None]
+    is_here: Callable[[str], bool]
+    invitations: Invitations
+    refetch_keys: RefetchKeys
+    refused_joins: RefusedJoins
+
+    def __post_init__(self) -> None:
+        self.tokens = TokenStatistics(self.clock)
         self._next_time_warning: dict[str, float] = {}
-        self._refused_joins = refused_joins
-        self._verifier = verifier
-        self._rulings = rulings
-        self._sessions = sessions
-        self._streams = streams
-        self._settings = settings
-        self._server = server
-        self._clock = clock
-        self._wall = wall
-        self._is_here = is_here
         self.token_expiry = TokenExpiryManager(
-            verifier=verifier,
-            sessions=sessions,
-            settings=settings,
-            clock=clock,
-            wall=wall,
+            verifier=self.verifier,
+            sessions=self.sessions,
+            settings=self.settings,
+            clock=self.clock,
+            wall=self.wall,
             check_bans=self.check_rulings,
         )
 
@@ -103,34 +94,26 @@ class AuthHandler:
     def known_claims(self, token: str) -> Claims | None:
         """Return the claims of a recently valid token or invitation code, even if it has expired since; otherwise None."""
         try:
-            return self.invitations.claims_of(token) or self._verifier.claims_of(token)
+            return self.invitations.claims_of(token) or self.verifier.claims_of(token)
         except ProtocolError:
             return None
 
     # --- shared with SessionHandler ---
 
-    def authenticate_handshake(
-        self, caller: ClientConnectionState, bearer: str, spawn: Callable[[Coroutine[Any, Any, None]], None]
-    ) -> None:
+    def authenticate_handshake(self, caller: ClientConnectionState, bearer: str) -> None:
         """Authenticate a client by the token from the handshake. Close the connection if the token is invalid."""
         try:
             self.assign_claims(caller, self._verify(bearer, caller))
         except KeyRefreshPending as pending:
-            spawn(self._authenticate_later(caller, bearer, spawn, pending))
+            self.spawn(self._authenticate_later(caller, bearer, pending))
         except ProtocolError as error:
-            self._refused_joins.record_with_token(caller, bearer, error)
+            self.refused_joins.record_with_token(caller, bearer, error)
             caller.connection.close(CloseCode.BAD_TOKEN, str(error))
 
-    async def _authenticate_later(
-        self,
-        caller: ClientConnectionState,
-        bearer: str,
-        spawn: Callable[[Coroutine[Any, Any, None]], None],
-        pending: KeyRefreshPending,
-    ) -> None:
+    async def _authenticate_later(self, caller: ClientConnectionState, bearer: str, pending: KeyRefreshPending) -> None:
         await pending.fetched
         if caller.connection.is_open and caller.session.state == "new":
-            self.authenticate_handshake(caller, bearer, spawn)
+            self.authenticate_handshake(caller, bearer)
 
     def claims_of(self, message: Message, token: str | None) -> Claims:
         """Return the claims of a verified token, or those of the session if the request has none.
@@ -173,16 +156,16 @@ class AuthHandler:
 
     def check_rulings(self, claims: Claims, room: str | None) -> None:
         """Raise ProtocolError token_revoked or banned if the token is not valid for a room (default: the token's room)."""
-        where, now = room or claims.grants.room, self._wall()
-        self._rulings.check_token(claims, now, where)
-        self._rulings.check_ban(claims.identity, where, now)
+        where, now = room or claims.grants.room, self.wall()
+        self.rulings.check_token(claims, now, where)
+        self.rulings.check_ban(claims.identity, where, now)
 
     def verify_server(self, token: str) -> Claims:
         """Return the claims of a token that an application's server uses for administration. Such a token may lack an identity.
 
         Raise ProtocolError for an invalid or revoked token, or if its holder is banned.
         """
-        claims = self._verifier.verify_server(token)
+        claims = self.verifier.verify_server(token)
         self.check_rulings(claims, None)
         return claims
 
@@ -199,9 +182,9 @@ class AuthHandler:
             name=claims.name,
             grants=claims.wire_grants(),
             expires_at=int(claims.expires_at),
-            server=self._server,
-            ping_ms=self._settings.gateway.ping_ms,
-            grace_ms=self._settings.rooms.grace_ms,
+            server=self.server,
+            ping_ms=self.settings.gateway.ping_ms,
+            grace_ms=self.settings.rooms.grace_ms,
             limits=self._client_limits(),
         )
 
@@ -212,7 +195,7 @@ class AuthHandler:
         try:
             if params.token is None:
                 claims = own
-                self._rulings.check_token(own, self._wall())
+                self.rulings.check_token(own, self.wall())
             else:
                 claims = self._verify(params.token)
         except ProtocolError as error:
@@ -247,7 +230,7 @@ class AuthHandler:
             require_publishing(claims.grants, role, "data")
         elif action == "admin":
             require_moderator(role)
-        elif action == "chaos" and not self._settings.diagnostics.chaos:
+        elif action == "chaos" and not self.settings.diagnostics.chaos:
             raise ProtocolError("forbidden", need="chaos")
         elif action != "join":
             require_grant(claims, _ACTION_GRANTS[action])
@@ -257,9 +240,9 @@ class AuthHandler:
         participant = session.participant
         if participant is not None and session.room_id == room and participant.identity == claims.identity:
             return participant.role
-        if room and not self._is_here(room):
+        if room and not self.is_here(room):
             raise QueryNeedsOwnerError(room)
-        return self._sessions.role_at(room, claims)
+        return self.sessions.role_at(room, claims)
 
     def refresh(self, message: Message, params: RefreshToken) -> RefreshTokenResult:
         """Accept a newer token from the client, or issue one if this node has the signing secret."""
@@ -278,13 +261,13 @@ class AuthHandler:
             assert current is not None, "the method requires an authenticated session"
             self.check_rulings(current, session.room_id)
             if not current.invitation:  # invitations need no renewal
-                renewed = self._verifier.reissue(current, is_in_room=session.room is not None)
+                renewed = self.verifier.reissue(current, is_in_room=session.room is not None)
                 if renewed is None:
                     raise ProtocolError("forbidden", "this node cannot sign tokens for your key: send a new token")
-                self.token_expiry.apply_claims(session, self._verifier.verify(renewed))
+                self.token_expiry.apply_claims(session, self.verifier.verify(renewed))
         claims = session.claims
         assert claims is not None, "the claims were just assigned"
-        servers = self._streams.ice_servers(claims.identity)
+        servers = self.streams.ice_servers(claims.identity)
         return RefreshTokenResult(int(claims.expires_at), servers, renewed)
 
     # --- verification ---
@@ -295,10 +278,10 @@ class AuthHandler:
         Raise ProtocolError, or KeyRefreshPending if the token's key is unknown and the issuers' key sets are being fetched again.
         """
         try:
-            claims = self.invitations.claims_of(token) or self._verifier.verify(token)
-            self._rulings.check_token(claims, self._wall())
+            claims = self.invitations.claims_of(token) or self.verifier.verify(token)
+            self.rulings.check_token(claims, self.wall())
         except ProtocolError as error:
-            if isinstance(error, UnknownKey) and error.may_be_published and (fetched := self._refetch_keys()):
+            if isinstance(error, UnknownKey) and error.may_be_published and (fetched := self.refetch_keys()):
                 raise KeyRefreshPending(fetched) from None
             self.tokens.count(error.reason, str(error))
             if isinstance(error, TokenTimeError):
@@ -319,16 +302,16 @@ class AuthHandler:
         A wrong system clock rejects all clients. Expired tokens are logged at INFO, because clients that were suspended
         often have one.
         """
-        now = self._clock()
+        now = self.clock()
         if now >= self._next_time_warning.get(error.reason, now):
             self._next_time_warning[error.reason] = now + TIME_LOG_SECONDS
             level = logging.INFO if error.reason == "token_expired" else logging.WARNING
             log.log(level, "a token was refused because of its time limits: %s", error)
 
     def _client_limits(self) -> dict[str, int]:
-        limits = self._settings.limits
+        limits = self.settings.limits
         return {
-            "messageBytes": self._settings.gateway.max_message_bytes,
+            "messageBytes": self.settings.gateway.max_message_bytes,
             "sdpBytes": limits.sdp_bytes,
             "batch": MAX_BATCH,
             "nesting": MAX_NESTING,

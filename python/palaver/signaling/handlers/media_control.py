@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import logging
 from collections.abc import Mapping
+from dataclasses import dataclass
 from functools import partial
 from typing import Final, Literal
 
@@ -51,11 +52,13 @@ MAX_LOGGED_ERRORS: Final = 10
 Advice = Literal["ice_restart", "turn_tls", "rejoin", "none"]
 
 
+@dataclass(eq=False, repr=False)
 class MediaControlHandler:
-    def __init__(self, sessions: SessionManager, streams: StreamRouter, settings: LiveSettings) -> None:
-        self._sessions = sessions
-        self._settings = settings
-        self._streams = streams
+    """Handler of mutes, and of clients' reports about their media."""
+
+    sessions: SessionManager
+    streams: StreamRouter
+    settings: LiveSettings
 
     @property
     def routes(self) -> Mapping[str, HandlerMethod]:
@@ -98,14 +101,14 @@ class MediaControlHandler:
         elif quality.has_changed and not quality.is_scheduled:
             quality.is_scheduled = True
             when = quality.next_announcement
-            self._sessions.timers.call_at(when, partial(self._announce_quality, room, participant, when))
+            self.sessions.timers.call_at(when, partial(self._announce_quality, room, participant, when))
 
     def level(self, message: Message, params: AudioLevel) -> Empty:
         """Update the active speakers from a client's audio level. Muted participants are ignored."""
         room, participant = message.room_and_participant
         require_publishing(participant.grants, participant.role, "microphone")
         if params.level and not room.mutes.covers(participant.identity, "microphone"):
-            self._sessions.report_audio_level(room, participant.peer, params.level)
+            self.sessions.report_audio_level(room, participant.peer, params.level)
         return Empty()
 
     def stats(self, kind: str, message: Message, params: StatsParams) -> Empty | StatsResult:
@@ -122,7 +125,7 @@ class MediaControlHandler:
         if owner is not participant:
             raise ProtocolError("forbidden", "you can only report statistics for yourself")
         message.work = len(params.samples)
-        owner.stats.add(key, params.samples, message.now, self._settings.limits.stats_bytes_per_peer)
+        owner.stats.add(key, params.samples, message.now, self.settings.limits.stats_bytes_per_peer)
         return Empty()
 
     def _stats_subject(
@@ -142,7 +145,7 @@ class MediaControlHandler:
     def error(self, message: Message, params: MediaErrorReport) -> MediaErrorResult:
         """Log a client's media error and return what the client should try. Repeated errors lead to stronger measures."""
         _, participant = message.room_and_participant
-        reference = self._sessions.new_id("e")
+        reference = self.sessions.new_id("e")
         log.log(
             logging.INFO if self._is_logged(participant, message.now) else logging.DEBUG,
             "a client reported a media error",
@@ -174,7 +177,7 @@ class MediaControlHandler:
         del failures[:-MAX_LOGGED_ERRORS]  # more errors do not change the advice
         has_turn = any(
             url.startswith(("turn:", "turns:"))
-            for server in self._streams.ice_servers(participant.identity)
+            for server in self.streams.ice_servers(participant.identity)
             for url in server.urls
         )
         escalation: tuple[Advice, ...] = (
