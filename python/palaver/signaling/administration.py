@@ -68,6 +68,10 @@ class Principal(Struct, frozen=True):
         """Return the principal's rank for a ban from its own room, or for a ban from all rooms if `room` is empty."""
         return self.rank if room or self.rank_elsewhere is None else self.rank_elsewhere
 
+    @property
+    def is_moderator(self) -> bool:
+        return self.rank >= RANK["moderator"]
+
 
 OPERATOR: Final = Principal(observer.OPERATOR, observer.OPERATOR, OPERATOR_RANK)
 NOT_BELOW: Final = "you can only remove participants with a lower role than your own"
@@ -238,10 +242,10 @@ class ModerationService:
         rulings = []
         if params.ban is not None:
             where = room.id if params.ban.scope == "room" else ""
-            rulings.append(self._ban(identity, where, params.ban.ttl_s, "", actor))
+            rulings.append(self._new_ban(identity, where, params.ban.ttl_s, "", actor))
         if params.revoke_before is not None:
             where = "" if may_ban_everywhere else room.id
-            rulings.append(self._revocation(identity, where, params.revoke_before, actor))
+            rulings.append(self._new_revocation(identity, where, params.revoke_before, actor))
         for other_room, participant in self._participations(identity):
             if any(
                 _excludes(ruling, other_room, participant) and participant.rank >= ruling.rank for ruling in rulings
@@ -249,13 +253,11 @@ class ModerationService:
                 raise ProtocolError("forbidden", NOT_BELOW, need="role")
         in_force = self._apply_rulings(rulings, actor, room)
         ban_id = next((ruling.id for ruling in in_force if ruling.kind == "ban"), None)
-        removed = 0
         if target is not None:
             self._remove_participant(room, target, actor, params.reason, ban_id)
-            removed = 1
-        removed += self._remove_identity(identity, rulings, actor, params.reason, ban_id)
+        removed_elsewhere = self._remove_identity(identity, rulings, actor, params.reason, ban_id)
         has_converged = not rulings or not self.ban_store.has_others()
-        return KickUserResult(removed > 0, has_converged, ban_id)
+        return KickUserResult(target is not None or removed_elsewhere > 0, has_converged, ban_id)
 
     def ban(
         self, identity: str, room: str, ttl_seconds: int | None, reason: str, actor: Principal
@@ -266,7 +268,7 @@ class ModerationService:
         limit, or unavailable if the ban cannot be written.
         """
         self.catch_up()
-        rulings = [self._ban(identity, room, ttl_seconds, reason, actor)]
+        rulings = [self._new_ban(identity, room, ttl_seconds, reason, actor)]
         (ban,) = self._apply_rulings(rulings, actor, self.sessions.rooms.get(room))
         return ban, self._remove_identity(identity, rulings, actor, reason, ban.id)
 
@@ -390,13 +392,13 @@ class ModerationService:
         else:
             room.observe(event, by=by, details=details)
 
-    def _ban(self, identity: str, room: str, ttl: int | None, reason: str, actor: Principal) -> BanRecord:
+    def _new_ban(self, identity: str, room: str, ttl: int | None, reason: str, actor: Principal) -> BanRecord:
         now = self.wall()
         until = None if ttl is None else now + ttl
         id, rank = self.sessions.new_id("b"), actor.rank_in(room)
         return BanRecord(id, "ban", identity, now, actor.identity, room, until, reason=reason, rank=rank)
 
-    def _revocation(self, identity: str, room: str, before: float, actor: Principal) -> BanRecord:
+    def _new_revocation(self, identity: str, room: str, before: float, actor: Principal) -> BanRecord:
         now = self.wall()
         id, rank = self.sessions.new_id("b"), actor.rank_in(room)
         return BanRecord(id, "revoke", identity, now, actor.identity, room, before=min(before, now), rank=rank)
@@ -515,7 +517,7 @@ def unmute(message: Message, params: Mute) -> MuteResult:
 def _room_and_principal(message: Message, params: Mute) -> tuple[Room, Principal]:
     room, participant = message.room_and_participant
     actor = participant_as_principal(participant)
-    if isinstance(params.target, MuteTarget) and params.target.all_except is not None and _is_moderator(actor):
+    if isinstance(params.target, MuteTarget) and params.target.all_except is not None and actor.is_moderator:
         message.work = len(room.participants) + len(room.media.producers)
     return room, actor
 
@@ -557,7 +559,7 @@ def unmute_as(room: Room, actor: Principal, target: Literal["self"] | MuteTarget
         for scope in _resolve_targets(room, actor, target, muting=False):
             owner = scope.owner
             is_own = owner.peer == actor.peer
-            if _is_moderator(actor):
+            if actor.is_moderator:
                 for source in scope.sources:
                     room.mutes.unmute(owner.identity, source)
             resumed = [producer for producer in scope.producers if _clear_pause_flags(room, actor, producer, is_own)]
@@ -573,12 +575,11 @@ def unmute_as(room: Room, actor: Principal, target: Literal["self"] | MuteTarget
 
 def _clear_pause_flags(room: Room, actor: Principal, producer: Producer, is_own: bool) -> bool:
     """Clear the pause flags of a producer that the actor may clear. Return whether this has resumed the producer."""
-    is_moderator = _is_moderator(actor)
-    if not (is_own and producer.paused_by_self) and not (is_moderator and producer.paused_by_moderator):
+    if not (is_own and producer.paused_by_self) and not (actor.is_moderator and producer.paused_by_moderator):
         return False
     stays_paused = not is_own and (producer.paused_by_self or producer.source in OWNER_ENABLED_SOURCES)
     return room.media.set_paused(
-        producer, by=actor.peer, self_bit=stays_paused, moderator_bit=False if is_moderator else None
+        producer, by=actor.peer, self_bit=stays_paused, moderator_bit=False if actor.is_moderator else None
     )
 
 
@@ -654,9 +655,5 @@ def _require_control(actor: Principal, owner: str | None) -> None:
 
     `owner` is the peer id of the tracks' publisher, or None if the request affects the whole room.
     """
-    if owner != actor.peer and not _is_moderator(actor):
+    if owner != actor.peer and not actor.is_moderator:
         raise ProtocolError("forbidden", need="roomAdmin")
-
-
-def _is_moderator(actor: Principal) -> bool:
-    return actor.rank >= RANK["moderator"]

@@ -11,75 +11,19 @@ from typing import Final, NoReturn, get_args
 
 import msgspec
 from msgspec import Struct
-from msgspec.structs import replace
 
 from palaver.native import RateLimit
 from palaver.observe.logs import remove_secrets
 from palaver.protocol.close_codes import CloseCode
 from palaver.protocol.errors import ProtocolError
-from palaver.protocol.joins import JoinAuthorizationRequest
 from palaver.protocol.methods.conversation import MAX_DATA, SendMessage
 from palaver.protocol.methods.table import METHODS
 from palaver.protocol.types import MAX_ATTRIBUTES, Role, Source
-from palaver.rooms.rights import ClaimOverrides, Claims, Grants, RequiredGrant, is_moderator
+from palaver.rooms.rights import Claims, Grants, RequiredGrant, is_moderator
 from palaver.rooms.session import SignalingSession, State
-from palaver.rooms.session_manager import JoinRequest
 from palaver.settings import LimitSettings, LiveSettings
 from palaver.signaling.message import ClientConnectionState, Message, RateLimitState, RateLimitTable
-from palaver.signaling.ports import Connection, JoinPolicy
-
-
-def attributes_size(attributes: Mapping[str, str]) -> int:
-    return len(msgspec.json.encode(attributes)) if attributes else 0
-
-
-def check_attributes(attributes: Mapping[str, str]) -> None:
-    """Raise ProtocolError too_large if the attributes exceed MAX_ATTRIBUTES."""
-    if attributes_size(attributes) > MAX_ATTRIBUTES:
-        rule = f"attributes may have at most {MAX_ATTRIBUTES} bytes as JSON"
-        raise ProtocolError("too_large", rule, path="$.attributes")
-
-
-def changed_attributes(attributes: Mapping[str, str], changes: Mapping[str, str | None]) -> dict[str, str]:
-    """Return the attributes with the changes applied; a null value removes its key. Raise ProtocolError too_large."""
-    result = {key: value for key, value in {**attributes, **changes}.items() if value is not None}
-    check_attributes(result)
-    return result
-
-
-def check_data(data: object, is_msgpack: bool = False) -> int:
-    """Validate the `data` of a chat message, and return its size as JSON in bytes.
-
-    Raise ProtocolError too_large, or invalid_params for data that JSON or MessagePack cannot represent.
-    """
-    try:
-        size = len(msgspec.json.encode(data))
-        msgspec.msgpack.encode(data)
-    except (TypeError, ValueError, OverflowError) as error:
-        raise ProtocolError("invalid_params", f"data is not valid JSON: {error}", path="$.data") from None
-    if is_msgpack and not _is_json(data):
-        raise ProtocolError(
-            "invalid_params", "data is not valid JSON: encode bytes as text, for example in base64", path="$.data"
-        )
-    if size > MAX_DATA:
-        raise ProtocolError("too_large", f"a message can have at most {MAX_DATA} bytes as JSON", path="$.data")
-    return size
-
-
-def check_retention(params: SendMessage, is_for_all: bool) -> None:
-    """Raise ProtocolError invalid_params if a message to be kept for later participants is lossy or names recipients."""
-    if params.keep and (params.lossy or not is_for_all):
-        rule = "a stored message is for all later participants: it cannot have recipients or be lossy"
-        raise ProtocolError("invalid_params", rule, path="$.keep")
-
-
-def _is_json(data: object) -> bool:
-    if isinstance(data, dict):
-        return all(isinstance(key, str) and _is_json(value) for key, value in data.items())
-    if isinstance(data, list):
-        return all(map(_is_json, data))
-    return data is None or isinstance(data, str | int | float)
-
+from palaver.signaling.ports import Connection
 
 log = logging.getLogger(__name__)
 
@@ -195,7 +139,7 @@ class AdmissionController:
     """
 
     def __init__(self, settings: LiveSettings) -> None:
-        self.refused: dict[tuple[str, str], int] = {}
+        self.refused: Counter[tuple[str, str]] = Counter()
         """Number of rate-limited requests by (rate class, exceeded limit), for metrics. The limit is "connection", "address",
         "identity", "newcomer" (before authentication) or "shed" (overload)."""
         self.shedding = 0
@@ -246,7 +190,7 @@ class AdmissionController:
                 raise ProtocolError("unauthenticated")
             raise ProtocolError("wrong_state", f"{message.method} is not possible in state {state}")
         if rule.shed_at and self.shedding >= rule.shed_at:
-            self._count(RATE_CLASSES[rule.rate], "shed")
+            self.refused[RATE_CLASSES[rule.rate], "shed"] += 1
             raise LoadSheddingError
         if rule.need is not None:
             require_grant(message.session.claims, rule.need)
@@ -261,7 +205,7 @@ class AdmissionController:
         meter = caller.identity or self._identity_meter(caller)
         if meter is None or self._received.admit(now, size, _RECEIVED_BYTES, meter.times):
             return True  # messages before authentication are small
-        self._count("received bytes", "identity")
+        self.refused["received bytes", "identity"] += 1
         return False
 
     def rate_of(self, method: str) -> tuple[RateLimit, int]:
@@ -301,12 +245,8 @@ class AdmissionController:
         if backlog <= 0:
             return
         wait = min(backlog, backlog + size * self._byte_seconds - self._burst_seconds)
-        self._count("told bytes", "identity")
-        raise ProtocolError(
-            "rate_limited",
-            "you broadcast more bytes than the rate limit allows",
-            after_ms=math.ceil(wait * 1000 - 1e-6),
-        )
+        self.refused["told bytes", "identity"] += 1
+        raise _rate_limited(wait, "you broadcast more bytes than the rate limit allows")
 
     def admits(self, caller: ClientConnectionState, rate: int, now: float) -> bool:
         """Count a request against the rate limits of its connection, IP address and identity. `rate` is the rate-limit class.
@@ -349,12 +289,12 @@ class AdmissionController:
             self._refuse(_RULES[message.method].rate, "newcomer", 0.0)
 
     def _refuse(self, rate: int, account: str, wait: float) -> NoReturn:
-        self._count(RATE_CLASSES[rate], account)
-        raise ProtocolError("rate_limited", after_ms=math.ceil(wait * 1000 - 1e-6))
+        self.refused[RATE_CLASSES[rate], account] += 1
+        raise _rate_limited(wait)
 
-    def _count(self, rate_class: str, account: str) -> None:
-        key = rate_class, account
-        self.refused[key] = self.refused.get(key, 0) + 1
+
+def _rate_limited(wait_seconds: float, message: str | None = None) -> ProtocolError:
+    return ProtocolError("rate_limited", message, after_ms=math.ceil(wait_seconds * 1000 - 1e-6))
 
 
 def require_grant(claims: Claims | None, need: RequiredGrant) -> None:
@@ -381,6 +321,58 @@ def require_publishing(grants: Grants, role: Role, source: Source) -> None:
         raise ProtocolError("forbidden", f"the token does not allow you to publish {source}", need=need)
 
 
+def attributes_size(attributes: Mapping[str, str]) -> int:
+    return len(msgspec.json.encode(attributes)) if attributes else 0
+
+
+def check_attributes(attributes: Mapping[str, str]) -> None:
+    """Raise ProtocolError too_large if the attributes exceed MAX_ATTRIBUTES."""
+    if attributes_size(attributes) > MAX_ATTRIBUTES:
+        rule = f"attributes may have at most {MAX_ATTRIBUTES} bytes as JSON"
+        raise ProtocolError("too_large", rule, path="$.attributes")
+
+
+def changed_attributes(attributes: Mapping[str, str], changes: Mapping[str, str | None]) -> dict[str, str]:
+    """Return the attributes with the changes applied; a null value removes its key. Raise ProtocolError too_large."""
+    result = {key: value for key, value in {**attributes, **changes}.items() if value is not None}
+    check_attributes(result)
+    return result
+
+
+def check_data(data: object, is_msgpack: bool = False) -> int:
+    """Validate the `data` of a chat message, and return its size as JSON in bytes.
+
+    Raise ProtocolError too_large, or invalid_params for data that JSON or MessagePack cannot represent.
+    """
+    try:
+        size = len(msgspec.json.encode(data))
+        msgspec.msgpack.encode(data)
+    except (TypeError, ValueError, OverflowError) as error:
+        raise ProtocolError("invalid_params", f"data is not valid JSON: {error}", path="$.data") from None
+    if is_msgpack and not _is_json(data):
+        raise ProtocolError(
+            "invalid_params", "data is not valid JSON: encode bytes as text, for example in base64", path="$.data"
+        )
+    if size > MAX_DATA:
+        raise ProtocolError("too_large", f"a message can have at most {MAX_DATA} bytes as JSON", path="$.data")
+    return size
+
+
+def check_retention(params: SendMessage, is_for_all: bool) -> None:
+    """Raise ProtocolError invalid_params if a message to be kept for later participants is lossy or names recipients."""
+    if params.keep and (params.lossy or not is_for_all):
+        rule = "a stored message is for all later participants: it cannot have recipients or be lossy"
+        raise ProtocolError("invalid_params", rule, path="$.keep")
+
+
+def _is_json(data: object) -> bool:
+    if isinstance(data, dict):
+        return all(isinstance(key, str) and _is_json(value) for key, value in data.items())
+    if isinstance(data, list):
+        return all(map(_is_json, data))
+    return data is None or isinstance(data, str | int | float)
+
+
 CLIENT_ERRORS: Final = frozenset(
     {
         *("parse_error", "invalid_request", "method_not_found", "invalid_params", "too_large", "bad_sdp"),
@@ -398,12 +390,12 @@ class ClientErrorLimiter:
     """Counter of error replies that disconnects clients with too many invalid or rate-limited requests."""
 
     def __init__(self, settings: LiveSettings) -> None:
-        self.by_reason: dict[str, int] = {}
+        self.by_reason: Counter[str] = Counter()
         """Number of error replies by reason."""
         self._settings = settings
 
     def count(self, caller: ClientConnectionState, error: ProtocolError, now: float) -> None:
-        self.by_reason[error.reason] = self.by_reason.get(error.reason, 0) + 1
+        self.by_reason[error.reason] += 1
         if error.reason == "rate_limited":
             if not isinstance(error, LoadSheddingError):
                 caller.refusals += 1
@@ -448,9 +440,6 @@ class RefusedJoin(Struct):
     times: int = 0
 
 
-Key = tuple[str, str, str, str]
-
-
 class RefusedJoins:
     """Refused joins and handshakes of the last hour, which operators can list in the admin API."""
 
@@ -458,8 +447,8 @@ class RefusedJoins:
         """Create an empty list. `claims_of(token)` returns the claims of a correctly signed token, even if expired, or None."""
         self._wall = wall
         self._claims_of = claims_of
-        self._by_key: OrderedDict[Key, RefusedJoin] = OrderedDict()
-        """Refusals in the order of their last occurrence."""
+        self._by_key: OrderedDict[tuple[str, str, str, str], RefusedJoin] = OrderedDict()
+        """Refusals by address, reason, identity and room, in the order of their last occurrence."""
         self._of_address: Counter[str] = Counter()
         self._number = count(1).__next__
 
@@ -514,39 +503,3 @@ class RefusedJoins:
             self._of_address[refusal.address] -= 1
             if not self._of_address[refusal.address]:
                 del self._of_address[refusal.address]
-
-
-async def authorize_join(
-    join_policy: JoinPolicy, request: JoinRequest, role: Role, address: str, node: str, id: str, now: float
-) -> JoinRequest:
-    """Ask the application to authorize a join. Return the request with the application's changes.
-
-    `role` is the role that the participant would get, `now` the time in seconds since the Unix epoch. Raise ProtocolError
-    forbidden, or unavailable if the application does not answer.
-    """
-    claims = request.claims
-    reply = await join_policy.ask(
-        JoinAuthorizationRequest(
-            id,
-            node,
-            request.room,
-            claims.identity,
-            address,
-            role,
-            claims.wire_grants(),
-            claims.name if request.name is None else request.name,
-            request.all_attributes,
-            claims.invitation,
-        )
-    )
-    if not reply.admit:
-        reason = reply.reason or "the application has refused your join"
-        raise ProtocolError("forbidden", reason, need="application")
-    decision = ClaimOverrides(now, claims, reply.role, reply.grants, reply.name, reply.attributes)
-    return replace(
-        request,
-        claims=decision.claims,
-        name=request.name if reply.name is None else reply.name,
-        attributes={**(request.attributes or {}), **reply.attributes},
-        decision=decision,
-    )

@@ -380,7 +380,7 @@ class Invitations:
 
     def find_repeated(self, room: str, request: CreateInvitation, by: str, rank: int) -> Invitation | None:
         """Return the invitation that `by` has already created with the same idempotency key (`request.key`), or None."""
-        known = None if request.key is None else self._find(_id_of(room, f"{by}\n{request.key}".encode()))
+        known = None if request.key is None else self._find(_idempotent_id(room, by, request.key))
         return None if known is None else self._to_wire(known, rank)
 
     def create(self, room: str, request: CreateInvitation, by: str, rank: int) -> Invitation:
@@ -391,7 +391,7 @@ class Invitations:
         """
         if RANK[request.role] > rank:
             raise ProtocolError("forbidden", "you cannot invite guests to a role above your own", need="role")
-        id = self._new_id(room) if request.key is None else _id_of(room, f"{by}\n{request.key}".encode())
+        id = self._new_id(room) if request.key is None else _idempotent_id(room, by, request.key)
         if self.count(room) >= MAX_PER_ROOM:
             raise ProtocolError("limit", f"a room can have at most {MAX_PER_ROOM} invitations: revoke some first")
         now = self._wall()
@@ -543,13 +543,10 @@ class Invitations:
         return takewhile(lambda entry: entry.id.startswith(f"{id}."), self._register.after(ENTRY_KIND, id))
 
     def _entries(self, room: str) -> Iterator[VersionedEntry]:
-        """Yield the invitations of a room, and of other rooms with the same hash prefix."""
+        """Return the invitations of a room, and of other rooms with the same hash prefix."""
         prefix = _letters_of(room.encode(), ROOM_LETTERS)
-        for entry in self._register.after(ENTRY_KIND, prefix):
-            if not entry.id.startswith(prefix):
-                return
-            if not entry.id.endswith(GUESTS_SUFFIX):
-                yield entry
+        entries = takewhile(lambda entry: entry.id.startswith(prefix), self._register.after(ENTRY_KIND, prefix))
+        return (entry for entry in entries if not entry.id.endswith(GUESTS_SUFFIX))
 
     def _to_wire(self, invitation: InvitationWithGuests, rank: int) -> Invitation:
         record = invitation.record
@@ -574,6 +571,11 @@ class Invitations:
 
 def _id_of(room: str, seed: bytes) -> str:
     return _letters_of(room.encode(), ROOM_LETTERS) + _letters_of(seed, ID_LETTERS - ROOM_LETTERS)
+
+
+def _idempotent_id(room: str, by: str, key: str) -> str:
+    """Return the id of the invitation that `by` creates with this idempotency key."""
+    return _id_of(room, f"{by}\n{key}".encode())
 
 
 def _letters_of(text: bytes, count: int) -> str:

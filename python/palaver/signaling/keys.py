@@ -68,10 +68,10 @@ def load_keys(settings: AuthSettings) -> Keys:
     return {key_id: _load_key(key_id, text, settings.weak_secrets) for key_id, text in settings.keys.items()}
 
 
-def _load_key(key_id: str, text: str, weak: bool) -> VerificationKey:
+def _load_key(key_id: str, text: str, allows_weak: bool) -> VerificationKey:
     pem = pem_of(text)
     if pem is None:
-        return _secret_key(key_id, text, 1 if weak else MIN_SECRET_BYTES)
+        return _secret_key(key_id, text, 1 if allows_weak else MIN_SECRET_BYTES)
     try:
         return _with_algorithm(public_key(pem))
     except ValueError as problem:

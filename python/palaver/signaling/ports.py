@@ -83,20 +83,16 @@ class Connection(Protocol):
     @property
     def is_open(self) -> bool:
         """Whether neither side has begun to close. Messages received later are ignored."""
-        ...
 
     @property
     def is_slow(self) -> bool:
         """Whether the client reads so slowly that droppable messages are discarded."""
-        ...
 
     def send(self, message: bytes, droppable: bool = False) -> bool:
         """Queue one message. Return False if the connection is closing, or if the message is droppable and the queue is long."""
-        ...
 
     def send_frame(self, frame: bytes, droppable: bool = False) -> bool:
         """Queue a complete WebSocket frame (RFC 6455 § 5.2). Return False if the frame was dropped."""
-        ...
 
     def close(self, code: int, reason: str = "") -> None:
         """Send the queued messages, then a CLOSE frame. `code` is from RFC 6455 or CloseCode. Later sends are ignored."""
@@ -116,7 +112,6 @@ class Tracer(Protocol):
 
     def begin(self, method: str, traceparent: str | None, room: str | None) -> Span:
         """Start the span of a request. `room` is the caller's room before the request, so that a `leave` has one, too."""
-        ...
 
 
 class SdpWithConsumerMids(Struct, frozen=True):
@@ -188,7 +183,6 @@ class MediaNode(SfuCommands, Protocol):
 
     async def accept_offer(self, handle: SfuTransportId, direction: Direction, sdp: str) -> SdpWithConsumerMids:
         """Apply a client's offer, creating the transport if needed. Return the complete answer with all candidates."""
-        ...
 
     async def make_offer(self, handle: SfuTransportId, restart: Restart | None = None) -> SdpWithConsumerMids:
         """Create an offer with a section for each consumer, creating the transport if needed. The result's `sdp` is the offer.
@@ -197,11 +191,9 @@ class MediaNode(SfuCommands, Protocol):
         yet is returned again. `restart` requests new ICE credentials, or a new connection for a client with a new
         RTCPeerConnection.
         """
-        ...
 
     async def accept_answer(self, handle: SfuTransportId, sdp: str) -> None:
         """Apply the client's answer to the last offer from `make_offer`."""
-        ...
 
     def add_candidates(self, handle: SfuTransportId, candidates: Sequence[Candidate]) -> None: ...
 
@@ -223,7 +215,6 @@ class MediaNode(SfuCommands, Protocol):
 
         Return the mid of the media section that carries it, or None if the client has to offer another section first.
         """
-        ...
 
     def keep_only(
         self, room: str, transports: Sequence[SfuTransportId], producers: Sequence[str], consumers: Sequence[str]
@@ -236,7 +227,6 @@ class MediaNode(SfuCommands, Protocol):
 
     def stats(self) -> dict[str, int]:
         """Return the numbers of transports, producers, consumers and framesForwarded, for metrics."""
-        ...
 
 
 class JoinPolicy(Protocol):
@@ -248,7 +238,6 @@ class JoinPolicy(Protocol):
 
     async def ask(self, question: JoinAuthorizationRequest) -> JoinAuthorizationResponse:
         """Return the application's decision on a join, or the configured fallback. Raise ProtocolError unavailable."""
-        ...
 
 
 class BanStorage(Protocol):
@@ -256,7 +245,6 @@ class BanStorage(Protocol):
 
     def load(self) -> Iterable[BanRecord]:
         """Return the stored bans and revocations that have not expired."""
-        ...
 
     def record(self, rulings: Sequence[BanRecord]) -> None:
         """Write records atomically and durably, replacing those with the same id. Raise OSError on failure."""
@@ -270,7 +258,6 @@ class BanStorage(Protocol):
 
     def lifted(self) -> Iterable[BanRecord]:
         """Return the tombstones of lifted bans that would not have expired yet."""
-        ...
 
     def erase(self, id: str) -> None:
         """Delete a ban or revocation durably. Raise OSError on failure."""
@@ -310,15 +297,12 @@ class RoomDirectory(Protocol):
         The epoch must be higher than that of any earlier room with this name, because (room, epoch) identifies one incarnation of
         a room.
         """
-        ...
 
     def is_here(self, room: str) -> bool:
         """Return whether this process owns the room, or would own it once opened."""
-        ...
 
     def may_be_elsewhere(self) -> bool:
         """Return whether rooms may exist on nodes that this node has lost contact with, but that clients can still reach."""
-        ...
 
     def closed(self, room: str) -> None:
         """Record that a room of this node has closed, so that its ownership is released."""
@@ -329,7 +313,6 @@ class RoomDirectory(Protocol):
         Clients reconnect there if this node fails. The order of equally good nodes should vary between calls, so that not all
         clients choose the same node. Called for each join and heartbeat, so it must be fast.
         """
-        ...
 
 
 class ForwardedClient(Struct, frozen=True):

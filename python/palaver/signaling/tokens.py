@@ -761,7 +761,7 @@ class TokenStatistics:
     """Counts of accepted and rejected tokens, for metrics and for detecting a misconfigured issuer."""
 
     def __init__(self, clock: Callable[[], float]) -> None:
-        self.totals: dict[str, int] = {}
+        self.totals: Counter[str] = Counter()
         """Number of presented tokens since the start, by outcome: "accepted" or the reason of the error."""
         self._clock = clock
         self._recent: deque[tuple[float, Counter[str]]] = deque(maxlen=STATISTICS_MINUTES)
@@ -771,7 +771,7 @@ class TokenStatistics:
 
     def count(self, outcome: str, message: str = "") -> None:
         """Count a presented token. `message` is the error message that a refused client received."""
-        self.totals[outcome] = self.totals.get(outcome, 0) + 1
+        self.totals[outcome] += 1
         self._messages[outcome] = message
         minute = self._clock() // MINUTE
         if not self._recent or self._recent[-1][0] != minute:

@@ -11,7 +11,7 @@ from palaver.protocol import events
 from palaver.protocol.close_codes import CloseCode
 from palaver.protocol.errors import ProtocolError
 from palaver.protocol.methods.diagnostics import ChaosInject, ChaosInjectResult, DebugPing, DebugPingResult, TraceEvent
-from palaver.protocol.methods.session import Empty
+from palaver.protocol.methods.session import EMPTY, Empty
 from palaver.rooms.fault_injection import MAX_ACTIVE, Fault
 from palaver.rooms.session_manager import SessionManager
 from palaver.settings import LiveSettings
@@ -66,7 +66,7 @@ class DiagnosticsHandler:
             require_grant(message.session.claims, "diag")
             participant.trace_subscription = (frozenset(params.subscribe), message.now + params.ttl_s)
             room.trace_subscribers[participant.peer] = participant
-            return Empty()
+            return EMPTY
         if params.name is None:
             raise ProtocolError(
                 "invalid_params", "specify the name of the event, or subscribe to events", path="$.name"
@@ -82,7 +82,7 @@ class DiagnosticsHandler:
             peer = room.dispatcher.visible_actor(participant.peer)
             event = events.Trace(peer, params.name, params.t, params.attributes or {}, params.traceparent)
             room.notify(event, to=subscribers)
-        return Empty()
+        return EMPTY
 
     def inject(self, message: Message, params: ChaosInject) -> ChaosInjectResult:
         """Inject a fault for tests, if settings and token allow that. Faults are logged and end automatically."""

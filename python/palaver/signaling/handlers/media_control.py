@@ -19,7 +19,7 @@ from palaver.protocol.methods.media_control import (
     StatsParams,
     StatsResult,
 )
-from palaver.protocol.methods.session import Empty
+from palaver.protocol.methods.session import EMPTY, Empty
 from palaver.rooms.participant import Consumer, Participant, Producer, StatsSubject, mean_opinion_score
 from palaver.rooms.room import Room
 from palaver.rooms.session_manager import SessionManager
@@ -109,7 +109,7 @@ class MediaControlHandler:
         require_publishing(participant.grants, participant.role, "microphone")
         if params.level and not room.mutes.covers(participant.identity, "microphone"):
             self.sessions.report_audio_level(room, participant.peer, params.level)
-        return Empty()
+        return EMPTY
 
     def stats(self, kind: str, message: Message, params: StatsParams) -> Empty | StatsResult:
         """Store WebRTC statistics of a producer or consumer. Without samples, return the stored ones of the last 5 minutes."""
@@ -126,7 +126,7 @@ class MediaControlHandler:
             raise ProtocolError("forbidden", "you can only report statistics for yourself")
         message.work = len(params.samples)
         owner.stats.add(key, params.samples, message.now, self.settings.limits.stats_bytes_per_peer)
-        return Empty()
+        return EMPTY
 
     def _stats_subject(
         self, room: Room, participant: Participant, params: StatsParams

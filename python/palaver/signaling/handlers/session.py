@@ -8,11 +8,14 @@ from dataclasses import dataclass, field
 from typing import Any, Final, Protocol
 
 from msgspec import Raw
+from msgspec.structs import replace
 
 from palaver.protocol import events
 from palaver.protocol.close_codes import CloseCode
 from palaver.protocol.errors import ProtocolError
+from palaver.protocol.joins import JoinAuthorizationRequest
 from palaver.protocol.methods.session import (
+    EMPTY,
     MAX_NODES,
     Disconnect,
     DisconnectResult,
@@ -37,13 +40,7 @@ from palaver.rooms.rights import ClaimOverrides, Claims, is_moderator
 from palaver.rooms.room import PreparedRoomSettings, Room, RoomLock
 from palaver.rooms.session_manager import JoinRequest, SessionManager
 from palaver.settings import LiveSettings
-from palaver.signaling.admission import (
-    attributes_size,
-    authorize_join,
-    check_attributes,
-    may_update_itself,
-    require_grant,
-)
+from palaver.signaling.admission import attributes_size, check_attributes, may_update_itself, require_grant
 from palaver.signaling.bans import BanStore
 from palaver.signaling.invitations import Invitations
 from palaver.signaling.media import MediaNegotiator, ProducerManager, StreamRouter
@@ -148,9 +145,8 @@ class SessionHandler:
         if earlier_session is not None and params.offer is None:
             # The join had succeeded, but its reply was lost with the room's previous owner.
             self.auth.check_rulings(claims, params.room)
-            self._resume_session(
-                message, claims, params.room, Resume(earlier_session.ticket, earlier_session.joined_seq)
-            )
+            resume = Resume(earlier_session.ticket, earlier_session.joined_seq)
+            self._resume_session(message, claims, params.room, resume)
             return self._join_result(message)
         if claims.job:
             return self._join_as_agent(message, params, claims)
@@ -307,9 +303,7 @@ class SessionHandler:
                     self.negotiation.check(params.offer.sdp, for_peer=False)
             if join_policy is not None:
                 self._authenticate_while_waiting(message, request.claims)
-                role = self.sessions.role_at(request.room, request.claims)
-                address, id = message.caller.connection.address, self.sessions.new_id("q")
-                request = await authorize_join(join_policy, request, role, address, self.node, id, self.wall())
+                request = await self._authorize(join_policy, request, message.caller.connection.address)
                 self._recheck_join(message, request, params)
             if params.offer is None:
                 return self._add_participant(message, request, params)
@@ -319,6 +313,38 @@ class SessionHandler:
             self._joining[request.claims.identity] -= 1
             if not self._joining[request.claims.identity]:
                 del self._joining[request.claims.identity]
+
+    async def _authorize(self, join_policy: JoinPolicy, request: JoinRequest, address: str) -> JoinRequest:
+        """Ask the application to authorize a join. Return the request with the application's changes.
+
+        Raise ProtocolError forbidden, or unavailable if the application does not answer.
+        """
+        claims, now = request.claims, self.wall()
+        reply = await join_policy.ask(
+            JoinAuthorizationRequest(
+                id=self.sessions.new_id("q"),
+                node=self.node,
+                room=request.room,
+                identity=claims.identity,
+                address=address,
+                role=self.sessions.role_at(request.room, claims),
+                grants=claims.wire_grants(),
+                name=claims.name if request.name is None else request.name,
+                attributes=request.all_attributes,
+                invitation=claims.invitation,
+            )
+        )
+        if not reply.admit:
+            reason = reply.reason or "the application has refused your join"
+            raise ProtocolError("forbidden", reason, need="application")
+        decision = ClaimOverrides(now, claims, reply.role, reply.grants, reply.name, reply.attributes)
+        return replace(
+            request,
+            claims=decision.claims,
+            name=request.name if reply.name is None else reply.name,
+            attributes={**(request.attributes or {}), **reply.attributes},
+            decision=decision,
+        )
 
     def _recheck_join(self, message: Message, request: JoinRequest, params: Join) -> None:
         """Repeat the checks of a join after an `await`. Raise RoomOwnedByOtherNode if the room has moved, or ProtocolError."""
@@ -332,19 +358,17 @@ class SessionHandler:
         self, message: Message, request: JoinRequest, params: Join, offer: JoinOffer
     ) -> JoinResult:
         """Get the answer to the join's SDP offer, then join. Retry if the media node is lost or the room uses another one."""
-        is_settled = False
-        while not is_settled:
+        while True:
             media = self.streams.choose_node(request.room, message.caller.connection)
             handle = SfuTransportId(media.node, request.room, request.peer, offer.transport)
             try:
                 with ProtocolError.prefix_path("offer"):
                     answer = await self.negotiation.ask(media.accept_offer(handle, offer.direction, offer.sdp))
                 self._recheck_join(message, request, params)
-                is_settled = self.streams.may_serve(request.room, media)
-                if is_settled:
+                if self.streams.may_serve(request.room, media):
                     result = self._add_participant(message, request, params, media)
-                else:
-                    media.close_transport(handle)
+                    break
+                media.close_transport(handle)
             except (ProtocolError, RoomOwnedByOtherNode) as error:
                 media.close_transport(handle)
                 if isinstance(error, RoomOwnedByOtherNode) or self.streams.is_connected(media):
@@ -434,7 +458,7 @@ class SessionHandler:
     def leave(self, message: Message, params: Leave) -> Empty:
         self.sessions.end(message.session, "left")
         message.close_after_reply = (CloseCode.NORMAL, "left")
-        return Empty()
+        return EMPTY
 
     def disconnect(self, message: Message, params: Disconnect) -> DisconnectResult | Empty:
         if not params.keep:
