@@ -10,34 +10,27 @@ from palaver.signaling.invitations import VersionedEntry
 
 class MemoryBanStorage:
     def __init__(self) -> None:
-        self._rulings: dict[str, BanRecord] = {}
-        self._lifted: dict[str, BanRecord] = {}
+        self._records: dict[str, BanRecord] = {}
+        """Bans, revocations and the tombstones of lifted bans, by id."""
         self.entries = MemoryRoomSetupStore()
 
     def load(self) -> Iterable[BanRecord]:
-        return list(self._rulings.values())
-
-    def record(self, rulings: Sequence[BanRecord]) -> None:
-        for ruling in rulings:
-            self._lifted.pop(ruling.id, None)
-            self._rulings[ruling.id] = ruling
-
-    def lift(self, rulings: Sequence[BanRecord]) -> None:
-        for ruling in rulings:
-            self._rulings.pop(ruling.id, None)
-            self._lifted[ruling.id] = ruling
+        return [record for record in self._records.values() if not record.lifted]
 
     def lifted(self) -> Iterable[BanRecord]:
-        return list(self._lifted.values())
+        return [record for record in self._records.values() if record.lifted]
+
+    def record(self, records: Sequence[BanRecord]) -> None:
+        self._records.update((record.id, record) for record in records)
+
+    def lift(self, records: Sequence[BanRecord]) -> None:
+        self.record(records)
 
     def erase(self, id: str) -> None:
-        self._rulings.pop(id, None)
-        self._lifted.pop(id, None)
+        self._records.pop(id, None)
 
     def purge(self, now: float) -> None:
-        for table in (self._rulings, self._lifted):
-            for id in [id for id, ruling in table.items() if ruling.has_expired(now)]:
-                del table[id]
+        self._records = {id: record for id, record in self._records.items() if not record.has_expired(now)}
 
     def read_changes(self) -> Mapping[str, BanRecord | None]:
         return {}
@@ -58,11 +51,11 @@ class MemoryRoomSetupStore:
 
     def record(self, entries: Sequence[VersionedEntry]) -> None:
         for entry in entries:
-            self._entries[entry.kind, entry.id] = entry
+            self._entries[entry.key] = entry
 
     def erase(self, entries: Sequence[VersionedEntry]) -> None:
         for entry in entries:
-            self._entries.pop((entry.kind, entry.id), None)
+            self._entries.pop(entry.key, None)
 
     def read_changes(self) -> Sequence[VersionedEntry]:
         return ()

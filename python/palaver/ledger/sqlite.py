@@ -28,7 +28,6 @@ from palaver.signaling.invitations import VersionedEntry
 
 log = logging.getLogger(__name__)
 
-
 PROBE_SECONDS: Final = 1.0
 """Minimum interval between checks whether a failed disk works again, in seconds."""
 
@@ -206,25 +205,22 @@ class SqliteBanStorage:
         for ruling in rulings:
             body = msgspec.json.encode(ruling)
             rows.append((ruling.id, ruling.until, body, _checksum(ruling.id, ruling.until, body)))
-        self._transaction(
-            (f"DELETE FROM {source} WHERE id = ?", [(ruling.id,) for ruling in rulings]),
-            (f"INSERT OR REPLACE INTO {target} (id, until, body, checksum) VALUES (?, ?, ?, ?)", rows),
-        )
+        with self._file.writing() as database:
+            database.executemany(f"DELETE FROM {source} WHERE id = ?", [(ruling.id,) for ruling in rulings])
+            database.executemany(
+                f"INSERT OR REPLACE INTO {target} (id, until, body, checksum) VALUES (?, ?, ?, ?)", rows
+            )
 
     def erase(self, id: str) -> None:
-        self._transaction(*((f"DELETE FROM {table} WHERE id = ?", [(id,)]) for table in TABLES))
+        self._delete_where("id = ?", id)
 
     def purge(self, now: float) -> None:
-        self._transaction(*((f"DELETE FROM {table} WHERE until <= ?", [(now,)]) for table in TABLES))
+        self._delete_where("until <= ?", now)
 
-    def _transaction(self, *steps: tuple[str, Sequence[tuple[object, ...]]]) -> None:
-        """Run statements in one transaction that is on disk afterwards. Raises OSError."""
+    def _delete_where(self, condition: str, value: object) -> None:
         with self._file.writing() as database:
-            for statement, rows in steps:
-                if len(rows) == 1:  # faster than `executemany` for a single row
-                    database.execute(statement, rows[0])
-                else:
-                    database.executemany(statement, rows)
+            for table in TABLES:
+                database.execute(f"DELETE FROM {table} WHERE {condition}", (value,))
 
     def read_changes(self) -> Mapping[str, BanRecord | None] | None:
         database = self._database
@@ -290,7 +286,7 @@ class SqliteRoomSetupStore:
     def record(self, entries: Sequence[VersionedEntry]) -> None:
         with self._file.writing() as database:
             for entry in entries:
-                key = entry.kind, entry.id
+                key = entry.key
                 row = database.execute("SELECT record, checksum FROM entries WHERE kind = ? AND id = ?", key).fetchone()
                 # Another worker may have stored a newer version.
                 if row is None or self._read(*row).stamp < entry.stamp:
@@ -301,9 +297,8 @@ class SqliteRoomSetupStore:
                     )
 
     def erase(self, entries: Sequence[VersionedEntry]) -> None:
-        keys = [(entry.kind, entry.id) for entry in entries]
         with self._file.writing() as database:
-            database.executemany("DELETE FROM entries WHERE kind = ? AND id = ?", keys)
+            database.executemany("DELETE FROM entries WHERE kind = ? AND id = ?", [entry.key for entry in entries])
 
     def read_changes(self) -> Sequence[VersionedEntry]:
         try:
