@@ -344,7 +344,7 @@ webhooks.delivery: Away=ReceiverUnavailable Delivery=EventSender
 webhooks.event_encoder: webhooks.narrator Life=palaver.rooms.observer.RoomIncarnation Narrator=EventEncoder
     Record=JournalRecord TYPES=TRACK_TYPES
 webhooks.http_delivery: webhooks.deliverer CONCURRENCY=palaver.webhooks.delivery.MAX_CONCURRENT_REQUESTS
-    Deliverer=HttpEventSender
+    Deliverer=HttpEventSender log=palaver.webhooks.delivery.log
 webhooks.journal: Settled=DeliveredEvent
 webhooks.journal_writer: webhooks.recorder BATCH=MAX_BATCH Recorder=JournalWriter
 webhooks.nats_delivery: webhooks.bus Bus=NatsEventSender

@@ -47,12 +47,14 @@ class EventSender(ABC):
     event_description: ClassVar[str]
     """Noun for one event in log messages, such as "a webhook"."""
 
-    def __init__(self, receiver: str, name: str, settings: WebhookSettings, body: ReadEvent, settle: MarkDone) -> None:
+    def __init__(
+        self, receiver: str, name: str, settings: WebhookSettings, read_event: ReadEvent, settle: MarkDone
+    ) -> None:
         self.receiver = receiver
         """Key of the receiver in the journal: its URL, or NATS_RECEIVER."""
         self.receiver_name = name
         """Name of the receiver for logs and metrics, instead of its URL, which may contain a secret."""
-        self.schedule = DeliveryQueue(settings.deadline_seconds, random.random)
+        self.queue = DeliveryQueue(settings.deadline_seconds, random.random)
         self.sent = 0
         self.failed = 0
         self.discarded = 0
@@ -60,17 +62,17 @@ class EventSender(ABC):
         """Reason why the last event did not arrive; empty after a success."""
         self._max_queued = settings.queue_events
         self._timeout = settings.timeout_seconds
-        self._body = body
+        self._read_event = read_event
         self._settle = settle
         self._wake = asyncio.Event()
         self._tasks: set[asyncio.Task[None]] = set()
         self._paused_until = 0.0
 
     def add(self, number: int, sid: str, created: float) -> None:
-        self.schedule.add(number, sid, created)
+        self.queue.add(number, sid, created)
         # Events are dropped in batches, because `drop_until` visits all rooms.
-        if len(self.schedule) > self._max_queued + self._max_queued // 8:
-            self.discarded += self.schedule.drop_until(number - self._max_queued)
+        if len(self.queue) > self._max_queued + self._max_queued // 8:
+            self.discarded += self.queue.drop_until(number - self._max_queued)
         self._wake.set()
 
     @abstractmethod
@@ -98,21 +100,21 @@ class EventSender(ABC):
 
     def _start_due(self, now: float) -> None:
         while len(self._tasks) < MAX_CONCURRENT_REQUESTS and now >= self._paused_until:
-            number = self.schedule.take_next(now)
+            number = self.queue.take_next(now)
             if number is None:
                 return
             task = asyncio.create_task(self._deliver(number), name="webhook")
             self._tasks.add(task)
-            task.add_done_callback(self._done)
+            task.add_done_callback(self._on_task_done)
 
     async def _wait_until_due(self, now: float) -> None:
-        due = self._paused_until if now < self._paused_until else self.schedule.next_due()
+        due = self._paused_until if now < self._paused_until else self.queue.next_due()
         seconds = None if due is None or len(self._tasks) >= MAX_CONCURRENT_REQUESTS else max(0.0, due - now)
         with suppress(TimeoutError):
             async with asyncio.timeout(seconds):
                 await self._wake.wait()
 
-    def _done(self, task: asyncio.Task[None]) -> None:
+    def _on_task_done(self, task: asyncio.Task[None]) -> None:
         self._tasks.discard(task)
         self._wake.set()
         if not task.cancelled() and task.exception() is not None:
@@ -121,11 +123,11 @@ class EventSender(ABC):
     async def _deliver(self, number: int) -> None:
         fields = {"to": self.receiver_name, "number": number}
         try:
-            body = await self._body(number)
+            body = await self._read_event(number)
             failure = "" if body is None else await self._send(body)
         except ReceiverUnavailable:
             self.failed += 1
-            self.schedule.put_back(number)
+            self.queue.put_back(number)
             return
         except ProtocolError as error:  # the event cannot be read
             body, failure = None, str(error)
@@ -136,12 +138,12 @@ class EventSender(ABC):
         if not failure:
             self.sent += body is not None
             self.discarded += body is None  # dropped from the journal, which has a limited size
-            self.schedule.delivered(number)
+            self.queue.delivered(number)
             self._settle((self.receiver, number))
             return
         self.failed += 1
         log.warning("%s was not delivered", self.event_description, extra=fields | {"reason": failure})
-        if self.schedule.failed(number, time.monotonic(), time.time()):
+        if self.queue.failed(number, time.monotonic(), time.time()):
             self.discarded += 1
             self._settle((self.receiver, number))
             log.error("%s was discarded after too many failed attempts", self.event_description, extra=fields)

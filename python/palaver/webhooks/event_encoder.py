@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from collections.abc import Callable, Iterable
+from collections.abc import Callable
 from copy import copy
 from typing import Any, Final
 
@@ -12,8 +12,8 @@ from msgspec import Struct
 from palaver.protocol.methods.producer import ProducerInfo
 from palaver.protocol.methods.session import PeerInfo, RoomProperties
 from palaver.protocol.types import Kind
-from palaver.protocol.webhooks import SOURCES as SOURCES
 from palaver.protocol.webhooks import (
+    SOURCES,
     EventName,
     TrackType,
     WebhookBanOrRevocation,
@@ -26,8 +26,7 @@ from palaver.protocol.webhooks import (
     WebhookRoom,
     WebhookTrack,
 )
-from palaver.rooms.observer import RoomChangeEvent
-from palaver.rooms.observer import RoomIncarnation as RoomIncarnation
+from palaver.rooms.observer import RoomChangeEvent, RoomIncarnation
 
 TRACK_TYPES: Final[dict[Kind, TrackType]] = {"audio": "AUDIO", "video": "VIDEO", "data": "DATA"}
 _FIELDS: Final[dict[object, str]] = {
@@ -74,7 +73,7 @@ class EventEncoder:
             self._incarnations[observed.room] = incarnation
         elif observed.incarnation is not None and observed.incarnation.sid not in ("", incarnation.sid):
             # A partition has created two incarnations of the room, and the other one ends.
-            return self.end([observed.incarnation], observed.reason)[0]
+            return self.record_end(observed.incarnation, observed.reason)
         incarnation.sid = incarnation.sid or self._new_id("RM")
         ends = observed.event in ("room_finished", "moved_away")
         if ends:
@@ -105,17 +104,10 @@ class EventEncoder:
         incarnation = self._incarnations.get(room)
         return None if incarnation is None else incarnation.sid
 
-    def end(self, incarnations: Iterable[RoomIncarnation], reason: str) -> list[JournalRecord]:
-        """Return a "room_finished" event for each incarnation that ends without one, after a crash or at shutdown."""
-        return [
-            self._record(
-                incarnation,
-                RoomChangeEvent("room_finished", incarnation.room, incarnation.epoch, reason=reason),
-                "room_finished",
-                ends=True,
-            )
-            for incarnation in incarnations
-        ]
+    def record_end(self, incarnation: RoomIncarnation, reason: str) -> JournalRecord:
+        """Return the "room_finished" event of an incarnation that ends without one, after a crash or at shutdown."""
+        observed = RoomChangeEvent("room_finished", incarnation.room, incarnation.epoch, reason=reason)
+        return self._record(incarnation, observed, "room_finished", ends=True)
 
     def record_move(self, incarnation: RoomIncarnation) -> JournalRecord:
         """Return the journal record which notes that another node continues a room incarnation."""
@@ -126,7 +118,7 @@ class EventEncoder:
         incarnations, self._incarnations = self._incarnations.values(), {}
         moves = [self.record_move(incarnation) for incarnation in incarnations if is_continued(incarnation.room)]
         ending = [incarnation for incarnation in incarnations if not is_continued(incarnation.room)]
-        return moves + self.end(ending, reason)
+        return moves + [self.record_end(incarnation, reason) for incarnation in ending]
 
     def _record(
         self, incarnation: RoomIncarnation, observed: RoomChangeEvent, event: EventName, ends: bool

@@ -9,9 +9,7 @@ from http import HTTPStatus
 from typing import TYPE_CHECKING, Final
 
 from palaver.settings import WebhookSettings
-from palaver.webhooks.delivery import MAX_CONCURRENT_REQUESTS as MAX_CONCURRENT_REQUESTS
-from palaver.webhooks.delivery import EventSender, MarkDone, ReadEvent
-from palaver.webhooks.delivery import log as log
+from palaver.webhooks.delivery import MAX_CONCURRENT_REQUESTS, EventSender, MarkDone, ReadEvent
 
 if TYPE_CHECKING:
     import aiohttp
@@ -43,19 +41,17 @@ class HttpEventSender(EventSender):
         url: str,
         name: str,
         settings: WebhookSettings,
-        body: ReadEvent,
+        read_event: ReadEvent,
         settle: MarkDone,
         sign: Callable[[bytes], Sequence[str]],
         convert: EventConverter | None = None,
     ) -> None:
         """Create the delivery of webhooks to `url`. `name` identifies the receiver in logs and metrics.
 
-        `body` reads an event from the journal, and `settle` removes an event from the receiver's queue there. `sign` returns a
-        signature for each variant of the secret (with and without quotes or white space). Without `convert`, the receiver gets
-        events in the format of the journal.
+        `sign` returns a signature for each variant of the secret (with and without quotes or white space). Without `convert`,
+        the receiver gets events in the format of the journal.
         """
-        super().__init__(url, name, settings, body, settle)
-        self.url = url
+        super().__init__(url, name, settings, read_event, settle)
         self._sign = sign
         self._convert = convert
         self._accepted_variant: int | None = None
@@ -93,7 +89,7 @@ class HttpEventSender(EventSender):
 
         headers = {"Authorization": signature, "Content-Type": CONTENT_TYPE}
         try:
-            async with self._session.post(self.url, data=body, headers=headers, allow_redirects=False) as response:
+            async with self._session.post(self.receiver, data=body, headers=headers, allow_redirects=False) as response:
                 retry_after = response.headers.get("Retry-After", "")
                 if response.status in BUSY and (delay := parse_retry_after(retry_after, time.time())):
                     self._pause_until(max(self._paused_until, time.monotonic() + delay))

@@ -67,36 +67,34 @@ class JoinAuthorizer:
         is_recent = time.monotonic() - self._failed_at < FAILURE_REPORT_SECONDS
         return self._failure if is_recent and self.is_configured else ""
 
-    async def ask(self, question: JoinAuthorizationRequest) -> JoinAuthorizationResponse:
+    async def ask(self, request: JoinAuthorizationRequest) -> JoinAuthorizationResponse:
         """Return the application's decision, or the fallback `auth.ask_away` if no attempt succeeds.
 
         Raises ProtocolError unavailable if the fallback is to refuse, or too many joins are waiting.
         """
         if self._waiting >= MAX_WAITING_JOINS:
-            message = "too many joins are waiting for the application that authorizes them"
-            raise ProtocolError("unavailable", message, after_ms=RETRY_MS)
+            raise _unavailable("too many joins are waiting for the application that authorizes them")
         self._waiting += 1
         try:
-            return await self._ask(question)
+            return await self._ask(request)
         finally:
             self._waiting -= 1
 
-    async def _ask(self, question: JoinAuthorizationRequest) -> JoinAuthorizationResponse:
-        settings, body = self._settings(), msgspec.json.encode(question)
+    async def _ask(self, request: JoinAuthorizationRequest) -> JoinAuthorizationResponse:
+        settings, body = self._settings(), msgspec.json.encode(request)
         for attempt in range(settings.ask_attempts):
             if attempt:
                 await asyncio.sleep(RETRY_SECONDS)
-            status, answer = await self._post(settings, body)
+            status, reply = await self._post(settings, body)
             if status == HTTPStatus.FORBIDDEN:
                 self._record_result("")
                 return JoinAuthorizationResponse(admit=False)
             if 200 <= status < 300:
-                return self._decode_reply(answer)
-            self._record_result(f"status {status}" if status else answer.decode())
+                return self._decode_reply(reply)
+            self._record_result(f"status {status}" if status else reply.decode())
         if settings.ask_away == "admit":
             return JoinAuthorizationResponse(admit=True)
-        message = "the application that authorizes joins does not answer"
-        raise ProtocolError("unavailable", message, after_ms=RETRY_MS)
+        raise _unavailable("the application that authorizes joins does not answer")
 
     async def _post(self, settings: AuthSettings, body: bytes) -> tuple[int, bytes]:
         """Return the status and the body of the reply. Without a reply, the status is 0 and the body is the reason."""
@@ -110,29 +108,28 @@ class JoinAuthorizer:
         try:
             async with (
                 asyncio.timeout(settings.ask_seconds),
-                self._session.post(settings.ask, data=body, headers=headers, allow_redirects=False) as answer,
+                self._session.post(settings.ask, data=body, headers=headers, allow_redirects=False) as response,
             ):
                 reply = bytearray()
-                async for chunk in answer.content.iter_any():
+                async for chunk in response.content.iter_any():
                     reply += chunk
                     if len(reply) > MAX_REPLY_BYTES:
                         break  # too long; _decode_reply rejects this
-                return answer.status, bytes(reply)
+                return response.status, bytes(reply)
         except TimeoutError:
             return 0, b"timeout"
         except (aiohttp.ClientError, OSError, ValueError) as error:
             return 0, type(error).__name__.encode()
 
-    def _decode_reply(self, answer: bytes) -> JoinAuthorizationResponse:
+    def _decode_reply(self, body: bytes) -> JoinAuthorizationResponse:
         """Decode a reply. Raises ProtocolError unavailable if it is invalid, so that nobody is admitted by mistake."""
         try:
-            if len(answer) > MAX_REPLY_BYTES:
+            if len(body) > MAX_REPLY_BYTES:
                 raise ProtocolError("too_large", f"the answer has more than {MAX_REPLY_BYTES} bytes")
-            reply = JSON.decode_object(answer, JoinAuthorizationResponse)
+            reply = JSON.decode_object(body, JoinAuthorizationResponse)
         except ProtocolError as error:
             self._record_result(f"the answer is invalid: {error} ({error.extra.get('path', '$')})")
-            message = "the application that authorizes joins has sent an invalid answer"
-            raise ProtocolError("unavailable", message, after_ms=RETRY_MS) from None
+            raise _unavailable("the application that authorizes joins has sent an invalid answer") from None
         self._record_result("")
         return reply
 
@@ -147,3 +144,7 @@ class JoinAuthorizer:
         session, self._session = self._session, None
         if session is not None:
             await session.close()
+
+
+def _unavailable(message: str) -> ProtocolError:
+    return ProtocolError("unavailable", message, after_ms=RETRY_MS)

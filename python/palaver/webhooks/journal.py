@@ -20,7 +20,8 @@ import msgspec
 from palaver.database import open_database
 from palaver.errors import StartError
 from palaver.file_owner import explain_file_error
-from palaver.webhooks.event_encoder import JournalRecord, RoomIncarnation
+from palaver.rooms.observer import RoomIncarnation
+from palaver.webhooks.event_encoder import JournalRecord
 
 log = logging.getLogger(__name__)
 
@@ -104,10 +105,10 @@ class Journal:
         row = self._database.execute("SELECT body FROM events WHERE number = ?", (number,)).fetchone()
         return None if row is None else row[0]
 
-    def page(self, after: int, limit: int, most_bytes: float = math.inf) -> tuple[list[tuple[int, bytes]], int]:
+    def page(self, after: int, limit: int, max_bytes: float = math.inf) -> tuple[list[tuple[int, bytes]], int]:
         """Return the events after a number, oldest first, and the number of the oldest stored event (0: none).
 
-        The page ends when it reaches `most_bytes` or `limit`.
+        The page ends when it reaches `max_bytes` or `limit`.
         """
         rows, size = [], 0
         for row in self._database.execute(
@@ -115,7 +116,7 @@ class Journal:
         ):
             rows.append(row)
             size += len(row[1])
-            if size >= most_bytes:
+            if size >= max_bytes:
                 break
         (oldest,) = self._database.execute("SELECT coalesce(min(number), 0) FROM events").fetchone()
         return rows, int(oldest)

@@ -52,14 +52,11 @@ class NatsEventSender(EventSender):
     event_description = "an event"
 
     def __init__(
-        self, events: EventSettings, node: str, settings: WebhookSettings, body: ReadEvent, settle: MarkDone
+        self, events: EventSettings, node: str, settings: WebhookSettings, read_event: ReadEvent, settle: MarkDone
     ) -> None:
-        """Create the delivery without connecting. Raises StartError if the NATS client is not installed.
-
-        `body` reads an event from the journal, and `settle` removes an event from the NATS queue there.
-        """
+        """Create the delivery without connecting. Raises StartError if the NATS client is not installed."""
         require_client("events", events)
-        super().__init__(NATS_RECEIVER, events.nats_subject, settings, body, settle)
+        super().__init__(NATS_RECEIVER, events.nats_subject, settings, read_event, settle)
         self.waiting_reason = "the first connection attempt has not finished"
         """Reason why events cannot be published right now; empty while the stream accepts them."""
         self._events = events
@@ -129,12 +126,12 @@ class NatsEventSender(EventSender):
         return f"no stream captures {subject}; to create one: {stream_command(self._events.nats_subject)}"
 
     def metrics(self) -> list[Metric]:
-        oldest = self.schedule.oldest()
+        oldest = self.queue.oldest()
         age = 0.0 if oldest is None else max(0.0, time.time() - oldest)
         is_waiting = float(bool(self.waiting_reason))
         levels = {
             "away": (is_waiting, "Whether events are waiting because NATS is unreachable or no stream accepts them."),
-            "pending": (len(self.schedule), "Events waiting for a stream."),
+            "pending": (len(self.queue), "Events waiting for a stream."),
             "oldest_seconds": (age, "Age of the oldest waiting event, in seconds. 0 if no event is waiting."),
         }
         counts = {

@@ -17,13 +17,13 @@ from msgspec import Struct
 
 from palaver.observe import Metric, counters, gauges
 from palaver.protocol.errors import ProtocolError
-from palaver.rooms.observer import RoomChangeEvent, UndeliveredEvents
+from palaver.rooms.observer import RoomChangeEvent, RoomIncarnation, UndeliveredEvents
 from palaver.settings import EventSettings, WebhookSettings
 from palaver.settings.groups import receiver_names
 from palaver.shared_secrets import secret_variants
 from palaver.tasks import cancel_and_wait
-from palaver.webhooks.delivery import DISCARDED_HELP, EventSender, MarkDone, ReadEvent
-from palaver.webhooks.event_encoder import EventEncoder, JournalRecord, RoomIncarnation
+from palaver.webhooks.delivery import DISCARDED_HELP, EventSender
+from palaver.webhooks.event_encoder import EventEncoder, JournalRecord
 from palaver.webhooks.http_delivery import EventConverter, HttpEventSender
 from palaver.webhooks.journal import DeliveredEvent, Journal
 from palaver.webhooks.journal_writer import JournalWriter
@@ -32,7 +32,6 @@ from palaver.webhooks.signature import sign
 
 MAX_UNCONFIRMED_SECONDS: Final = 10.0
 """Maximum time for which unsent events from before a crash are held back, in seconds. Duplicates are better than long delays."""
-
 
 T = TypeVar("T")
 IsElsewhere = Callable[[RoomIncarnation], Awaitable[bool]]
@@ -61,45 +60,6 @@ class _EventId(Struct):
 
 
 _id_of: Final = msgspec.json.Decoder(_EventId).decode
-
-
-class CrashRecoveredEvents:
-    """Events that this node had not sent before it crashed.
-
-    They are held back, because the node that took over their room may have sent them since.
-    """
-
-    def __init__(self, body: ReadEvent, settle: MarkDone) -> None:
-        self._body = body
-        self._settle = settle
-        self._waiting: dict[str, list[tuple[EventSender, int, float]]] = {}
-        """Unsent events from before the crash, by the `sid` of their room incarnation, oldest first for each receiver."""
-
-    def add(self, delivery: EventSender, number: int, sid: str, created: float) -> None:
-        self._waiting.setdefault(sid, []).append((delivery, number, created))
-
-    async def drop_sent(self, sid: str, sent: Collection[str]) -> None:
-        """Drop the pre-crash events of room incarnation `sid` whose ids are in `sent`, because another node has sent them since.
-
-        The caller must then call `release` for the remaining events.
-        """
-        for event in self._waiting.get(sid, [])[:]:
-            delivery, number, _ = event
-            body = await self._body(number)
-            if body is not None and _id_of(body).id in sent and event in self._waiting.get(sid, ()):
-                self._waiting[sid].remove(event)
-                self._settle((delivery.receiver, number))
-
-    def release(self, sid: str) -> None:
-        """Queue the unsent events from before the crash for delivery, for the room incarnation `sid`."""
-        for delivery, number, created in self._waiting.pop(sid, ()):
-            delivery.add(number, sid, created)
-
-    def release_all(self, exceptions: Collection[str] = ()) -> None:
-        """Queue all unsent events from before the crash for delivery, except those of the room incarnations in `exceptions`."""
-        for sid in [*self._waiting]:
-            if sid not in exceptions:
-                self.release(sid)
 
 
 class _RetainedEvent(Struct):
@@ -192,7 +152,7 @@ class WebhookService:
                 url=url,
                 name=name,
                 settings=settings,
-                body=self._body,
+                read_event=self._read_event,
                 settle=self._mark_done,
                 sign=self._signatures,
                 convert=convert,
@@ -200,7 +160,7 @@ class WebhookService:
             for url, name in receiver_names(settings.urls).items()
         ]
         self._nats_delivery = (
-            NatsEventSender(events, node, settings, self._body, self._mark_done) if events.nats else None
+            NatsEventSender(events, node, settings, self._read_event, self._mark_done) if events.nats else None
         )
         self._deliveries: list[EventSender] = [*self._http_deliveries]
         if self._nats_delivery is not None:
@@ -208,10 +168,12 @@ class WebhookService:
         self._interrupted = {incarnation.room: incarnation for incarnation in journal.unfinished()}
         """Room incarnations that were open when the node crashed, by room. Kept until it is known whether another node
         continues them."""
-        self._unconfirmed = CrashRecoveredEvents(self._body, self._mark_done)
+        self._unconfirmed: dict[str, list[tuple[EventSender, int, float]]] = {}
+        """Unsent events from before a crash, by the `sid` of their room incarnation, oldest first for each receiver. They are
+        held back, because the node that took over their room may have sent them since."""
         for delivery in self._deliveries:
             for number, sid, created in journal.pending(delivery.receiver):
-                self._unconfirmed.add(delivery, number, sid, created)
+                self._unconfirmed.setdefault(sid, []).append((delivery, number, created))
         self._retention = UndeliveredEventRetainer(len(self._deliveries))
         self._tasks: list[asyncio.Task[None]] = []
         self._former_workers = [
@@ -240,24 +202,43 @@ class WebhookService:
             self._retention.add(record.number, record.incarnation.seq, record.body, room)
         self._journal_writer.add(record)
 
+    # --- recovery after a crash ---
+
     def _resolve_interrupted(self, incarnation: RoomIncarnation, is_continued: bool) -> None:
         """Emit "room_finished" for a room that was open during a crash, unless another node continues the room."""
         if self._interrupted.pop(incarnation.room, None) is None:
             return
-        self._unconfirmed.release(incarnation.sid)
+        self._release_unconfirmed([incarnation.sid])
         encoder = self._encoder
-        for record in [encoder.record_move(incarnation)] if is_continued else encoder.end([incarnation], "restart"):
-            self._journal_writer.add(record)
+        record = encoder.record_move(incarnation) if is_continued else encoder.record_end(incarnation, "restart")
+        self._journal_writer.add(record)
 
     async def _check_interrupted(self, is_elsewhere: IsElsewhere, sent_elsewhere: SentElsewhere) -> None:
         for incarnation in [*self._interrupted.values()]:
             if is_continued := await is_elsewhere(incarnation):
-                await self._unconfirmed.drop_sent(incarnation.sid, await sent_elsewhere(incarnation))
+                await self._drop_unconfirmed(incarnation.sid, await sent_elsewhere(incarnation))
             self._resolve_interrupted(incarnation, is_continued)
 
-    async def _release_unconfirmed(self) -> None:
+    async def _drop_unconfirmed(self, sid: str, sent_ids: Collection[str]) -> None:
+        """Drop the held-back events of a room incarnation that another node has sent since the crash."""
+        for event in self._unconfirmed.get(sid, [])[:]:
+            delivery, number, _ = event
+            body = await self._read_event(number)
+            if body is not None and _id_of(body).id in sent_ids and event in self._unconfirmed.get(sid, ()):
+                self._unconfirmed[sid].remove(event)
+                self._mark_done((delivery.receiver, number))
+
+    def _release_unconfirmed(self, sids: list[str]) -> None:
+        """Queue the held-back events of these room incarnations for delivery."""
+        for sid in sids:
+            for delivery, number, created in self._unconfirmed.pop(sid, ()):
+                delivery.add(number, sid, created)
+
+    async def _release_unconfirmed_later(self) -> None:
         await asyncio.sleep(MAX_UNCONFIRMED_SECONDS)
-        self._unconfirmed.release_all()
+        self._release_unconfirmed([*self._unconfirmed])
+
+    # --- interface for the node ---
 
     def why_not_ready(self) -> str | None:
         return self._journal_writer.problem
@@ -278,7 +259,7 @@ class WebhookService:
         now = time.time()
         statuses = {delivery.receiver_name: ReceiverStatus(0.0, delivery.failure) for delivery in self._http_deliveries}
         for delivery in self._all_http_deliveries():
-            name, oldest = delivery.receiver_name, delivery.schedule.oldest()
+            name, oldest = delivery.receiver_name, delivery.queue.oldest()
             if oldest is not None and now - oldest > statuses[name].seconds:
                 statuses[name] = ReceiverStatus(now - oldest, delivery.failure)
         return statuses
@@ -298,14 +279,14 @@ class WebhookService:
         have stored.
         """
         held_back = set() if is_elsewhere is None else {incarnation.sid for incarnation in self._interrupted.values()}
-        self._unconfirmed.release_all(exceptions=held_back)
+        self._release_unconfirmed([sid for sid in self._unconfirmed if sid not in held_back])
         coroutines = [
             ("events", self._journal_writer.run()),
             *(("webhooks", delivery.run()) for delivery in self._deliveries),
         ]
         if is_elsewhere is not None:
             coroutines.append(("interrupted rooms", self._check_interrupted(is_elsewhere, sent_elsewhere)))
-            coroutines.append(("unconfirmed events", self._release_unconfirmed()))
+            coroutines.append(("unconfirmed events", self._release_unconfirmed_later()))
         else:
             for incarnation in [*self._interrupted.values()]:
                 self._resolve_interrupted(incarnation, is_continued=False)
@@ -326,12 +307,12 @@ class WebhookService:
         for webhooks in self._former_workers:
             await webhooks.close()
 
-    async def events(self, after: int, limit: int, most_bytes: float = math.inf) -> tuple[list[tuple[int, bytes]], int]:
+    async def events(self, after: int, limit: int, max_bytes: float = math.inf) -> tuple[list[tuple[int, bytes]], int]:
         """Return number and body of the events after a number, and the number of the oldest stored event (0: none).
 
         Raises ProtocolError unavailable if the disk fails.
         """
-        return await self._read(lambda journal: journal.page(after, limit, most_bytes))
+        return await self._read(lambda journal: journal.page(after, limit, max_bytes))
 
     async def wait_beyond(self, number: int) -> None:
         """Wait until the journal contains an event with a number above the given one."""
@@ -362,7 +343,7 @@ class WebhookService:
         except sqlite3.Error as error:
             raise ProtocolError("unavailable", f"events cannot be read: {error}") from error
 
-    async def _body(self, number: int) -> bytes | None:
+    async def _read_event(self, number: int) -> bytes | None:
         return await self._read(lambda journal: journal.body(number))
 
     def metrics(self) -> list[Metric]:
@@ -376,7 +357,7 @@ class WebhookService:
             "lost_events": self._journal_writer.lost,
         }
         return [
-            *gauges("webhooks", {"pending": (sum(len(delivery.schedule) for delivery in deliveries), HELP["pending"])}),
+            *gauges("webhooks", {"pending": (sum(len(delivery.queue) for delivery in deliveries), HELP["pending"])}),
             Metric("webhooks_oldest_seconds", "gauge", HELP["oldest_seconds"], ages, ("receiver",)),
             *counters("webhooks", {name: (count, HELP[name]) for name, count in counts.items()}),
             *(self._nats_delivery.metrics() if self._nats_delivery else []),

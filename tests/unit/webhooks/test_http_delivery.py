@@ -59,7 +59,7 @@ async def test_each_answer_decides_which_signature_comes_next(answers: list[int]
         url="http://a",
         name="a",
         settings=WebhookSettings(),
-        body=body,
+        read_event=body,
         settle=lambda _: None,
         sign=lambda _: ["bare", "written"],
     )
@@ -89,7 +89,12 @@ async def test_a_rest_that_ends_while_the_process_waits_for_a_processor_ends(mon
         return 200, ""
 
     deliverer = HttpEventSender(
-        url="http://a", name="a", settings=WebhookSettings(), body=body, settle=lambda _: None, sign=lambda _: ["bare"]
+        url="http://a",
+        name="a",
+        settings=WebhookSettings(),
+        read_event=body,
+        settle=lambda _: None,
+        sign=lambda _: ["bare"],
     )
     deliverer._post = post  # type: ignore[method-assign]
     deliverer.add(1, "a room", NOW)
