@@ -35,6 +35,8 @@ from palaver.protocol.request import (
 from palaver.protocol.text import find_invalid_text, is_clean, normalize_fields
 from palaver.protocol.types import Params
 
+_DECODE_ERRORS: Final = (msgspec.DecodeError, UnicodeDecodeError, RecursionError)
+
 TEXT: Final = 0x1
 BINARY: Final = 0x2
 
@@ -85,6 +87,12 @@ def split_frames(frames: bytes) -> list[bytes]:
     return parts
 
 
+_BRACES_TO_BRACKETS: Final = bytes.maketrans(b"{}", b"[]")
+_NO_BRACKETS: Final = bytes(byte for byte in range(256) if byte not in b"[]{}")
+_CONTAINERS: Final = frozenset({dict, list, tuple})
+_MSGPACK_OPENERS: Final = bytes([*range(0x80, 0xA0), 0xDC, 0xDD, 0xDE, 0xDF])
+
+
 def json_nests_deeper(message: bytes, levels: int) -> bool:
     """Return whether a JSON message is nested deeper than `levels`."""
     # An attacker chooses the input, so every step is a single pass in C. Remove strings and everything except brackets; then each
@@ -104,7 +112,7 @@ def msgpack_nests_deeper(message: bytes, levels: int) -> bool:
     # counts, as in the decoder of the request.
     try:
         level = [msgspec.msgpack.decode(message)]
-    except (msgspec.DecodeError, UnicodeDecodeError, RecursionError, TypeError):
+    except (*_DECODE_ERRORS, TypeError):
         return True  # keys of a type that no object can have, or too deep for any decoder
     for _ in range(levels):
         level = [inner for outer in level if outer.__class__ in _CONTAINERS for inner in _children(outer)]
@@ -118,15 +126,11 @@ def _children(container: Any) -> Iterable[Any]:
     return chain(container, container.values()) if container.__class__ is dict else container
 
 
-_BRACES_TO_BRACKETS: Final = bytes.maketrans(b"{}", b"[]")
-_NO_BRACKETS: Final = bytes(byte for byte in range(256) if byte not in b"[]{}")
-_CONTAINERS: Final = frozenset({dict, list, tuple})
-
-
 _MAX_EXACT_FLOAT: Final = float(2**53)
 """Largest float up to which every whole number has an exact representation."""
 MAX_VALUES: Final = 4096
 """Maximum number of values that `floats_to_integers` examines in one request, which bounds its time to a few milliseconds."""
+_ITEM_ITERATORS: Final[dict[type, Callable[[Any], Iterable[tuple[Any, Any]]]]] = {list: enumerate, dict: dict.items}
 
 
 def floats_to_integers(params: Any) -> None:
@@ -145,11 +149,11 @@ def floats_to_integers(params: Any) -> None:
                 containers.append(item)
 
 
-_ITEM_ITERATORS: Final[dict[type, Callable[[Any], Iterable[tuple[Any, Any]]]]] = {list: enumerate, dict: dict.items}
-
-
 MAX_NESTING: Final = 32
 MAX_BATCH: Final = 32
+_UNUSUAL_TEXT, _MAYBE_TOO_DEEP = 1, 2
+"""Bit flags in the result of `json_shape`: some strings need a character check, and the nesting may exceed the limit."""
+_ONE_BYTE: Final = tuple(bytes((byte,)) for byte in range(256))
 
 P = TypeVar("P", bound=Params)
 E = TypeVar("E", bound=Event)
@@ -191,7 +195,7 @@ class Codec(ABC):
         self._decode_request: Callable[[bytes], Request] = self._format.Decoder(AnyRequest).decode
         self._decode_envelope: Callable[[bytes], Envelope] = self._format.Decoder(Envelope).decode
         self._decoders: dict[type[Params], Callable[[bytes], Any]] = {}
-        self._heads: dict[str, bytes] = {}
+        self._prefixes: dict[str, bytes] = {}
         """Cache of the encoded JSON-RPC prefix of a notification, by event name."""
         self._scratch = bytearray()
 
@@ -202,7 +206,7 @@ class Codec(ABC):
     def _request(self, message: bytes, skip_text_check: bool) -> Request | None:
         try:
             request = self._decode_request(message)
-        except (msgspec.DecodeError, UnicodeDecodeError, RecursionError):
+        except _DECODE_ERRORS:
             return None
         return request if skip_text_check or is_clean(request.params) else None
 
@@ -215,7 +219,7 @@ class Codec(ABC):
             return [envelope], False
         try:
             parts: list[Raw] = self._decode(message, list[Raw])
-        except (msgspec.DecodeError, UnicodeDecodeError, RecursionError) as error:
+        except _DECODE_ERRORS as error:
             return [UndecodableRequest(None, _decode_error(error))], False
         if not 1 <= len(parts) <= MAX_BATCH:
             rule = f"a batch holds 1 to {MAX_BATCH} requests, this one {len(parts)}"
@@ -232,7 +236,7 @@ class Codec(ABC):
         except msgspec.ValidationError as error:
             message, path = split_path(str(error))
             raise ProtocolError("invalid_params", message, path=path) from None
-        except (msgspec.DecodeError, UnicodeDecodeError, RecursionError) as error:
+        except _DECODE_ERRORS as error:
             raise ProtocolError("invalid_params", str(error), path="$") from None
         if not self._needs_no_text_check(data):
             normalize_text(params)
@@ -304,10 +308,10 @@ class Codec(ABC):
             return self._decode_envelope(message)
         except msgspec.ValidationError as error:
             text, path = split_path(str(error))
-            if path == "$.id" and (wide := self._envelope_with_large_id(message)) is not None:
-                return wide
+            if path == "$.id" and (envelope := self._envelope_with_large_id(message)) is not None:
+                return envelope
             return UndecodableRequest(self._id_of(message), ProtocolError("invalid_request", text, path=path))
-        except (msgspec.DecodeError, UnicodeDecodeError, RecursionError) as error:
+        except _DECODE_ERRORS as error:
             return UndecodableRequest(None, _decode_error(error))
 
     def _envelope_with_large_id(self, message: bytes) -> Envelope | None:
@@ -322,7 +326,7 @@ class Codec(ABC):
     def _id_of(self, message: bytes) -> int | str | None:
         try:
             id: int | str = self._decode(message, InvalidRequestId).id
-        except (msgspec.DecodeError, UnicodeDecodeError, RecursionError, ValueError):
+        except (*_DECODE_ERRORS, ValueError):
             return None
         return id if is_id(id) else None
 
@@ -388,10 +392,10 @@ class JsonCodec(Codec):
         return b"[" + b",".join(replies) + b"]"
 
     def event(self, method: str, epoch: int, seq: int, prev: int, body: bytes) -> bytes:
-        head = self._heads.get(method)
+        head = self._prefixes.get(method)
         if head is None:
             head = f'{{"jsonrpc":"2.0","method":"{method}","params":{{"epoch":'.encode()
-            self._heads[method] = head
+            self._prefixes[method] = head
         if body == b"{}":
             return b'%b%d,"seq":%d,"prev":%d}}' % (head, epoch, seq, prev)
         return b'%b%d,"seq":%d,"prev":%d,%b}' % (head, epoch, seq, prev, body[1:])
@@ -429,10 +433,10 @@ class MsgpackCodec(Codec):
         return head + b"".join(replies)
 
     def event(self, method: str, epoch: int, seq: int, prev: int, body: bytes) -> bytes:
-        head = self._heads.get(method)
+        head = self._prefixes.get(method)
         if head is None:
             head = b"\x83" + b"".join(map(self._encode, ("jsonrpc", "2.0", "method", method, "params")))
-            self._heads[method] = head
+            self._prefixes[method] = head
         keys, encode = self._epoch_seq_prev, self._encode
         first = body[0]
         if 0x80 <= first < 0x8D:  # with three more fields the header of the map still fits into one byte
@@ -441,11 +445,6 @@ class MsgpackCodec(Codec):
             count, rest = _map_header(body)
             size = b"\xde" + (count + 3).to_bytes(2, "big")
         return b"".join((head, size, keys[0], encode(epoch), keys[1], encode(seq), keys[2], encode(prev), body[rest:]))
-
-
-_UNUSUAL_TEXT, _MAYBE_TOO_DEEP = 1, 2
-"""Bit flags in the result of `json_shape`: some strings need a character check, and the nesting may exceed the limit."""
-_ONE_BYTE: Final = tuple(bytes((byte,)) for byte in range(256))
 
 
 def normalize_text(params: Struct) -> None:
@@ -483,9 +482,6 @@ def _map_header(body: bytes) -> tuple[int, int]:
         return first & 0x0F, 1
     # Map 16 is the largest possible header, because no event has 65,536 fields.
     return int.from_bytes(body[1:3], "big"), 3
-
-
-_MSGPACK_OPENERS: Final = bytes([*range(0x80, 0xA0), 0xDC, 0xDD, 0xDE, 0xDF])
 
 
 JSON: Final = JsonCodec()

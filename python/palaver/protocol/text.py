@@ -88,6 +88,15 @@ _CONTROL: Final = re.compile("[\\x00-\\x1f\\x7f-\\x9f\\u2028\\u2029]")
 UNCHECKED_FIELDS: Final = frozenset({"sdp", "token", "pad", "data"})
 """Fields that are exempt from the checks for control characters and Unicode NFC, and are passed on unchanged."""
 _NO_TEXT: Final = frozenset({int, float, bool, type(None), UnsetType})
+_TYPES_WITHOUT_TEXT: Final = (
+    inspect.IntType,
+    inspect.FloatType,
+    inspect.BoolType,
+    inspect.NoneType,
+    inspect.LiteralType,
+    inspect.RawType,
+)
+_TEXT_FIELD_GETTERS: Final[dict[type[Struct], Callable[[Struct], tuple[Any, ...]]]] = {}
 
 
 def broken_rule(text: str) -> str | None:
@@ -137,17 +146,6 @@ def _may_be_text(kind: Type) -> bool:
     if isinstance(kind, UnionType):
         return any(map(_may_be_text, kind.types))
     return not isinstance(kind, _TYPES_WITHOUT_TEXT)
-
-
-_TYPES_WITHOUT_TEXT: Final = (
-    inspect.IntType,
-    inspect.FloatType,
-    inspect.BoolType,
-    inspect.NoneType,
-    inspect.LiteralType,
-    inspect.RawType,
-)
-_TEXT_FIELD_GETTERS: Final[dict[type[Struct], Callable[[Struct], tuple[Any, ...]]]] = {}
 
 
 def find_invalid_text(value: Any) -> tuple[str, str]:
