@@ -187,26 +187,26 @@ class SqliteBanStorage:
                 self._data_version = self._file.data_version
                 (self._last_read,) = database.execute("SELECT coalesce(max(number), 0) FROM changes").fetchone()
             for row in database.execute(f"SELECT id, until, body, checksum FROM {table}").fetchall():
-                ruling = self._read(*row)
-                (expired if ruling.has_expired(now) else active).append(ruling)
+                record = self._read(*row)
+                (expired if record.has_expired(now) else active).append(record)
             with database:
                 database.execute("BEGIN")  # one transaction, to wait for the disk only once
-                database.executemany(f"DELETE FROM {table} WHERE id = ?", [(ruling.id,) for ruling in expired])
+                database.executemany(f"DELETE FROM {table} WHERE id = ?", [(record.id,) for record in expired])
         return active
 
-    def record(self, rulings: Sequence[BanRecord]) -> None:
-        self._move(rulings, "lifted", "rulings")
+    def record(self, records: Sequence[BanRecord]) -> None:
+        self._move(records, "lifted", "rulings")
 
-    def lift(self, rulings: Sequence[BanRecord]) -> None:
-        self._move(rulings, "rulings", "lifted")
+    def lift(self, records: Sequence[BanRecord]) -> None:
+        self._move(records, "rulings", "lifted")
 
-    def _move(self, rulings: Sequence[BanRecord], source: str, target: str) -> None:
+    def _move(self, records: Sequence[BanRecord], source: str, target: str) -> None:
         rows = []
-        for ruling in rulings:
-            body = msgspec.json.encode(ruling)
-            rows.append((ruling.id, ruling.until, body, _checksum(ruling.id, ruling.until, body)))
+        for record in records:
+            body = msgspec.json.encode(record)
+            rows.append((record.id, record.until, body, _checksum(record.id, record.until, body)))
         with self._file.writing() as database:
-            database.executemany(f"DELETE FROM {source} WHERE id = ?", [(ruling.id,) for ruling in rulings])
+            database.executemany(f"DELETE FROM {source} WHERE id = ?", [(record.id,) for record in records])
             database.executemany(
                 f"INSERT OR REPLACE INTO {target} (id, until, body, checksum) VALUES (?, ?, ?, ?)", rows
             )

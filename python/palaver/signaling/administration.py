@@ -74,7 +74,7 @@ class Principal(Struct, frozen=True):
 
 
 OPERATOR: Final = Principal(observer.OPERATOR, observer.OPERATOR, OPERATOR_RANK)
-NOT_BELOW: Final = "you can only remove participants with a lower role than your own"
+RANK_TOO_LOW: Final = "you can only remove participants with a lower role than your own"
 
 
 def participant_as_principal(participant: Participant) -> Principal:
@@ -228,7 +228,7 @@ class ModerationService:
             path = "$.identity" if params.peer is None else "$.peer"
             raise ProtocolError("not_found", "there is no such participant", path=path)
         if not _may_remove(target, actor, room.id):
-            rule = "only an owner can ban or revoke somebody who is not in the room" if target is None else NOT_BELOW
+            rule = "only an owner can ban or revoke somebody who is not in the room" if target is None else RANK_TOO_LOW
             raise ProtocolError("forbidden", rule, need="role")
         self.catch_up()
         may_ban_everywhere = not actor.room and _may_remove(target, actor, "")
@@ -239,24 +239,24 @@ class ModerationService:
             raise ProtocolError("forbidden", rule, need="role")
         identity = target.identity if target is not None else params.identity
         assert identity is not None, "the request has a peer or an identity"
-        rulings = []
+        records = []
         if params.ban is not None:
             where = room.id if params.ban.scope == "room" else ""
-            rulings.append(self._new_ban(identity, where, params.ban.ttl_s, "", actor))
+            records.append(self._new_ban(identity, where, params.ban.ttl_s, "", actor))
         if params.revoke_before is not None:
             where = "" if may_ban_everywhere else room.id
-            rulings.append(self._new_revocation(identity, where, params.revoke_before, actor))
+            records.append(self._new_revocation(identity, where, params.revoke_before, actor))
         for other_room, participant in self._participations(identity):
             if any(
-                _excludes(ruling, other_room, participant) and participant.rank >= ruling.rank for ruling in rulings
+                _excludes(record, other_room, participant) and participant.rank >= record.rank for record in records
             ):
-                raise ProtocolError("forbidden", NOT_BELOW, need="role")
-        in_force = self._apply_rulings(rulings, actor, room)
-        ban_id = next((ruling.id for ruling in in_force if ruling.kind == "ban"), None)
+                raise ProtocolError("forbidden", RANK_TOO_LOW, need="role")
+        in_force = self._store_records(records, actor, room)
+        ban_id = next((record.id for record in in_force if record.kind == "ban"), None)
         if target is not None:
             self._remove_participant(room, target, actor, params.reason, ban_id)
-        removed_elsewhere = self._remove_identity(identity, rulings, actor, params.reason, ban_id)
-        has_converged = not rulings or not self.ban_store.has_others()
+        removed_elsewhere = self._remove_identity(identity, records, actor, params.reason, ban_id)
+        has_converged = not records or not self.ban_store.has_others()
         return KickUserResult(target is not None or removed_elsewhere > 0, has_converged, ban_id)
 
     def ban(
@@ -268,9 +268,9 @@ class ModerationService:
         limit, or unavailable if the ban cannot be written.
         """
         self.catch_up()
-        rulings = [self._new_ban(identity, room, ttl_seconds, reason, actor)]
-        (ban,) = self._apply_rulings(rulings, actor, self.sessions.rooms.get(room))
-        return ban, self._remove_identity(identity, rulings, actor, reason, ban.id)
+        records = [self._new_ban(identity, room, ttl_seconds, reason, actor)]
+        (ban,) = self._store_records(records, actor, self.sessions.rooms.get(room))
+        return ban, self._remove_identity(identity, records, actor, reason, ban.id)
 
     def catch_up(self) -> None:
         """Load the bans and revocations that the node's other worker processes have stored, and remove the affected participants.
@@ -279,7 +279,7 @@ class ModerationService:
         """
         self._enforce(self.ban_store.catch_up())
 
-    def apply_replicated(self, rulings: Iterable[BanRecord], sent_at: float) -> None:
+    def apply_replicated(self, records: Iterable[BanRecord], sent_at: float) -> None:
         """Apply bans and revocations from another node of the cluster, and remove the affected participants.
 
         `sent_at` is the sender's clock at the time of sending. A ban keeps its remaining duration even if the clocks
@@ -288,18 +288,18 @@ class ModerationService:
         # Bans of this node's workers must be read first, because they may be among those received.
         self.catch_up()
         now = self.wall()
-        self._enforce(self.ban_store.apply_replicated([ruling.shift_clock(now - sent_at) for ruling in rulings], now))
+        self._enforce(self.ban_store.apply_replicated([record.shift_clock(now - sent_at) for record in records], now))
 
-    def _enforce(self, rulings: list[BanRecord]) -> None:
-        for ruling in rulings:
-            if not ruling.has_expired(self.wall()):
-                is_operator = ruling.rank == OPERATOR_RANK
-                actor = OPERATOR if is_operator else Principal(ruling.by, EXTERNAL_ACTOR, ruling.rank)
-                ban_id = ruling.id if ruling.kind == "ban" else None
-                self._remove_identity(ruling.identity, [ruling], actor, ruling.reason, ban_id)
+    def _enforce(self, records: list[BanRecord]) -> None:
+        for record in records:
+            if not record.has_expired(self.wall()):
+                is_operator = record.rank == OPERATOR_RANK
+                actor = OPERATOR if is_operator else Principal(record.by, EXTERNAL_ACTOR, record.rank)
+                ban_id = record.id if record.kind == "ban" else None
+                self._remove_identity(record.identity, [record], actor, record.reason, ban_id)
 
     def _remove_identity(
-        self, identity: str, rulings: list[BanRecord], actor: Principal, reason: str, ban_id: str | None
+        self, identity: str, records: list[BanRecord], actor: Principal, reason: str, ban_id: str | None
     ) -> int:
         """Remove an identity from all rooms that these bans cover, wherever its rank is lower than that of the ban's author.
 
@@ -308,7 +308,7 @@ class ModerationService:
         covered = [
             (room, participant)
             for room, participant in self._participations(identity)
-            if any(_excludes(ruling, room, participant) and participant.rank < ruling.rank for ruling in rulings)
+            if any(_excludes(record, room, participant) and participant.rank < record.rank for record in records)
         ]
         for room, participant in covered:
             self._remove_participant(room, participant, actor, reason, ban_id)
@@ -336,7 +336,7 @@ class ModerationService:
         if ban is None or ban.kind != "ban" or ban.lifted or ban.has_expired(self.wall()):
             raise ProtocolError("not_found", "there is no such ban")
         self.ban_store.lift(id)
-        self._observe_ruling("ban_lifted", ban, actor, self.sessions.rooms.get(ban.room))
+        self._observe_record("ban_lifted", ban, actor, self.sessions.rooms.get(ban.room))
 
     def invite(self, room: str, request: CreateInvitation, actor: Principal) -> Invitation:
         """Create an invitation, also for a room that is not open yet. Raise what `Invitations.create` raises."""
@@ -359,25 +359,25 @@ class ModerationService:
         cause = RemovalCause(_actor_in(room, actor), reason)
         return self.sessions.close_room(room, reason or "the room is closed", by=actor.peer, cause=cause)
 
-    def _apply_rulings(self, rulings: list[BanRecord], actor: Principal, room: Room | None) -> list[BanRecord]:
+    def _store_records(self, records: list[BanRecord], actor: Principal, room: Room | None) -> list[BanRecord]:
         """Store bans and revocations atomically, and report the new and extended ones to webhooks."""
-        previous = [self.ban_store.find(ruling, ruling.made_at) for ruling in rulings]
-        in_force = self.ban_store.add(rulings) if rulings else []
-        for before, ruling in zip(previous, in_force, strict=True):
-            if ruling != before:
-                event: EventName = "participant_banned" if ruling.kind == "ban" else "tokens_revoked"
-                self._observe_ruling(event, ruling, actor, room)
+        previous = [self.ban_store.find(record, record.made_at) for record in records]
+        in_force = self.ban_store.add(records) if records else []
+        for before, record in zip(previous, in_force, strict=True):
+            if record != before:
+                event: EventName = "participant_banned" if record.kind == "ban" else "tokens_revoked"
+                self._observe_record(event, record, actor, room)
         return in_force
 
-    def _observe_ruling(self, event: EventName, ruling: BanRecord, actor: Principal, room: Room | None) -> None:
+    def _observe_record(self, event: EventName, record: BanRecord, actor: Principal, room: Room | None) -> None:
         details = WebhookBanOrRevocation(
-            ruling.id, ruling.identity, ruling.room, ruling.until, ruling.before, ruling.reason
+            record.id, record.identity, record.room, record.until, record.before, record.reason
         )
         by = _actor_in(room, actor)
         if room is None:
-            self.sessions.observe(RoomChangeEvent(event, ruling.room, 0, by=by, details=details, is_independent=True))
+            self.sessions.observe(RoomChangeEvent(event, record.room, 0, by=by, details=details, is_independent=True))
         else:
-            room.observe(event, room.find_participant(ruling.identity), by=by, details=details)
+            room.observe(event, room.find_participant(record.identity), by=by, details=details)
 
     def _observe_invitation(self, event: EventName, invitation: Invitation, actor: Principal, guest: str = "") -> None:
         details = WebhookInvitation(
@@ -445,10 +445,10 @@ def _may_remove(target: Participant | None, actor: Principal, room: str) -> bool
     return rank >= RANK["moderator"] and rank > (target.rank if room else _rank_by_token(target))
 
 
-def _excludes(ruling: BanRecord, room: Room, participant: Participant) -> bool:
+def _excludes(record: BanRecord, room: Room, participant: Participant) -> bool:
     """Return whether a ban or revocation of the participant's identity applies to this room and token."""
     claims = participant.session.claims
-    return ruling.bans_from(room.id) or (claims is not None and ruling.revokes(claims, room.id))
+    return record.bans_from(room.id) or (claims is not None and record.revokes(claims, room.id))
 
 
 @dataclass(eq=False, repr=False)
@@ -474,11 +474,11 @@ class RecordingController:
             )
         if room.recording.requested_id or room.recorders:
             return False
-        if why := self.unavailable_reason():
-            raise ProtocolError("unavailable", f"the node cannot record right now: {why}", retry="never")
-        begins = datetime.fromtimestamp(self.wall(), UTC)
+        if reason := self.unavailable_reason():
+            raise ProtocolError("unavailable", f"the node cannot record right now: {reason}", retry="never")
+        started_at = datetime.fromtimestamp(self.wall(), UTC)
         name = re.sub(r"[^\w.@-]+", "_", room.id)[:60]
-        id = f"{begins:%Y-%m-%d-%H%M%S}-{name}-{self.sessions.new_id('')[-6:]}"
+        id = f"{started_at:%Y-%m-%d-%H%M%S}-{name}-{self.sessions.new_id('')[-6:]}"
         self.sessions.index.record(room, id)
         return True
 

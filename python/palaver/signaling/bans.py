@@ -98,17 +98,17 @@ class BanRecord(Struct, frozen=True):
         return replace(self, until=until, before=before, by=later.by, reason=reason, rank=rank)
 
 
-def creation_key(ruling: BanRecord) -> tuple[float, str]:
+def creation_key(record: BanRecord) -> tuple[float, str]:
     """Return the creation time and id, a sort key that is equal on all nodes."""
-    return ruling.made_at, ruling.id
+    return record.made_at, record.id
 
 
-def merge_rulings(rulings: Sequence[BanRecord], now: float) -> BanRecord | None:
+def merge_records(records: Sequence[BanRecord], now: float) -> BanRecord | None:
     """Merge the unexpired bans or revocations of one target into the oldest, with the longest duration and highest rank.
 
     Return None if all have expired.
     """
-    live = [ruling for ruling in rulings if not ruling.has_expired(now)]
+    live = [record for record in records if not record.has_expired(now)]
     if len(live) > 1:
         return reduce(BanRecord.extended_by, sorted(live, key=creation_key))
     return live[0] if live else None
@@ -131,12 +131,12 @@ class BanStore:
         self._lift: Callable[[list[BanRecord]], object] = getattr(ledger, "lift", self._erase)
         self._load_lifted: Callable[[], Iterable[BanRecord]] = getattr(ledger, "lifted", lambda: ())
         self._settings = settings
-        self._all: dict[str, BanRecord] = {}
+        self._active: dict[str, BanRecord] = {}
         self._lifted: dict[str, BanRecord] = {}
         self._by_identity: dict[str, dict[Subject, list[BanRecord]]] = {}
-        self._in_room: Counter[str] = Counter()
+        self._count_by_room: Counter[str] = Counter()
         """Number of bans and revocations by room, for the limit per room."""
-        self._bans: SortedKeys[str] = SortedKeys()
+        self._ban_ids: SortedKeys[str] = SortedKeys()
         """Ids of bans that have not been lifted."""
         self._by_expiry: SortedKeys[tuple[float, str]] = SortedKeys()
         """Expiry time and id of each record that expires, including lifted bans."""
@@ -146,13 +146,13 @@ class BanStore:
         """Ids of replicated records from other nodes that could not be written to disk yet."""
         self._next_sweep = 0.0
         self.connect_replication()
-        for ruling in chain(ledger.load(), self._load_lifted()):
-            self._put(ruling)
+        for record in chain(ledger.load(), self._load_lifted()):
+            self._put(record)
 
     def connect_replication(
         self,
-        on_record_changed: Callable[[BanRecord], None] = lambda ruling: None,
-        on_local_change: Callable[[list[BanRecord]], None] = lambda rulings: None,
+        on_record_changed: Callable[[BanRecord], None] = lambda record: None,
+        on_local_change: Callable[[list[BanRecord]], None] = lambda records: None,
         has_others: Callable[[], bool] = lambda: False,
     ) -> None:
         """Register the callbacks of replication.
@@ -163,32 +163,32 @@ class BanStore:
         self._on_record_changed, self._on_local_change, self.has_others = on_record_changed, on_local_change, has_others
 
     def __len__(self) -> int:
-        return len(self._all)
+        return len(self._active)
 
     def records(self) -> Iterable[BanRecord]:
         """Return all bans and revocations, including the tombstones of lifted bans."""
-        return chain(self._all.values(), self._lifted.values())
+        return chain(self._active.values(), self._lifted.values())
 
     def get(self, id: str) -> BanRecord | None:
-        return self._all.get(id) or self._lifted.get(id)
+        return self._active.get(id) or self._lifted.get(id)
 
-    def add(self, rulings: Iterable[BanRecord]) -> list[BanRecord]:
+    def add(self, records: Iterable[BanRecord]) -> list[BanRecord]:
         """Store bans and revocations, and return the records now in force, which may be older ones that were extended.
 
         Raise ProtocolError limit if there are too many, or unavailable if they cannot be written; then none takes
         effect.
         """
-        requested = list(rulings)
-        self.sweep(max((ruling.made_at for ruling in requested), default=0.0))
+        requested = list(records)
+        self.sweep(max((record.made_at for record in requested), default=0.0))
         in_force: dict[Subject, BanRecord] = {}
         changed: dict[Subject, BanRecord] = {}
-        for ruling in requested:
-            existing = in_force.get(ruling.subject) or self.find(ruling, ruling.made_at)
-            merged = in_force[ruling.subject] = ruling if existing is None else existing.extended_by(ruling)
+        for record in requested:
+            existing = in_force.get(record.subject) or self.find(record, record.made_at)
+            merged = in_force[record.subject] = record if existing is None else existing.extended_by(record)
             if merged is not existing:
-                changed[ruling.subject] = merged
+                changed[record.subject] = merged
         to_write = list(changed.values())
-        self._check_limits([ruling for ruling in to_write if ruling.id not in self._all])
+        self._check_limits([record for record in to_write if record.id not in self._active])
         if to_write:
             try:
                 self._ledger.record(to_write)
@@ -196,28 +196,28 @@ class BanStore:
                 raise ProtocolError(
                     "unavailable", f"the ban or revocation cannot be stored: {error.strerror or error}"
                 ) from error
-            for ruling in to_write:
-                self._put(ruling)
+            for record in to_write:
+                self._put(record)
             self._on_local_change(to_write)
-        return [in_force[ruling.subject] for ruling in requested]
+        return [in_force[record.subject] for record in requested]
 
     def lift(self, id: str) -> None:
         """Lift a ban, and all other bans of the same identity from the same room. Unknown ids are ignored.
 
         Raise ProtocolError unavailable if the change cannot be written; the ban then stays in force.
         """
-        ban = self._all.get(id)
+        ban = self._active.get(id)
         if ban is None:
             return
-        lifted = [replace(ruling, lifted=True) for ruling in self._by_identity[ban.identity][ban.subject]]
+        lifted = [replace(record, lifted=True) for record in self._by_identity[ban.identity][ban.subject]]
         try:
             self._lift(lifted)
         except OSError as error:
             raise ProtocolError(
                 "unavailable", f"the ban or revocation cannot be lifted: {error.strerror or error}"
             ) from error
-        for ruling in lifted:
-            self._put(ruling)
+        for record in lifted:
+            self._put(record)
         self._on_local_change(lifted)
 
     # --- changes by other workers and nodes ---
@@ -226,43 +226,43 @@ class BanStore:
         """Load the bans and revocations that other worker processes have written to disk. Return the new and extended ones."""
         changes = self._ledger.read_changes()
         if changes is None:
-            stored = {ruling.id: ruling for ruling in chain(self._ledger.load(), self._load_lifted())}
-            deleted = [ruling.id for ruling in self.records() if ruling.id not in stored]
+            stored = {record.id: record for record in chain(self._ledger.load(), self._load_lifted())}
+            deleted = [record.id for record in self.records() if record.id not in stored]
             changes = {**dict.fromkeys(deleted), **stored}
         changed = []
-        for id, ruling in changes.items():
+        for id, record in changes.items():
             existing = self.get(id)
-            if ruling is None and existing is not None:
+            if record is None and existing is not None:
                 self._drop(existing)
-            elif ruling is not None and ruling != existing:
-                self._put(ruling)
-                changed.append(ruling)
-        return self._effective(changed)
+            elif record is not None and record != existing:
+                self._put(record)
+                changed.append(record)
+        return self._merged_in_force(changed)
 
-    def apply_replicated(self, rulings: Iterable[BanRecord], now: float) -> list[BanRecord]:
+    def apply_replicated(self, records: Iterable[BanRecord], now: float) -> list[BanRecord]:
         """Apply bans and revocations from other nodes, in any order, and return the new and extended ones.
 
         They take effect even if they cannot be written to disk; `sweep` retries the write.
         """
         applied = []
-        for ruling in rulings:
-            existing = self.get(ruling.id)
-            if not ruling.has_expired(now) and (existing is None or existing.version < ruling.version):
-                self._put(ruling)
-                applied.append(ruling)
-        self._unwritten.update(ruling.id for ruling in applied)
+        for record in records:
+            existing = self.get(record.id)
+            if not record.has_expired(now) and (existing is None or existing.version < record.version):
+                self._put(record)
+                applied.append(record)
+        self._unwritten.update(record.id for record in applied)
         self._write_pending()
-        return self._effective(applied)
+        return self._merged_in_force(applied)
 
-    def _effective(self, rulings: list[BanRecord]) -> list[BanRecord]:
-        return [merged for ruling in rulings if not ruling.lifted and (merged := self.find(ruling)) is not None]
+    def _merged_in_force(self, records: list[BanRecord]) -> list[BanRecord]:
+        return [merged for record in records if not record.lifted and (merged := self.find(record)) is not None]
 
     def _write_pending(self) -> None:
-        records = [ruling for id in self._unwritten if (ruling := self.get(id)) is not None]
+        records = [record for id in self._unwritten if (record := self.get(id)) is not None]
         with contextlib.suppress(OSError):  # `sweep` tries again
-            if in_force := [ruling for ruling in records if not ruling.lifted]:
+            if in_force := [record for record in records if not record.lifted]:
                 self._ledger.record(in_force)
-            if lifted := [ruling for ruling in records if ruling.lifted]:
+            if lifted := [record for record in records if record.lifted]:
                 self._lift(lifted)
             self._unwritten.clear()
 
@@ -277,9 +277,9 @@ class BanStore:
 
         The cost does not depend on the total number.
         """
-        for ban_id in self._bans.after(id):
-            merged = self.find(self._all[ban_id], now)
-            if merged is not None and merged.id == ban_id:  # skip rulings that were merged into another
+        for ban_id in self._ban_ids.after(id):
+            merged = self.find(self._active[ban_id], now)
+            if merged is not None and merged.id == ban_id:  # skip records that were merged into another
                 yield merged
 
     def check_ban(self, identity: str, room: str, now: float) -> None:
@@ -287,7 +287,7 @@ class BanStore:
 
         The error contains the remaining time unless the ban is permanent.
         """
-        bans = [ruling for ruling in self._in_force(identity, now) if ruling.bans_from(room)]
+        bans = [record for record in self._in_force(identity, now) if record.bans_from(room)]
         if bans:
             longest = max(bans, key=lambda ban: math.inf if ban.until is None else ban.until)
             if longest.until is None:
@@ -297,9 +297,9 @@ class BanStore:
 
     def check_token(self, claims: Claims, now: float, room: str = "") -> None:
         """Raise ProtocolError token_revoked if the token is revoked everywhere, in `room`, or in the room that it names."""
-        for ruling in self._in_force(claims.identity, now):
-            if ruling.revokes(claims, room):
-                raise ProtocolError("token_revoked", ruling.reason or None)
+        for record in self._in_force(claims.identity, now):
+            if record.revokes(claims, room):
+                raise ProtocolError("token_revoked", record.reason or None)
 
     def _in_force(self, identity: str, now: float) -> list[BanRecord]:
         """Return the bans and revocations in force for an identity. A shared token's identity covers all of its viewers."""
@@ -309,57 +309,57 @@ class BanStore:
             merged
             for name in {identity, token_identity(identity)}
             for group in self._by_identity.get(name, {}).values()
-            if (merged := merge_rulings(group, now))
+            if (merged := merge_records(group, now))
         ]
 
-    def find(self, ruling: BanRecord, now: float = 0.0) -> BanRecord | None:
-        """Return the ban or revocation in force that has the same target as `ruling`, or None."""
-        return merge_rulings(self._by_identity.get(ruling.identity, {}).get(ruling.subject, ()), now)
+    def find(self, record: BanRecord, now: float = 0.0) -> BanRecord | None:
+        """Return the ban or revocation in force that has the same target as `record`, or None."""
+        return merge_records(self._by_identity.get(record.identity, {}).get(record.subject, ()), now)
 
     # --- records ---
 
-    def _put(self, ruling: BanRecord) -> None:
-        if (existing := self.get(ruling.id)) is not None:
+    def _put(self, record: BanRecord) -> None:
+        if (existing := self.get(record.id)) is not None:
             self._drop(existing)
-        self._on_record_changed(ruling)
-        if ruling.until is not None:
-            self._by_expiry.add((ruling.until, ruling.id))
-        if ruling.lifted:
-            self._lifted[ruling.id] = ruling
-            self._oldest_lifted.add(creation_key(ruling))
+        self._on_record_changed(record)
+        if record.until is not None:
+            self._by_expiry.add((record.until, record.id))
+        if record.lifted:
+            self._lifted[record.id] = record
+            self._oldest_lifted.add(creation_key(record))
             return
-        self._all[ruling.id] = ruling
-        if ruling.kind == "ban":
-            self._bans.add(ruling.id)
-        self._by_identity.setdefault(ruling.identity, {}).setdefault(ruling.subject, []).append(ruling)
-        self._in_room[ruling.room] += 1
+        self._active[record.id] = record
+        if record.kind == "ban":
+            self._ban_ids.add(record.id)
+        self._by_identity.setdefault(record.identity, {}).setdefault(record.subject, []).append(record)
+        self._count_by_room[record.room] += 1
 
-    def _drop(self, ruling: BanRecord) -> None:
-        self._on_record_changed(ruling)
-        if ruling.until is not None:
-            self._by_expiry.remove((ruling.until, ruling.id))
-        if self._lifted.pop(ruling.id, None) is not None:
-            self._oldest_lifted.remove(creation_key(ruling))
+    def _drop(self, record: BanRecord) -> None:
+        self._on_record_changed(record)
+        if record.until is not None:
+            self._by_expiry.remove((record.until, record.id))
+        if self._lifted.pop(record.id, None) is not None:
+            self._oldest_lifted.remove(creation_key(record))
             return
-        del self._all[ruling.id]
-        if ruling.kind == "ban":
-            self._bans.remove(ruling.id)
-        of_identity = self._by_identity[ruling.identity]
-        of_identity[ruling.subject].remove(ruling)
-        if not of_identity[ruling.subject]:
-            del of_identity[ruling.subject]
+        del self._active[record.id]
+        if record.kind == "ban":
+            self._ban_ids.remove(record.id)
+        of_identity = self._by_identity[record.identity]
+        of_identity[record.subject].remove(record)
+        if not of_identity[record.subject]:
+            del of_identity[record.subject]
         if not of_identity:
-            del self._by_identity[ruling.identity]
-        self._in_room[ruling.room] -= 1
-        if not self._in_room[ruling.room]:
-            del self._in_room[ruling.room]
+            del self._by_identity[record.identity]
+        self._count_by_room[record.room] -= 1
+        if not self._count_by_room[record.room]:
+            del self._count_by_room[record.room]
 
     def _check_limits(self, added: list[BanRecord]) -> None:
         limits = self._settings.limits
-        if added and len(self._all) + len(added) > limits.rulings:
+        if added and len(self._active) + len(added) > limits.rulings:
             raise ProtocolError("limit", f"this node stores at most {limits.rulings} bans and revocations")
-        for room, count in Counter(ruling.room for ruling in added).items():
-            if room and self._in_room[room] + count > limits.rulings_per_room:
+        for room, count in Counter(record.room for record in added).items():
+            if room and self._count_by_room[room] + count > limits.rulings_per_room:
                 raise ProtocolError("limit", f"a room can have at most {limits.rulings_per_room} bans and revocations")
 
     def sweep(self, now: float) -> None:
@@ -368,24 +368,24 @@ class BanStore:
         Tombstones of lifted bans beyond `limits.rulings` are deleted, too, oldest first.
         """
         limit = self._settings.limits.rulings
-        if now < self._next_sweep and len(self._all) < limit:
+        if now < self._next_sweep and len(self._active) < limit:
             return
         self._next_sweep = now + SWEEP_SECONDS
         self._write_pending()
-        expired = self._rulings_at(takewhile(lambda end: end[0] <= now, self._by_expiry))
-        for ruling in expired:
-            self._drop(ruling)
-        excess = self._rulings_at(islice(self._oldest_lifted, max(0, len(self._lifted) - limit)))
-        for ruling in excess:
-            self._drop(ruling)
+        expired = self._records_at(takewhile(lambda end: end[0] <= now, self._by_expiry))
+        for record in expired:
+            self._drop(record)
+        excess = self._records_at(islice(self._oldest_lifted, max(0, len(self._lifted) - limit)))
+        for record in excess:
+            self._drop(record)
         with contextlib.suppress(OSError):  # Expired records have no effect even if they stay on disk.
             if expired:
                 self._ledger.purge(now)
             self._erase(excess)
 
-    def _rulings_at(self, keys: Iterable[tuple[float, str]]) -> list[BanRecord]:
-        return [ruling for _, id in keys if (ruling := self.get(id)) is not None]
+    def _records_at(self, keys: Iterable[tuple[float, str]]) -> list[BanRecord]:
+        return [record for _, id in keys if (record := self.get(id)) is not None]
 
-    def _erase(self, rulings: Iterable[BanRecord]) -> None:
-        for ruling in rulings:
-            self._ledger.erase(ruling.id)
+    def _erase(self, records: Iterable[BanRecord]) -> None:
+        for record in records:
+            self._ledger.erase(record.id)

@@ -76,13 +76,13 @@ class ReplicatedEntryStore:
     `limits.prepared` entries.
     """
 
-    def __init__(self, store: RoomSetupStore | None, settings: LiveSettings, wall: Callable[[], float]) -> None:
-        """Load the entries from `store`. Without a store, `put` fails. `wall()` returns seconds since the Unix epoch."""
-        self._store = store
+    def __init__(self, disk: RoomSetupStore | None, settings: LiveSettings, wall: Callable[[], float]) -> None:
+        """Load the entries from `disk`. Without a disk, `put` fails. `wall()` returns seconds since the Unix epoch."""
+        self._disk = disk
         self._settings = settings
         self._wall = wall
         self._entries: dict[Key, VersionedEntry] = {}
-        self._watchers: dict[str, list[Callable[[VersionedEntry], None]]] = {}
+        self._subscribers: dict[str, list[Callable[[VersionedEntry], None]]] = {}
         self._ids: dict[str, SortedKeys[str]] = {}
         """Ids of active entries by kind."""
         self._active: set[Key] = set()
@@ -94,7 +94,7 @@ class ReplicatedEntryStore:
         """Keys of entries from other nodes that could not be written to disk yet."""
         self._next_sweep = 0.0
         self.connect_replication()
-        for entry in store.load() if store is not None else ():
+        for entry in disk.load() if disk is not None else ():
             self._put(entry)
 
     def connect_replication(
@@ -119,7 +119,7 @@ class ReplicatedEntryStore:
 
     def subscribe(self, kind: str, changed: Callable[[VersionedEntry], None]) -> None:
         """Call `changed` with each new version of an entry of this kind, from any node."""
-        self._watchers.setdefault(kind, []).append(changed)
+        self._subscribers.setdefault(kind, []).append(changed)
 
     def get(self, kind: str, id: str) -> VersionedEntry | None:
         """Return the latest version of an entry, which may be expired or deleted (see `VersionedEntry.is_active`), or None."""
@@ -160,10 +160,10 @@ class ReplicatedEntryStore:
         version = max(round(self._wall() * 1000), known.version + 1 if known is not None else 0)
         reach = max(entry.end, known.reach) if known is not None else entry.end
         changed = replace(entry, version=version, reach=reach)
-        if self._store is None:
+        if self._disk is None:
             raise ProtocolError("unavailable", "this node cannot store prepared rooms and invitations")
         try:
-            self._store.record([changed])
+            self._disk.record([changed])
         except OSError as error:
             raise ProtocolError("unavailable", f"the change cannot be stored: {error.strerror or error}") from error
         self._apply([changed])
@@ -174,8 +174,8 @@ class ReplicatedEntryStore:
 
     def catch_up(self) -> None:
         """Apply the entries that other worker processes of this node have written to the shared store."""
-        if self._store is not None:
-            self._apply(self._store.read_changes())
+        if self._disk is not None:
+            self._apply(self._disk.read_changes())
 
     def apply_replicated(self, entries: Iterable[VersionedEntry]) -> None:
         """Apply entries from other cluster nodes, in any order, even if the entries cannot be written to disk."""
@@ -196,14 +196,14 @@ class ReplicatedEntryStore:
                 self._put(entry)
                 applied.append(entry)
         for entry in applied:
-            for changed in self._watchers.get(entry.kind, ()):
+            for changed in self._subscribers.get(entry.kind, ()):
                 changed(entry)
         return applied
 
     def _write_pending(self) -> None:
-        if self._unwritten and self._store is not None:
+        if self._unwritten and self._disk is not None:
             with suppress(OSError):  # `sweep` tries again
-                self._store.record([self._entries[key] for key in self._unwritten if key in self._entries])
+                self._disk.record([self._entries[key] for key in self._unwritten if key in self._entries])
                 self._unwritten.clear()
 
     # --- records ---
@@ -225,11 +225,11 @@ class ReplicatedEntryStore:
         self._on_record_changed(entry)
         del self._entries[entry.key]
         if entry.key in self._active:
-            self._end(entry)
+            self._deactivate(entry)
         else:
             self._ended.remove(_removal_key(entry))
 
-    def _end(self, entry: VersionedEntry) -> None:
+    def _deactivate(self, entry: VersionedEntry) -> None:
         """Remove an entry from the indexes of active entries."""
         self._active.remove(entry.key)
         self._ids[entry.kind].remove(entry.id)
@@ -238,7 +238,7 @@ class ReplicatedEntryStore:
 
     def _expire(self, now: float) -> None:
         for _, key in list(takewhile(lambda end: end[0] <= now, self._ends)):
-            self._end(self._entries[key])
+            self._deactivate(self._entries[key])
             self._ended.add(_removal_key(self._entries[key]))
 
     def sweep(self) -> None:
@@ -258,9 +258,9 @@ class ReplicatedEntryStore:
         purged = [self._entries[key] for key in keys]
         for entry in purged:
             self._remove(entry)
-        if purged and self._store is not None:
+        if purged and self._disk is not None:
             with suppress(OSError):  # the entries are removed again after a restart
-                self._store.erase(purged)
+                self._disk.erase(purged)
 
 
 def _removal_key(entry: VersionedEntry) -> tuple[float, int, Key]:
@@ -300,7 +300,7 @@ ENCODER_SUFFIX: Final = "whip-encoder"
 CLAIMS_SECONDS: Final = 10 * 365 * 86_400
 """Nominal lifetime of a guest's claims, in seconds. Access really ends with the invitation, which every join checks."""
 
-_PASS: Final = re.compile(rf"([{ALPHABET}]{{{CODE_LETTERS}}})(?:~([\w-]{{8,64}}))?", re.ASCII)
+_GUEST_TOKEN: Final = re.compile(rf"([{ALPHABET}]{{{CODE_LETTERS}}})(?:~([\w-]{{8,64}}))?", re.ASCII)
 _IDENTITY: Final = re.compile(rf"guest-([{ALPHABET}]{{{ID_LETTERS}}})-([{ALPHABET}]{{{GUEST_LETTERS}}})")
 
 
@@ -331,16 +331,16 @@ class InvitationWithGuests(NamedTuple):
     def used(self) -> int:
         return len(self.guests) if self.record.uses is not None or self.record.knock else 0
 
-    def admits_again(self, guest: str, why: str) -> bool:
+    def admits_again(self, guest: str, reason: str) -> bool:
         """Return whether a known guest may rejoin with an invitation that accepts no new guests.
 
-        `why` is the result of `unavailable_reason`. Known guests may rejoin if the invitation is used up or expired,
+        `reason` is the result of `unavailable_reason`. Known guests may rejoin if the invitation is used up or expired,
         but not if it is revoked. WHIP encoders may not rejoin after the expiry.
         """
-        if why == "revoked" or guest not in self.guests:
+        if reason == "revoked" or guest not in self.guests:
             return False
         # Anybody with the code can append ENCODER_SUFFIX, so that suffix does not prove an earlier join.
-        return why == "used" or guest != _letters_of(f"{self.record.code}~{ENCODER_SUFFIX}".encode(), GUEST_LETTERS)
+        return reason == "used" or guest != _letters_of(f"{self.record.code}~{ENCODER_SUFFIX}".encode(), GUEST_LETTERS)
 
     def unavailable_reason(self, now: float) -> str | None:
         """Return why the invitation admits no new guests ("revoked", "ended" or "used"), or None if it still does."""
@@ -356,7 +356,7 @@ _END_MESSAGES: Final = {
     "ended": "the invitation has expired",
     "used": "the invitation has reached its maximum number of guests",
 }
-_record_of: Final = msgspec.msgpack.Decoder(InvitationRecord).decode
+_decode_record: Final = msgspec.msgpack.Decoder(InvitationRecord).decode
 _encode: Final = msgspec.msgpack.encode
 
 
@@ -364,14 +364,14 @@ class Invitations:
     """Rules for creating and revoking invitations to rooms, and for admitting their guests."""
 
     def __init__(
-        self, register: ReplicatedEntryStore, node: str, wall: Callable[[], float], entropy: Callable[[int], bytes]
+        self, store: ReplicatedEntryStore, node: str, wall: Callable[[], float], entropy: Callable[[int], bytes]
     ) -> None:
-        """Create the invitation service, which stores its invitations in `register`.
+        """Create the invitation service, which stores its invitations in `store`.
 
         `node` is this node's name, unique in the cluster. `wall()` returns seconds since the Unix epoch, and `entropy(n)` returns
         n random bytes.
         """
-        self._register = register
+        self._store = store
         self._guests_suffix = f".{_letters_of(node.encode(), NODE_LETTERS)}{GUESTS_SUFFIX}"
         self._wall = wall
         self._entropy = entropy
@@ -398,7 +398,7 @@ class Invitations:
         code = id + _to_letters(self._entropy(CODE_LETTERS - ID_LETTERS))
         record = InvitationRecord(room, code, by, now, request.role, request.uses, request.knock, request.name)
         until = None if request.ttl_s is None else now + request.ttl_s
-        self._register.put(ENTRY_KIND, id, _encode(record), until)
+        self._store.put(ENTRY_KIND, id, _encode(record), until)
         return self._to_wire(InvitationWithGuests(id, record, until, frozenset()), rank)
 
     def count(self, room: str) -> int:
@@ -407,7 +407,7 @@ class Invitations:
 
     def of_room(self, room: str, rank: int) -> list[Invitation]:
         """Return the active invitations of a room. Secret codes are omitted for roles above `rank`, the requester's role rank."""
-        invitations = map(self._stored, self._entries(room))
+        invitations = map(self._with_guests, self._entries(room))
         return [self._to_wire(invitation, rank) for invitation in invitations if invitation.record.room == room]
 
     def revoke(self, room: str, id: str, rank: int) -> Invitation | None:
@@ -423,13 +423,13 @@ class Invitations:
         if RANK[invitation.record.role] > rank:
             raise ProtocolError("forbidden", "you cannot revoke an invitation to a role above your own", need="role")
         now = self._wall()
-        why = invitation.unavailable_reason(now)
-        if why == "revoked" or (why == "ended" and not invitation.guests):
+        reason = invitation.unavailable_reason(now)
+        if reason == "revoked" or (reason == "ended" and not invitation.guests):
             return None
-        self._register.put(ENTRY_KIND, id, _encode(replace(invitation.record, revoked=True)), now)
+        self._store.put(ENTRY_KIND, id, _encode(replace(invitation.record, revoked=True)), now)
         with suppress(ProtocolError):  # the revocation is effective without this cleanup
             for entry in [*self._guest_entries(id)]:
-                self._register.drop(ENTRY_KIND, entry.id)
+                self._store.drop(ENTRY_KIND, entry.id)
         return self._to_wire(invitation, rank)
 
     def admit(self, room: str, identity: str, rank: int) -> Invitation | None:
@@ -451,7 +451,7 @@ class Invitations:
 
         Raise ProtocolError with `token_invalid` if the invitation is unknown or the suffix is missing.
         """
-        match = _PASS.fullmatch(token)
+        match = _GUEST_TOKEN.fullmatch(token)
         if match is None:
             return None
         code, suffix = match.groups()
@@ -493,9 +493,9 @@ class Invitations:
         if invitation is None:  # ended so long ago that it was removed
             raise ProtocolError("invitation_over", _END_MESSAGES["ended"], why="ended")
         guest = claims.identity[-GUEST_LETTERS:]
-        why = invitation.unavailable_reason(self._wall())
-        if why is not None and not invitation.admits_again(guest, why):
-            raise ProtocolError("invitation_over", _END_MESSAGES[why], why=why)
+        reason = invitation.unavailable_reason(self._wall())
+        if reason is not None and not invitation.admits_again(guest, reason):
+            raise ProtocolError("invitation_over", _END_MESSAGES[reason], why=reason)
         return invitation.record.knock and guest not in invitation.guests
 
     def count_guest(self, claims: Claims) -> None:
@@ -520,32 +520,32 @@ class Invitations:
     def _add_guest(self, invitation: InvitationWithGuests, guest: str) -> bool:
         if guest in invitation.guests:
             return False
-        if (why := invitation.unavailable_reason(self._wall())) is not None:
-            raise ProtocolError("invitation_over", _END_MESSAGES[why], why=why)
+        if (reason := invitation.unavailable_reason(self._wall())) is not None:
+            raise ProtocolError("invitation_over", _END_MESSAGES[reason], why=reason)
         entry_id = invitation.id + self._guests_suffix
-        entry = self._register.get(ENTRY_KIND, entry_id)
+        entry = self._store.get(ENTRY_KIND, entry_id)
         before = entry.body.decode().split() if entry is not None else []
         guests = " ".join([*before, guest][-MAX_USES:])
         until = None if invitation.until is None else invitation.until + REJOIN_SECONDS
-        self._register.put(ENTRY_KIND, entry_id, guests.encode(), until)
+        self._store.put(ENTRY_KIND, entry_id, guests.encode(), until)
         return True
 
     def _find(self, id: str) -> InvitationWithGuests | None:
-        entry = self._register.get(ENTRY_KIND, id)
-        return None if entry is None or entry.gone or id.endswith(GUESTS_SUFFIX) else self._stored(entry)
+        entry = self._store.get(ENTRY_KIND, id)
+        return None if entry is None or entry.gone or id.endswith(GUESTS_SUFFIX) else self._with_guests(entry)
 
-    def _stored(self, entry: VersionedEntry) -> InvitationWithGuests:
+    def _with_guests(self, entry: VersionedEntry) -> InvitationWithGuests:
         guests = {guest for admitted in self._guest_entries(entry.id) for guest in admitted.body.decode().split()}
-        return InvitationWithGuests(entry.id, _record_of(entry.body), entry.until, frozenset(guests))
+        return InvitationWithGuests(entry.id, _decode_record(entry.body), entry.until, frozenset(guests))
 
     def _guest_entries(self, id: str) -> Iterator[VersionedEntry]:
         """Return the guest lists of an invitation from all nodes."""
-        return takewhile(lambda entry: entry.id.startswith(f"{id}."), self._register.after(ENTRY_KIND, id))
+        return takewhile(lambda entry: entry.id.startswith(f"{id}."), self._store.after(ENTRY_KIND, id))
 
     def _entries(self, room: str) -> Iterator[VersionedEntry]:
         """Return the invitations of a room, and of other rooms with the same hash prefix."""
         prefix = _letters_of(room.encode(), ROOM_LETTERS)
-        entries = takewhile(lambda entry: entry.id.startswith(prefix), self._register.after(ENTRY_KIND, prefix))
+        entries = takewhile(lambda entry: entry.id.startswith(prefix), self._store.after(ENTRY_KIND, prefix))
         return (entry for entry in entries if not entry.id.endswith(GUESTS_SUFFIX))
 
     def _to_wire(self, invitation: InvitationWithGuests, rank: int) -> Invitation:
@@ -564,7 +564,7 @@ class Invitations:
         )
 
     def _new_id(self, room: str) -> str:
-        while self._register.get(ENTRY_KIND, id := _id_of(room, self._entropy(16))) is not None:
+        while self._store.get(ENTRY_KIND, id := _id_of(room, self._entropy(16))) is not None:
             pass
         return id
 

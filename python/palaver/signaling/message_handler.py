@@ -82,7 +82,7 @@ class SignalingMessageHandler:
         self.join_seconds = Histogram(JOIN_SECONDS)
         """Durations from connecting to having joined a room."""
         self._callers: dict[int, ClientConnectionState] = {}
-        self.relays = FastPathFactory(
+        self.fast_paths = FastPathFactory(
             admission=self.admission,
             sessions=self.sessions,
             settings=self.settings,
@@ -90,7 +90,7 @@ class SignalingMessageHandler:
             seconds=self.seconds,
             clock=self.clock,
             wall=self.wall,
-            has_news=self._has_outdated_nodes,
+            has_outdated_nodes=self._has_outdated_nodes,
         )
 
     # --- interface for the gateway ---
@@ -136,8 +136,8 @@ class SignalingMessageHandler:
                     return
                 try:
                     self._decode(caller, MSGPACK if connection.binary else JSON, message)
-                except RoomOwnedByOtherNode as elsewhere:
-                    self._forward(caller, elsewhere, messages[index:])
+                except RoomOwnedByOtherNode as error:
+                    self._forward(caller, error, messages[index:])
                     return
             if not connection.is_open:
                 return
@@ -213,7 +213,7 @@ class SignalingMessageHandler:
             room.media.announce_failed_transports(participant)
         self.sessions.deliver_all()
 
-    def _forward(self, caller: ClientConnectionState, elsewhere: RoomOwnedByOtherNode, messages: list[bytes]) -> None:
+    def _forward(self, caller: ClientConnectionState, error: RoomOwnedByOtherNode, messages: list[bytes]) -> None:
         """Forward a connection to the node that owns the room, together with the message that asks to join."""
         assert self.forwarding is not None, "a single node owns every room"
         connection, session = caller.connection, caller.session
@@ -222,9 +222,7 @@ class SignalingMessageHandler:
         session.transition("end")
         connection.authenticated = True  # The token of the join, or an earlier one, was valid.
         self.forwarding.forward(
-            ForwardedClient(
-                connection, elsewhere.room, session.session_id, caller.token, messages, elsewhere.span, elsewhere.token
-            )
+            ForwardedClient(connection, error.room, session.session_id, caller.token, messages, error.span, error.token)
         )
 
     # --- typed entry points without encoding ---
@@ -290,13 +288,13 @@ class SignalingMessageHandler:
             outcome = self.router.route(message)
         except KeyRefreshPending as pending:
             outcome = self._route_after_key_refresh(message, pending)
-        except RoomOwnedByOtherNode as elsewhere:
+        except RoomOwnedByOtherNode as error:
             if batch is not None and batch.joins > 1:
                 # Forwarding the first join would lead back to this node.
                 rule = "the rooms of this batch are on several nodes: send this request alone"
                 self._fail(message, ProtocolError("unavailable", rule, after_ms=0), batch)
                 return
-            elsewhere.span, elsewhere.token = message.span, message.params.token
+            error.span, error.token = message.span, message.params.token
             raise  # `received_together` forwards the connection with the whole message.
         except QueryNeedsOwnerError as query:
             message.caller.pending[message] = batch
@@ -384,7 +382,7 @@ class SignalingMessageHandler:
             caller.session.mark_changed()
         if message.method in FAST_PATH_METHODS and self.tracer is None:
             # With a tracer, every request must take the slow path to be traced.
-            self.relays.enable(caller)
+            self.fast_paths.enable(caller)
         if message.span is not None:
             message.span.end(message.session.session_id, message.session.room_id)
         reply = None if message.id is UNSET else message.codec.reply(message.id, result)

@@ -134,7 +134,7 @@ class SignalingPlane:
         self.refused_joins = RefusedJoins(wall, lambda token: self.auth.known_claims(token))
         self.auth = auth = AuthHandler(
             verifier=self.verifier,
-            rulings=self.rulings,
+            ban_store=self.rulings,
             sessions=self.sessions,
             streams=self.streams,
             settings=live,
@@ -157,13 +157,13 @@ class SignalingPlane:
                 settings=live,
                 wall=wall,
                 auth=auth,
-                rulings=self.rulings,
-                charge=self.admission.charge_join,
+                ban_store=self.rulings,
+                charge_join=self.admission.charge_join,
                 directory=directory,
                 is_here=self.room_queries.is_here,
                 join_policy=join_policy,
                 node=node,
-                plan_of=self.prepared.admit,
+                check_opening_hours=self.prepared.check_opening_hours,
             ),
             ProducerHandler(publishing),
             ConsumerHandler(self.sessions, self.streams, publishing, live),
@@ -218,7 +218,7 @@ class SignalingPlane:
             self.sessions.configure(settings.limits, settings.rooms, failure_detection_seconds(settings.gateway))
             self.verifier.configure(settings.auth, keys)
             self.admission.configure()
-            self.messages.relays.configure()
+            self.messages.fast_paths.configure()
 
         return apply
 
@@ -254,7 +254,7 @@ class SignalingPlane:
         """Return whether the bans and revocations known here allow a participant from the other side of a partition."""
         assert record.session.claims is not None, "every participant has a token"
         try:
-            self.auth.check_rulings(record.session.claims, room)
+            self.auth.check_bans(record.session.claims, room)
         except ProtocolError:
             return False
         return True

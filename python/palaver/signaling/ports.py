@@ -236,7 +236,7 @@ class JoinPolicy(Protocol):
     def is_configured(self) -> bool:
         """Whether the settings name an application that must authorize joins."""
 
-    async def ask(self, question: JoinAuthorizationRequest) -> JoinAuthorizationResponse:
+    async def ask(self, request: JoinAuthorizationRequest) -> JoinAuthorizationResponse:
         """Return the application's decision on a join, or the configured fallback. Raise ProtocolError unavailable."""
 
 
@@ -246,10 +246,10 @@ class BanStorage(Protocol):
     def load(self) -> Iterable[BanRecord]:
         """Return the stored bans and revocations that have not expired."""
 
-    def record(self, rulings: Sequence[BanRecord]) -> None:
+    def record(self, records: Sequence[BanRecord]) -> None:
         """Write records atomically and durably, replacing those with the same id. Raise OSError on failure."""
 
-    def lift(self, rulings: Sequence[BanRecord]) -> None:
+    def lift(self, records: Sequence[BanRecord]) -> None:
         """Store tombstones for lifted bans, durably.
 
         A ledger may omit this method and `lifted`. Lifted bans are then erased, and a cluster node that was offline may bring

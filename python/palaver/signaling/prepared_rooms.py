@@ -139,7 +139,7 @@ class PreparedRooms:
         ProtocolError room_not_open, room_over, node_draining, limit or too_large.
         """
         check_attributes(plan.attributes)
-        is_prepared = self.admit(id) is not None
+        is_prepared = self.check_opening_hours(id) is not None
         room = self.sessions.rooms.get(id)
         if room is None:
             room = self.sessions.open_room(id, self.streams.kind_of_call(plan.call), plan, wait_seconds)
@@ -157,7 +157,7 @@ class PreparedRooms:
 
     # --- interface for joins ---
 
-    def admit(self, id: str) -> PreparedRoomSettings | None:
+    def check_opening_hours(self, id: str) -> PreparedRoomSettings | None:
         """Check the opening hours of a room for a join. Return the room's prepared settings, or None if it has none.
 
         Raise ProtocolError room_not_open or room_over.

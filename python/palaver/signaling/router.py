@@ -75,7 +75,7 @@ class FastPathFactory:
     """Factory of the native fast path of each connection, which handles SDP, ICE candidates and heartbeats without Python.
 
     `calls` and `seconds` are the request counters and histograms of the slow path, by method. A heartbeat takes the slow path if
-    `has_news` says that its reply must list other nodes.
+    `has_outdated_nodes` returns True, because its reply must then list other nodes.
     """
 
     def __init__(
@@ -88,14 +88,14 @@ class FastPathFactory:
         seconds: dict[str, Histogram],
         clock: Callable[[], float],
         wall: Callable[[], float],
-        has_news: Callable[[Connection], bool],
+        has_outdated_nodes: Callable[[Connection], bool],
     ) -> None:
         self._admission = admission
         self._settings = settings
         self._heartbeats = seconds["heartbeat"]
         self._shared = FastPathContext(clock, calls, seconds, unless=[sessions.faults.active, sessions.undelivered])
         self._wall = wall
-        self._has_news = has_news
+        self._has_outdated_nodes = has_outdated_nodes
         self.configure()
 
     def configure(self) -> None:
@@ -110,7 +110,7 @@ class FastPathFactory:
             large=self._admission.rate_of_bytes,
         )
         self._shared.answer_heartbeats(
-            rate=rate_of("heartbeat"), wall=self._wall, seconds=self._heartbeats, has_news=self._has_news
+            rate=rate_of("heartbeat"), wall=self._wall, seconds=self._heartbeats, has_news=self._has_outdated_nodes
         )
 
     def enable(self, caller: ClientConnectionState) -> None:
@@ -126,7 +126,7 @@ class FastPathFactory:
         connection.fast_path = FastPath(self._shared, session, connection, room.log, participant.peer, meters, find)
 
 
-ANSWER_BYTES: Final = 3 << 20
+MAX_REPLY_BYTES: Final = 3 << 20
 """Maximum size of the reply to a query from another node, in bytes. The reply must fit into one message between nodes."""
 
 
@@ -156,12 +156,12 @@ def query_owner(
     assert forwarding is not None, "a single node owns every room"
     params = Raw(_encode(message.params))
     query = _encode(ForwardedRoomQuery(message.method, room, message.session.claims, params))
-    forwarding.ask(room, query, lambda answer: on_reply(_decode_reply(answer)))
+    forwarding.ask(room, query, lambda encoded: on_reply(_decode_reply(encoded)))
 
 
-def _decode_reply(answer: bytes | None) -> Any:
+def _decode_reply(encoded: bytes | None) -> Any:
     try:
-        reply = RoomQueryReply() if answer is None else msgspec.msgpack.decode(answer, type=RoomQueryReply)
+        reply = RoomQueryReply() if encoded is None else msgspec.msgpack.decode(encoded, type=RoomQueryReply)
     except msgspec.MsgspecError:  # from a node with another release
         reply = RoomQueryReply()
     if reply.result is not None:
@@ -190,15 +190,15 @@ class RoomQueryHandler:
     def answer(self, query: bytes, now: float) -> bytes:
         """Execute an encoded query from another node, and return the encoded result or error. Never raise."""
         try:
-            answer = _encode(RoomQueryReply(self._execute(query, now)))
+            reply = _encode(RoomQueryReply(self._execute(query, now)))
         except ProtocolError as error:
             return _encode_error(error)
         except (msgspec.MsgspecError, KeyError, KeyRefreshPending):
             # The query is from another release, or its client must repeat it.
             return _encode(RoomQueryReply())
-        if len(answer) > ANSWER_BYTES:
+        if len(reply) > MAX_REPLY_BYTES:
             return _encode_error(ProtocolError("too_large", "the reply is too large: request fewer fields"))
-        return answer
+        return reply
 
     def _execute(self, query: bytes, now: float) -> Any:
         decoded = msgspec.msgpack.decode(query, type=ForwardedRoomQuery)

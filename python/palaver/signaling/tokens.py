@@ -69,7 +69,7 @@ def parts_of(token: bytes) -> TokenParts:
     which nearly all have, and PyJWT parses the others. A test checks that both parsers agree.
     """
     plain = token_parts(token)
-    header = plain and plain_header(plain[0])
+    header = plain and _decode_plain_header(plain[0])
     if plain and header is not None:
         return TokenParts(header, plain[1], plain[2])
     parts = _JWS.decode_complete(token, options={"verify_signature": False})
@@ -77,7 +77,7 @@ def parts_of(token: bytes) -> TokenParts:
 
 
 @lru_cache(maxsize=64)
-def plain_header(text: bytes) -> dict[str, Any] | None:
+def _decode_plain_header(text: bytes) -> dict[str, Any] | None:
     """Decode a JWT header, or return None if PyJWT must handle the token. Cached, because an issuer reuses its header."""
     try:
         header = json.loads(text)
@@ -87,7 +87,7 @@ def plain_header(text: bytes) -> dict[str, Any] | None:
 
 
 _SCHEME: Final = "bearer "
-_NO_VALUES: Final = ("", "undefined", "null", "None")
+_UNDEFINED_VALUES: Final = ("", "undefined", "null", "None")
 _DECODED_SECRET: Final = "the secret, decoded from"
 
 
@@ -100,7 +100,7 @@ def strip_token(text: str) -> str:
 _SHARED_TOKEN: Final = re.compile(r"([^~]+)~([\w-]{8,64})", re.ASCII)
 
 
-def split_pass(text: str) -> tuple[str, str]:
+def split_viewer_id(text: str) -> tuple[str, str]:
     """Split `<token>~<viewer id>`, the form in which many viewers share one token. The viewer id is empty for a plain token."""
     match = _SHARED_TOKEN.fullmatch(text) if "~" in text else None
     return (text, "") if match is None else (match[1], match[2])
@@ -108,7 +108,7 @@ def split_pass(text: str) -> tuple[str, str]:
 
 def explain_malformed_token(token: str) -> str:
     """Return an explanation of why a text is not a JWT."""
-    if token in _NO_VALUES or token.startswith("[object "):
+    if token in _UNDEFINED_VALUES or token.startswith("[object "):
         return "the client sent an undefined value: wait for the answer of the token server, and send the token from it"
     if token.startswith("{"):
         return "the client sent JSON; send the token that the JSON contains"
@@ -270,8 +270,8 @@ def read_payload(text: bytes, kind: type[BaseJwtPayload] = ParticipantJwtPayload
         raise _invalid_claims(rule, path) from None
     room = payload.video.room if isinstance(payload.video, VideoGrants) else None
     for path, name in (("$.sub", payload.sub or ""), ("$.video.room", room or "")):
-        if (fault := broken_rule(name)) is not None:
-            raise _invalid_claims(fault, path)
+        if (violation := broken_rule(name)) is not None:
+            raise _invalid_claims(violation, path)
     return payload
 
 
@@ -433,7 +433,7 @@ class TokenVerifier:
 
     def verify(self, token: str) -> Claims:
         """Return the claims of a valid token. Raise ProtocolError token_invalid or token_expired, naming the violated rule."""
-        bare, viewer_id = split_pass(_strip_bounded(token))
+        bare, viewer_id = split_viewer_id(_strip_bounded(token))
         text = bare.encode()
         digest = _digest(text)
         cached = self._verified.get(digest)
@@ -462,7 +462,7 @@ class TokenVerifier:
 
     def claims_of(self, token: str) -> Claims | None:
         """Return the claims of a recently verified token, even if it has expired or been revoked since; otherwise None."""
-        token, viewer_id = split_pass(strip_token(token))
+        token, viewer_id = split_viewer_id(strip_token(token))
         cached = self._verified.get(_digest(token.encode()))
         if cached is None:
             return None
@@ -527,8 +527,8 @@ class TokenVerifier:
             payload = replace_lone_surrogates(payload, False)
             issuer = _read_issuer(payload).iss
         except (jwt.PyJWTError, msgspec.DecodeError, ValueError, RecursionError):
-            why = explain_malformed_token(token.decode())
-            raise ProtocolError("token_invalid", f"the token is not a JWT: {why}") from None
+            explanation = explain_malformed_token(token.decode())
+            raise ProtocolError("token_invalid", f"the token is not a JWT: {explanation}") from None
         for name in REFUSED_HEADERS:
             if name in header:
                 raise ProtocolError("token_invalid", f"the header of the token must not contain {name}")
@@ -542,8 +542,8 @@ class TokenVerifier:
             raise ProtocolError("token_invalid", f"this key can only sign with {key.algorithm}")
         signed = token.rpartition(b".")[0]
         if not self._is_signed_by(signed, signature, key):
-            why = explain_bad_signature(signed, signature, key.material) if key.algorithm == "HS256" else ""
-            raise ProtocolError("token_invalid", f"the signature of the token is invalid{why}")
+            explanation = explain_bad_signature(signed, signature, key.material) if key.algorithm == "HS256" else ""
+            raise ProtocolError("token_invalid", f"the signature of the token is invalid{explanation}")
         return payload, key_id
 
     @staticmethod
@@ -575,14 +575,16 @@ class TokenVerifier:
         candidates = [key for key in same_algorithm if key.is_alone and (kid is None or not key.is_named)]
         if any(self._is_signed_by(signed, signature, key) for key in candidates):
             return
-        why = "neither iss nor kid of the token matches a key of this node"
+        explanation = "neither iss nor kid of the token matches a key of this node"
         if candidates:
-            why += ", and the only possible key without a matching id did not sign the token"
+            explanation += ", and the only possible key without a matching id did not sign the token"
         elif kid is None and same_algorithm:
-            why += f": a key set contains several keys for {algorithm}, so the issuer must add the kid to the header"
+            explanation += (
+                f": a key set contains several keys for {algorithm}, so the issuer must add the kid to the header"
+            )
         elif isinstance(kid, str) and kid in self._keys:
-            why += " (iss is for keys in auth.keys, kid for keys in auth.jwks)"
-        raise UnknownKey(why, may_be_published=kid is not None or algorithm != "HS256")
+            explanation += " (iss is for keys in auth.keys, kid for keys in auth.jwks)"
+        raise UnknownKey(explanation, may_be_published=kid is not None or algorithm != "HS256")
 
     @property
     def _max_lifetime(self) -> float:

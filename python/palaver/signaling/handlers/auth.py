@@ -62,7 +62,7 @@ class AuthHandler:
     """Handler of `auth`, `validateToken` and `refreshToken`, which also authenticates handshakes and joins."""
 
     verifier: TokenVerifier
-    rulings: BanStore
+    ban_store: BanStore
     sessions: SessionManager
     streams: StreamRouter
     settings: LiveSettings
@@ -84,7 +84,7 @@ class AuthHandler:
             settings=self.settings,
             clock=self.clock,
             wall=self.wall,
-            check_bans=self.check_rulings,
+            check_bans=self.check_bans,
         )
 
     @property
@@ -154,11 +154,11 @@ class AuthHandler:
         if decision is not None or session.token_claims != claims:
             self.token_expiry.apply_claims(session, claims)
 
-    def check_rulings(self, claims: Claims, room: str | None) -> None:
+    def check_bans(self, claims: Claims, room: str | None) -> None:
         """Raise ProtocolError token_revoked or banned if the token is not valid for a room (default: the token's room)."""
         where, now = room or claims.grants.room, self.wall()
-        self.rulings.check_token(claims, now, where)
-        self.rulings.check_ban(claims.identity, where, now)
+        self.ban_store.check_token(claims, now, where)
+        self.ban_store.check_ban(claims.identity, where, now)
 
     def verify_server(self, token: str) -> Claims:
         """Return the claims of a token that an application's server uses for administration. Such a token may lack an identity.
@@ -166,7 +166,7 @@ class AuthHandler:
         Raise ProtocolError for an invalid or revoked token, or if its holder is banned.
         """
         claims = self.verifier.verify_server(token)
-        self.check_rulings(claims, None)
+        self.check_bans(claims, None)
         return claims
 
     # --- methods ---
@@ -195,12 +195,12 @@ class AuthHandler:
         try:
             if params.token is None:
                 claims = own
-                self.rulings.check_token(own, self.wall())
+                self.ban_store.check_token(own, self.wall())
             else:
                 claims = self._verify(params.token)
         except ProtocolError as error:
-            shown = _claims_json(own) if params.token is None else None
-            return ValidateTokenResult(False, shown, False, error.reason)
+            own_json = _claims_json(own) if params.token is None else None
+            return ValidateTokenResult(False, own_json, False, error.reason)
         if claims.identity != own.identity:
             require_moderator(self._role(message.session, own, message.session.room_id or own.grants.room))
         try:
@@ -219,7 +219,7 @@ class AuthHandler:
         room = params.room or session.room_id or claims.grants.room
         if not claims.grants.admits(room):
             raise ProtocolError("forbidden", need="room" if claims.grants.room_join else "roomJoin")
-        self.check_rulings(claims, room)
+        self.check_bans(claims, room)
         if session.room_id != room:
             self.invitations.check(claims)
         role = self._role(session, claims, room)
@@ -254,12 +254,12 @@ class AuthHandler:
                 raise ProtocolError(
                     "forbidden", "the token is for another room than the one that you are in", need="room"
                 )
-            self.check_rulings(newer, session.room_id)
+            self.check_bans(newer, session.room_id)
             self.assign_claims(message.caller, newer)
         else:
             current = session.token_claims
             assert current is not None, "the method requires an authenticated session"
-            self.check_rulings(current, session.room_id)
+            self.check_bans(current, session.room_id)
             if not current.invitation:  # invitations need no renewal
                 renewed = self.verifier.reissue(current, is_in_room=session.room is not None)
                 if renewed is None:
@@ -279,7 +279,7 @@ class AuthHandler:
         """
         try:
             claims = self.invitations.claims_of(token) or self.verifier.verify(token)
-            self.rulings.check_token(claims, self.wall())
+            self.ban_store.check_token(claims, self.wall())
         except ProtocolError as error:
             if isinstance(error, UnknownKey) and error.may_be_published and (fetched := self.refetch_keys()):
                 raise KeyRefreshPending(fetched) from None

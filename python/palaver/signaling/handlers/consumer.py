@@ -45,7 +45,7 @@ class ConsumerHandler:
             "closeConsumer": self.close,
             "pauseConsumer": partial(self._set_paused, paused=True),
             "resumeConsumer": partial(self._set_paused, paused=False),
-            "preferredLayers": self.prefer,
+            "preferredLayers": self.prefer_layers,
         }
 
     def create(self, message: Message, params: CreateConsumer) -> CreateConsumerResult | CreateConsumersResult:
@@ -118,7 +118,7 @@ class ConsumerHandler:
             room.media.close_consumer(participant, consumer)
         return ChangedFlagResult(bool(consumers))
 
-    def prefer(self, message: Message, params: PreferredLayers) -> PreferredLayersResult:
+    def prefer_layers(self, message: Message, params: PreferredLayers) -> PreferredLayersResult:
         """Set the preferred simulcast layers. Return the effective ones, limited to what the producer offers."""
         room, participant = message.room_and_participant
         consumer = participant.consumers.get(params.id)

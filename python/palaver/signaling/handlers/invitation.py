@@ -28,7 +28,7 @@ class InvitationHandler:
     def routes(self) -> Mapping[str, HandlerMethod]:
         return {
             "createInvitation": self.create,
-            "listInvitations": self.show,
+            "listInvitations": self.list_all,
             "revokeInvitation": self.revoke,
             "admit": self.admit,
         }
@@ -38,7 +38,7 @@ class InvitationHandler:
         message.work = self._invitations.count(room.id)
         return self._administration.invite(room.id, params, actor)
 
-    def show(self, message: Message, params: ListInvitations) -> InvitationList:
+    def list_all(self, message: Message, params: ListInvitations) -> InvitationList:
         room, actor = caller_as_moderator(message)
         invitations = self._invitations.of_room(room.id, actor.rank)
         message.work = len(invitations)

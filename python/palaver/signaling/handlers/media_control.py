@@ -65,16 +65,16 @@ class MediaControlHandler:
         return {
             "mute": mute,
             "unmute": unmute,
-            "networkQuality": self.quality,
-            "audioLevel": self.level,
-            "videoStats": partial(self.stats, "video"),
-            "audioStats": partial(self.stats, "audio"),
-            "mediaError": self.error,
+            "networkQuality": self.report_quality,
+            "audioLevel": self.report_audio_level,
+            "videoStats": partial(self.report_stats, "video"),
+            "audioStats": partial(self.report_stats, "audio"),
+            "mediaError": self.report_error,
         }
 
     # --- quality and statistics ---
 
-    def quality(self, message: Message, params: NetworkQualityParams) -> NetworkQualityResult:
+    def report_quality(self, message: Message, params: NetworkQualityParams) -> NetworkQualityResult:
         """Record the caller's connection quality, or (with `peer`) return that of another participant."""
         room, participant = message.room_and_participant
         if params.peer is not None and params.peer != participant.peer:
@@ -103,7 +103,7 @@ class MediaControlHandler:
             when = quality.next_announcement
             self.sessions.timers.call_at(when, partial(self._announce_quality, room, participant, when))
 
-    def level(self, message: Message, params: AudioLevel) -> Empty:
+    def report_audio_level(self, message: Message, params: AudioLevel) -> Empty:
         """Update the active speakers from a client's audio level. Muted participants are ignored."""
         room, participant = message.room_and_participant
         require_publishing(participant.grants, participant.role, "microphone")
@@ -111,7 +111,7 @@ class MediaControlHandler:
             self.sessions.report_audio_level(room, participant.peer, params.level)
         return EMPTY
 
-    def stats(self, kind: str, message: Message, params: StatsParams) -> Empty | StatsResult:
+    def report_stats(self, kind: str, message: Message, params: StatsParams) -> Empty | StatsResult:
         """Store WebRTC statistics of a producer or consumer. Without samples, return the stored ones of the last 5 minutes."""
         room, participant = message.room_and_participant
         if (params.producer is None) == (params.consumer is None):
@@ -142,12 +142,12 @@ class MediaControlHandler:
             raise ProtocolError("not_found", "you have no such producer", path="$.producer")
         return room.participants[producer.peer], producer
 
-    def error(self, message: Message, params: MediaErrorReport) -> MediaErrorResult:
+    def report_error(self, message: Message, params: MediaErrorReport) -> MediaErrorResult:
         """Log a client's media error and return what the client should try. Repeated errors lead to stronger measures."""
         _, participant = message.room_and_participant
         reference = self.sessions.new_id("e")
         log.log(
-            logging.INFO if self._is_logged(participant, message.now) else logging.DEBUG,
+            logging.INFO if self._count_logged_error(participant, message.now) else logging.DEBUG,
             "a client reported a media error",
             extra={
                 "ref": reference,
@@ -157,10 +157,10 @@ class MediaControlHandler:
                 "detail": params.message,
             },
         )
-        return MediaErrorResult(reference, self._advice(participant, params, message.now))
+        return MediaErrorResult(reference, self._choose_advice(participant, params, message.now))
 
-    def _is_logged(self, participant: Participant, now: float) -> bool:
-        """Return whether an error is logged at INFO: the first MAX_LOGGED_ERRORS of a participant within ERROR_WINDOW."""
+    def _count_logged_error(self, participant: Participant, now: float) -> bool:
+        """Count an error that is logged at INFO. Return False if the participant has reached MAX_LOGGED_ERRORS."""
         times = participant.logged_error_times
         times[:] = [when for when in times if when > now - ERROR_WINDOW]
         if len(times) >= MAX_LOGGED_ERRORS:
@@ -168,7 +168,7 @@ class MediaControlHandler:
         times.append(now)
         return True
 
-    def _advice(self, participant: Participant, params: MediaErrorReport, now: float) -> Advice:
+    def _choose_advice(self, participant: Participant, params: MediaErrorReport, now: float) -> Advice:
         if params.name in DEVICE_ERRORS:
             return "none"
         failures = participant.media_error_times

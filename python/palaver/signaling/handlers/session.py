@@ -75,7 +75,7 @@ class JoinAuthenticator(Protocol):
         self, caller: ClientConnectionState, claims: Claims, decision: ClaimOverrides | None = None
     ) -> None: ...
 
-    def check_rulings(self, claims: Claims, room: str | None) -> None: ...
+    def check_bans(self, claims: Claims, room: str | None) -> None: ...
 
     invitations: Invitations
 
@@ -91,16 +91,16 @@ class SessionHandler:
     settings: LiveSettings
     wall: Callable[[], float]
     auth: JoinAuthenticator
-    rulings: BanStore
-    charge: Callable[[str, int, float], None]
+    ban_store: BanStore
+    charge_join: Callable[[str, int, float], None]
     """Function (identity, bytes, now) that counts what a join broadcasts against the identity's byte rate limit. Raises
     ProtocolError rate_limited."""
     directory: RoomDirectory
     is_here: Callable[[str], bool]
     join_policy: JoinPolicy | None
     node: str
-    plan_of: Callable[[str], PreparedRoomSettings | None]
-    """Function that raises ProtocolError room_not_open or room_over for a prepared room outside its opening hours."""
+    check_opening_hours: Callable[[str], PreparedRoomSettings | None]
+    """Function that returns the prepared settings of a room, if any. Raises ProtocolError room_not_open or room_over."""
     _joining: Counter[str] = field(default_factory=Counter, init=False)
     """Number of pending joins by identity, which wait for a media node or for the application's authorization."""
 
@@ -134,17 +134,17 @@ class SessionHandler:
         if session.state == "joined":
             if session.room_id != params.room:
                 raise ProtocolError("wrong_state", "leave your current room first")
-            self.auth.check_rulings(claims, params.room)
+            self.auth.check_bans(claims, params.room)
             self.auth.assign_claims(message.caller, claims)
             return self._join_result(message)
         if params.resume is not None:
             _refuse_media(params, "a resumed session keeps its media: send offers and create producers afterwards")
-            self.auth.check_rulings(claims, params.room)
+            self.auth.check_bans(claims, params.room)
             return self._resume(message, claims, params.room, params.resume)
         earlier_session = self.sessions.find_disconnected(session.session_id, claims.identity, params.room)
         if earlier_session is not None and params.offer is None:
             # The join had succeeded, but its reply was lost with the room's previous owner.
-            self.auth.check_rulings(claims, params.room)
+            self.auth.check_bans(claims, params.room)
             resume = Resume(earlier_session.ticket, earlier_session.joined_seq)
             self._resume_session(message, claims, params.room, resume)
             return self._join_result(message)
@@ -179,7 +179,7 @@ class SessionHandler:
         if session.is_joining or (has_to_wait and joining >= JOINS_IN_FLIGHT):
             raise ProtocolError("unavailable", "a join of this client is already in progress", after_ms=100)
         broadcast_bytes = message.size - len(params.token or "") + attributes_size(claims.attributes)
-        self.charge(claims.identity, broadcast_bytes, message.now)
+        self.charge_join(claims.identity, broadcast_bytes, message.now)
         if has_to_wait:
             session.is_joining = True
             self._joining[claims.identity] += 1
@@ -198,7 +198,7 @@ class SessionHandler:
             raise ProtocolError("not_found", "the job has ended")
         if claims.job < job.number or has_agent(room, job, message.now):
             raise ProtocolError("conflict", "another agent has the job")
-        self.auth.check_rulings(claims, room.id)
+        self.auth.check_bans(claims, room.id)
         previous = find_agent(room, job)
         if previous is None:
             request = JoinRequest(
@@ -230,7 +230,7 @@ class SessionHandler:
         Bans are checked again, because they may be newer than the token's verification. Unless `is_final`, the application may
         still change the grants, so producers are not checked yet.
         """
-        self.auth.check_rulings(request.claims, request.room)
+        self.auth.check_bans(request.claims, request.room)
         check_attributes(request.all_attributes)
         if is_final:
             self.publishing.check_all(request, params.producers, params.offer)
@@ -246,7 +246,7 @@ class SessionHandler:
         room, claims = self.sessions.rooms.get(request.room), request.claims
         if room is not None and (claims.identity in room.peer_of or room.recording.is_requested_recorder(claims)):
             return
-        plan = self.plan_of(request.room)
+        plan = self.check_opening_hours(request.room)
         has_to_knock = self.auth.invitations.check(claims)
         room_or_plan = plan if room is None else room
         lock = None if room_or_plan is None else room_or_plan.lock
@@ -511,7 +511,7 @@ class SessionHandler:
         claims = message.session.claims
         require_grant(claims, "roomList")
         if claims is not None:
-            self.rulings.check_token(claims, self.wall())
+            self.ban_store.check_token(claims, self.wall())
         if id in self.sessions.rooms:
             return self.sessions.rooms[id]
         if not self.is_here(id):

@@ -63,8 +63,8 @@ class TransportHandler:
             "sdpOffer": self.offer,
             "requestOffer": self.request_offer,
             "sdpAnswer": self.answer,
-            "iceCandidate": self.candidates,
-            "iceRestart": self.restart,
+            "iceCandidate": self.add_candidates,
+            "iceRestart": self.restart_ice,
             "connectTransport": self.connect,
         }
 
@@ -244,7 +244,7 @@ class TransportHandler:
 
     # --- ICE candidates ---
 
-    def candidates(self, message: Message, params: IceCandidate) -> Empty:
+    def add_candidates(self, message: Message, params: IceCandidate) -> Empty:
         room, participant = message.room_and_participant
         if params.to is not None:
             other = self._target_peer(room, participant, params.to)
@@ -264,7 +264,7 @@ class TransportHandler:
             raise ProtocolError("limit", f"at most {MAX_EARLY_CANDIDATES} candidates can be sent before their offer")
         return EMPTY
 
-    def restart(self, message: Message, params: IceRestart) -> IceRestartResult:
+    def restart_ice(self, message: Message, params: IceRestart) -> IceRestartResult:
         """Return new TURN credentials and the generation for the offer that restarts ICE (RFC 8445 § 2.4)."""
         room, participant = message.room_and_participant
         if params.to is not None:
