@@ -390,12 +390,12 @@ class ClientErrorLimiter:
     """Counter of error replies that disconnects clients with too many invalid or rate-limited requests."""
 
     def __init__(self, settings: LiveSettings) -> None:
-        self.by_reason: Counter[str] = Counter()
+        self.by_reason: dict[str, int] = {}
         """Number of error replies by reason."""
         self._settings = settings
 
     def count(self, caller: ClientConnectionState, error: ProtocolError, now: float) -> None:
-        self.by_reason[error.reason] += 1
+        self.by_reason[error.reason] = self.by_reason.get(error.reason, 0) + 1
         if error.reason == "rate_limited":
             if not isinstance(error, LoadSheddingError):
                 caller.refusals += 1

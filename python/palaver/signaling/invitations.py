@@ -77,7 +77,7 @@ class ReplicatedEntryStore:
     """
 
     def __init__(self, disk: RoomSetupStore | None, settings: LiveSettings, wall: Callable[[], float]) -> None:
-        """Load the entries from `disk`. Without a disk, `put` fails. `wall()` returns seconds since the Unix epoch."""
+        """Load the entries from `disk`. If `disk` is None, `put` fails. `wall()` returns seconds since the Unix epoch."""
         self._disk = disk
         self._settings = settings
         self._wall = wall

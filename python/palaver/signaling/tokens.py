@@ -575,16 +575,16 @@ class TokenVerifier:
         candidates = [key for key in same_algorithm if key.is_alone and (kid is None or not key.is_named)]
         if any(self._is_signed_by(signed, signature, key) for key in candidates):
             return
-        explanation = "neither iss nor kid of the token matches a key of this node"
+        message = "neither iss nor kid of the token matches a key of this node"
         if candidates:
-            explanation += ", and the only possible key without a matching id did not sign the token"
+            message += ", and the only possible key without a matching id did not sign the token"
         elif kid is None and same_algorithm:
-            explanation += (
+            message += (
                 f": a key set contains several keys for {algorithm}, so the issuer must add the kid to the header"
             )
         elif isinstance(kid, str) and kid in self._keys:
-            explanation += " (iss is for keys in auth.keys, kid for keys in auth.jwks)"
-        raise UnknownKey(explanation, may_be_published=kid is not None or algorithm != "HS256")
+            message += " (iss is for keys in auth.keys, kid for keys in auth.jwks)"
+        raise UnknownKey(message, may_be_published=kid is not None or algorithm != "HS256")
 
     @property
     def _max_lifetime(self) -> float:
@@ -763,7 +763,7 @@ class TokenStatistics:
     """Counts of accepted and rejected tokens, for metrics and for detecting a misconfigured issuer."""
 
     def __init__(self, clock: Callable[[], float]) -> None:
-        self.totals: Counter[str] = Counter()
+        self.totals: dict[str, int] = {}
         """Number of presented tokens since the start, by outcome: "accepted" or the reason of the error."""
         self._clock = clock
         self._recent: deque[tuple[float, Counter[str]]] = deque(maxlen=STATISTICS_MINUTES)
@@ -773,7 +773,7 @@ class TokenStatistics:
 
     def count(self, outcome: str, message: str = "") -> None:
         """Count a presented token. `message` is the error message that a refused client received."""
-        self.totals[outcome] += 1
+        self.totals[outcome] = self.totals.get(outcome, 0) + 1
         self._messages[outcome] = message
         minute = self._clock() // MINUTE
         if not self._recent or self._recent[-1][0] != minute:
