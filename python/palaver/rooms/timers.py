@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import heapq
 from collections.abc import Callable
+from dataclasses import dataclass
 from functools import partial
 from typing import TYPE_CHECKING, Final
 
@@ -100,21 +101,19 @@ class RoomUpdateTokenBucket:
         return True
 
 
+@dataclass(eq=False, repr=False)
 class ParticipantUpdateThrottle:
-    """Rate limiter that coalesces `participant_updated` webhook events.
+    """Rate limiter that coalesces `participant_updated` webhook events."""
 
-    `is_open(room)` returns whether a room is still open on this node.
-    """
-
-    def __init__(self, timers: TimerQueue, clock: Callable[[], float], is_open: Callable[[Room], bool]) -> None:
-        self._timers = timers
-        self._clock = clock
-        self._is_open = is_open
+    timers: TimerQueue
+    clock: Callable[[], float]
+    is_open: Callable[[Room], bool]
+    """Function that returns whether a room is still open on this node."""
 
     def report(self, room: Room, participant: Participant, by: str) -> None:
         """Report a changed name or attributes to webhooks. Changes that participants make themselves may be delayed."""
         participant.unreported_changes += 1
-        if by != participant.peer or room.throttle.admit(self._clock()):
+        if by != participant.peer or room.throttle.admit(self.clock()):
             self._observe(room, participant, by)
         else:
             self.schedule(room, participant)
@@ -129,12 +128,12 @@ class ParticipantUpdateThrottle:
         throttle = room.throttle
         if throttle.pending and not throttle.is_scheduled:
             throttle.is_scheduled = True
-            self._timers.call_at(throttle.next_time, partial(self._report_pending, room))
+            self.timers.call_at(throttle.next_time, partial(self._report_pending, room))
 
     def _report_pending(self, room: Room) -> None:
-        throttle, now = room.throttle, self._clock()
+        throttle, now = room.throttle, self.clock()
         throttle.is_scheduled = False
-        if not self._is_open(room):
+        if not self.is_open(room):
             return
         for peer in [*throttle.pending]:
             if peer not in room.participants:

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 from collections.abc import Callable
+from dataclasses import dataclass
 from functools import partial
 from itertools import count
 from typing import Final
@@ -28,20 +29,17 @@ OwnerReplyCallback = Callable[[NodeIncarnation | None, wire.ForwardedApiReply | 
 NO_OWNER if the room does not exist."""
 
 
+@dataclass(eq=False, repr=False)
 class OwnerRequestForwarder:
-    def __init__(
-        self,
-        links: Links,
-        ownership: Ownership,
-        later: CallLater,
-        answer: RequestHandler,
-        answer_client: Callable[[bytes], bytes],
-    ) -> None:
-        self._answer = answer
-        self._answer_client = answer_client
-        self._links = links
-        self._ownership = ownership
-        self._later = later
+    """Sender of admin requests and client queries to other members, and receiver of those from other members."""
+
+    links: Links
+    ownership: Ownership
+    later: CallLater
+    answer_admin: RequestHandler
+    answer_client: Callable[[bytes], bytes]
+
+    def __post_init__(self) -> None:
         self._numbers = count(1)
         self._pending: dict[int, tuple[NodeIncarnation, ReplyCallback]] = {}
         """Requests that await a reply, by request number: the member that was asked, and the callback for the reply."""
@@ -52,8 +50,8 @@ class OwnerRequestForwarder:
         """Send a request to one member, about one room that the member owns, or about all of its rooms if `room` is empty."""
         number = next(self._numbers)
         self._pending[number] = member, on_reply
-        if self._links.send(member, wire.encode(wire.ForwardedApiRequest(number, room, request, by_client))):
-            self._later(ANSWER_SECONDS, lambda: self._complete(number, None))
+        if self.links.send(member, wire.encode(wire.ForwardedApiRequest(number, room, request, by_client))):
+            self.later(ANSWER_SECONDS, lambda: self._complete(number, None))
         else:
             self._complete(number, None)
 
@@ -72,7 +70,7 @@ class OwnerRequestForwarder:
         """
 
         def on_owner(owner: NodeIncarnation | None) -> None:
-            if owner in (None, NO_OWNER, self._links.me):
+            if owner in (None, NO_OWNER, self.links.me):
                 on_reply(owner, None)
             else:
                 self.send(owner, request, partial(handle_reply, owner), room, by_client)
@@ -83,23 +81,23 @@ class OwnerRequestForwarder:
             elif attempts == 1:
                 on_reply(None, None)
             else:
-                self._ownership.forget_owner(room, owner)
+                self.ownership.forget_owner(room, owner)
                 self.send_to_owner(room, request, on_reply, attempts - 1, by_client, is_wanted)
 
-        self._ownership.find(room, on_owner, is_wanted=is_wanted)
+        self.ownership.find(room, on_owner, is_wanted=is_wanted)
 
     # --- messages from members ---
 
     def handle_request(self, member: NodeIncarnation, message: wire.ForwardedApiRequest) -> None:
         def reply(status: int, body: bytes) -> None:
-            self._links.send(member, wire.encode(wire.ForwardedApiReply(message.number, status, body)))
+            self.links.send(member, wire.encode(wire.ForwardedApiReply(message.number, status, body)))
 
-        if message.room and not self._ownership.owns(message.room):
+        if message.room and not self.ownership.owns(message.room):
             reply(MISDIRECTED, b"")
         elif message.by_client:
-            reply(200, self._answer_client(message.body))
+            reply(200, self.answer_client(message.body))
         else:
-            self._answer(message.body, reply)
+            self.answer_admin(message.body, reply)
 
     def handle_reply(self, member: NodeIncarnation, message: wire.ForwardedApiReply) -> None:
         if member == self._pending.get(message.number, (None,))[0]:

@@ -10,6 +10,7 @@ tests/soak/rooms.py checks the rules with thousands of random histories of nodes
 from __future__ import annotations
 
 from collections.abc import Callable, Collection, Iterable, Mapping
+from dataclasses import dataclass
 from typing import Final, Protocol
 
 from msgspec import Struct
@@ -80,26 +81,19 @@ class _Claim(Struct):
     """Whether a member has reported an owner that this node cannot reach. The room may exist there, so the claim must fail."""
 
 
+@dataclass(eq=False, repr=False)
 class Ownership:
-    """Protocol by which nodes find or elect the owner of a room, with a cache of known owners.
+    """Protocol by which nodes find or elect the owner of a room, with a cache of known owners."""
 
-    `clock` returns monotonic seconds.
-    """
+    links: Links
+    rooms: OwnershipCallbacks
+    replicas: ReplicaStore
+    later: CallLater
+    clock: Callable[[], float]
+    """Function that returns monotonic seconds."""
 
-    def __init__(
-        self,
-        links: Links,
-        rooms: OwnershipCallbacks,
-        replicas: ReplicaStore,
-        later: CallLater,
-        clock: Callable[[], float],
-    ) -> None:
-        self._me = links.me
-        self._links = links
-        self._rooms = rooms
-        self._replicas = replicas
-        self._later = later
-        self._clock = clock
+    def __post_init__(self) -> None:
+        self._me = self.links.me
         self._members: frozenset[NodeIncarnation] = frozenset()
         """Other members with a link to this node."""
         self._weights: dict[str, int] = {}
@@ -152,7 +146,7 @@ class Ownership:
             self._wanted.add(room)
         is_new_search = len(waiting) == 1
         if is_new_search:
-            self._later(FIND_TIMEOUT_SECONDS, lambda: self._end_search(room, waiting))
+            self.later(FIND_TIMEOUT_SECONDS, lambda: self._end_search(room, waiting))
         if is_new_search or is_newly_wanted:
             self._search_owner(room)
 
@@ -172,25 +166,25 @@ class Ownership:
         self._owned_terms.pop(room, None)
         first = self._first_member(room)
         if first != self._me:
-            self._links.send(first, wire.encode(wire.NotOwner(room)))
+            self.links.send(first, wire.encode(wire.NotOwner(room)))
 
     def hand_over(self, room: str, successor: NodeIncarnation) -> None:
         """Transfer ownership to another member. All members are notified before participants are redirected there."""
         del self._owned_terms[room]
         for member in self._members:
-            self._links.send(member, wire.encode(wire.Handover(room) if member == successor else wire.NotOwner(room)))
+            self.links.send(member, wire.encode(wire.Handover(room) if member == successor else wire.NotOwner(room)))
         self._set_owner(room, successor)
 
     def accept_handover(self, room: str, owner: NodeIncarnation) -> None:
         """Become the owner of a room that its previous `owner` hands over to this node, its successor."""
-        replica = self._replicas.get(room)
+        replica = self.replicas.get(room)
         if replica is None or replica.owner != owner:
             self.forget_owner(room, owner)
             return
         self._claims.pop(room, None)
         if room in self._owned_terms and room not in self._unopened:  # opened on another side of a partition
-            del self._replicas[room]
-            self._rooms.merge_replica(replica)
+            del self.replicas[room]
+            self.rooms.merge_replica(replica)
         else:
             self._become_owner(room, replica)
 
@@ -201,7 +195,7 @@ class Ownership:
 
     def release_unopened(self) -> None:
         """Give up rooms that this node has owned for UNOPENED_SECONDS without anybody opening them. Call this regularly."""
-        cutoff = self._clock() - UNOPENED_SECONDS
+        cutoff = self.clock() - UNOPENED_SECONDS
         for room in [room for room, since in self._unopened.items() if since < cutoff]:
             del self._unopened[room], self._owned_terms[room]
 
@@ -242,13 +236,13 @@ class Ownership:
         self._announce_rooms(member, self._owned_terms)
         for room, claim in self._claims.items():
             claim.unanswered.add(member)
-            self._links.send(member, wire.encode(wire.OwnershipClaim([room])))
+            self.links.send(member, wire.encode(wire.OwnershipClaim([room])))
 
     def _announce_rooms(self, member: NodeIncarnation, rooms: Iterable[str]) -> None:
         terms = {room: self._owned_terms[room] for room in rooms}
         if terms:
             vacant = frozenset(filter(self._is_vacant, terms))
-            wire.send(self._links, member, wire.OwnedRooms(terms, vacant))
+            wire.send(self.links, member, wire.OwnedRooms(terms, vacant))
 
     # --- messages from members ---
 
@@ -269,7 +263,7 @@ class Ownership:
 
     def handle_claim(self, member: NodeIncarnation, rooms: Iterable[str]) -> None:
         known = {room: self._answer_claim(member, room) for room in rooms}
-        self._links.send(member, wire.encode(wire.ClaimReply(known, self._rooms.epoch)))
+        self.links.send(member, wire.encode(wire.ClaimReply(known, self.rooms.epoch)))
 
     def _answer_claim(self, claimant: NodeIncarnation, room: str) -> wire.RoomOwnershipInfo:
         if room in self._owned_terms:
@@ -279,7 +273,7 @@ class Ownership:
                 return wire.RoomOwnershipInfo(self._me, 0)
             del self._claims[room]
             self._search_again_later(room)
-        replica = self._replicas.get(room)
+        replica = self.replicas.get(room)
         if replica is None:
             return wire.RoomOwnershipInfo(self._cached_owners.get(room), 0)
         # The replica of a room that this node has suspended names this node, which is no longer the owner.
@@ -291,7 +285,7 @@ class Ownership:
 
         What the member reports about a third node counts only if this node has no link with the third node.
         """
-        self._rooms.begin_above(reply.epoch)
+        self.rooms.begin_above(reply.epoch)
         for room, known in reply.rooms.items():
             claim = self._claims.get(room)
             if claim is None:
@@ -308,10 +302,10 @@ class Ownership:
 
     def send_replica(self, member: NodeIncarnation, room: str) -> None:
         """Send the latest replica of a room to the member that takes over the room."""
-        replica = self._replicas.pop(room, None)
+        replica = self.replicas.pop(room, None)
         if replica is not None:
-            wire.send_change(self._links, member, [*replica.transfer_messages(room, self._clock())])
-        self._links.send(member, wire.encode(wire.ReplicaTransferEnd(room)))
+            wire.send_change(self.links, member, [*replica.transfer_messages(room, self.clock())])
+        self.links.send(member, wire.encode(wire.ReplicaTransferEnd(room)))
 
     def replica_received(self, member: NodeIncarnation, room: str) -> None:
         claim = self._claims.get(room)
@@ -333,9 +327,9 @@ class Ownership:
         """
         kept = []
         for room, term in rooms.items():
-            replica = self._replicas.get(room)
+            replica = self.replicas.get(room)
             if replica is not None and replica.owner == self._me:
-                self._rooms.return_suspended(room, member)
+                self.rooms.return_suspended(room, member)
             if room not in self._owned_terms:
                 continue
             own_rank = not self._is_vacant(room), self._owned_terms[room], self._me
@@ -343,17 +337,17 @@ class Ownership:
                 kept.append(room)
                 if term >= self._owned_terms[room]:
                     self._owned_terms[room] = term + 1
-                    self._rooms.replicate_again(room)
+                    self.rooms.replicate_again(room)
                 continue
             is_open = self._unopened.pop(room, None) is None
             del self._owned_terms[room]
             self._set_owner(room, member)
             if is_open:
-                self._rooms.surrender(room, member)
+                self.rooms.surrender(room, member)
         self._announce_rooms(member, kept)
 
     def _is_vacant(self, room: str) -> bool:
-        return room in self._unopened or self._rooms.is_vacant(room)
+        return room in self._unopened or self.rooms.is_vacant(room)
 
     # --- search for owners ---
 
@@ -371,7 +365,7 @@ class Ownership:
         return member == self._me or member in self._members
 
     def _send_owner(self, member: NodeIncarnation, room: str, owner: NodeIncarnation | None) -> None:
-        self._links.send(member, wire.encode(wire.OwnerReply(room, owner)))
+        self.links.send(member, wire.encode(wire.OwnerReply(room, owner)))
 
     def _search_owner(self, room: str) -> None:
         if room not in self._callbacks or room in self._claims or not (self._weights or self._is_settled):
@@ -384,16 +378,16 @@ class Ownership:
             return
         first = self._first_member(room)
         if first != self._me:
-            self._links.send(first, wire.encode(wire.OwnerQuery(room, room in self._wanted)))
+            self.links.send(first, wire.encode(wire.OwnerQuery(room, room in self._wanted)))
             return
         self._claims[room] = _Claim(set(self._members))
         message = wire.encode(wire.OwnershipClaim([room]))
         for member in self._members:
-            self._links.send(member, message)
+            self.links.send(member, message)
         self._complete_claim(room)
 
     def _search_again_later(self, room: str) -> None:
-        self._later(RETRY_SECONDS, lambda: self._search_owner(room))
+        self.later(RETRY_SECONDS, lambda: self._search_owner(room))
 
     def _complete_claim(self, room: str) -> None:
         """Become the owner of a claimed room once all members have answered and the newest replica has arrived."""
@@ -404,11 +398,11 @@ class Ownership:
             del self._claims[room]
             self._search_again_later(room)
             return
-        replica = self._replicas.get(room)
+        replica = self.replicas.get(room)
         if claim.holder in self._members and (replica is None or replica.version < claim.newest_version):
             holder, claim.holder = claim.holder, None
             claim.unanswered.add(holder)
-            self._links.send(holder, wire.encode(wire.ReplicaRequest(room)))
+            self.links.send(holder, wire.encode(wire.ReplicaRequest(room)))
             return
         del self._claims[room]
         if replica is None and room not in self._wanted:
@@ -422,11 +416,11 @@ class Ownership:
         `term` is the highest ownership term (a counter of the room's successive owners) that members have reported.
         """
         self._owned_terms[room] = max(term, 0 if replica is None else replica.term) + 1
-        self._unopened[room] = self._clock()
+        self._unopened[room] = self.clock()
         self._cached_owners.pop(room, None)
         if replica is not None:
-            del self._replicas[room]
-            self._rooms.open_replica(replica)
+            del self.replicas[room]
+            self.rooms.open_replica(replica)
         self._set_owner(room, self._me)
 
     def _set_owner(self, room: str, owner: NodeIncarnation) -> None:

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 from collections.abc import Callable, Iterable
+from dataclasses import dataclass
 from typing import Final
 
 from msgspec.structs import replace
@@ -48,6 +49,7 @@ class StallDetector:
         return self._clock() - self._woke_at < STALL_SECONDS
 
 
+@dataclass(eq=False, repr=False, kw_only=True)
 class NodeRoster:
     """List of the members that this node has links with. Decides when this node may own rooms.
 
@@ -55,25 +57,18 @@ class NodeRoster:
     gossip reports, and an answer from each.
     """
 
-    def __init__(
-        self,
-        *,
-        links: Links,
-        later: CallLater,
-        clock: Callable[[], float],
-        changed: MembershipCallback,
-        is_in_sync: Callable[[], bool],
-        client_url: str,
-        name: str,
-    ) -> None:
-        """Create an empty roster. `is_in_sync` returns whether this node has all bans and other records of the linked members."""
-        self._me = links.me
-        self._links = links
-        self._clock = clock
-        self._changed = changed
-        self._is_in_sync = is_in_sync
+    links: Links
+    later: CallLater
+    clock: Callable[[], float]
+    on_change: MembershipCallback
+    is_in_sync: Callable[[], bool]
+    """Function that returns whether this node has all bans and other records of the linked members."""
+    client_url: str
+    name: str
+
+    def __post_init__(self) -> None:
         self._statuses: dict[NodeIncarnation, wire.NodeStatus] = {}
-        self._own_status = wire.NodeStatus(1, client_url, name=name, reads_answers=True)
+        self._own_status = wire.NodeStatus(1, self.client_url, name=self.name, reads_answers=True)
         self._expected: frozenset[str] | None = None
         self._cluster_size = 0
         self.is_settled = False
@@ -81,7 +76,6 @@ class NodeRoster:
         timed out."""
         self.client_urls: tuple[str, ...] = ()
         """WebSocket URLs at which nodes accept clients, including this one's."""
-        self._later = later
         self.lost_at: dict[str, float] = {}
         """Times at which links ended, by node id, for unreachable nodes that may still own rooms."""
         self._unconfirmed: set[NodeIncarnation] = set()
@@ -95,7 +89,7 @@ class NodeRoster:
 
     def _start_timeout(self) -> None:
         self._timeout_number = number = self._timeout_number + 1
-        self._later(SETTLE_TIMEOUT_SECONDS, lambda: self._settle() if self._timeout_number == number else None)
+        self.later(SETTLE_TIMEOUT_SECONDS, lambda: self._settle() if self._timeout_number == number else None)
 
     def recover(self) -> bool:
         """Stop acting as an owner after a stall, until all members have answered a probe.
@@ -113,7 +107,7 @@ class NodeRoster:
 
     def _probe(self, member: NodeIncarnation) -> None:
         self._unconfirmed.add(member)
-        self._links.send(member, wire.encode(wire.ReplicationAckRequest(PROBE_NUMBER)))
+        self.links.send(member, wire.encode(wire.ReplicationAckRequest(PROBE_NUMBER)))
 
     def probe_answered(self, member: NodeIncarnation) -> None:
         self._unconfirmed.discard(member)
@@ -169,14 +163,14 @@ class NodeRoster:
         self._statuses[member] = wire.NodeStatus(0)
         self.lost_at.pop(member.node, None)
         if self.is_settled:
-            self._links.send(member, wire.encode(self._own_status))
+            self.links.send(member, wire.encode(self._own_status))
         else:  # The member sends the list of its rooms before its answer.
             self._probe(member)
         self._report_change()
 
     def unlinked(self, member: NodeIncarnation, has_ended: bool) -> None:
         if self._statuses.pop(member).weight and not has_ended:
-            self.lost_at[member.node] = self._clock()
+            self.lost_at[member.node] = self.clock()
         self._unconfirmed.discard(member)
         self._report_change()
 
@@ -190,7 +184,7 @@ class NodeRoster:
         Must be called several times a second.
         """
         is_complete = self._expected is not None and not self.missing and not self._unconfirmed
-        if is_complete and not self.is_settled and self._is_in_sync():
+        if is_complete and not self.is_settled and self.is_in_sync():
             self._settle()
 
     def _settle(self) -> None:
@@ -200,7 +194,7 @@ class NodeRoster:
 
     def _announce_status(self) -> None:
         for member in self._statuses:
-            self._links.send(member, wire.encode(self._own_status))
+            self.links.send(member, wire.encode(self._own_status))
         self._report_change()
 
     def _update_client_urls(self) -> None:
@@ -213,5 +207,5 @@ class NodeRoster:
         self._update_client_urls()
         weights = {member.node: status.weight for member, status in self._statuses.items() if status.weight}
         if self.is_settled and self._own_status.weight:
-            weights[self._me.node] = self._own_status.weight
-        self._changed(self.members, weights, self.is_settled)
+            weights[self.links.me.node] = self._own_status.weight
+        self.on_change(self.members, weights, self.is_settled)

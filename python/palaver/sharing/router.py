@@ -125,7 +125,7 @@ class RoomRouter:
             links=links,
             later=later,
             clock=clock,
-            changed=self._membership_changed,
+            on_change=self._membership_changed,
             is_in_sync=self._is_in_sync,
             client_url=client_url,
             name=name,
@@ -170,7 +170,7 @@ class RoomRouter:
             plane=plane,
             hosted_media=hosted_media,
             later=later,
-            promise=promise,
+            new_future=promise,
         )
         self._handlers = self._message_handlers()
 

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import logging
 from collections.abc import Callable
+from dataclasses import dataclass
 from functools import partial
 from typing import Any, Final, Literal
 
@@ -22,6 +23,7 @@ REREPLICATION_SECONDS: Final = 5.0
 """Time that a reconnected member gets to replicate its rooms again before its older replicas are deleted, in seconds."""
 
 
+@dataclass(eq=False, repr=False)
 class OrphanedReplicas:
     """Cleanup of replicas whose owner was lost, and of rooms that this node closed on the smaller side of a partition.
 
@@ -29,20 +31,14 @@ class OrphanedReplicas:
     the same name would start with the old participants and lock.
     """
 
-    def __init__(
-        self,
-        me: NodeIncarnation,
-        replicas: ReplicaStore,
-        owner_requests: OwnerRequestForwarder,
-        later: CallLater,
-        return_suspended: Callable[[str, NodeIncarnation], None],
-    ) -> None:
-        """Set up the cleanup. `return_suspended(room, owner)` sends a room closed during a partition to its new owner."""
-        self._me = me
-        self._replicas = replicas
-        self._owner_requests = owner_requests
-        self._later = later
-        self._return_suspended = return_suspended
+    me: NodeIncarnation
+    replicas: ReplicaStore
+    owner_requests: OwnerRequestForwarder
+    later: CallLater
+    return_suspended: Callable[[str, NodeIncarnation], None]
+    """Function that sends a room that was closed during a partition to its new owner."""
+
+    def __post_init__(self) -> None:
         self._members: frozenset[NodeIncarnation] = frozenset()
         self._searches: dict[str, Replica] = {}
 
@@ -52,60 +48,59 @@ class OrphanedReplicas:
         The search makes one node take the room over. Participants reconnect there, or are removed after the grace period.
         """
         self._members = members
-        for room, replica in self._replicas.orphaned(members):
+        for room, replica in self.replicas.orphaned(members):
             if self._searches.get(room) is not replica:
                 self._searches[room] = replica
-                self._owner_requests.send_to_owner(room, b"", partial(self._owner_found, room, replica), by_client=True)
+                self.owner_requests.send_to_owner(room, b"", partial(self._owner_found, room, replica), by_client=True)
 
     def _owner_found(
         self, room: str, replica: Replica, owner: NodeIncarnation | None, reply: wire.ForwardedApiReply | None
     ) -> None:
         if self._searches.get(room) is replica:
             del self._searches[room]
-        if owner is None or owner in (NO_OWNER, replica.owner) or self._replicas.get(room) is not replica:
+        if owner is None or owner in (NO_OWNER, replica.owner) or self.replicas.get(room) is not replica:
             return
         # Only the owner's own answer counts, because other members may have outdated information.
-        if owner != self._me and reply is None:
+        if owner != self.me and reply is None:
             return
-        if replica.owner == self._me:
-            self._return_suspended(room, owner)
+        if replica.owner == self.me:
+            self.return_suspended(room, owner)
         else:
-            del self._replicas[room]
+            del self.replicas[room]
 
     def member_returned(self, member: NodeIncarnation) -> None:
         """Schedule the deletion of replicas that a reconnected member does not renew.
 
         Its rooms may have closed or changed their successor.
         """
-        replicas = [(room, self._replicas[room]) for room in self._replicas.rooms_of(member)]
+        replicas = [(room, self.replicas[room]) for room in self.replicas.rooms_of(member)]
         if replicas:
-            self._later(REREPLICATION_SECONDS, partial(self._drop_old, member, replicas))
+            self.later(REREPLICATION_SECONDS, partial(self._drop_old, member, replicas))
 
     def _drop_old(self, member: NodeIncarnation, replicas: list[tuple[str, Replica]]) -> None:
         if member not in self._members:
             return
         for room, replica in replicas:
-            if self._replicas.get(room) is replica:
-                del self._replicas[room]
+            if self.replicas.get(room) is replica:
+                del self.replicas[room]
 
 
 PIECE_BYTES: Final = 1 << 20
 """Maximum size of the part of a room's snapshot in one message, in bytes."""
 
 
+@dataclass(eq=False, repr=False)
 class PartitionMerger:
-    """Transfer of a room's state after a partition, from the owner that gives the room up to the owner that keeps it.
+    """Transfer of a room's state after a partition, from the owner that gives the room up to the owner that keeps it."""
 
-    `merge(snapshot, clock_offset)` merges received state into a room of this node. `clock` returns monotonic seconds.
-    """
+    links: Links
+    ownership: Ownership
+    merge: Callable[[Snapshot, float], None]
+    """Function that merges a received snapshot, with its clock offset, into a room of this node."""
+    clock: Callable[[], float]
+    """Function that returns monotonic seconds."""
 
-    def __init__(
-        self, links: Links, ownership: Ownership, merge: Callable[[Snapshot, float], None], clock: Callable[[], float]
-    ) -> None:
-        self._links = links
-        self._ownership = ownership
-        self._merge = merge
-        self._clock = clock
+    def __post_init__(self) -> None:
         self._incoming: dict[NodeIncarnation, dict[str, bytearray]] = {}
         self._unconfirmed: dict[NodeIncarnation, dict[str, tuple[Snapshot, float]]] = {}
         """Room snapshots that were sent for merging after a partition and are not acknowledged yet, with their clock offsets, by
@@ -116,13 +111,13 @@ class PartitionMerger:
 
         `clock_offset` is this node's clock minus the snapshot's clock, in seconds.
         """
-        room, now = snapshot.room.id, self._clock() - clock_offset
+        room, now = snapshot.room.id, self.clock() - clock_offset
         self._unconfirmed.setdefault(owner, {})[room] = snapshot, clock_offset
         records = wire.encode(snapshot)
         for start in range(0, len(records), PIECE_BYTES):
             end = start + PIECE_BYTES
             piece = wire.MergeOffer(room, now, records[start:end], end >= len(records))
-            self._links.send(owner, wire.encode(piece))
+            self.links.send(owner, wire.encode(piece))
 
     def receive(self, member: NodeIncarnation, message: wire.MergeOffer) -> None:
         incoming = self._incoming.setdefault(member, {})
@@ -131,16 +126,16 @@ class PartitionMerger:
         if not message.is_last:
             return
         del incoming[message.room]
-        self._links.send(member, wire.encode(wire.MergeDone(message.room)))
-        if not self._ownership.owns(message.room):
-            self._links.send(member, wire.encode(wire.NotOwner(message.room)))
+        self.links.send(member, wire.encode(wire.MergeDone(message.room)))
+        if not self.ownership.owns(message.room):
+            self.links.send(member, wire.encode(wire.NotOwner(message.room)))
         snapshot = msgspec.msgpack.decode(records, type=Snapshot)
-        on_owner = partial(self._owner_found, snapshot, self._clock() - message.now)
-        self._ownership.find(message.room, on_owner)
+        on_owner = partial(self._owner_found, snapshot, self.clock() - message.now)
+        self.ownership.find(message.room, on_owner)
 
     def _owner_found(self, snapshot: Snapshot, clock_offset: float, owner: NodeIncarnation | None) -> None:
-        if owner == self._links.me:
-            self._merge(snapshot, clock_offset)
+        if owner == self.links.me:
+            self.merge(snapshot, clock_offset)
         elif owner is not None:
             self.send(owner, snapshot, clock_offset)
 
@@ -151,7 +146,7 @@ class PartitionMerger:
         """Send unacknowledged room snapshots for merging again, to the current owners, after the link to `member` was lost."""
         self._incoming.pop(member, None)
         for room, (snapshot, clock_offset) in self._unconfirmed.pop(member, {}).items():
-            self._ownership.find(room, partial(self._owner_found, snapshot, clock_offset))
+            self.ownership.find(room, partial(self._owner_found, snapshot, clock_offset))
 
 
 COMBINE_SECONDS: Final = 1.0

@@ -9,6 +9,7 @@ from __future__ import annotations
 
 import time
 from collections.abc import Callable
+from dataclasses import dataclass
 from struct import Struct
 from typing import Final, Literal
 
@@ -47,33 +48,27 @@ def window_bytes(links: int) -> int:
     return min(WINDOW_BYTES, MAX_UNACKNOWLEDGED_BYTES // max(1, links))
 
 
+@dataclass(eq=False, repr=False, kw_only=True)
 class NatsLink:
-    def __init__(
-        self,
-        *,
-        member: NodeIncarnation,
-        number: int,
-        greeting: Greeting,
-        publish: Callable[[PacketType, bytes], int],
-        max_payload: int,
-        links: Callable[[], int],
-    ) -> None:
-        """Create the link after a handshake with `member`. `number` is the link's id.
+    """Open link with one member, created after the handshake."""
 
-        `publish` encrypts and sends a packet, and returns the total number of published messages. `links` returns the current
-        number of links, which determines the size of the flow-control window.
-        """
-        self.member = member
-        self.number = number
-        self.greeting = greeting
+    member: NodeIncarnation
+    number: int
+    """Id of the link."""
+    greeting: Greeting
+    publish: Callable[[PacketType, bytes], int]
+    """Function that encrypts and sends a packet, and returns the total number of published messages."""
+    max_payload: int
+    links: Callable[[], int]
+    """Function that returns the current number of links, which determines the size of the flow-control window."""
+
+    def __post_init__(self) -> None:
         self.end_reason = ""
         """Reason why the link has ended; empty while it is open."""
         self.is_complete = False
         """Whether everything that the other side had sent was received before the end."""
         self.must_report_drained = False
-        self._publish = publish
-        self._count_links = links
-        self._max_piece = min(max_payload, MAX_SEALED_BYTES) - SEAL_BYTES - HEADER.size
+        self._max_piece = min(self.max_payload, MAX_SEALED_BYTES) - SEAL_BYTES - HEADER.size
         self._queued = bytearray()
         self._sent = self._acknowledged = self._packets_sent = 0
         self._last_published = 0
@@ -105,7 +100,7 @@ class NatsLink:
 
     def send_queued(self) -> None:
         """Publish queued bytes to NATS, as far as the flow-control window of unacknowledged bytes permits."""
-        window = window_bytes(self._count_links())
+        window = window_bytes(self.links())
         while self._queued and (free := window - (self._sent - self._acknowledged)) > 0:
             piece = self._queued[: min(self._max_piece, free)]
             del self._queued[: len(piece)]
@@ -127,7 +122,7 @@ class NatsLink:
         self._packets_sent += 1
         self._received_reported = self._received
         self._has_sent = True
-        return self._publish(kind, header + piece)
+        return self.publish(kind, header + piece)
 
     # --- receiving ---
 
@@ -151,7 +146,7 @@ class NatsLink:
             self._acknowledged = acknowledged
             self.send_queued()
         messages = self._complete_messages()
-        if self._received - self._received_reported >= window_bytes(self._count_links()) // 4:
+        if self._received - self._received_reported >= window_bytes(self.links()) // 4:
             self._send_packet(DATA)
         return messages
 

@@ -7,6 +7,7 @@ clients keep their sockets and continue at the next owner from a ResumePoint.
 from __future__ import annotations
 
 from collections.abc import Callable, Iterable
+from dataclasses import dataclass
 from functools import partial
 from typing import Final
 
@@ -95,27 +96,19 @@ class _ProxiedClient:
             self.buffered[0] = codec.with_traceparent(self.span.traceparent, self.buffered[0])
 
 
+@dataclass(eq=False, repr=False, kw_only=True)
 class ClientProxies:
     """Proxy between this node's clients and the nodes that own their rooms. A client's `number` is the id of its connection."""
 
-    def __init__(
-        self,
-        *,
-        links: Links,
-        client_links: ClientTrafficLinks,
-        ownership: Ownership,
-        signaling: SignalingMessageHandler,
-        soon: CallSoon,
-        caches: HeartbeatReplyContext,
-        hand_off: ProcessHandoff | None,
-    ) -> None:
-        self._soon = soon
-        self._caches = caches
-        self._hand_off = hand_off
-        self._links = links
-        self._client_links = client_links
-        self._ownership = ownership
-        self._signaling = signaling
+    links: Links
+    client_links: ClientTrafficLinks
+    ownership: Ownership
+    signaling: SignalingMessageHandler
+    soon: CallSoon
+    caches: HeartbeatReplyContext
+    hand_off: ProcessHandoff | None
+
+    def __post_init__(self) -> None:
         self._proxies: dict[int, _ProxiedClient] = {}
         self._slow: set[int] = set()
 
@@ -125,13 +118,13 @@ class ClientProxies:
     # --- from the client ---
 
     def forward(self, client: ForwardedClient) -> None:
-        proxy = self._proxies[client.connection.id] = _ProxiedClient(client, self._caches)
+        proxy = self._proxies[client.connection.id] = _ProxiedClient(client, self.caches)
         proxy.connection.fast_path = None  # the fast path led to peers in a previous room
-        find = partial(self._ownership.find, proxy.room, partial(self._owner_found, proxy))
-        if self._hand_off is None:
+        find = partial(self.ownership.find, proxy.room, partial(self._owner_found, proxy))
+        if self.hand_off is None:
             find()
         else:  # Messages received together with the request must arrive first.
-            self._soon(find)
+            self.soon(find)
 
     def _owner_found(self, proxy: _ProxiedClient, owner: NodeIncarnation | None) -> None:
         connection, resume_point = proxy.connection, proxy.resume_point
@@ -144,14 +137,14 @@ class ClientProxies:
         if owner is None and resume_point.last_seq is not None:
             self._reject_requests(connection, buffered)
             connection.close(CloseCode.STATE_GAP, "the node that owns the room is unreachable right now: resume")
-        elif owner is None or owner == self._links.me:
+        elif owner is None or owner == self.links.me:
             self._forget(proxy)
             connection.bearer = proxy.token
-            self._signaling.connected(connection, resume_point.session, resume_point.last_seq)
+            self.signaling.connected(connection, resume_point.session, resume_point.last_seq)
             if owner is None:
                 self._reject_requests(connection, buffered)
             else:
-                self._signaling.received_together(connection, buffered)
+                self.signaling.received_together(connection, buffered)
         else:
             attached = wire.ClientAttached(
                 connection.id,
@@ -163,11 +156,11 @@ class ClientProxies:
                 proxy.token,
                 resume_point.last_seq,
             )
-            if self._hand_off is not None and self._hand_off(owner, attached, connection, buffered):
+            if self.hand_off is not None and self.hand_off(owner, attached, connection, buffered):
                 self._forget(proxy)
                 return
             proxy.owner = owner
-            self._links.send(owner, wire.encode(attached))
+            self.links.send(owner, wire.encode(attached))
             if proxy.is_slow:
                 self._report_backpressure(proxy, True)
             for message in buffered:  # one at a time, because there may be many
@@ -176,7 +169,7 @@ class ClientProxies:
 
     def _open_fast_path(self, proxy: _ProxiedClient, owner: NodeIncarnation) -> None:
         """Let the native core forward the client's messages from now on, if they are JSON."""
-        connection, link = proxy.connection, self._client_links.get(owner)
+        connection, link = proxy.connection, self.client_links.get(owner)
         if link is not None and connection.is_open and not connection.binary:
             proxy.link = link
             native = ClientProxy(link, connection.id, connection, proxy.resume_point, proxy.heartbeats)
@@ -203,7 +196,7 @@ class ClientProxies:
             return
         for message in messages:
             proxy.resume_point.record_request(message)
-        wire.send(self._links, proxy.owner, wire.MessagesFromClient(connection.id, messages))
+        wire.send(self.links, proxy.owner, wire.MessagesFromClient(connection.id, messages))
 
     def disconnected(self, connection: Connection, code: int) -> None:
         proxy = self._proxies.get(connection.id)
@@ -212,7 +205,7 @@ class ClientProxies:
         self._forget(proxy)
         self._close_fast_path(proxy)
         if proxy.owner is not None:
-            self._links.send(proxy.owner, wire.encode(wire.ClientDetached(connection.id, code)))
+            self.links.send(proxy.owner, wire.encode(wire.ClientDetached(connection.id, code)))
 
     # --- from the room's owner ---
 
@@ -237,7 +230,7 @@ class ClientProxies:
         """Forward a client to the new owner of its room."""
         proxy = self._proxies.get(number)
         if proxy is not None and proxy.owner == member:
-            self._links.send(member, wire.encode(wire.ClientDetached(number, CloseCode.STATE_GAP)))
+            self.links.send(member, wire.encode(wire.ClientDetached(number, CloseCode.STATE_GAP)))
             self._find_new_owner(proxy)
 
     def link_lost(self, member: NodeIncarnation) -> None:
@@ -251,9 +244,9 @@ class ClientProxies:
         proxy.owner = None
         proxy.buffered = BufferedMessages(proxy.resume_point.take_unanswered())
         proxy.token = proxy.last_token
-        proxy.heartbeats = HeartbeatReplyCache(self._caches, proxy.resume_point, proxy.connection.binary)
+        proxy.heartbeats = HeartbeatReplyCache(self.caches, proxy.resume_point, proxy.connection.binary)
         proxy.room = proxy.resume_point.room or proxy.room  # the client may have asked for another room first
-        self._ownership.find(proxy.room, partial(self._owner_found, proxy))
+        self.ownership.find(proxy.room, partial(self._owner_found, proxy))
 
     def update_slow_clients(self) -> None:
         """Notify the room owners of clients that have caught up with their send queue. Must be called regularly."""
@@ -264,11 +257,11 @@ class ClientProxies:
     def _report_backpressure(self, proxy: _ProxiedClient, is_slow: bool) -> None:
         proxy.is_slow = is_slow
         if proxy.owner is not None:
-            self._links.send(proxy.owner, wire.encode(wire.ClientBackpressure(proxy.connection.id, is_slow)))
+            self.links.send(proxy.owner, wire.encode(wire.ClientBackpressure(proxy.connection.id, is_slow)))
 
     def _reject_requests(self, connection: Connection, messages: list[bytes]) -> None:
         """Reject requests whose room is unreachable. If this node is isolated, the error advises clients to try another node."""
-        reject_requests(connection, messages, "elsewhere" if self._ownership.is_cut_off else "same")
+        reject_requests(connection, messages, "elsewhere" if self.ownership.is_cut_off else "same")
 
 
 def reject_requests(connection: Connection, messages: list[bytes], retry: Retry) -> None:

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 from collections.abc import Callable, Mapping
+from dataclasses import dataclass
 from typing import Final, cast
 
 from msgspec.structs import astuple
@@ -27,29 +28,21 @@ RESTART_GRACE_SECONDS: Final = 5.0
 """Delay before clients are notified of a lost media node if there is no other, in seconds. The node may be restarting."""
 
 
+@dataclass(eq=False, repr=False, kw_only=True)
 class MediaNodes:
     """Registry of the cluster's reachable media nodes. Chooses one for each room, and notifies the rooms when theirs is lost."""
 
-    def __init__(
-        self,
-        *,
-        by_node: dict[str, MediaNode],
-        links: Links,
-        ownership: Ownership,
-        plane: SignalingPlane,
-        hosted_media: MediaRpcServer,
-        later: CallLater,
-        promise: Callable[[], FutureLike],
-    ) -> None:
-        self.by_node = by_node
-        if hosted_media.engine is not None:
-            by_node[links.me.node] = hosted_media.engine
-        self._links = links
-        self._ownership = ownership
-        self._plane = plane
-        self._hosted_media = hosted_media
-        self._later = later
-        self._promise = promise
+    by_node: dict[str, MediaNode]
+    links: Links
+    ownership: Ownership
+    plane: SignalingPlane
+    hosted_media: MediaRpcServer
+    later: CallLater
+    new_future: Callable[[], FutureLike]
+
+    def __post_init__(self) -> None:
+        if self.hosted_media.engine is not None:
+            self.by_node[self.links.me.node] = self.hosted_media.engine
         self._machines: Mapping[str, str] = {}
         self._remote_nodes: dict[NodeIncarnation, RemoteMediaNode] = {}
         self._free_capacities: dict[str, int] = {}
@@ -64,7 +57,7 @@ class MediaNodes:
         Prefer the node that has the client's socket, which a load balancer may have chosen for its proximity, then a node on the
         same machine, then the engine with the most free capacity.
         """
-        home = client.home.node if isinstance(client, RemoteClient) else self._links.me.node
+        home = client.home.node if isinstance(client, RemoteClient) else self.links.me.node
         machine = self._machines.get(home, home)
 
         def rank(node: str) -> tuple[bool, bool, bool, int, str]:
@@ -82,7 +75,7 @@ class MediaNodes:
         self._machines = machines
 
     def set_own_capacity(self, free_capacity: int) -> None:
-        self._free_capacities[self._links.me.node] = free_capacity
+        self._free_capacities[self.links.me.node] = free_capacity
 
     def update_status(self, member: NodeIncarnation, status: wire.NodeStatus) -> None:
         """Record a member's free media capacity. Stop using a draining member at once if there is another media node."""
@@ -93,7 +86,7 @@ class MediaNodes:
         elif member not in self._remote_nodes:
             for former_process in [former for former in self._remote_nodes if former.node == member.node]:
                 self._remove(former_process)
-            remote_node = RemoteMediaNode(self._links, member, status.name, self._ownership.term, self._promise)
+            remote_node = RemoteMediaNode(self.links, member, status.name, self.ownership.term, self.new_future)
             self._remote_nodes[member] = remote_node
             self.by_node[member.node] = cast("MediaNode", remote_node)
             for node in [*self._unreported_losses]:
@@ -103,9 +96,9 @@ class MediaNodes:
         """Restore control of the rooms' media at a reconnected media node, and repeat its unanswered commands."""
         if member in self._unreachable:
             self._unreachable.remove(member)
-            for room in self._plane.sessions.rooms.values():
+            for room in self.plane.sessions.rooms.values():
                 if room.media.media_at == member.node:
-                    self._plane.streams.take_control(room)
+                    self.plane.streams.take_control(room)
             self._remote_nodes[member].retry_pending()
 
     def unlinked(self, member: NodeIncarnation, has_ended: bool, has_stalled: bool) -> None:
@@ -118,7 +111,7 @@ class MediaNodes:
         elif member in self._remote_nodes:
             self._unreachable.add(member)
             delay = REMOVAL_DELAY_AFTER_STALL_SECONDS if has_stalled else 0.0
-            self._later(delay, lambda: self._remove_unreachable(member))
+            self.later(delay, lambda: self._remove_unreachable(member))
 
     def _remove_unreachable(self, member: NodeIncarnation) -> None:
         if member in self._unreachable:
@@ -130,7 +123,7 @@ class MediaNodes:
         if remote_node is None:
             return
         del self.by_node[member.node]
-        for room in self._plane.sessions.rooms.values():
+        for room in self.plane.sessions.rooms.values():
             if room.media.media_at == member.node:
                 remote_node.release_room(room.id)
         remote_node.fail_pending()
@@ -138,16 +131,16 @@ class MediaNodes:
         if self.by_node:
             self._report_loss(member.node)
         else:
-            self._later(RESTART_GRACE_SECONDS, lambda: self._report_loss(member.node))
+            self.later(RESTART_GRACE_SECONDS, lambda: self._report_loss(member.node))
 
     def _report_loss(self, node: str) -> None:
         if node in self._unreported_losses:
             self._unreported_losses.remove(node)
-            self._plane.media_reports.media_node_lost(node)
+            self.plane.media_reports.media_node_lost(node)
 
     def release_room(self, id: str) -> None:
         """Stop controlling a room's media. The next owner may continue with the same media node."""
-        room = self._plane.sessions.rooms[id]
+        room = self.plane.sessions.rooms[id]
         media_node = self.by_node.get(room.media.media_at)
         if isinstance(media_node, RemoteMediaNode):
             media_node.release_room(id)
@@ -157,7 +150,7 @@ class MediaNodes:
                 for participant in room.participants.values()
                 for transport in participant.transports
             ]
-            self._hosted_media.keep_room(id, handles)
+            self.hosted_media.keep_room(id, handles)
         room.media.commands = None
 
     # --- messages from media nodes ---
@@ -171,6 +164,6 @@ class MediaNodes:
         call = None if event is None else event.decode(message.arguments)
         if call is None:
             return
-        room = self._plane.sessions.rooms.get(room_of(call))
+        room = self.plane.sessions.rooms.get(room_of(call))
         if room is not None and room.media.media_at == member.node:
-            getattr(self._plane.media_reports, message.event)(*astuple(call))
+            getattr(self.plane.media_reports, message.event)(*astuple(call))

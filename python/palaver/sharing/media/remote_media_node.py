@@ -4,6 +4,7 @@ from __future__ import annotations
 
 from collections import defaultdict
 from collections.abc import Callable, Generator
+from dataclasses import dataclass
 from functools import partial
 from itertools import count
 from typing import Any, Final, Protocol
@@ -38,32 +39,25 @@ class FutureLike(Protocol):
     def __await__(self) -> Generator[Any, None, Any]: ...
 
 
+@dataclass(eq=False, repr=False)
 class RemoteMediaNode:
-    """Client stub for the media node of another member: sends each call of the MediaNode interface over a link.
-
-    `term_of(room)` returns this node's ownership term, by which the media node rejects commands of former owners. `promise`
-    creates an awaitable result.
-    """
+    """Client stub for the media node of another member: sends each call of the MediaNode interface over a link."""
 
     data_channels = True
     """Whether data channels may be offered. Always true, because an engine without them rejects only their media section."""
 
-    def __init__(
-        self,
-        links: Links,
-        member: NodeIncarnation,
-        name: str,
-        term_of: Callable[[str], int],
-        promise: Callable[[], FutureLike],
-    ) -> None:
-        self.node = name
-        self.member = member
-        self._links = links
-        self._term_of = term_of
-        self._promise = promise
+    links: Links
+    member: NodeIncarnation
+    node: str
+    """Name of the media node."""
+    term_of: Callable[[str], int]
+    """Function that returns this node's ownership term for a room, by which the media node rejects commands of former owners."""
+    new_future: Callable[[], FutureLike]
+
+    def __post_init__(self) -> None:
         self._numbers = count(1)
         self._pending: dict[int, tuple[FutureLike, str, Struct]] = {}
-        """Commands without an answer so far, by number."""
+        """Commands without a reply so far, by number."""
         self._sections: defaultdict[str, RoomSectionAllocator] = defaultdict(RoomSectionAllocator)
         """Predicted assignment of consumers to SDP media sections, by room."""
 
@@ -122,7 +116,7 @@ class RemoteMediaNode:
     def release_room(self, room: str) -> None:
         """Stop controlling the room's media, because another owner or media node takes over."""
         self._sections.pop(room, None)
-        wire.send(self._links, self.member, wire.MediaReleased(room))
+        wire.send(self.links, self.member, wire.MediaReleased(room))
 
     # --- sending ---
 
@@ -130,42 +124,42 @@ class RemoteMediaNode:
         self._send(method, COMMANDS[method].arguments(*arguments, **keywords))
 
     async def _call_and_wait(self, method: str, *arguments: Any, **keywords: Any) -> Any:
-        answer = self._promise()
-        self._send(method, COMMANDS[method].arguments(*arguments, **keywords), answer)
-        return await answer
+        future = self.new_future()
+        self._send(method, COMMANDS[method].arguments(*arguments, **keywords), future)
+        return await future
 
-    def _send(self, method: str, call: Struct, answer: FutureLike | None = None) -> None:
+    def _send(self, method: str, call: Struct, future: FutureLike | None = None) -> None:
         number, room = 0, room_of(call)
-        if answer is not None:
+        if future is not None:
             number = next(self._numbers)
-            self._pending[number] = answer, method, call
-        message = wire.MediaRpcRequest(room, self._term_of(room), method, wire.encode(call), number)
-        wire.send(self._links, self.member, message)
+            self._pending[number] = future, method, call
+        message = wire.MediaRpcRequest(room, self.term_of(room), method, wire.encode(call), number)
+        wire.send(self.links, self.member, message)
 
-    # --- answers ---
+    # --- replies ---
 
     def handle_result(self, message: wire.MediaRpcReply) -> None:
-        promise, method, _ = self._pending.pop(message.number, (None, "", None))
-        if promise is None or promise.done():
+        future, method, _ = self._pending.pop(message.number, (None, "", None))
+        if future is None or future.done():
             return
         if message.error:
-            promise.set_exception(_error(message))
+            future.set_exception(_error(message))
         else:
-            promise.set_result(msgspec.msgpack.decode(message.result, type=COMMANDS[method].result))
+            future.set_result(msgspec.msgpack.decode(message.result, type=COMMANDS[method].result))
 
     def retry_pending(self) -> None:
         """Repeat unanswered commands over a new link, because the old one may have lost them."""
         requests, self._pending = self._pending, {}
-        for promise, method, call in requests.values():
-            if not promise.done():
-                self._send(method, call, promise)
+        for future, method, call in requests.values():
+            if not future.done():
+                self._send(method, call, future)
 
     def fail_pending(self) -> None:
         """Fail all pending commands after the media node was lost."""
         requests, self._pending = self._pending, {}
-        for promise, _, _ in requests.values():
-            if not promise.done():
-                promise.set_exception(MediaUnavailable("the connection to the media node was lost"))
+        for future, _, _ in requests.values():
+            if not future.done():
+                future.set_exception(MediaUnavailable("the connection to the media node was lost"))
 
 
 def _error(message: wire.MediaRpcReply) -> Exception:
