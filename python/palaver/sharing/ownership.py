@@ -9,7 +9,7 @@ tests/soak/rooms.py checks the rules with thousands of random histories of nodes
 
 from __future__ import annotations
 
-from collections.abc import Callable, Collection, Iterable, Mapping
+from collections.abc import Callable, Iterable
 from dataclasses import dataclass
 from typing import Final, Protocol
 
@@ -166,13 +166,13 @@ class Ownership:
         self._owned_terms.pop(room, None)
         first = self._first_member(room)
         if first != self._me:
-            self.links.send(first, wire.encode(wire.NotOwner(room)))
+            self._send(first, wire.NotOwner(room))
 
     def hand_over(self, room: str, successor: NodeIncarnation) -> None:
         """Transfer ownership to another member. All members are notified before participants are redirected there."""
         del self._owned_terms[room]
         for member in self._members:
-            self.links.send(member, wire.encode(wire.Handover(room) if member == successor else wire.NotOwner(room)))
+            self._send(member, wire.Handover(room) if member == successor else wire.NotOwner(room))
         self._set_owner(room, successor)
 
     def accept_handover(self, room: str, owner: NodeIncarnation) -> None:
@@ -192,6 +192,10 @@ class Ownership:
         """Remove a member from the cache of owners after it turned out not to own the room."""
         if self._cached_owners.get(room) == owner:
             del self._cached_owners[room]
+
+    def release(self, room: str) -> None:
+        """Give up ownership of a room without a known new owner."""
+        del self._owned_terms[room]
 
     def release_unopened(self) -> None:
         """Give up rooms that this node has owned for UNOPENED_SECONDS without anybody opening them. Call this regularly."""
@@ -236,7 +240,7 @@ class Ownership:
         self._announce_rooms(member, self._owned_terms)
         for room, claim in self._claims.items():
             claim.unanswered.add(member)
-            self.links.send(member, wire.encode(wire.OwnershipClaim([room])))
+            self._send(member, wire.OwnershipClaim([room]))
 
     def _announce_rooms(self, member: NodeIncarnation, rooms: Iterable[str]) -> None:
         terms = {room: self._owned_terms[room] for room in rooms}
@@ -246,14 +250,16 @@ class Ownership:
 
     # --- messages from members ---
 
-    def handle_query(self, member: NodeIncarnation, room: str, is_wanted: bool = True) -> None:
+    def handle_query(self, member: NodeIncarnation, query: wire.OwnerQuery) -> None:
+        room = query.room
         self.forget_owner(room, member)
         if self._owner(room) is None and self._first_member(room) != self._me:
-            self._send_owner(member, room, None)
+            self._send(member, wire.OwnerReply(room, None))
         else:
-            self.find(room, lambda owner: self._send_owner(member, room, owner), is_wanted)
+            self.find(room, lambda owner: self._send(member, wire.OwnerReply(room, owner)), query.is_wanted)
 
-    def handle_reply(self, room: str, owner: NodeIncarnation | None) -> None:
+    def handle_reply(self, member: NodeIncarnation, reply: wire.OwnerReply) -> None:
+        room, owner = reply.room, reply.owner
         if owner == NO_OWNER and room not in self._wanted:
             self._notify_callbacks(room, NO_OWNER)
         elif owner is not None and self._is_reachable(owner):
@@ -261,9 +267,9 @@ class Ownership:
         else:
             self._search_again_later(room)
 
-    def handle_claim(self, member: NodeIncarnation, rooms: Iterable[str]) -> None:
-        known = {room: self._answer_claim(member, room) for room in rooms}
-        self.links.send(member, wire.encode(wire.ClaimReply(known, self.rooms.epoch)))
+    def handle_claim(self, member: NodeIncarnation, claim: wire.OwnershipClaim) -> None:
+        known = {room: self._answer_claim(member, room) for room in claim.rooms}
+        self._send(member, wire.ClaimReply(known, self.rooms.epoch))
 
     def _answer_claim(self, claimant: NodeIncarnation, room: str) -> wire.RoomOwnershipInfo:
         if room in self._owned_terms:
@@ -305,7 +311,7 @@ class Ownership:
         replica = self.replicas.pop(room, None)
         if replica is not None:
             wire.send_change(self.links, member, [*replica.transfer_messages(room, self.clock())])
-        self.links.send(member, wire.encode(wire.ReplicaTransferEnd(room)))
+        self._send(member, wire.ReplicaTransferEnd(room))
 
     def replica_received(self, member: NodeIncarnation, room: str) -> None:
         claim = self._claims.get(room)
@@ -313,27 +319,21 @@ class Ownership:
             claim.unanswered.discard(member)
             self._complete_claim(room)
 
-    def release(self, room: str) -> None:
-        """Give up ownership of a room without a known new owner."""
-        del self._owned_terms[room]
-
-    def resolve_conflicts(
-        self, member: NodeIncarnation, rooms: Mapping[str, int], vacant: Collection[str] = ()
-    ) -> None:
+    def resolve_conflicts(self, member: NodeIncarnation, theirs: wire.OwnedRooms) -> None:
         """Decide who keeps the rooms that both this node and another member own.
 
         The side with connected participants wins, then the higher ownership term. If this node keeps a room, it announces the
         room again, because participants may have joined or left since the last announcement.
         """
         kept = []
-        for room, term in rooms.items():
+        for room, term in theirs.rooms.items():
             replica = self.replicas.get(room)
             if replica is not None and replica.owner == self._me:
                 self.rooms.return_suspended(room, member)
             if room not in self._owned_terms:
                 continue
             own_rank = not self._is_vacant(room), self._owned_terms[room], self._me
-            if own_rank > (room not in vacant, term, member):
+            if own_rank > (room not in theirs.vacant, term, member):
                 kept.append(room)
                 if term >= self._owned_terms[room]:
                     self._owned_terms[room] = term + 1
@@ -364,8 +364,8 @@ class Ownership:
     def _is_reachable(self, member: NodeIncarnation) -> bool:
         return member == self._me or member in self._members
 
-    def _send_owner(self, member: NodeIncarnation, room: str, owner: NodeIncarnation | None) -> None:
-        self.links.send(member, wire.encode(wire.OwnerReply(room, owner)))
+    def _send(self, member: NodeIncarnation, message: wire.Message) -> None:
+        self.links.send(member, wire.encode(message))
 
     def _search_owner(self, room: str) -> None:
         if room not in self._callbacks or room in self._claims or not (self._weights or self._is_settled):
@@ -378,12 +378,11 @@ class Ownership:
             return
         first = self._first_member(room)
         if first != self._me:
-            self.links.send(first, wire.encode(wire.OwnerQuery(room, room in self._wanted)))
+            self._send(first, wire.OwnerQuery(room, room in self._wanted))
             return
         self._claims[room] = _Claim(set(self._members))
-        message = wire.encode(wire.OwnershipClaim([room]))
         for member in self._members:
-            self.links.send(member, message)
+            self._send(member, wire.OwnershipClaim([room]))
         self._complete_claim(room)
 
     def _search_again_later(self, room: str) -> None:
@@ -402,7 +401,7 @@ class Ownership:
         if claim.holder in self._members and (replica is None or replica.version < claim.newest_version):
             holder, claim.holder = claim.holder, None
             claim.unanswered.add(holder)
-            self.links.send(holder, wire.encode(wire.ReplicaRequest(room)))
+            self._send(holder, wire.ReplicaRequest(room))
             return
         del self._claims[room]
         if replica is None and room not in self._wanted:

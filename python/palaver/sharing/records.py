@@ -100,14 +100,21 @@ class AntiEntropyMessageTypes(NamedTuple):
 class RecordSync(Generic[R]):
     """Anti-entropy protocol that keeps one kind of records, such as bans, equal on all nodes.
 
-    `clock` returns monotonic seconds. `digests` must always cover all known records.
+    `clock` returns monotonic seconds. `sweep` removes expired records. Subclasses must call `_digests.toggle` for every record
+    that is added or removed.
     """
 
     def __init__(
-        self, links: Links, digests: RecordDigests[R], messages: AntiEntropyMessageTypes, clock: Callable[[], float]
+        self,
+        links: Links,
+        records: Iterable[R],
+        messages: AntiEntropyMessageTypes,
+        sweep: Callable[[], object],
+        clock: Callable[[], float],
     ) -> None:
         self._links = links
-        self._digests = digests
+        self._digests = RecordDigests(records)
+        self._sweep = sweep
         self._messages = messages
         self._clock = clock
         self._next_sums_at = 0.0
@@ -118,10 +125,6 @@ class RecordSync(Generic[R]):
         self._requested_from: NodeIncarnation | None = None
         self._missing: list[int] = []
         """Hash buckets whose records still have to be requested from the member that this node is synchronizing with."""
-
-    @property
-    def has_others(self) -> bool:
-        return bool(self._members)
 
     @property
     def is_in_sync(self) -> bool:
@@ -139,17 +142,17 @@ class RecordSync(Generic[R]):
             self._missing = []
             self._request_buckets()
 
-    def tick(self) -> bool:
-        """Send the checksums to the next member every SYNC_SECONDS, and return whether they were due. Call this regularly."""
+    def tick(self) -> None:
+        """Every SYNC_SECONDS, send the checksums to the next member and remove expired records. Call this regularly."""
         if self._clock() < self._next_sums_at:
-            return False
+            return
         self._next_sums_at = self._clock() + SYNC_SECONDS
         if self._members:
             member = next(iter(self._members))
             del self._members[member]
             self._members[member] = None
             self._send_sums(member)
-        return True
+        self._sweep()
 
     def broadcast(self, records: Iterable[R]) -> None:
         for piece in _pieces(records):
@@ -217,38 +220,31 @@ def _pieces(records: Iterable[R]) -> Iterator[list[bytes]]:
 MAX_CLOCK_SKEW_SECONDS: Final = 10.0
 """Clock difference between two nodes above which a warning is logged, in seconds. With NTP, clocks differ by milliseconds."""
 
-_decode_ruling = msgspec.msgpack.Decoder(BanRecord).decode
+_decode_ban = msgspec.msgpack.Decoder(BanRecord).decode
 
 
-class BanReplication:
+class BanReplication(RecordSync[BanRecord]):
     """Replication of bans and revocations between this node and all others. Also detects clock skew between nodes."""
 
     def __init__(
-        self, links: Links, administration: ModerationService, rulings: BanStore, clock: Callable[[], float]
+        self, links: Links, administration: ModerationService, bans: BanStore, clock: Callable[[], float]
     ) -> None:
         self._administration = administration
-        self._rulings = rulings
         self.clock_skews: dict[NodeIncarnation, float] = {}
         """Offsets of members' clocks from this node's clock, in seconds, if greater than MAX_CLOCK_SKEW_SECONDS."""
         self._unconfirmed_skews: set[NodeIncarnation] = set()
         """Members whose clock seemed wrong in one message only. A stall of this node may have delayed that message."""
-        digests = RecordDigests(rulings.records())
         messages = AntiEntropyMessageTypes(
             sums=lambda sums: wire.BanChecksums(sums, administration.wall()),
             request=wire.BanRecordsRequest,
             records=lambda records, is_last: wire.BanRecords(administration.wall(), records, is_last),
         )
-        self.sync = RecordSync(links, digests, messages, clock)
-        rulings.connect_replication(digests.toggle, self.sync.broadcast, lambda: self.sync.has_others)
+        super().__init__(links, bans.records(), messages, lambda: bans.sweep(administration.wall()), clock)
+        bans.connect_replication(self._digests.toggle, self.broadcast, lambda: bool(self._members))
 
     def unlinked(self, member: NodeIncarnation) -> None:
-        self.sync.unlinked(member)
+        super().unlinked(member)
         self._forget_skew(member)
-
-    def tick(self) -> None:
-        """Start an anti-entropy round if one is due, and remove expired bans and revocations. Must be called regularly."""
-        if self.sync.tick():
-            self._rulings.sweep(self._administration.wall())
 
     def handle_message(
         self, member: NodeIncarnation, message: wire.BanChecksums | wire.BanRecordsRequest | wire.BanRecords
@@ -256,13 +252,13 @@ class BanReplication:
         match message:
             case wire.BanChecksums(sums=sums, now=now):
                 self._compare_clocks(member, now)
-                self.sync.compare_sums(member, sums)
+                self.compare_sums(member, sums)
             case wire.BanRecordsRequest(digests=digests):
-                self.sync.send_missing(member, digests)
-            case wire.BanRecords(now=now, rulings=rulings):
-                self._administration.apply_replicated(decode_known(rulings, _decode_ruling), now)
+                self.send_missing(member, digests)
+            case wire.BanRecords(now=now, rulings=records):
+                self._administration.apply_replicated(decode_known(records, _decode_ban), now)
                 if message.is_last:
-                    self.sync.request_next(member)
+                    self.request_next(member)
 
     def _compare_clocks(self, member: NodeIncarnation, now: float | None) -> None:
         """Record and log a member's clock skew, which matters because each node checks the expiry of tokens by its own clock."""
@@ -285,20 +281,14 @@ class BanReplication:
 _decode_entry = msgspec.msgpack.Decoder(VersionedEntry).decode
 
 
-class RoomSetupReplication:
+class RoomSetupReplication(RecordSync[VersionedEntry]):
     """Replication of pre-configured rooms and guest invitations between this node and all others."""
 
-    def __init__(self, links: Links, register: ReplicatedEntryStore, clock: Callable[[], float]) -> None:
-        self._register = register
-        digests = RecordDigests(register.records())
+    def __init__(self, links: Links, store: ReplicatedEntryStore, clock: Callable[[], float]) -> None:
+        self._store = store
         messages = AntiEntropyMessageTypes(wire.RoomSetupChecksums, wire.RoomSetupRecordsRequest, wire.RoomSetupRecords)
-        self.sync = RecordSync(links, digests, messages, clock)
-        register.connect_replication(digests.toggle, self.sync.broadcast)
-
-    def tick(self) -> None:
-        """Start an anti-entropy round if due, and drop expired pre-configured rooms and invitations. Call this regularly."""
-        if self.sync.tick():
-            self._register.sweep()
+        super().__init__(links, store.records(), messages, store.sweep, clock)
+        store.connect_replication(self._digests.toggle, self.broadcast)
 
     def handle_message(
         self,
@@ -307,10 +297,10 @@ class RoomSetupReplication:
     ) -> None:
         match message:
             case wire.RoomSetupChecksums(sums=sums):
-                self.sync.compare_sums(member, sums)
+                self.compare_sums(member, sums)
             case wire.RoomSetupRecordsRequest(digests=digests):
-                self.sync.send_missing(member, digests)
+                self.send_missing(member, digests)
             case wire.RoomSetupRecords(entries=entries):
-                self._register.apply_replicated(decode_known(entries, _decode_entry))
+                self._store.apply_replicated(decode_known(entries, _decode_entry))
                 if message.is_last:
-                    self.sync.request_next(member)
+                    self.request_next(member)

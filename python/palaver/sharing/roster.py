@@ -118,7 +118,7 @@ class NodeRoster:
         return frozenset(self._statuses)
 
     @property
-    def without_answers(self) -> frozenset[NodeIncarnation]:
+    def legacy_members(self) -> frozenset[NodeIncarnation]:
         """Members of an older release, which accept the deduplication records of `sendMessage` only in a participant's record."""
         return frozenset(member for member, status in self._statuses.items() if not status.reads_answers)
 

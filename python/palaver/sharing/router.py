@@ -19,7 +19,7 @@ from __future__ import annotations
 import logging
 from collections.abc import Callable, Iterable, Mapping
 from functools import partial
-from typing import Any, Final
+from typing import Any, Final, get_args
 
 from msgspec.structs import replace
 
@@ -159,8 +159,8 @@ class RoomRouter:
         self.orphans = OrphanedReplicas(links.me, self.replicas, self.owner_requests, later, self.return_suspended)
         self.partition_merger = PartitionMerger(links, self.ownership, self._merge, clock)
         self.takeovers = TakeoverLog(later)
-        self.rulings = BanReplication(links, plane.administration, plane.rulings, clock)
-        self.register = RoomSetupReplication(links, plane.register, clock)
+        self.bans = BanReplication(links, plane.administration, plane.rulings, clock)
+        self.room_setup = RoomSetupReplication(links, plane.register, clock)
         self.hosted_media = hosted_media
         hosted_media.begin(links, plane)
         self.media = MediaNodes(
@@ -180,8 +180,8 @@ class RoomRouter:
         self.proxies.update_slow_clients()
         self.ownership.release_unopened()
         self.replica_sender.send_changes()
-        self.rulings.tick()
-        self.register.tick()
+        self.bans.tick()
+        self.room_setup.tick()
         self.links.search_relays(self.roster.missing)
 
     def check_stall(self) -> None:
@@ -195,7 +195,7 @@ class RoomRouter:
             self._buffered = self._buffered or []
 
     def _is_in_sync(self) -> bool:
-        return self.rulings.sync.is_in_sync and self.register.sync.is_in_sync
+        return self.bans.is_in_sync and self.room_setup.is_in_sync
 
     def _resume_after_stall(self) -> None:
         """Handle the messages that were buffered since a stall, now that the owners of all rooms are known."""
@@ -236,7 +236,7 @@ class RoomRouter:
 
         With two nodes, both report a difference.
         """
-        skews = self.rulings.clock_skews.values()
+        skews = self.bans.clock_skews.values()
         return -max(skews, key=abs) if 2 * len(skews) > len(self.roster.members) else 0.0
 
     def may_read(self) -> bool:
@@ -264,7 +264,7 @@ class RoomRouter:
             self.remote_clients.flush()
         return may_write
 
-    # --- interface for the directory ---
+    # --- interface for the room directory ---
 
     def opened(self, room: str) -> None:
         self.hosted_media.close_room(room)
@@ -340,10 +340,9 @@ class RoomRouter:
         return self._plane.sessions.rooms
 
     def hand_over(self, room: str) -> bool:
-        """Transfer a room to its standby node (successor) and redirect its participants. Return False if there is no other node.
+        """Transfer a room to its successor and redirect its participants. Return False if there is no other node.
 
-        Return False if there is no other node. Clients connected to other nodes notice nothing, because these nodes
-        forward them to the successor.
+        Clients connected to other nodes notice nothing, because these nodes forward them to the successor.
         """
         local_room = self._plane.sessions.rooms.get(room)
         if local_room is None or not self.owns(room):
@@ -374,7 +373,7 @@ class RoomRouter:
         refuses = self._plane.sessions.settings.partition == "refuse"
         self.ownership.set_members(members, weights, is_settled, refuses and self.roster.is_minority)
         on_other_machines = {node: weight for node, weight in weights.items() if node not in self._local_nodes}
-        self.replica_sender.set_members(members, on_other_machines or weights, self.roster.without_answers)
+        self.replica_sender.set_members(members, on_other_machines or weights, self.roster.legacy_members)
         if self.ownership.is_cut_off:
             for room in [*self.open_rooms]:
                 self._suspend(room)
@@ -384,10 +383,7 @@ class RoomRouter:
             self._soon(self._resume_after_stall)
 
     def _suspend(self, room: str) -> None:
-        """Close a room on the smaller side of a partition and keep its state as a replica.
-
-        The other side may continue the room.
-        """
+        """Close a room on the smaller side of a partition and keep its state as a replica. The other side may continue it."""
         sessions = self._plane.sessions
         sessions.deliver_all()
         self.replicas.store(self.links.me, take_snapshot(sessions.rooms[room]), self.ownership.term(room))
@@ -418,8 +414,8 @@ class RoomRouter:
         self.client_links.add(member)
         self.media.linked(member)
         self.roster.linked(member)
-        self.rulings.sync.linked(member)
-        self.register.sync.linked(member)
+        self.bans.linked(member)
+        self.room_setup.linked(member)
         self.orphans.member_returned(member)
 
     def unlinked(self, member: NodeIncarnation, is_complete: bool) -> None:
@@ -434,8 +430,8 @@ class RoomRouter:
         self.hosted_media.unlinked(member)
         self.media.unlinked(member, has_ended, self._stall_detector.has_recently_stalled)
         self.roster.unlinked(member, has_ended)
-        self.rulings.unlinked(member)
-        self.register.sync.unlinked(member)
+        self.bans.unlinked(member)
+        self.room_setup.unlinked(member)
         self.proxies.link_lost(member)
         self.owner_requests.link_lost(member)
         self.partition_merger.link_lost(member)
@@ -476,26 +472,24 @@ class RoomRouter:
         remote_clients, proxies, ownership = self.remote_clients, self.proxies, self.ownership
         return {
             wire.MessageFragment: self._handle_piece,
-            wire.MessagesFromClient: lambda member, message: remote_clients.received(
-                member, message.client, message.messages
-            ),
-            wire.FramesToClient: lambda member, message: proxies.send_frames(member, message.client, message.frames),
+            wire.MessagesFromClient: remote_clients.received,
+            wire.FramesToClient: proxies.send_frames,
             wire.ClientAttached: self._attach_client,
-            wire.ClientDetached: lambda member, message: remote_clients.detach(member, message.client, message.code),
+            wire.ClientDetached: remote_clients.detach,
             wire.ClientBackpressure: remote_clients.set_slow,
             wire.CloseClient: proxies.close,
-            wire.ClientRedirected: lambda member, message: proxies.redirect(member, message.client),
-            wire.OwnerQuery: lambda member, message: ownership.handle_query(member, message.room, message.is_wanted),
-            wire.OwnerReply: lambda member, message: ownership.handle_reply(message.room, message.owner),
-            wire.OwnershipClaim: lambda member, message: ownership.handle_claim(member, message.rooms),
+            wire.ClientRedirected: proxies.redirect,
+            wire.OwnerQuery: ownership.handle_query,
+            wire.OwnerReply: ownership.handle_reply,
+            wire.OwnershipClaim: ownership.handle_claim,
             wire.ClaimReply: ownership.handle_claim_reply,
             wire.NotOwner: lambda member, message: ownership.forget_owner(message.room, member),
-            wire.OwnedRooms: lambda member, message: ownership.resolve_conflicts(member, message.rooms, message.vacant),
+            wire.OwnedRooms: ownership.resolve_conflicts,
             wire.ReplicaRequest: lambda member, message: ownership.send_replica(member, message.room),
             wire.ReplicaTransferEnd: lambda member, message: ownership.replica_received(member, message.room),
             wire.Handover: lambda member, message: ownership.accept_handover(message.room, member),
             wire.MergeOffer: self.partition_merger.receive,
-            wire.MergeDone: lambda member, message: self.partition_merger.confirmed(member, message.room),
+            wire.MergeDone: self.partition_merger.confirmed,
             wire.ReplicaConflict: lambda member, message: self.replica_sender.mark_rejected(member, message.room),
             wire.ReplicationAckRequest: lambda member, message: self._reply(
                 member, wire.ReplicationAck(message.number)
@@ -508,12 +502,12 @@ class RoomRouter:
             wire.MediaReleased: lambda member, message: self.hosted_media.owner_left(member, message.room),
             wire.ForwardedApiRequest: self.owner_requests.handle_request,
             wire.ForwardedApiReply: self.owner_requests.handle_reply,
-            **dict.fromkeys((wire.BanChecksums, wire.BanRecordsRequest, wire.BanRecords), self.rulings.handle_message),
+            **dict.fromkeys((wire.BanChecksums, wire.BanRecordsRequest, wire.BanRecords), self.bans.handle_message),
             **dict.fromkeys(
                 (wire.RoomSetupChecksums, wire.RoomSetupRecordsRequest, wire.RoomSetupRecords),
-                self.register.handle_message,
+                self.room_setup.handle_message,
             ),
-            **dict.fromkeys(wire.REPLICA_MESSAGES, self.replicas.apply),
+            **dict.fromkeys((wire.ReplicaChange, *get_args(wire.ReplicaUpdate)), self.replicas.apply),
         }
 
     def _attach_client(self, member: NodeIncarnation, message: wire.ClientAttached) -> None:

@@ -48,7 +48,8 @@ class OrphanedReplicas:
         The search makes one node take the room over. Participants reconnect there, or are removed after the grace period.
         """
         self._members = members
-        for room, replica in self.replicas.orphaned(members):
+        orphans = [(room, replica) for room, replica in self.replicas.items() if replica.owner not in members]
+        for room, replica in orphans:
             if self._searches.get(room) is not replica:
                 self._searches[room] = replica
                 self.owner_requests.send_to_owner(room, b"", partial(self._owner_found, room, replica), by_client=True)
@@ -73,7 +74,7 @@ class OrphanedReplicas:
 
         Its rooms may have closed or changed their successor.
         """
-        replicas = [(room, self.replicas[room]) for room in self.replicas.rooms_of(member)]
+        replicas = [(room, replica) for room, replica in self.replicas.items() if replica.owner == member]
         if replicas:
             self.later(REREPLICATION_SECONDS, partial(self._drop_old, member, replicas))
 
@@ -139,8 +140,8 @@ class PartitionMerger:
         elif owner is not None:
             self.send(owner, snapshot, clock_offset)
 
-    def confirmed(self, member: NodeIncarnation, room: str) -> None:
-        self._unconfirmed.get(member, {}).pop(room, None)
+    def confirmed(self, member: NodeIncarnation, message: wire.MergeDone) -> None:
+        self._unconfirmed.get(member, {}).pop(message.room, None)
 
     def link_lost(self, member: NodeIncarnation) -> None:
         """Send unacknowledged room snapshots for merging again, to the current owners, after the link to `member` was lost."""

@@ -447,16 +447,15 @@ class RoomSetupRecords(Message, frozen=True, tag="Entries"):
 
 AnyMessage: Final = Union[tuple(Message.__subclasses__())]  # noqa: UP007 — all of the above
 
-REPLICA_MESSAGES: Final = (
-    ReplicaChange,
-    ReplicatedRoom,
-    ReplicatedParticipant,
-    ReplicatedMessage,
-    ReplicatedPeerConnection,
-    ReplicatedEvents,
-    ReplicaDropped,
+ReplicaUpdate = (
+    ReplicatedRoom
+    | ReplicatedParticipant
+    | ReplicatedMessage
+    | ReplicatedPeerConnection
+    | ReplicatedEvents
+    | ReplicaDropped
 )
-"""Types of the messages that update or delete a room's replica, sent by the owner to the standby node (successor)."""
+"""Message that updates or deletes a room's replica, sent by the owner to the successor."""
 
 encode = msgspec.msgpack.Encoder().encode
 _decode: Final[Callable[[bytes], Message]] = msgspec.msgpack.Decoder(AnyMessage).decode

@@ -66,7 +66,6 @@ class _ProxiedClient:
         "buffered",
         "connection",
         "heartbeats",
-        "is_slow",
         "last_token",
         "link",
         "owner",
@@ -89,7 +88,6 @@ class _ProxiedClient:
         """Node to which the client is forwarded; None during the search for the room's owner."""
         self.link: ClientTrafficLink | None = None
         """Native link to the room's owner, which forwards the client's messages."""
-        self.is_slow = False
         self.span = client.span
         if self.span is not None:
             codec = MSGPACK if self.connection.binary else JSON
@@ -98,7 +96,7 @@ class _ProxiedClient:
 
 @dataclass(eq=False, repr=False, kw_only=True)
 class ClientProxies:
-    """Proxy between this node's clients and the nodes that own their rooms. A client's `number` is the id of its connection."""
+    """Proxy between this node's clients and the nodes that own their rooms."""
 
     links: Links
     client_links: ClientTrafficLinks
@@ -111,6 +109,7 @@ class ClientProxies:
     def __post_init__(self) -> None:
         self._proxies: dict[int, _ProxiedClient] = {}
         self._slow: set[int] = set()
+        """Connection ids of the clients that their rooms' owners must treat as slow."""
 
     def __len__(self) -> int:
         return len(self._proxies)
@@ -161,7 +160,7 @@ class ClientProxies:
                 return
             proxy.owner = owner
             self.links.send(owner, wire.encode(attached))
-            if proxy.is_slow:
+            if connection.id in self._slow:
                 self._report_backpressure(proxy, True)
             for message in buffered:  # one at a time, because there may be many
                 self.received_together(connection, [message])
@@ -209,16 +208,16 @@ class ClientProxies:
 
     # --- from the room's owner ---
 
-    def send_frames(self, member: NodeIncarnation, number: int, frames: bytes) -> None:
-        proxy = self._proxies.get(number)
+    def send_frames(self, member: NodeIncarnation, message: wire.FramesToClient) -> None:
+        proxy = self._proxies.get(message.client)
         if proxy is None or proxy.owner != member:
             return
         connection = proxy.connection
-        for frame in split_frames(frames):
+        for frame in split_frames(message.frames):
             proxy.resume_point.record_frame(frame)
             connection.send_frame(frame)
-        if connection.is_slow and not proxy.is_slow:
-            self._slow.add(number)
+        if connection.is_slow and connection.id not in self._slow:
+            self._slow.add(connection.id)
             self._report_backpressure(proxy, True)
 
     def close(self, member: NodeIncarnation, message: wire.CloseClient) -> None:
@@ -226,11 +225,11 @@ class ClientProxies:
         if proxy is not None and proxy.owner == member:
             proxy.connection.close(message.code, message.reason)
 
-    def redirect(self, member: NodeIncarnation, number: int) -> None:
+    def redirect(self, member: NodeIncarnation, message: wire.ClientRedirected) -> None:
         """Forward a client to the new owner of its room."""
-        proxy = self._proxies.get(number)
+        proxy = self._proxies.get(message.client)
         if proxy is not None and proxy.owner == member:
-            self.links.send(member, wire.encode(wire.ClientDetached(number, CloseCode.STATE_GAP)))
+            self.links.send(member, wire.encode(wire.ClientDetached(message.client, CloseCode.STATE_GAP)))
             self._find_new_owner(proxy)
 
     def link_lost(self, member: NodeIncarnation) -> None:
@@ -255,7 +254,6 @@ class ClientProxies:
             self._report_backpressure(self._proxies[number], False)
 
     def _report_backpressure(self, proxy: _ProxiedClient, is_slow: bool) -> None:
-        proxy.is_slow = is_slow
         if proxy.owner is not None:
             self.links.send(proxy.owner, wire.encode(wire.ClientBackpressure(proxy.connection.id, is_slow)))
 

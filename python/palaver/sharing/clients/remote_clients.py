@@ -153,11 +153,11 @@ class RemoteClients:
         link.remote_clients[message.client] = client
         self._signaling.connected(client, message.session, message.last_seq)
 
-    def received(self, home: NodeIncarnation, number: int, messages: list[bytes]) -> None:
-        client = self._clients_of(home).get(number)
+    def received(self, home: NodeIncarnation, batch: wire.MessagesFromClient) -> None:
+        client = self._clients_of(home).get(batch.client)
         if client is not None and client.is_open:
             try:
-                self._signaling.received_together(client, messages)
+                self._signaling.received_together(client, batch.messages)
             except Exception as error:
                 client.fail(error)
 
@@ -166,11 +166,11 @@ class RemoteClients:
         if client is not None:
             client.set_slow(message.is_slow)
 
-    def detach(self, home: NodeIncarnation, number: int, code: int) -> None:
+    def detach(self, home: NodeIncarnation, message: wire.ClientDetached) -> None:
         """Disconnect a remote client whose socket has closed, or that is now forwarded to another node."""
-        client = self._clients_of(home).pop(number, None)
+        client = self._clients_of(home).pop(message.client, None)
         if client is not None:
-            self._disconnect(client, code)
+            self._disconnect(client, message.code)
 
     def home_lost(self, home: NodeIncarnation, code: int) -> None:
         """Disconnect all clients of a node whose link has closed."""

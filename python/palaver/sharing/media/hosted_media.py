@@ -163,9 +163,9 @@ class MediaRpcServer:
     def close_room(self, room: str) -> None:
         """Close all transports of a hosted room, because no owner has continued the room or a new room has the same name."""
         self._buffered_data.pop(room, None)
-        hosted = self._rooms.pop(room, None)
-        for handle in () if hosted is None else hosted.transports:
-            self._call_engine("close_transport", COMMANDS["close_transport"].arguments(handle))
+        if (hosted := self._rooms.pop(room, None)) is not None:
+            for handle in hosted.transports:
+                self._call_engine("close_transport", COMMANDS["close_transport"].arguments(handle))
 
     def keep_room(self, room: str, transports: Iterable[SfuTransportId]) -> None:
         """Keep the media of a room that this node has given up, for the next owner."""
@@ -225,9 +225,9 @@ class MediaRpcServer:
         """Deliver the buffered data channel messages to the new owner, after the engine has reported the open channels."""
 
         def deliver() -> None:
-            buffered = self._buffered_data.pop(room, None)
-            for call in () if buffered is None else buffered.calls:
-                self._deliver("data", room, call)
+            if (buffered := self._buffered_data.pop(room, None)) is not None:
+                for call in buffered.calls:
+                    self._deliver("data", room, call)
 
         self._soon(partial(self._soon, deliver))
 

@@ -84,11 +84,11 @@ class RemoteMediaNode:
 
     async def _negotiate(self, command: str, handle: SfuTransportId, *arguments: Any) -> SdpWithConsumerMids:
         transport = self._sections[handle.room].transport(handle)
-        transport.offers += 1
+        transport.pending_offers += 1
         try:
             answer: SdpWithConsumerMids = await self._call_and_wait(command, handle, *arguments)
         finally:
-            transport.offers -= 1
+            transport.pending_offers -= 1
         transport.apply_answer(answer)
         return answer
 

@@ -15,18 +15,16 @@ class TransportSections:
     """Assignment of consumers to the SDP media sections of one transport."""
 
     def __init__(self) -> None:
-        self.offers = 0
+        self.pending_offers = 0
         """Number of SDP negotiations that the media node has not answered yet. No section is predicted while there are any."""
         self.consumers: dict[str, tuple[Kind, str | None]] = {}
-        """Media kind of each consumer and the mid of its SDP media section, by consumer id. The mid is None until a section is
-        free."""
+        """Media kind and mid of each consumer, by consumer id. The mid is None until a media section is free."""
         self._groups: dict[str, str] = {}
         """Sync group (tracks that are played in sync, such as a camera and its microphone) of each consumer, by consumer id."""
         self._streams: dict[str, str] = {}
         """Id of the MediaStream that each SDP media section belongs to, by mid."""
         self._is_uncertain = False
-        """Whether predictions are suspended, because the media node's assignment may differ from this one until its next
-        answer."""
+        """Whether the media node's assignment may differ from this one. No section is predicted until the next answer."""
         self._sections: dict[str, Kind] = {}
         """Media kinds by mid, in the order in which the media node assigns the sections."""
 
@@ -51,7 +49,7 @@ class TransportSections:
         self._is_uncertain |= any(mid is None for _, mid in self.consumers.values())
 
     def _find_section(self, kind: Kind, sync_group: str) -> str | None:
-        if self.offers or self._is_uncertain or (kind, None) in self.consumers.values():
+        if self.pending_offers or self._is_uncertain or (kind, None) in self.consumers.values():
             return None
         groups_by_mid = {
             mid: self._groups[consumer] for consumer, (_, mid) in self.consumers.items() if mid is not None
@@ -67,8 +65,7 @@ class RoomSectionAllocator:
         self._producers: dict[str, str] = {}
         """Id of the producer that each consumer receives, by consumer id."""
         self._consumers: dict[str, dict[str, TransportSections]] = {}
-        """Consumers of each producer, by producer id. Each consumer id maps to the section assignment of the consumer's
-        transport."""
+        """Sections of each consumer's transport, by producer id and consumer id."""
 
     def transport(self, handle: SfuTransportId) -> TransportSections:
         return self.transports.setdefault(handle, TransportSections())

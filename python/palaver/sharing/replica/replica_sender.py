@@ -39,21 +39,16 @@ class PendingConfirmations:
     def __init__(self, links: Links) -> None:
         self._links = links
         self.waiting: list[tuple[str, ConfirmedCallback]] = []
-        """Callbacks that wait for their room's changes to be replicated, and for which no acknowledgement has been requested
-        yet."""
+        """Rooms and callbacks for which no acknowledgement has been requested yet."""
         self._sent: dict[NodeIncarnation, dict[int, list[tuple[str, ConfirmedCallback]]]] = {}
-        """Callbacks that wait for a standby node (successor) to acknowledge replicated changes, with their rooms, by that node
-        and request number."""
+        """Rooms and callbacks that wait for a requested acknowledgement, by successor and request number."""
         self._last_number = 0
 
     def wait(self, room: str, confirmed: ConfirmedCallback) -> None:
         self.waiting.append((room, confirmed))
 
     def send(self, successor_of: Callable[[str], NodeIncarnation | None]) -> None:
-        """Ask each room's standby node (successor) to acknowledge the changes sent so far.
-
-        The callbacks of rooms without a successor run immediately.
-        """
+        """Ask each room's successor to acknowledge the changes sent so far. Callbacks of rooms without one run immediately."""
         waiting, self.waiting = self.waiting, []
         by_successor: dict[NodeIncarnation, list[tuple[str, ConfirmedCallback]]] = {}
         for room, confirmed in waiting:
@@ -89,11 +84,11 @@ class PendingConfirmations:
 class _ReplicationState(Struct):
     successor: NodeIncarnation
     former_successors: frozenset[NodeIncarnation]
-    """Previous standby nodes of the room, which keep their replicas until the new standby node has a complete one."""
+    """Previous successors of the room, which keep their replicas until the new successor has a complete one."""
     room: bytes = b""
     """Encoded RoomRecord that was sent last, for detecting changes."""
     is_accepted: bool = True
-    """Whether the standby node (successor) accepts the replica. After a partition, it may prefer another owner's replica."""
+    """Whether the successor accepts the replica. After a partition, it may prefer another owner's replica."""
 
     @property
     def holders(self) -> frozenset[NodeIncarnation]:
@@ -101,10 +96,7 @@ class _ReplicationState(Struct):
 
 
 class ReplicaSender:
-    """Sender of the changes of this node's rooms to their successors, the standby nodes that keep the replicas.
-
-    `term_of(room)` returns this node's ownership term for the room.
-    """
+    """Sender of the changes of this node's rooms to their successors. `term_of(room)` returns the room's ownership term."""
 
     def __init__(
         self,
@@ -125,29 +117,25 @@ class ReplicaSender:
         self.confirmations = PendingConfirmations(links)
         self._weights: dict[str, int] = {}
         self._members_by_node: dict[str, NodeIncarnation] = {}
-        self._without_answers: frozenset[NodeIncarnation] = frozenset()
+        self._legacy_members: frozenset[NodeIncarnation] = frozenset()
         self._changed: list[str] = []
         self._states: dict[str, _ReplicationState] = {}
         self._relays: dict[NodeIncarnation, RelayReplicationQueue] = {}
         """Native buffers of relayed offers, answers and candidates that still have to be replicated, by successor."""
         self._unflushed: set[NodeIncarnation] = set()
-        """Standby nodes (successors) for which replica changes are queued but not yet written to the socket."""
+        """Successors for which replica changes are queued but not yet written to the socket."""
         self.blocked: set[NodeIncarnation] = set()
-        """Standby nodes (successors) whose link cannot accept more replica data. While there are any, nothing may be written to
-        clients, which must not see unreplicated changes."""
+        """Successors whose link cannot accept more replica data. While there are any, nothing may be written to clients,
+        which must not see unreplicated changes."""
         self._tracebacks = RateLimiter(rate=1.0, burst=10.0)
 
     # --- successors ---
 
     def set_members(
-        self, members: frozenset[NodeIncarnation], weights: dict[str, int], without_answers: frozenset[NodeIncarnation]
+        self, members: frozenset[NodeIncarnation], weights: dict[str, int], legacy_members: frozenset[NodeIncarnation]
     ) -> None:
-        """Choose each room's standby node (successor) among the members that may own rooms.
-
-        `without_answers` are members of an older release, which accept the deduplication records of `sendMessage` only in a
-        participant's record.
-        """
-        self._without_answers = without_answers
+        """Choose each room's successor among the members that may own rooms. See `NodeRoster.legacy_members`."""
+        self._legacy_members = legacy_members
         self._members_by_node = {member.node: member for member in members}
         self._weights = {node: weight for node, weight in weights.items() if node in self._members_by_node}
         self.blocked &= members
@@ -172,19 +160,19 @@ class ReplicaSender:
             room.log.stir()
 
     def send_complete(self, room: Room) -> None:
-        """Send the room's whole state to its standby node (successor) at the next replication, instead of only the changes."""
+        """Send the room's whole state to its successor at the next replication, instead of only the changes."""
         if room.id in self._states:
             self._states[room.id].is_accepted = True
             room.log.follow(None, room.id)
             room.log.stir()
 
     def mark_rejected(self, successor: NodeIncarnation, room: str) -> None:
-        """Record that the room's standby node (successor) has rejected the replica in favour of another owner's."""
+        """Record that the room's successor has rejected the replica in favour of another owner's."""
         if self.successor(room) == successor:
             self._states[room].is_accepted = False
 
     def is_accepted(self, room: str) -> bool:
-        """Return whether the room's standby node (successor) has accepted the replica and can take over, as far as is known."""
+        """Return whether the room's successor has accepted the replica and can take over, as far as is known."""
         return room in self._states and self._states[room].is_accepted
 
     def successor(self, room: str) -> NodeIncarnation | None:
@@ -193,7 +181,7 @@ class ReplicaSender:
         return None if state is None else state.successor
 
     def next_successor(self, room: str) -> NodeIncarnation | None:
-        """Return the member that rendezvous hashing now selects as the room's standby node (successor)."""
+        """Return the member that rendezvous hashing now selects as the room's successor."""
         return self._members_by_node[rendezvous(room, self._weights)[0]] if self._weights else None
 
     def opened(self, room: str) -> None:
@@ -201,7 +189,7 @@ class ReplicaSender:
         self._changed.append(room)
 
     def stop(self, room: str) -> None:
-        """Stop replicating a room that was handed over to its standby node (successor)."""
+        """Stop replicating a room that was handed over to its successor."""
         self.confirmations.confirm_all(room)
         self._states.pop(room, None)
 
@@ -211,7 +199,7 @@ class ReplicaSender:
         self._send_drops(room, () if state is None else state.holders)
 
     def _drop_previous(self, room: str, former_successors: frozenset[NodeIncarnation]) -> None:
-        """Ask a room's former standby nodes to delete their replicas, now that the new one has confirmed a complete replica."""
+        """Ask a room's former successors to delete their replicas, now that the new one has confirmed a complete replica."""
         state = self._states.get(room)
         if state is not None:
             state.former_successors -= former_successors
@@ -225,7 +213,7 @@ class ReplicaSender:
     # --- replication ---
 
     def confirm(self, room: str, confirmed: ConfirmedCallback) -> None:
-        """Call `confirmed` once the room's standby node has applied all changes so far, or immediately if there is none."""
+        """Call `confirmed` once the room's successor has applied all changes so far, or immediately if there is none."""
         if room not in self._states and room in self._sessions.rooms:
             self.begin(self._sessions.rooms[room])
         if room in self._states:
@@ -284,9 +272,9 @@ class ReplicaSender:
         log = room.log
         log.settle()
         assert room.dirty_records is not None, "changes are tracked since `begin`"
-        peers, connections, message_numbers, answers = room.dirty_records.take()
-        if answers and state.successor in self._without_answers:
-            peers = [*dict.fromkeys([*peers, *(peer for peer, _, _ in answers)])]
+        peers, connections, message_numbers, replies = room.dirty_records.take()
+        if replies and state.successor in self._legacy_members:
+            peers = [*dict.fromkeys([*peers, *(peer for peer, _, _ in replies)])]
         retained = room.messages.retained.messages
         is_new = log.copied is None
         if is_new:
@@ -313,11 +301,11 @@ class ReplicaSender:
         added, delivered = room.undelivered_events.changes()
         if is_new:
             added, delivered = room.undelivered_events.events, []
-        answers = [answer for answer in answers if answer[0] not in peers]
-        if added or delivered or answers:
+        replies = [reply for reply in replies if reply[0] not in peers]
+        if added or delivered or replies:
             last = messages.pop() if messages and isinstance(messages[-1], wire.ReplicatedEvents) else None
             events = last or wire.ReplicatedEvents(room.id, log.seq, log.old, [])
-            messages.append(replace(events, undelivered_events=added, delivered=delivered, answers=answers))
+            messages.append(replace(events, undelivered_events=added, delivered=delivered, answers=replies))
         wire.send_change(self._links, state.successor, messages)
         relays = self._relays.get(state.successor)
         if relays is None:

@@ -49,7 +49,7 @@ class Replica:
         EventRecords."""
         self.old = 0
         self.undelivered_events: dict[int, bytes] = {}
-        self.answers: dict[str, dict[str, int]] = {}
+        self.replies: dict[str, dict[str, int]] = {}
         """Deduplication records of `sendMessage` requests that are newer than the participant's replicated record: the time of
         each request, by peer id and message id."""
 
@@ -73,13 +73,13 @@ class Replica:
         for number in message.delivered:
             self.undelivered_events.pop(number, None)
         for peer, id, sent_at in message.answers:
-            answers = self.answers.setdefault(peer, {})
-            answers[id] = sent_at
-            if len(answers) > MAX_REPLIES:
-                del answers[next(iter(answers))]
+            replies = self.replies.setdefault(peer, {})
+            replies[id] = sent_at
+            if len(replies) > MAX_REPLIES:
+                del replies[next(iter(replies))]
 
     def put_participant(self, peer: str, record: bytes | None) -> None:
-        self.answers.pop(peer, None)
+        self.replies.pop(peer, None)
         _put(self.participants, peer, record)
 
     def put_peer_connection(self, key: Key, record: bytes | None) -> None:
@@ -112,7 +112,7 @@ class Replica:
         """
         yield wire.ReplicatedRoom(room, self.term, now - self.clock_offset, True, self.room)
         for peer, participant in self.participants.items():
-            record = wire.encode(self._participant(peer)) if peer in self.answers else participant
+            record = wire.encode(self._participant(peer)) if peer in self.replies else participant
             yield wire.ReplicatedParticipant(room, peer, record)
         for number, message in self.messages.items():
             yield wire.ReplicatedMessage(room, number, message)
@@ -138,9 +138,9 @@ class Replica:
 
     def _participant(self, peer: str) -> ParticipantRecord:
         participant = msgspec.msgpack.decode(self.participants[peer], type=ParticipantRecord)
-        if peer not in self.answers:
+        if peer not in self.replies:
             return participant
-        return replace(participant, sent_messages=participant.sent_messages | self.answers[peer])
+        return replace(participant, sent_messages=participant.sent_messages | self.replies[peer])
 
     def _peer_connections(self) -> Iterator[PeerConnectionRecord]:
         for key, record in self.peer_connections.items():
@@ -165,7 +165,7 @@ class ReplicaStore(dict[str, Replica]):
         self._links = links
         self._limits = limits
         self._clock = clock
-        self._changes: dict[NodeIncarnation, tuple[int, list[wire.Message]]] = {}
+        self._changes: dict[NodeIncarnation, tuple[int, list[wire.ReplicaUpdate]]] = {}
         """Atomic changes that have arrived in part, by sender: the expected number of messages, and the messages received so
         far."""
 
@@ -179,14 +179,6 @@ class ReplicaStore(dict[str, Replica]):
         events = [wire.encode(event) for event in snapshot.events]
         replica.add_events(wire.ReplicatedEvents(snapshot.room.id, snapshot.seq, snapshot.old, events))
 
-    def rooms_of(self, owner: NodeIncarnation) -> list[str]:
-        """Return the names of the rooms whose replicas come from the given owner."""
-        return [room for room, replica in self.items() if replica.owner == owner]
-
-    def orphaned(self, members: frozenset[NodeIncarnation]) -> list[tuple[str, Replica]]:
-        """Return the replicas whose owner is not among the members."""
-        return [(room, replica) for room, replica in self.items() if replica.owner not in members]
-
     def unlinked(self, owner: NodeIncarnation, has_ended: bool) -> None:
         """Handle the closed link to an owner. `has_ended`: the owner has shut down and all of its messages have arrived."""
         self._changes.pop(owner, None)
@@ -195,10 +187,11 @@ class ReplicaStore(dict[str, Replica]):
 
     def mark_incomplete(self, owner: NodeIncarnation) -> None:
         """Record that the replicas from an unreachable owner may lack its last changes."""
-        for room in self.rooms_of(owner):
-            self[room].skip_sequence_numbers(self._links.me)
+        for replica in self.values():
+            if replica.owner == owner:
+                replica.skip_sequence_numbers(self._links.me)
 
-    def apply(self, owner: NodeIncarnation, message: wire.Message) -> None:
+    def apply(self, owner: NodeIncarnation, message: wire.ReplicaChange | wire.ReplicaUpdate) -> None:
         """Apply a message from a room's owner. Changes that consist of several messages are applied once complete."""
         if isinstance(message, wire.ReplicaChange):
             self._changes[owner] = message.count, []
@@ -210,35 +203,39 @@ class ReplicaStore(dict[str, Replica]):
             for part in change:
                 self._apply(owner, part)
 
-    def _apply(self, owner: NodeIncarnation, message: wire.Message) -> None:
+    def _apply(self, owner: NodeIncarnation, message: wire.ReplicaUpdate) -> None:
+        if isinstance(message, wire.ReplicatedRoom) and message.is_new:
+            self._start_replica(owner, message.room, message.term)
+        replica = self.get(message.room)
+        if replica is None or replica.owner != owner:
+            return
         match message:
-            case wire.ReplicatedRoom(room=room):
-                existing = self.get(room)
-                # Of two owners, the one with the higher term keeps the room (`resolve_conflicts`).
-                # The other owner may not have noticed the conflict yet.
-                is_higher = existing is None or (existing.term, existing.owner) <= (message.term, owner)
-                if message.is_new and existing is not None and existing.owner != owner:
-                    self._links.send(existing.owner if is_higher else owner, wire.encode(wire.ReplicaConflict(room)))
-                if message.is_new and is_higher:
-                    self[room] = Replica(owner, self._limits())
-                if self._is_from_owner(owner, room):
-                    replica = self[room]
-                    replica.term, replica.room = message.term, message.record
-                    replica.clock_offset = min(replica.clock_offset, self._clock() - message.now)
-            case wire.ReplicatedParticipant(room=room, peer=peer, record=record) if self._is_from_owner(owner, room):
-                self[room].put_participant(peer, record)
-            case wire.ReplicatedMessage(room=room, number=number, record=record) if self._is_from_owner(owner, room):
-                _put(self[room].messages, number, record)
-            case wire.ReplicatedPeerConnection(room=room, link=link, record=record) if self._is_from_owner(owner, room):
-                self[room].put_peer_connection(link, record)
-            case wire.ReplicatedEvents(room=room) if self._is_from_owner(owner, room):
-                self[room].add_events(message)
-            case wire.ReplicaDropped(room=room) if self._is_from_owner(owner, room):
-                del self[room]
+            case wire.ReplicatedRoom():
+                replica.term, replica.room = message.term, message.record
+                replica.clock_offset = min(replica.clock_offset, self._clock() - message.now)
+            case wire.ReplicatedParticipant():
+                replica.put_participant(message.peer, message.record)
+            case wire.ReplicatedMessage():
+                _put(replica.messages, message.number, message.record)
+            case wire.ReplicatedPeerConnection():
+                replica.put_peer_connection(message.link, message.record)
+            case wire.ReplicatedEvents():
+                replica.add_events(message)
+            case wire.ReplicaDropped():
+                del self[message.room]
 
-    def _is_from_owner(self, owner: NodeIncarnation, room: str) -> bool:
-        replica = self.get(room)
-        return replica is not None and replica.owner == owner
+    def _start_replica(self, owner: NodeIncarnation, room: str, term: int) -> None:
+        """Replace a room's replica by an empty one, unless the existing replica has a higher ownership term.
+
+        Of two owners, the one with the higher term keeps the room (`resolve_conflicts`). The other owner may not have noticed
+        the conflict yet, and is notified.
+        """
+        existing = self.get(room)
+        is_higher = existing is None or (existing.term, existing.owner) <= (term, owner)
+        if existing is not None and existing.owner != owner:
+            self._links.send(existing.owner if is_higher else owner, wire.encode(wire.ReplicaConflict(room)))
+        if is_higher:
+            self[room] = Replica(owner, self._limits())
 
 
 def _put(records: dict[Any, bytes], key: str | int | Key, record: bytes | None) -> None:
