@@ -9,8 +9,8 @@ import asyncio
 import logging
 import random
 import ssl
-from collections.abc import AsyncIterator, Awaitable, Callable
-from contextlib import asynccontextmanager, suppress
+from collections.abc import Awaitable, Callable
+from contextlib import suppress
 from importlib.util import find_spec
 from itertools import cycle
 from typing import TYPE_CHECKING, Final
@@ -71,14 +71,17 @@ async def stay_connected(
 
     servers = parse_servers(access.nats)
     random.shuffle(servers)
-    pause, loop, task = MIN_BACKOFF_SECONDS, asyncio.get_running_loop(), asyncio.current_task()
+    backoff, loop, task = MIN_BACKOFF_SECONDS, asyncio.get_running_loop(), asyncio.current_task()
     for server in cycle(servers):
-        began = loop.time()
+        started_at = loop.time()
         client, connection_end = Client(), loop.create_future()
         try:
             await _connect(client, access, server, name, connection_end)
-            async with _detect_silent_close(client, connection_end):
+            watcher = asyncio.create_task(_detect_silent_close(client, connection_end), name="nats watch")
+            try:
                 await use_connection(client, connection_end)
+            finally:
+                watcher.cancel()
         except Exception as error:  # the next attempt may succeed
             if not isinstance(error, (OSError, errors.Error, PalaverError)):
                 log.exception("a connection to NATS has failed")
@@ -90,10 +93,10 @@ async def stay_connected(
             await _close(client)
         if task is not None and task.cancelling():  # the client library can suppress a cancellation
             raise asyncio.CancelledError
-        if loop.time() - began > MAX_BACKOFF_SECONDS:
-            pause = MIN_BACKOFF_SECONDS
-        await asyncio.sleep(pause * random.uniform(0.5, 1.0))
-        pause = min(2 * pause, MAX_BACKOFF_SECONDS)
+        if loop.time() - started_at > MAX_BACKOFF_SECONDS:
+            backoff = MIN_BACKOFF_SECONDS
+        await asyncio.sleep(backoff * random.uniform(0.5, 1.0))
+        backoff = min(2 * backoff, MAX_BACKOFF_SECONDS)
 
 
 async def _connect(
@@ -105,9 +108,9 @@ async def _connect(
 
     file, authority = access.nats_credentials, access.nats_ca
     credentials = None if not file else RawCredentials(await asyncio.to_thread(_read_credentials, file))
-    trust = None
+    tls_context = None
     if authority or server.url.startswith("tls:"):
-        trust = await asyncio.to_thread(_tls_context, authority)
+        tls_context = await asyncio.to_thread(_tls_context, authority)
 
     async def on_error(error: Exception) -> None:
         """Handle an asynchronous error of the library. After a "slow consumer" error, messages have been lost."""
@@ -127,7 +130,7 @@ async def _connect(
             password=server.password,
             token=server.token,
             user_credentials=credentials,
-            tls=trust,
+            tls=tls_context,
             connect_timeout=CONNECT_SECONDS,
             ping_interval=PING_SECONDS,
             allow_reconnect=False,
@@ -142,27 +145,17 @@ async def _connect(
         raise
 
 
-@asynccontextmanager
-async def _detect_silent_close(client: Client, connection_end: ConnectionEnd) -> AsyncIterator[None]:
+async def _detect_silent_close(client: Client, connection_end: ConnectionEnd) -> None:
     """Fail `connection_end` if the library closes the connection without a callback, as after a reset during a write."""
-
-    async def watch() -> None:
-        while True:
-            await asyncio.sleep(CLOSED_CHECK_SECONDS)
-            if client.is_closed:
-                return end_connection(connection_end, CLOSED)
-
-    watching = asyncio.create_task(watch(), name="nats watch")
-    try:
-        yield
-    finally:
-        watching.cancel()
+    while True:
+        await asyncio.sleep(CLOSED_CHECK_SECONDS)
+        if client.is_closed:
+            return end_connection(connection_end, CLOSED)
 
 
-def end_connection(connection_end: ConnectionEnd, why: str) -> None:
-    """Fail the future `connection_end` with the reason `why`, unless the future is already done."""
+def end_connection(connection_end: ConnectionEnd, reason: str) -> None:
     if not connection_end.done():
-        connection_end.set_exception(NatsConnectionError(why))
+        connection_end.set_exception(NatsConnectionError(reason))
 
 
 async def _close(client: Client) -> None:

@@ -82,11 +82,11 @@ class Handshaker:
     async def connect(self, connection: socket.socket, node: str, link: int, *, is_outgoing: bool) -> LinkConnection:
         """Run the handshake on a connection that this process has opened to a node. Raises OSError and CoreError."""
         await _send(connection, MAGIC + with_length(encode(Greeting(self.pairwise.hello))))
-        greeting = await self._receive_greeting(connection)
+        greeting = _decode(await _receive_frame(connection), Greeting)
         if self._sender_of(greeting) != node:
             raise HandshakeError("another node answers at its address")
         self.pairwise.establish(greeting.hello)
-        theirs = await self._receive_introduction(connection, node)
+        theirs = await self._receive_proof(connection, node)
         ours = HandshakeProof(self._me.life, secrets.randbits(48), theirs.number, link, is_outgoing)
         await _send(connection, with_length(self.pairwise.seal(node, encode(ours))))
         number = theirs.number if is_outgoing else ours.number
@@ -98,14 +98,14 @@ class Handshaker:
         `admit` must raise an exception for unwanted nodes. The call comes before the signature is checked and before keys of an
         earlier process of the node are replaced.
         """
-        greeting = await self._receive_greeting(connection)
+        greeting = _decode(await _receive_frame(connection), Greeting)
         node = self._sender_of(greeting)
         await admit(node)
         self.pairwise.establish(greeting.hello)
         ours = HandshakeProof(self._me.life, secrets.randbits(48))
-        introduction = self.pairwise.seal(node, encode(ours))
-        await _send(connection, with_length(encode(Greeting(self.pairwise.hello))) + with_length(introduction))
-        theirs = await self._receive_introduction(connection, node)
+        proof = self.pairwise.seal(node, encode(ours))
+        await _send(connection, with_length(encode(Greeting(self.pairwise.hello))) + with_length(proof))
+        theirs = await self._receive_proof(connection, node)
         if theirs.echo != ours.number:
             raise HandshakeError("the introduction belongs to another connection")
         number = ours.number if theirs.dialler_sends else theirs.number
@@ -116,10 +116,7 @@ class Handshaker:
     def _sender_of(self, greeting: Greeting) -> str:
         return node_id_of(PairwiseLinks.greeter(greeting.hello, cluster=self._cluster))
 
-    async def _receive_greeting(self, connection: socket.socket) -> Greeting:
-        return _decode(await _receive_frame(connection), Greeting)
-
-    async def _receive_introduction(self, connection: socket.socket, node: str) -> HandshakeProof:
+    async def _receive_proof(self, connection: socket.socket, node: str) -> HandshakeProof:
         packet = self.pairwise.open(await _receive_frame(connection))
         if packet is None or packet.sender_id != node:
             raise HandshakeError("the introduction was replayed, or comes from another node")

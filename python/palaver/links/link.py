@@ -184,20 +184,20 @@ class Link:
 
     # --- closing ---
 
-    def _reset(self, why: str) -> None:
+    def _reset(self, reason: str) -> None:
         """End the link because of an error of the other side.
 
         The connection is reset, so that the other side can distinguish this from the exit of this process.
         """
         if not (self.end_reason or self._is_peer_closed):
             self._out.setsockopt(socket.SOL_SOCKET, socket.SO_LINGER, RESET_ON_CLOSE)
-        self.close(why)
+        self.close(reason)
 
-    def close(self, why: str) -> None:
+    def close(self, reason: str) -> None:
         """End the link from this side. Bytes that the kernel has accepted are still delivered."""
         if self.end_reason:
             return
-        self.end_reason = why
+        self.end_reason = reason
         self._close(self._in)
         if not self._is_peer_closed:
             self._close(self._out)

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import asyncio
 import logging
 from collections import Counter
 from collections.abc import Callable
@@ -12,6 +13,8 @@ from palaver.links.port import LinkListener, LinkTrafficStats, NodeIncarnation
 log = logging.getLogger(__name__)
 
 TOTALED_COUNTERS: Final = ("bytes_in", "bytes_out", "messages_in", "messages_out")
+REFUSAL_LOG_SECONDS: Final = 60.0
+"""Minimum interval between log messages about refused nodes, in seconds."""
 
 
 class OpenLink(Protocol):
@@ -29,11 +32,17 @@ P = ParamSpec("P")
 class OpenLinks(Generic[L]):
     """Base class of the links over TCP and over NATS: the table of open links, and their traffic counters."""
 
-    def __init__(self) -> None:
+    def __init__(self, me: NodeIncarnation, max_waiting: int) -> None:
+        self.me = me
+        self._max_waiting = max_waiting
+        """Maximum number of bytes queued for one member."""
         self._listener: LinkListener
         self._links: dict[str, L] = {}
         """Open links by node id. A link is removed when the listener has been notified of its end."""
         self._closed_totals: Counter[str] = Counter()
+        self._heartbeat_timer: asyncio.TimerHandle | None = None
+        self._is_stopped = False
+        self._refusal_logged_at = float("-inf")
 
     def figures(self) -> list[LinkTrafficStats]:
         """Return the traffic counters of each open link."""
@@ -45,6 +54,19 @@ class OpenLinks(Generic[L]):
         return {
             name: self._closed_totals[name] + sum(getattr(link, name) for link in links) for name in TOTALED_COUNTERS
         }
+
+    def may_log_refusal(self) -> bool:
+        """Return whether a refused node may be logged now, and start the next REFUSAL_LOG_SECONDS if so."""
+        now = asyncio.get_running_loop().time()
+        if now - self._refusal_logged_at < REFUSAL_LOG_SECONDS:
+            return False
+        self._refusal_logged_at = now
+        return True
+
+    def _mark_stopped(self) -> None:
+        self._is_stopped = True
+        if self._heartbeat_timer is not None:
+            self._heartbeat_timer.cancel()
 
     def _link(self, to: NodeIncarnation) -> L | None:
         link = self._links.get(to.node)

@@ -38,27 +38,20 @@ MAX_RETRY_SECONDS: Final = 2.0
 
 MAX_HANDSHAKES: Final = 64
 """Maximum number of connections that have not completed the handshake. The oldest is closed first."""
-REFUSAL_LOG_SECONDS: Final = 60.0
-"""Minimum interval between log messages about refused nodes, in seconds."""
 
 
 class ClusterLinks(OpenLinks[Link]):
     """TCP links between a running ClusterMember and all other members. All calls must come from the member's event loop."""
 
     def __init__(self, cluster: ClusterMember, *, max_waiting: int = MAX_QUEUED_BYTES) -> None:
-        super().__init__()
-        self.me = NodeIncarnation(cluster.node_id, cluster.driver.incarnation)
+        super().__init__(NodeIncarnation(cluster.node_id, cluster.driver.incarnation), max_waiting)
         self._cluster = cluster
-        self._max_waiting = max_waiting
         self.handshaker = Handshaker(cluster.keeper.keys, cluster.keeper.cluster, self.me)
         self._unpaired: dict[tuple[NodeIncarnation, int], LinkConnection] = {}
         """Connections after the handshake that wait for the second connection of their link."""
         self._diallers: dict[str, Dialler] = {}
         """Tasks that open and reopen links, by node id. Of two nodes, only the one with the smaller id has such a task."""
         self._handshakes: dict[asyncio.Task[None], None] = {}
-        self._heartbeat_timer: asyncio.TimerHandle | None = None
-        self._refusal_logged_at = float("-inf")
-        self._is_stopped = False
 
     # --- Links ---
 
@@ -87,11 +80,11 @@ class ClusterLinks(OpenLinks[Link]):
         link = self._link(to)
         return link is None or link.flush()
 
-    def close(self, to: NodeIncarnation, why: str) -> None:
+    def close(self, to: NodeIncarnation, reason: str) -> None:
         link = self._link(to)
         if link is not None:
             link.flush()
-            link.close(why)
+            link.close(reason)
 
     async def stop(self) -> None:
         """End all links and accept no more. Data that the kernel has accepted is still delivered."""
@@ -104,10 +97,8 @@ class ClusterLinks(OpenLinks[Link]):
         for link in list(self._links.values()):
             await link.ended.wait()
 
-    def _end_all(self, why: str) -> None:
-        self._is_stopped = True
-        if self._heartbeat_timer is not None:
-            self._heartbeat_timer.cancel()
+    def _end_all(self, reason: str) -> None:
+        self._mark_stopped()
         for handshake in self._handshakes:
             handshake.cancel()
         for dialler in self._diallers.values():
@@ -117,7 +108,7 @@ class ClusterLinks(OpenLinks[Link]):
         self._unpaired.clear()
         for link in self._links.values():
             link.flush()
-            link.close(why)
+            link.close(reason)
 
     # --- from the cluster ---
 
@@ -186,16 +177,11 @@ class ClusterLinks(OpenLinks[Link]):
         """
         status = self._cluster.driver.status(node)
         if status not in LINKABLE_STATUSES:
-            self._log_refusal(node, status)
+            if self.may_log_refusal():
+                log.warning("refused a link to a node that is %s", status or "no member", extra={"member": node})
             raise HandshakeError(f"node {node} is {status or 'no member'}")
         while (link := self._links.get(node)) is not None:
             await link.ended.wait()
-
-    def _log_refusal(self, node: str, status: Status | None) -> None:
-        now = asyncio.get_running_loop().time()
-        if now - self._refusal_logged_at >= REFUSAL_LOG_SECONDS:
-            self._refusal_logged_at = now
-            log.warning("refused a link to a node that is %s", status or "no member", extra={"member": node})
 
     def _pair(self, link_connection: LinkConnection) -> None:
         """Open a link once both of its connections have arrived. The first connection waits for the second until a timeout."""
@@ -224,14 +210,14 @@ class ClusterLinks(OpenLinks[Link]):
         member = self._cluster.driver.member(node)
         return member.address if member is not None and member.takes_links else None
 
-    def open(self, out: LinkConnection, into: LinkConnection) -> Link | None:
+    def open(self, outgoing: LinkConnection, incoming: LinkConnection) -> Link | None:
         """Open a link from its two authenticated connections. Return None if the member already has a link."""
-        node = out.member.node
+        node = outgoing.member.node
         if node in self._links or self._is_stopped:
-            out.socket.close()
-            into.socket.close()
+            outgoing.socket.close()
+            incoming.socket.close()
             return None
-        link = self._links[node] = Link(self, self.handshaker.pairwise, out, into, self._max_waiting)
+        link = self._links[node] = Link(self, self.handshaker.pairwise, outgoing, incoming, self._max_waiting)
         log.info("opened a link to a member", extra={"member": node, "life": link.member.life})
         link.start()  # must come first: the listener may send immediately and find that the link has already ended
         self._notify(self._listener.linked, link.member)
@@ -295,16 +281,16 @@ class Dialler:
 
     async def _dial(self) -> Link | None:
         """Open a link, which consists of one connection for each direction."""
-        link = secrets.randbits(48)
-        outgoing = await self._connect(link, is_outgoing=True)
+        link_id = secrets.randbits(48)
+        outgoing = await self._connect(link_id, is_outgoing=True)
         try:
-            incoming = await self._connect(link, is_outgoing=False)
+            incoming = await self._connect(link_id, is_outgoing=False)
         except BaseException:
             outgoing.socket.close()
             raise
         return self._links.open(outgoing, incoming)
 
-    async def _connect(self, link: int, *, is_outgoing: bool) -> LinkConnection:
+    async def _connect(self, link_id: int, *, is_outgoing: bool) -> LinkConnection:
         address = self._links.address_of(self._node)
         if address is None:
             raise ConnectionError("the member accepts no links, or has not announced an address yet")
@@ -314,7 +300,7 @@ class Dialler:
         try:
             configure_socket(connection)
             await asyncio.get_running_loop().sock_connect(connection, (host, int(port)))
-            return await self._links.handshaker.connect(connection, self._node, link, is_outgoing=is_outgoing)
+            return await self._links.handshaker.connect(connection, self._node, link_id, is_outgoing=is_outgoing)
         except BaseException:
             connection.close()
             raise

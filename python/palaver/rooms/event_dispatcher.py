@@ -297,12 +297,12 @@ class RoomChat:
     def logged(self, to: Participant | None = None) -> list[Message]:
         """Return the messages in the event log, oldest first. With `to`, return only those sent to this participant."""
         room, since = self._room, 0 if to is None else to.session.joined_seq
-        messages: list[Message] = []
-        for number, entry in enumerate(room.log.newest(len(room.log)), room.log.seq - len(room.log) + 1):
-            is_message = type(entry) is LogEntry and entry.kind is Message
-            if is_message and number > since and (to is None or room.dispatcher.is_visible(entry, to)):
-                messages.append(message_of(entry))
-        return messages
+        return [
+            message_of(entry)
+            for entry in room.log.newest(len(room.log))
+            if type(entry) is LogEntry and entry.kind is Message and entry.seq > since
+            if to is None or room.dispatcher.is_visible(entry, to)
+        ]
 
 
 def message_of(entry: LogEntry) -> Message:

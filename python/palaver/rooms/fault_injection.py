@@ -20,6 +20,7 @@ FaultKind = Literal[
 ]
 Scope = Literal["self", "session", "room", "node"]
 
+_MESSAGE_FAULTS: Final = frozenset({"drop", "delay", "duplicate", "reorder", "partition"})
 MAX_ACTIVE: Final = 16
 REORDER_MS: Final = 200.0
 """Maximum time that a message is held back so that the next one can overtake it, in milliseconds."""
@@ -106,6 +107,3 @@ class FaultInjector:
 
         self._reordered[session.session_id] = send_once
         self._timers.call_at(self._clock() + delay_ms / 1000, send_once)
-
-
-_MESSAGE_FAULTS: Final = frozenset({"drop", "delay", "duplicate", "reorder", "partition"})

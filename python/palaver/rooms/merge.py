@@ -93,7 +93,7 @@ class _RoomMerger(Struct, frozen=True):
     known_messages: frozenset[str]
     """Ids of the chat messages that the local participants have already received."""
 
-    # --- participants ---
+    # --- jobs and participants ---
 
     def merge_jobs(self, remote: Snapshot) -> None:
         """Adopt the agent jobs of the remote copy, except for jobs that have ended in the local room."""

@@ -60,11 +60,11 @@ class EarlyCandidates:
 
     def take(self, generation: int) -> list[tuple[list[Candidate | str], bool]]:
         """Remove and return the candidates of this generation. Candidates of older generations are dropped."""
-        taken = [
+        current = [
             (candidates, end) for _, batch_generation, candidates, end in self.batches if batch_generation == generation
         ]
         self._set_batches([batch for batch in self.batches if batch[1] > generation])
-        return taken
+        return current
 
     def clear(self) -> None:
         self._set_batches([])
@@ -292,6 +292,9 @@ class Consumer(Struct, eq=False):
         return f"{self.peer}/{self.id}"
 
 
+TransportState = Literal["new", "connecting", "connected", "failed", "closed"]
+
+
 class WebRtcTransport(Struct, eq=False):
     """Transport between a participant and the media node, created by the first request that uses its id."""
 
@@ -299,7 +302,7 @@ class WebRtcTransport(Struct, eq=False):
     early_candidates: EarlyCandidates
     direction: Literal["send", "recv"] | None = None
     generation: int | None = None
-    state: Literal["new", "connecting", "connected", "failed", "closed"] = "new"
+    state: TransportState = "new"
     answer: SdpOfferResult | None = None
     awaits_answer: bool = False
     """Whether the media node has made the offer of this generation, and the client has not answered yet."""
@@ -413,9 +416,9 @@ def request_key(params: Params) -> str:
 class ReplyCache:
     """Recent replies to one participant, so that a request that is repeated after a lost reply takes effect only once."""
 
-    def __init__(self, *kinds: Mapping[str, Struct]) -> None:
+    def __init__(self, *replies: Mapping[str, Struct]) -> None:
         self._kinds: dict[type[Struct], dict[str, Any]] = {}
-        for cached in kinds:
+        for cached in replies:
             self._update(cached)
 
     def replies(self, kind: type[T]) -> dict[str, T]:
@@ -688,7 +691,6 @@ class Participant(Struct, eq=False):
         _remember(self.closed_ids, id)
 
     def remember_lost(self, producer: str) -> None:
-        """Remember that a producer was closed while the participant consumed it, so that they still get `producerClosed`."""
         _remember(self.lost_producers, producer)
 
 

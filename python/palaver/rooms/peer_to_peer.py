@@ -46,7 +46,9 @@ def as_offer(answer: str) -> str:
 
 Key = tuple[str, str, str]
 """Key of a peer-to-peer connection: transport id, smaller peer id, larger peer id."""
-
+ReopeningPhase = Literal["", "asked", "returned"]
+"""Phase of a renegotiation that the node has started because permissions changed: "asked" until the first peer has
+answered, "returned" until the second peer has answered, otherwise empty."""
 
 MAX_STORED_SDP_BYTES: Final = 32 * 1024
 """Maximum size of an SDP that is stored for renegotiation, in bytes. A browser's SDP for camera and screen has about 15 KiB."""
@@ -81,9 +83,7 @@ class PeerConnection(OfferAnswer):
         """Buffered candidates by the peer id of their sender."""
         self.filtered: FilteredSdp | None = None
         """Original of the SDP from which the node has removed forbidden media, kept to renegotiate if permissions change."""
-        self.reopening: Literal["", "asked", "returned"] = ""
-        """Phase of a renegotiation that the node has started because permissions changed: "asked" until the first peer has
-        answered, "returned" until the second peer has answered, otherwise empty."""
+        self.reopening: ReopeningPhase = ""
         self.last_made: int | None = None
         """Generation of the last offer that a peer made itself, whose ICE candidates stay valid while an offer that the node
         generated is current. None if the current offer is a peer's own."""

@@ -28,9 +28,10 @@ from palaver.rooms.participant import (
     Producer,
     ProducerRegistry,
     ReplyCache,
+    TransportState,
     WebRtcTransport,
 )
-from palaver.rooms.peer_to_peer import FilteredSdp, Key, PeerConnection
+from palaver.rooms.peer_to_peer import FilteredSdp, Key, PeerConnection, ReopeningPhase
 from palaver.rooms.rights import ClaimOverrides, Claims, Grants, ModeratorMutes, RoleDemotions
 from palaver.rooms.room import (
     KnockThrottle,
@@ -80,7 +81,7 @@ class TransportRecord(Record, frozen=True):
     id: str
     direction: Literal["send", "recv"] | None
     generation: int | None
-    state: Literal["new", "connecting", "connected", "failed", "closed"]
+    state: TransportState
     fingerprints: frozenset[str] | None
     is_referenced: bool
     restarts: list[float]
@@ -173,7 +174,7 @@ class PeerConnectionRecord(Record, frozen=True):
     restarts: list[float]
     early_candidates: dict[str, list[CandidateBatch]]
     filtered: FilteredSdp | None = None
-    reopening: Literal["", "asked", "returned"] = ""
+    reopening: ReopeningPhase = ""
     last_made: int | None = None
 
 
@@ -235,9 +236,6 @@ def known_events(events: list[EventRecord]) -> list[EventRecord]:
     return events[unknown[-1] :] if unknown else events
 
 
-# --- from a room to records ---
-
-
 def messages_after(seq: int, snapshot: Snapshot) -> Iterator[tuple[int, Message, EventRecord]]:
     """Yield sequence number, chat message and record for each message after `seq` in the snapshot's event log."""
     first = snapshot.seq - len(snapshot.events) + 1
@@ -246,6 +244,9 @@ def messages_after(seq: int, snapshot: Snapshot) -> Iterator[tuple[int, Message,
             message = CODECS[record.codec].decode_event(Message, record.body)
             assert isinstance(message, Message), "the record has the method of Message"
             yield number, message, record
+
+
+# --- from a room to records ---
 
 
 def take_snapshot(room: Room) -> Snapshot:

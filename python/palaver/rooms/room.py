@@ -349,7 +349,7 @@ class Room:
         """Whether the room was handed over to another node, so that this object is no longer in use."""
         self.log = log
         self.dispatcher = EventDispatcher(
-            log, faults, on_change, lambda entry, listeners: self.media.send_lossy(entry, listeners)
+            log, faults, on_change, lambda entry, recipients: self.media.send_lossy(entry, recipients)
         )
         self.notify, self.deliver = self.dispatcher.notify, self.dispatcher.deliver
         self.participants, self.peer_of = self.dispatcher.participants, self.dispatcher.peer_of

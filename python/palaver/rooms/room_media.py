@@ -84,13 +84,13 @@ class RoomMedia:
             self.commands.send_data(self._room.id, to, label, data, is_text, source)
         return without_channel
 
-    def send_lossy(self, entry: LogEntry, listeners: list[SignalingSession]) -> list[SignalingSession]:
+    def send_lossy(self, entry: LogEntry, recipients: list[SignalingSession]) -> list[SignalingSession]:
         """Send a droppable message over data channels. Return the sessions without a channel, which need it by WebSocket."""
         channels = self.data_channels(LOSSY_CHANNEL)
         if not channels or self.commands is None:
-            return listeners
+            return recipients
         without_channel, to = [], []
-        for session in listeners:
+        for session in recipients:
             peer = session.participant.peer if session.participant is not None else ""
             if peer not in channels:
                 without_channel.append(session)

@@ -365,8 +365,7 @@ class SessionManager:
     def create_or_join(self, request: JoinRequest) -> Participant:
         """Add the session to a room, which is created if necessary.
 
-        An earlier session of the same identity is replaced. Raises the errors of `check_join`, and then changes
-        nothing.
+        An earlier session of the same identity is replaced. Raises the errors of `check_join`, and then changes nothing.
         """
         self.check_join(request)
         session, claims = request.session, request.claims
@@ -455,10 +454,7 @@ class SessionManager:
         return missed
 
     def suspend(self, session: SignalingSession, now: float, max_seconds: float = math.inf) -> float:
-        """Suspend a session that has lost its socket, and return the end of the grace period that begins `now`.
-
-        The grace period takes at most `max_seconds` seconds.
-        """
+        """Suspend a session that has lost its socket. Return the end of its grace period, at most `max_seconds` after `now`."""
         session.sink = None
         session.transition("lose")
         return self.start_grace_period(session, now, max_seconds)
@@ -552,7 +548,7 @@ class SessionManager:
         agent = room.find_participant(job)
         if agent is not None:
             sink = agent.session.sink
-            self._remove_participant(agent.session, "closed", None)
+            self._remove_participant(agent.session, "closed")
             if sink is not None:
                 sink.close(CloseCode.ROOM_CLOSED, reason)
         room.jobs.pop(job, None)
@@ -704,7 +700,7 @@ class SessionManager:
         room.observe("room_finished", reason=room.last_leave_reason, by=actor, note=note)
 
     def _remove_participant(
-        self, session: SignalingSession, reason: LeaveReason, by: str | None, cause: RemovalCause | None = None
+        self, session: SignalingSession, reason: LeaveReason, by: str | None = None, cause: RemovalCause | None = None
     ) -> None:
         session.cancel_timers()
         room, participant = session.room, session.participant
@@ -719,7 +715,7 @@ class SessionManager:
         """End the session of a participant whose identity joins the room again."""
         session = participant.session
         sink, session.sink = session.sink, None
-        self._remove_participant(session, "replaced", None)
+        self._remove_participant(session, "replaced")
         if sink is not None:
             sink.close(CloseCode.REPLACED, "the same identity joined again")
 

@@ -25,9 +25,9 @@ class SpeakerTracker(Struct, rename={"levels": "heard", "detected": "named", "he
         """Process a report that a participant is speaking. Return whether they have just started."""
         if peer in self.heard_by_node:
             return False
-        has_begun = peer not in self.levels
+        has_started = peer not in self.levels
         self.levels[peer] = level, now + HOLD_SECONDS
-        return has_begun
+        return has_started
 
     def set_detected(self, peers: Sequence[str]) -> bool:
         """Set the speakers that the media node has detected. Return whether the announced list has changed."""
@@ -47,11 +47,11 @@ class SpeakerTracker(Struct, rename={"levels": "heard", "detected": "named", "he
 
     def remove(self, peer: str) -> bool:
         """Remove a peer whose audio the media node no longer receives. Return whether the peer was speaking."""
-        spoke = peer in self.levels or peer in self.detected
+        was_speaking = peer in self.levels or peer in self.detected
         self.levels.pop(peer, None)
         self.heard_by_node.discard(peer)
         self.detected = [speaker for speaker in self.detected if speaker != peer]
-        return spoke
+        return was_speaking
 
     def shift_clock(self, now: float, offset: float) -> SpeakerTracker:
         """Return a copy for the node that takes the room over, with `offset` seconds added to the expiry times.

@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-import asyncio
 import logging
 import secrets
 from collections.abc import Container
@@ -15,7 +14,7 @@ from msgspec.msgpack import decode, encode
 from palaver.core import Opened
 from palaver.gossip.credential_keeper import NodeCredentialManager
 from palaver.links.nats.handshake import (
-    INTRODUCTION,
+    HANDSHAKE_PROOF,
     Greeting,
     HandshakeProof,
     LinkRequest,
@@ -37,8 +36,6 @@ ANNOUNCE_HEARTBEATS: Final = 20
 """Interval at which this node announces itself to all members, in heartbeat intervals."""
 SEARCH_HEARTBEATS: Final = 4
 """Interval at which this node announces itself while a known member has no link, in heartbeat intervals."""
-REFUSAL_LOG_SECONDS: Final = 60.0
-"""Minimum interval between log messages about refused nodes, in seconds."""
 
 
 class NatsSubjects:
@@ -48,9 +45,9 @@ class NatsSubjects:
         self.prefix = f"palaver.{quote(cluster, safe='').replace('.', '%2E')}"
         self.all_members = f"{self.prefix}.all"
 
-    def of(self, member: NodeIncarnation, what: str) -> str:
+    def of(self, member: NodeIncarnation, kind: str) -> str:
         """Return a member's subject for one kind of message: "greeting", "call" (a LinkRequest), "packet", or "*" for all."""
-        return f"{self.prefix}.{member.node}.{member.life}.{what}"
+        return f"{self.prefix}.{member.node}.{member.life}.{kind}"
 
 
 class _PendingRequest(Struct):
@@ -66,27 +63,20 @@ class NatsDiscovery:
     The `handle_…` methods raise CoreError or DecodeError for invalid messages.
     """
 
-    def __init__(
-        self, keeper: NodeCredentialManager, banned: Container[str], me: NodeIncarnation, name: str, links: NatsLinks
-    ) -> None:
+    def __init__(self, keeper: NodeCredentialManager, banned: Container[str], name: str, links: NatsLinks) -> None:
         self.subjects = NatsSubjects(keeper.cluster)
-        self.admission = MemberAdmission(keeper, me.life, banned)
+        self.admission = MemberAdmission(keeper, links.me.life, banned)
         self.pairwise = self.admission.pairwise
-        self._me = me
+        self._me = links.me
         self._name = name
         self._links = links
         self._pending_requests: dict[str, _PendingRequest] = {}
         self._greeting_count = 0
-        """Number of discovery messages processed in the current heartbeat interval, for the rate limit
-        GREETINGS_PER_HEARTBEAT."""
+        """Number of discovery messages processed in the current heartbeat interval, for the rate limit."""
         self._heartbeats_since_announcement = 0
-        self._refusal_logged_at = float("-inf")
 
     def tick(self, has_missing_members: bool) -> None:
-        """Expire unanswered link requests, and greet all members if that is due.
-
-        Must be called every HEARTBEAT_SECONDS while connected.
-        """
+        """Expire unanswered link requests, and greet all members if due. Call this every HEARTBEAT_SECONDS while connected."""
         self._greeting_count = 0
         self._heartbeats_since_announcement += 1
         for pending in list(self._pending_requests.values()):
@@ -149,9 +139,7 @@ class NatsDiscovery:
         return member
 
     def _log_refusal(self, member: NodeIncarnation, reason: str) -> None:
-        now = asyncio.get_running_loop().time()
-        if now - self._refusal_logged_at >= REFUSAL_LOG_SECONDS:
-            self._refusal_logged_at = now
+        if self._links.may_log_refusal():
             log.warning("refused a link to a node that may not be a member: %s", reason, extra={"member": member.node})
 
     def _is_linked(self, member: NodeIncarnation) -> bool:
@@ -171,11 +159,11 @@ class NatsDiscovery:
     def _request_link(self, member: NodeIncarnation, greeting: Greeting) -> None:
         link = secrets.randbits(63)
         self._pending_requests[member.node] = _PendingRequest(member, greeting, link)
-        request = LinkRequest(self.admission.greeting, self._introduction(member, link))
+        request = LinkRequest(self.admission.greeting, self._sealed_proof(member, link))
         self._links.connection.publish(self.subjects.of(member, "call"), encode(request))
 
-    def _introduction(self, member: NodeIncarnation, link: int) -> bytes:
-        return self.pairwise.seal(member.node, encode(HandshakeProof(link, self._name)), type=INTRODUCTION)
+    def _sealed_proof(self, member: NodeIncarnation, link: int) -> bytes:
+        return self.pairwise.seal(member.node, encode(HandshakeProof(link, self._name)), type=HANDSHAKE_PROOF)
 
     def handle_request(self, request: LinkRequest) -> None:
         member = self._admit(request.greeting)
@@ -183,24 +171,24 @@ class NatsDiscovery:
             return
         self._establish(member, request.greeting)
         opened = self.pairwise.open(request.introduction)
-        if opened is None or (opened.sender_id, opened.type) != (member.node, INTRODUCTION):
+        if opened is None or (opened.sender_id, opened.type) != (member.node, HANDSHAKE_PROOF):
             return
-        introduction = decode(opened.payload, type=HandshakeProof)
+        proof = decode(opened.payload, type=HandshakeProof)
         link = self._links.link_with(member.node)
         if link is not None:
             self._links.end_replaced_link(link, "the other node has opened another link")
-        answer = self._introduction(member, introduction.link)
+        answer = self._sealed_proof(member, proof.link)
         self._links.connection.publish(self.subjects.of(member, "packet"), answer)
-        self._links.open_link(member, request.greeting, introduction)
+        self._links.open_link(member, request.greeting, proof)
 
     def handle_answer(self, opened: Opened) -> None:
         """Open a link after the other member has answered this node's link request with its encrypted HandshakeProof."""
-        introduction = decode(opened.payload, type=HandshakeProof)
+        proof = decode(opened.payload, type=HandshakeProof)
         pending = self._pending_requests.get(opened.sender_id)
-        if pending is None or pending.link != introduction.link:
+        if pending is None or pending.link != proof.link:
             return
         del self._pending_requests[opened.sender_id]
         if (refusal := self.admission.refusal_reason(pending.greeting)) is None:
-            self._links.open_link(pending.member, pending.greeting, introduction)
+            self._links.open_link(pending.member, pending.greeting, proof)
         else:  # banned since the request
             self._log_refusal(pending.member, refusal)

@@ -20,7 +20,7 @@ from palaver.gossip.invitation import TICKET_BYTES, is_signed
 from palaver.links.port import NodeIncarnation
 
 VERSION: Final = 1
-INTRODUCTION: Final = 5
+HANDSHAKE_PROOF: Final = 5
 AUTHORITY_NOTICE: Final = 6
 TICKET_RENEWAL: Final = 7
 """Types of encrypted messages other than link packets: handshake proofs, signed updates of the cluster's authority, and greetings

@@ -29,7 +29,7 @@ from palaver.links.nats.connection import NatsConnection
 from palaver.links.nats.discovery import NatsDiscovery
 from palaver.links.nats.handshake import (
     AUTHORITY_NOTICE,
-    INTRODUCTION,
+    HANDSHAKE_PROOF,
     TICKET_RENEWAL,
     Greeting,
     HandshakeProof,
@@ -67,20 +67,16 @@ class NatsLinks(OpenLinks[NatsLink]):
         `roster` is notified of links that begin and end, and `on_notice` receives signed updates of the cluster's authority.
         `banned` contains signed bans by node id. These nodes get no link, and the bans are sent to every new member.
         """
-        super().__init__()
-        self.me = NodeIncarnation(keeper.keys.node_id, life)
+        super().__init__(NodeIncarnation(keeper.keys.node_id, life), max_waiting)
         self._roster = roster
         self._banned = banned
         self._on_notice = on_notice
-        self._max_waiting = max_waiting
-        self.discovery = NatsDiscovery(keeper, banned, self.me, name, self)
+        self.discovery = NatsDiscovery(keeper, banned, name, self)
         subjects = self.discovery.subjects
         own_subjects = subjects.all_members, subjects.of(self.me, "*")
         self.connection = NatsConnection(settings, name, own_subjects, self)
         self._unsent: dict[str, NatsLink] = {}
         self._heartbeats = 0
-        self._heartbeat_timer: asyncio.TimerHandle | None = None
-        self._is_stopped = False
 
     # --- Links ---
 
@@ -118,10 +114,10 @@ class NatsLinks(OpenLinks[NatsLink]):
         self.connection.request_confirmation()
         return False
 
-    def close(self, to: NodeIncarnation, why: str) -> None:
+    def close(self, to: NodeIncarnation, reason: str) -> None:
         link = self._link(to)
         if link is not None:
-            self._end_link(link, why, LINK_CLOSED)
+            self._end_link(link, reason, LINK_CLOSED)
 
     def _send_queued(self) -> None:
         links, self._unsent = self._unsent, {}
@@ -131,9 +127,7 @@ class NatsLinks(OpenLinks[NatsLink]):
 
     async def stop(self) -> None:
         """End all links and accept no more. Messages that the server has received are still delivered."""
-        self._is_stopped = True
-        if self._heartbeat_timer is not None:
-            self._heartbeat_timer.cancel()
+        self._mark_stopped()
         for link in list(self._links.values()):
             self._end_link(link, "this node closes its links", NODE_LEFT)
             self._report_end(link)
@@ -178,12 +172,12 @@ class NatsLinks(OpenLinks[NatsLink]):
     def link_with(self, node: str) -> NatsLink | None:
         return self._links.get(node)
 
-    def end_replaced_link(self, link: NatsLink, why: str) -> None:
+    def end_replaced_link(self, link: NatsLink, reason: str) -> None:
         """End a link because the other side has opened a new one. Must not be called from within a call of the listener."""
-        self._end_link(link, why)
+        self._end_link(link, reason)
         self._report_end(link)
 
-    def open_link(self, member: NodeIncarnation, greeting: Greeting, introduction: HandshakeProof) -> None:
+    def open_link(self, member: NodeIncarnation, greeting: Greeting, proof: HandshakeProof) -> None:
         """Open a link after the handshake."""
         pairwise, subject = self.discovery.pairwise, self.discovery.subjects.of(member, "packet")
 
@@ -193,7 +187,7 @@ class NatsLinks(OpenLinks[NatsLink]):
 
         self._links[member.node] = NatsLink(
             member=member,
-            number=introduction.link,
+            number=proof.link,
             greeting=greeting,
             publish=publish,
             max_payload=self.connection.max_payload,
@@ -202,7 +196,7 @@ class NatsLinks(OpenLinks[NatsLink]):
         log.info("opened a link to a member", extra={"member": member.node, "life": member.life})
         for ban in self._banned.values():
             self._send(member, AUTHORITY_NOTICE, ban)
-        self._roster.linked(member, introduction.name)
+        self._roster.linked(member, proof.name)
         self._notify(self._listener.linked, member)
 
     # --- notices of an authority ---
@@ -228,7 +222,7 @@ class NatsLinks(OpenLinks[NatsLink]):
         opened = self.discovery.pairwise.open(packet)
         if opened is None:
             return
-        if opened.type == INTRODUCTION:
+        if opened.type == HANDSHAKE_PROOF:
             self.discovery.handle_answer(opened)
             return
         link = self._links.get(opened.sender_id)
@@ -277,7 +271,7 @@ class NatsLinks(OpenLinks[NatsLink]):
 
     # --- closing ---
 
-    def _end_link(self, link: NatsLink, why: str, packet_type: PacketType | None = None) -> None:
+    def _end_link(self, link: NatsLink, reason: str, packet_type: PacketType | None = None) -> None:
         """Close a link.
 
         The listener is notified in the next loop iteration, because the listener may be the one that closes it.
@@ -286,7 +280,7 @@ class NatsLinks(OpenLinks[NatsLink]):
             return
         if packet_type is not None:
             link.send_close(packet_type)
-        link.end_reason = why
+        link.end_reason = reason
         asyncio.get_running_loop().call_soon(self._report_end, link)
 
     def _report_end(self, link: NatsLink) -> None:

@@ -21,6 +21,8 @@ from palaver.private_file import read_private, write_private
 from palaver.settings.groups import ClusterSettings
 from palaver.settings.nats import redacted_servers
 
+log = logging.getLogger(__name__)
+
 BANS: Final = "nats-bans"
 BAN_CONTEXT: Final = b"palaver ban v1\0"
 BAN_BYTES: Final = 120
@@ -82,9 +84,6 @@ class AuthorityNoticeReceiver:
 
     def _is_signed(self, ban: bytes) -> bool:
         return self._keeper.keys.verify_signature(BAN_CONTEXT + ban[:-64], ban[-64:], ban[:32])
-
-
-log = logging.getLogger(__name__)
 
 
 class NatsMembership:
