@@ -40,7 +40,7 @@ class OwnershipCallbacks(Protocol):
         The epoch is a number that tells a room from earlier rooms with the same name.
         """
 
-    def begin_above(self, epoch: int) -> None:
+    def raise_epoch(self, epoch: int) -> None:
         """Give all rooms opened from now on an epoch above the given one, to tell them from earlier rooms with the same names."""
 
     def open_replica(self, replica: Replica) -> None:
@@ -291,7 +291,7 @@ class Ownership:
 
         What the member reports about a third node counts only if this node has no link with the third node.
         """
-        self.rooms.begin_above(reply.epoch)
+        self.rooms.raise_epoch(reply.epoch)
         for room, known in reply.rooms.items():
             claim = self._claims.get(room)
             if claim is None:
@@ -381,8 +381,9 @@ class Ownership:
             self._send(first, wire.OwnerQuery(room, room in self._wanted))
             return
         self._claims[room] = _Claim(set(self._members))
+        claim = wire.encode(wire.OwnershipClaim([room]))
         for member in self._members:
-            self._send(member, wire.OwnershipClaim([room]))
+            self.links.send(member, claim)
         self._complete_claim(room)
 
     def _search_again_later(self, room: str) -> None:

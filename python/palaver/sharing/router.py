@@ -281,7 +281,7 @@ class RoomRouter:
     def epoch(self) -> int:
         return self._plane.sessions.epoch
 
-    def begin_above(self, epoch: int) -> None:
+    def raise_epoch(self, epoch: int) -> None:
         self._plane.sessions.raise_epoch(epoch)
 
     def open_replica(self, replica: Replica) -> None:

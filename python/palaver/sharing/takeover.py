@@ -74,7 +74,7 @@ class OrphanedReplicas:
 
         Its rooms may have closed or changed their successor.
         """
-        replicas = [(room, replica) for room, replica in self.replicas.items() if replica.owner == member]
+        replicas = [(room, self.replicas[room]) for room in self.replicas.rooms_of(member)]
         if replicas:
             self.later(REREPLICATION_SECONDS, partial(self._drop_old, member, replicas))
 

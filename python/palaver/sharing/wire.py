@@ -252,7 +252,7 @@ class MergeOffer(Message, frozen=True, tag="Parted"):
     now: float
     """Current time on the clock that the snapshot's timestamps refer to, in seconds."""
     piece: bytes
-    """Next chunk of the encoded room state (a Snapshot without events), which the receiver merges into its own room."""
+    """Next chunk of the encoded room state (a Snapshot), which the receiver merges into its own room."""
     is_last: bool
 
 

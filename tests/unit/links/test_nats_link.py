@@ -22,7 +22,7 @@ class End:
             greeting=Greeting(b""),
             publish=self._publish,
             max_payload=max_payload,
-            links=lambda: links,
+            count_links=lambda: links,
         )
 
     def _publish(self, kind: int, payload: bytes) -> int:

@@ -59,7 +59,7 @@ class NatsLink:
     publish: Callable[[PacketType, bytes], int]
     """Function that encrypts and sends a packet, and returns the total number of published messages."""
     max_payload: int
-    links: Callable[[], int]
+    count_links: Callable[[], int]
     """Function that returns the current number of links, which determines the size of the flow-control window."""
 
     def __post_init__(self) -> None:
@@ -100,7 +100,7 @@ class NatsLink:
 
     def send_queued(self) -> None:
         """Publish queued bytes to NATS, as far as the flow-control window of unacknowledged bytes permits."""
-        window = window_bytes(self.links())
+        window = window_bytes(self.count_links())
         while self._queued and (free := window - (self._sent - self._acknowledged)) > 0:
             piece = self._queued[: min(self._max_piece, free)]
             del self._queued[: len(piece)]
@@ -146,7 +146,7 @@ class NatsLink:
             self._acknowledged = acknowledged
             self.send_queued()
         messages = self._complete_messages()
-        if self._received - self._received_reported >= window_bytes(self.links()) // 4:
+        if self._received - self._received_reported >= window_bytes(self.count_links()) // 4:
             self._send_packet(DATA)
         return messages
 

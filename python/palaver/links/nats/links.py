@@ -191,7 +191,7 @@ class NatsLinks(OpenLinks[NatsLink]):
             greeting=greeting,
             publish=publish,
             max_payload=self.connection.max_payload,
-            links=lambda: len(self._links),
+            count_links=lambda: len(self._links),
         )
         log.info("opened a link to a member", extra={"member": member.node, "life": member.life})
         for ban in self._banned.values():

@@ -179,6 +179,9 @@ class ReplicaStore(dict[str, Replica]):
         events = [wire.encode(event) for event in snapshot.events]
         replica.add_events(wire.ReplicatedEvents(snapshot.room.id, snapshot.seq, snapshot.old, events))
 
+    def rooms_of(self, owner: NodeIncarnation) -> list[str]:
+        return [room for room, replica in self.items() if replica.owner == owner]
+
     def unlinked(self, owner: NodeIncarnation, has_ended: bool) -> None:
         """Handle the closed link to an owner. `has_ended`: the owner has shut down and all of its messages have arrived."""
         self._changes.pop(owner, None)
@@ -187,9 +190,8 @@ class ReplicaStore(dict[str, Replica]):
 
     def mark_incomplete(self, owner: NodeIncarnation) -> None:
         """Record that the replicas from an unreachable owner may lack its last changes."""
-        for replica in self.values():
-            if replica.owner == owner:
-                replica.skip_sequence_numbers(self._links.me)
+        for room in self.rooms_of(owner):
+            self[room].skip_sequence_numbers(self._links.me)
 
     def apply(self, owner: NodeIncarnation, message: wire.ReplicaChange | wire.ReplicaUpdate) -> None:
         """Apply a message from a room's owner. Changes that consist of several messages are applied once complete."""
