@@ -153,10 +153,10 @@ class IndirectLinks:
             self._unflushed.setdefault(route.relay.node, set()).add(to)
         return is_flushed
 
-    def close(self, to: NodeIncarnation, reason: str) -> None:
+    def close(self, to: NodeIncarnation, why: str) -> None:
         route = self._routes.get(to.node)
         if route is None:
-            self._links.close(to, reason)
+            self._links.close(to, why)
         elif self._linked.get(to.node) == to:
             self._send_relayed(route, to.node, "lost")
             self._later(0.0, lambda: self._lose_route(to.node, route))

@@ -90,7 +90,7 @@ class Links(Protocol):
         arrives even if this process is killed, but not if its machine or network fails.
         """
 
-    def close(self, to: NodeIncarnation, reason: str) -> None:
+    def close(self, to: NodeIncarnation, why: str) -> None:
         """End a link from this side. `unlinked` follows. A new link may be opened soon after."""
 
 

@@ -80,11 +80,11 @@ class ClusterLinks(OpenLinks[Link]):
         link = self._link(to)
         return link is None or link.flush()
 
-    def close(self, to: NodeIncarnation, reason: str) -> None:
+    def close(self, to: NodeIncarnation, why: str) -> None:
         link = self._link(to)
         if link is not None:
             link.flush()
-            link.close(reason)
+            link.close(why)
 
     async def stop(self) -> None:
         """End all links and accept no more. Data that the kernel has accepted is still delivered."""
@@ -210,14 +210,14 @@ class ClusterLinks(OpenLinks[Link]):
         member = self._cluster.driver.member(node)
         return member.address if member is not None and member.takes_links else None
 
-    def open(self, outgoing: LinkConnection, incoming: LinkConnection) -> Link | None:
+    def open(self, out: LinkConnection, into: LinkConnection) -> Link | None:
         """Open a link from its two authenticated connections. Return None if the member already has a link."""
-        node = outgoing.member.node
+        node = out.member.node
         if node in self._links or self._is_stopped:
-            outgoing.socket.close()
-            incoming.socket.close()
+            out.socket.close()
+            into.socket.close()
             return None
-        link = self._links[node] = Link(self, self.handshaker.pairwise, outgoing, incoming, self._max_waiting)
+        link = self._links[node] = Link(self, self.handshaker.pairwise, out, into, self._max_waiting)
         log.info("opened a link to a member", extra={"member": node, "life": link.member.life})
         link.start()  # must come first: the listener may send immediately and find that the link has already ended
         self._notify(self._listener.linked, link.member)

@@ -114,10 +114,10 @@ class NatsLinks(OpenLinks[NatsLink]):
         self.connection.request_confirmation()
         return False
 
-    def close(self, to: NodeIncarnation, reason: str) -> None:
+    def close(self, to: NodeIncarnation, why: str) -> None:
         link = self._link(to)
         if link is not None:
-            self._end_link(link, reason, LINK_CLOSED)
+            self._end_link(link, why, LINK_CLOSED)
 
     def _send_queued(self) -> None:
         links, self._unsent = self._unsent, {}
