@@ -9,9 +9,9 @@ import os
 import resource
 import socket
 from collections.abc import Callable, Sequence
-from typing import Any, Final
+from typing import Final
 
-from palaver.listening import listen
+from palaver.listening import Address, listen
 
 _log = logging.getLogger("palaver.gateway")
 
@@ -27,8 +27,6 @@ PAUSE_SECONDS: Final = 0.25
 """Interval at which a paused acceptor checks for free file descriptors, in seconds. New connections wait in the backlog."""
 
 _EXHAUSTED: Final = (errno.EMFILE, errno.ENFILE, errno.ENOBUFS, errno.ENOMEM)
-
-Address = tuple[Any, ...]
 
 
 class _AcceptedSocket(socket.socket):
@@ -52,7 +50,7 @@ _SOCKET_CLASSES: Final = {kind.family: kind for kind in (_AcceptedIpv4Socket, _A
 
 
 class Acceptor:
-    """Listener at one or several addresses. Calls `taken(socket, address)` for each connection on the event loop.
+    """Listener at one or several addresses. Calls `on_accept(socket, address)` for each connection on the event loop.
 
     Replaces uvloop's server, which silently drops connections if the process has no free file descriptors. Here, new connections
     wait in the backlog, existing ones continue, and a log message states the reason.
@@ -62,8 +60,8 @@ class Acceptor:
     """Number of file descriptors that this acceptor leaves free for the rest of the process, by pausing early."""
     max_accepts_per_turn = MAX_ACCEPTS_PER_TURN
 
-    def __init__(self, taken: Callable[[socket.socket, Address], None]) -> None:
-        self._on_accept = taken
+    def __init__(self, on_accept: Callable[[socket.socket, Address], None]) -> None:
+        self._on_accept = on_accept
         self._loop: asyncio.AbstractEventLoop
         self._listeners: list[socket.socket] = []
         self._retry_timer: asyncio.TimerHandle | None = None
@@ -81,11 +79,11 @@ class Acceptor:
         `shared`: other processes of this user can use the port, and the kernel distributes connections (SO_REUSEPORT, socket(7)).
         """
         try:
-            new = await listen(host, port, backlog=BACKLOG, shared=shared)
+            listeners = await listen(host, port, backlog=BACKLOG, shared=shared)
         except BaseException:
             self.close()
             raise
-        return self.accept_from(new)
+        return self.accept_from(listeners)
 
     def accept_from(self, listeners: Sequence[socket.socket]) -> tuple[str, int]:
         """Accept connections from listening sockets, which other processes may share. Return the first address."""
@@ -132,10 +130,9 @@ class Acceptor:
                 return
 
     def _handle_exhaustion(self) -> None:
-        if not self.free_descriptor():
-            self._pause()
-
-    def _pause(self) -> None:
+        """Free a file descriptor, or else pause until one is free."""
+        if self.free_descriptor():
+            return
         self.pauses += 1
         limit = resource.getrlimit(resource.RLIMIT_NOFILE)[0]
         _log.warning("out of file descriptors: no connections are accepted until some are free", extra={"limit": limit})

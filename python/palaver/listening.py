@@ -40,8 +40,8 @@ async def listen(host: str, port: int, *, backlog: int = BACKLOG, shared: bool =
 
 def open_listener(family: int, address: Address, *, backlog: int = BACKLOG, shared: bool = False) -> socket.socket:
     """Listen at one address. Raises OSError."""
-    both = is_dual_stack(family, address)
-    return socket.create_server(address, family=family, backlog=backlog, reuse_port=shared, dualstack_ipv6=both)
+    dual_stack = is_dual_stack(family, address)
+    return socket.create_server(address, family=family, backlog=backlog, reuse_port=shared, dualstack_ipv6=dual_stack)
 
 
 def is_dual_stack(family: int, address: Address) -> bool:
@@ -61,5 +61,5 @@ def explain_bind_error(group: str, host: str, port: int, error: OSError, holder:
     if error.errno in (errno.EACCES, errno.EPERM):
         return f"{where}: not permitted; choose a {group}.port above 1023, or grant CAP_NET_BIND_SERVICE"
     # The messages of asyncio's errors would repeat the address.
-    why = os.strerror(error.errno) if error.errno and error.errno > 0 else error.strerror or error
-    return f"{where}: {why}; set {group}.host to an address of this machine"
+    reason = os.strerror(error.errno) if error.errno and error.errno > 0 else error.strerror or error
+    return f"{where}: {reason}; set {group}.host to an address of this machine"

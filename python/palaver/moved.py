@@ -148,7 +148,7 @@ gateway.inbox: gateway.pull BACKLOG_CONNECTIONS=MAX_PENDING_CONNECTIONS INBOX_ME
 gateway.keepalive: gateway.pulse BEATS_PER_PING=CHECKS_PER_PING Pulse=KeepaliveAction pulse=keepalive_action
 gateway.message_handler: receiver=batch_receiver
 gateway.policy: normal_origin=normalize_origin
-gateway.refusal: Refusal=HttpRefusal shown=quote_untrusted
+gateway.refusal: gateway.refusal_log Refusal=HttpRefusal shown=quote_untrusted
 gateway.upgrade: HalfOpen=PendingUpgrade
 gossip.authority: cluster.authority Admitted=AdmittedNode LEDGER=LEDGER_FILE Ledger=AuthorityState
     MAX_LEDGER=MAX_LEDGER_BYTES MAX_NAME=MAX_NAME_CHARACTERS

@@ -3,73 +3,35 @@
 from __future__ import annotations
 
 import asyncio
-import contextlib
 import socket
 import time
 from collections.abc import Callable, Iterable, Sequence
 from typing import Any, Final, TypeVar, cast
 
-from palaver.acceptor import Acceptor, Address
+from palaver.acceptor import Acceptor
 from palaver.errors import StartError
 from palaver.gateway.connection import WebSocketConnection
 from palaver.gateway.connection_table import ConnectionTable, RefusalReporter, Socket, log
 from palaver.gateway.counters import GatewayCounters
 from palaver.gateway.frames import MAX_REASON_BYTES
+from palaver.gateway.handshake import split_list
 from palaver.gateway.inbox import MAX_PENDING_CONNECTIONS, ClosableQueue, Inbox
 from palaver.gateway.message_handler import Message, MessageHandler, batch_receiver
 from palaver.gateway.policy import HandshakePolicy, normal_address
 from palaver.gateway.refusal import HttpRefusal
 from palaver.gateway.upgrade import PendingUpgrade, capacity_refusal
-from palaver.listening import explain_bind_error
+from palaver.listening import Address, explain_bind_error
 from palaver.protocol.close_codes import CloseCode
 from palaver.settings import GatewaySettings
 from palaver.settings.tls import read_certificate, server_tls
 from palaver.signaling.ports import Connection
-
-
-class AdoptedSocketProtocol(asyncio.BufferedProtocol):
-    """asyncio protocol for a WebSocket that another process has handed over. Calls `adopted` before any data is read."""
-
-    def __init__(
-        self,
-        *,
-        table: ConnectionTable,
-        client: socket.socket,
-        address: str,
-        host: str,
-        binary: bool,
-        adopted: Callable[[WebSocketConnection], None],
-    ) -> None:
-        self._table = table
-        self._descriptor = client.fileno()
-        self._address = address
-        self._host = host
-        self._binary = binary
-        self._adopted = adopted
-        task = table.loop.connect_accepted_socket(lambda: self, client)
-        self._opening = table.loop.create_task(task, name="socket of another process")
-        self._opening.add_done_callback(self._opened)
-
-    def _opened(self, task: asyncio.Task[Any]) -> None:
-        if not task.cancelled() and (error := task.exception()) is not None:
-            log.debug("a socket handed over by another process was already closed: %s", error)
-
-    def connection_made(self, transport: asyncio.BaseTransport) -> None:
-        connection = WebSocketConnection(
-            self._table, cast(asyncio.Transport, transport), self._address, None, self._host
-        )
-        connection.adopt(self._descriptor, self._binary)
-        self._adopted(connection)
-
-    def get_buffer(self, sizehint: int) -> memoryview:
-        return self._table.scratch
-
 
 MIN_STEP_SECONDS: Final = 0.05
 """Minimum interval between two batches of disconnects during a drain, in seconds."""
 LAST_CLOSE_SECONDS: Final = 1.0
 """Time that a drain waits for the last closing handshakes, in seconds. Covers a round trip on a bad network."""
 SHUTDOWN_REASON: Final = "the node shuts down"
+_TRY_AGAIN_LATER: Final = 1013
 
 Item = TypeVar("Item")
 
@@ -99,7 +61,27 @@ async def run_staggered(items: Sequence[Item], action: Callable[[Item], None], s
             await asyncio.sleep(seconds / steps)
 
 
-_TRY_AGAIN_LATER = 1013
+class AdoptedSocketProtocol(asyncio.BufferedProtocol):
+    """Temporary asyncio protocol for a socket that another process has handed over. Calls `on_open` before any data is read."""
+
+    def __init__(
+        self, table: ConnectionTable, client: socket.socket, on_open: Callable[[asyncio.Transport], None]
+    ) -> None:
+        self._table = table
+        self._on_open = on_open
+        opening = table.loop.connect_accepted_socket(lambda: self, client)
+        self._accept_task = table.loop.create_task(opening, name="socket of another process")
+        self._accept_task.add_done_callback(self._accept_finished)
+
+    def _accept_finished(self, task: asyncio.Task[Any]) -> None:
+        if not task.cancelled() and (error := task.exception()) is not None:
+            log.debug("a socket handed over by another process was already closed: %s", error)
+
+    def connection_made(self, transport: asyncio.BaseTransport) -> None:
+        self._on_open(cast(asyncio.Transport, transport))
+
+    def get_buffer(self, sizehint: int) -> memoryview:
+        return self._table.scratch
 
 
 class QueueingMessageHandler:
@@ -113,7 +95,7 @@ class QueueingMessageHandler:
         if len(self.accepted) >= MAX_PENDING_CONNECTIONS:
             socket.close(_TRY_AGAIN_LATER, "too many connections wait to be accepted")
             return
-        socket.inbox = Inbox(socket.pause_for_inbox, socket.resume_after_inbox)
+        socket.inbox = Inbox(socket.pause_reading, socket.resume_reading)
         self.accepted.put(socket)
 
     def received(self, connection: Connection, message: Message) -> None:
@@ -164,7 +146,10 @@ class ClientGateway:
         later.
         """
         self.settings = settings
-        self._pull = QueueingMessageHandler() if handler is None else None
+        self._accept_queue: ClosableQueue[WebSocketConnection] | None = None
+        if handler is None:
+            handler = QueueingMessageHandler()
+            self._accept_queue = handler.accepted
         self._page_ports: tuple[int, ...] = ()
         self._policy = self._make_policy(settings, token_in_query)
         self._ssl = server_tls("gateway", settings.tls_certificate, settings.tls_key)
@@ -172,7 +157,7 @@ class ClientGateway:
         """Certificate that clients see, in PEM format. Empty without TLS."""
         self.table = ConnectionTable(
             settings=settings,
-            handler=handler or self._pull or QueueingMessageHandler(),
+            handler=handler,
             deliver=self.handle_messages,
             clock=clock,
             close_seconds=close_seconds,
@@ -182,7 +167,7 @@ class ClientGateway:
             may_read=may_read,
             may_write=may_write,
         )
-        self._receive = batch_receiver(self.table.handler)
+        self._receive = batch_receiver(handler)
         self._acceptor = Acceptor(self._accepted)
         self._address: tuple[str, int] | None = None
         self._closed = asyncio.Event()
@@ -290,12 +275,10 @@ class ClientGateway:
             socket.close(CloseCode.SHUTDOWN, redirect_reason(alternatives, socket.id))
 
         await run_staggered(oldest_first, disconnect, seconds)
-        with contextlib.suppress(TimeoutError):
-            async with asyncio.timeout(LAST_CLOSE_SECONDS):
-                await table.wait_until_empty()
+        await table.wait_until_empty(LAST_CLOSE_SECONDS)
 
     def set_draining(self, is_on: bool) -> None:
-        """Refuse new clients while `is_on` is true."""
+        """Refuse new clients from now on, or accept them again."""
         self.table.set_draining(is_on)
 
     async def close(
@@ -317,27 +300,21 @@ class ClientGateway:
         table.closing = True
         self._acceptor.close()
         await run_staggered(list(table.sockets), lambda socket: socket.close(code, reason), spread_seconds)
-        for half_open in list(table.half_open):
-            half_open.handle_deadline(table.clock())
+        table.abort_half_open()
         timeout = table.close_seconds + table.linger_seconds if patience_seconds is None else patience_seconds
-        try:
-            async with asyncio.timeout(timeout):
-                await table.wait_until_empty()
-        except TimeoutError:
+        if not await table.wait_until_empty(timeout):
             table.abort_all()
-            with contextlib.suppress(TimeoutError):
-                async with asyncio.timeout(table.linger_seconds):
-                    await table.wait_until_empty()  # connection_lost follows in the next loop turn
+            await table.wait_until_empty(table.linger_seconds)  # connection_lost follows in the next loop turn
         table.stop()
-        if self._pull is not None:
-            self._pull.accepted.close()
+        if self._accept_queue is not None:
+            self._accept_queue.close()
         self._closed.set()
 
     async def accept(self) -> WebSocketConnection | None:
         """Return the next connection, or None after the gateway was closed. Only for a gateway without a handler."""
-        if self._pull is None:
+        if self._accept_queue is None:
             raise RuntimeError("accept() is for a ClientGateway without a handler")
-        return await self._pull.accepted.get()
+        return await self._accept_queue.get()
 
     def adopt_socket(
         self,
@@ -353,15 +330,19 @@ class ClientGateway:
         """
         if self.table.closing:
             client.close()
-        else:
-            AdoptedSocketProtocol(
-                table=self.table, client=client, address=address, host=host, binary=binary, adopted=adopted
-            )
+            return
+        descriptor = client.fileno()
+
+        def adopt(transport: asyncio.Transport) -> None:
+            connection = WebSocketConnection(self.table, transport, address, None, host)
+            connection.adopt(descriptor, binary)
+            adopted(connection)
+
+        AdoptedSocketProtocol(self.table, client, adopt)
 
     def client_address(self, peer: str, forwarded_for: Sequence[str]) -> str:
         """Return a client's address, given the peer address of its socket and the values of X-Forwarded-For."""
-        hops = [hop.strip() for value in forwarded_for for hop in value.split(",") if hop.strip()]
-        return self._policy.client_address(normal_address(peer) or "", hops)
+        return self._policy.client_address(normal_address(peer) or "", split_list(",".join(forwarded_for)))
 
     def capacity_refusal(self, address: str) -> HttpRefusal | None:
         """Return the HTTP refusal for a new client from this address if the gateway is full or draining; otherwise None."""

@@ -25,7 +25,7 @@ from palaver.gateway.frames import (
 from palaver.gateway.handshake_advice import LONG_TOKEN
 from palaver.gateway.inbox import Inbox
 from palaver.gateway.keepalive import KeepaliveAction, keepalive_action
-from palaver.gateway.refusal_log import FIRST_MESSAGE
+from palaver.gateway.refusal import FIRST_MESSAGE
 from palaver.native import FrameParser, Outbox
 from palaver.protocol.close_codes import CloseCode
 from palaver.protocol.codec import BINARY, TEXT, data_frame
@@ -65,21 +65,18 @@ class FrameReader(asyncio.BufferedProtocol):
 
     def buffer_updated(self, nbytes: int) -> None:
         self._has_activity = True
-        buffer, taken = self._table.read_buffer, 0
+        buffer, consumed = self._table.read_buffer, 0
         if not self._may_read():
             self._defer(buffer[:nbytes])
             return
         fast_path = self._connection.fast_path
         if fast_path is not None and self._parser.is_between_messages:
-            taken = self._read_fast_path(fast_path, buffer, nbytes)
-        if taken < nbytes:
-            self._read(buffer, taken, nbytes)
-
-    def eof_received(self) -> bool:
-        return False
+            consumed = self._read_fast_path(fast_path, buffer, nbytes)
+        if consumed < nbytes:
+            self._read(buffer, consumed, nbytes)
 
     def connection_lost(self, exc: Exception | None) -> None:
-        self._connection.lost()
+        self._connection.clean_up()
 
     def pause_writing(self) -> None:
         self._connection.pause_writing()
@@ -104,7 +101,7 @@ class FrameReader(asyncio.BufferedProtocol):
     def feed_deferred(self, data: bytes) -> None:
         """Process data that was buffered while the node recovered from a stall, and resume reading from the socket."""
         self._read(data, 0, len(data))
-        self._connection.resume_after_inbox()
+        self._connection.resume_reading()
 
     @property
     def is_between_messages(self) -> bool:
@@ -139,20 +136,20 @@ class FrameReader(asyncio.BufferedProtocol):
     def _defer(self, data: bytes | memoryview) -> None:
         deferred = self._table.deferred_data
         deferred[self] = deferred.get(self, b"") + data
-        self._connection.pause_for_inbox()
+        self._connection.pause_reading()
 
     def _read_fast_path(self, fast_path: FastPathHandler, buffer: memoryview, size: int) -> int:
         """Let the native core handle SDP, candidates and heartbeats without Python. Return the bytes of `buffer` consumed."""
         table = self._table
         try:
-            taken, messages, payload = fast_path.take(buffer, size, table.settings.max_message_bytes)
+            consumed, messages, payload = fast_path.take(buffer, size, table.settings.max_message_bytes)
         except Exception:
             table.handler_failed(self._connection)
             return 0
         counters = table.counters
         counters.messages_in += messages
         counters.bytes_in += payload
-        return taken
+        return consumed
 
     def _read(self, buffer: bytes | memoryview, start: int, end: int) -> None:
         connection, table, parser = self._connection, self._table, self._parser
@@ -201,7 +198,7 @@ class FrameReader(asyncio.BufferedProtocol):
             self._connection.fail(CloseCode.RATE_LIMITED, "too many pings or pongs")
         elif opcode == PING:
             table.counters.pings_in += 1
-            self._connection.pong(payload)
+            self._connection.push_frame(control_frame(PONG, payload))
         else:
             table.counters.pongs_in += 1
             table.counters.pongs_unsolicited += not self.awaits_pong
@@ -280,7 +277,7 @@ class WebSocketConnection(Outbox):
         "_auth_deadline",
         "_close_code",
         "_is_end_reported",
-        "_is_inbox_full",
+        "_is_reading_paused",
         "_is_transport_blocked",
         "_next_keepalive",
         "_reader",
@@ -328,7 +325,7 @@ class WebSocketConnection(Outbox):
         self._close_code = ABNORMAL
         self._is_end_reported = False  # `disconnected` was called
         self._is_transport_blocked = False  # the transport still buffers part of the last write
-        self._is_inbox_full = False  # reading is paused while this flag or `is_slow` is set
+        self._is_reading_paused = False  # by `pause_reading`; `is_slow` pauses the socket, too
         self._silent_checks = 0
         self._auth_deadline = now + table.settings.handshake_seconds
         # Spread the keepalive checks of connections that were opened together, by the golden ratio.
@@ -391,8 +388,8 @@ class WebSocketConnection(Outbox):
         self.attach(descriptor)
         self._reader.restore(binary)
 
-    def hand_over(self, take: Callable[[int], bool]) -> bool:
-        """Hand the socket over to another process. `take` receives the descriptor. Return False if the socket must stay here.
+    def hand_over(self, transfer: Callable[[int], bool]) -> bool:
+        """Hand the socket over to another process by calling `transfer(descriptor)`. Return False if the socket must stay.
 
         A socket must stay if this process has state that cannot be transferred: part of a frame, unsent data, or TLS.
         """
@@ -400,11 +397,11 @@ class WebSocketConnection(Outbox):
             self.is_secure
             or not self.is_open
             or self.is_slow
-            or self._is_inbox_full
+            or self._is_reading_paused
             or self.queued_bytes
             or self._transport.get_protocol() is not self._reader
             or not self._reader.is_between_messages
-            or not take(self.descriptor)
+            or not transfer(self.descriptor)
         ):
             return False
         self._transition(ConnectionEvent.HANDOVER)
@@ -459,7 +456,7 @@ class WebSocketConnection(Outbox):
         """Send data that a direct write to the socket could not send. The asyncio transport buffers the data."""
         try:
             self._transport.write(piece)
-        except RuntimeError:  # the transport was closed by asyncio, and `lost` will follow
+        except RuntimeError:  # the transport was closed by asyncio, and `clean_up` will follow
             self.drop_frames()
 
     def abort(self) -> None:
@@ -478,7 +475,7 @@ class WebSocketConnection(Outbox):
             return None
         if now >= self._next_keepalive:
             self._next_keepalive = now + self._table.keepalive_seconds
-            is_alive = self._reader.take_activity() or self._is_inbox_full
+            is_alive = self._reader.take_activity() or self._is_reading_paused
             self._silent_checks = 0 if is_alive else self._silent_checks + 1
             match keepalive_action(self._silent_checks):
                 case KeepaliveAction.PING:
@@ -488,14 +485,15 @@ class WebSocketConnection(Outbox):
                     return None
         return self._next_keepalive if self.authenticated else min(self._next_keepalive, self._auth_deadline)
 
-    def pause_for_inbox(self) -> None:
+    def pause_reading(self) -> None:
+        """Stop reading from the socket, because the inbox is full or the node recovers from a stall."""
         if self.is_open:
-            self._is_inbox_full = True
+            self._is_reading_paused = True
             self._transport.pause_reading()
 
-    def resume_after_inbox(self) -> None:
-        if self._is_inbox_full:
-            self._is_inbox_full = False
+    def resume_reading(self) -> None:
+        if self._is_reading_paused:
+            self._is_reading_paused = False
             if not self.is_slow:
                 self._transport.resume_reading()
 
@@ -513,10 +511,10 @@ class WebSocketConnection(Outbox):
             self.flush()
             if self.is_slow and self.queued_bytes <= self._table.settings.outbox_shed_bytes // 2:
                 self.is_slow = False
-                if not self._is_inbox_full:
+                if not self._is_reading_paused:
                     self._transport.resume_reading()
 
-    def lost(self) -> None:
+    def clean_up(self) -> None:
         """Clean up after the socket was closed for any reason."""
         if self.is_open:
             self._table.counters.count_close(ABNORMAL)
@@ -528,9 +526,6 @@ class WebSocketConnection(Outbox):
         del self._reader
 
     # --- what the frame reader calls ---
-
-    def pong(self, payload: bytes) -> None:
-        self.push_frame(control_frame(PONG, payload))
 
     def peer_closed(self, close: CloseFrame) -> None:
         self._transition(ConnectionEvent.PEER_CLOSE)
@@ -558,9 +553,9 @@ class WebSocketConnection(Outbox):
         state = TRANSITIONS[self._state].get(event)
         if state is None:
             return False
-        was_paused = self.is_slow or self._is_inbox_full
+        was_paused = self.is_slow or self._is_reading_paused
         self._state = state
-        self.is_open = self.is_clear = self.is_slow = self._is_inbox_full = False
+        self.is_open = self.is_clear = self.is_slow = self._is_reading_paused = False
         self.fast_path = None
         if state is ConnectionState.FLUSHING:
             self._transport.set_protocol(DiscardProtocol(self, self._table.scratch))

@@ -5,18 +5,40 @@ from __future__ import annotations
 import asyncio
 import logging
 from collections.abc import Callable
+from dataclasses import dataclass
 from itertools import count
 from typing import Protocol
 
 from palaver.gateway.counters import GatewayCounters
 from palaver.gateway.keepalive import CHECKS_PER_PING
 from palaver.gateway.message_handler import Message, MessageHandler
-from palaver.gateway.refusal_log import RefusalLog
+from palaver.gateway.refusal import RefusalLog
 from palaver.native import Outboxes
 from palaver.protocol.close_codes import CloseCode
 from palaver.settings import GatewaySettings
 from palaver.signaling.message import RateLimiter
 from palaver.signaling.ports import Connection
+
+log = logging.getLogger("palaver.gateway")
+
+READ_BYTES = 16 * 1024
+"""Maximum number of bytes read from a client at once, so that others get their turn. Large enough for a browser's SDP."""
+WRITE_BYTES = 128 * 1024
+"""Approximate maximum size of one write, in bytes. Bounds the data in the transport's buffer, which cannot be shed."""
+MAX_TICK_SECONDS = 0.25
+"""Maximum interval between two checks of the deadlines, in seconds."""
+MAX_TICK_SECONDS_WHEN_BUSY = 0.02
+"""Interval between two checks of the deadlines on a node with thousands of connections, in seconds. Shorter intervals batch less
+work, so that clients wait less: with 15,000 idle clients, 0.2 ms instead of 1 to 3 ms. On a node with few connections they would
+only cost CPU time, 7 ms per second."""
+BUSY_CONNECTIONS = 500
+"""Number of connections above which the gateway checks deadlines more often, in proportion, to keep each check short."""
+
+DRAIN_NOTICE_SECONDS = 60.0
+"""Time that load balancers need to notice a drain, in seconds. Those of AWS check twice, 30 s apart."""
+
+RefusalReporter = Callable[[str, str, str], None]
+"""Callback (address, reason, message) for each refused client whose problem an operator or developer can fix."""
 
 
 class TimerEntry(Protocol):
@@ -81,28 +103,6 @@ class TimerWheel:
         return int(moment / self.tick)
 
 
-log = logging.getLogger("palaver.gateway")
-
-READ_BYTES = 16 * 1024
-"""Maximum number of bytes read from a client at once, so that others get their turn. Large enough for a browser's SDP."""
-WRITE_BYTES = 128 * 1024
-"""Approximate maximum size of one write, in bytes. Bounds the data in the transport's buffer, which cannot be shed."""
-MAX_TICK_SECONDS = 0.25
-"""Maximum interval between two checks of the deadlines, in seconds."""
-MAX_TICK_SECONDS_WHEN_BUSY = 0.02
-"""Interval between two checks of the deadlines on a node with thousands of connections, in seconds. Shorter intervals batch less
-work, so that clients wait less: with 15,000 idle clients, 0.2 ms instead of 1 to 3 ms. On a node with few connections they would
-only cost CPU time, 7 ms per second."""
-BUSY_CONNECTIONS = 500
-"""Number of connections above which the gateway checks deadlines more often, in proportion, to keep each check short."""
-
-DRAIN_NOTICE_SECONDS = 60.0
-"""Time that load balancers need to notice a drain, in seconds. Those of AWS check twice, 30 s apart."""
-
-RefusalReporter = Callable[[str, str, str], None]
-"""Callback (address, reason, message) for each refused client whose problem an operator or developer can fix."""
-
-
 class Socket(TimerEntry, Connection, Protocol):
     """Client connection as the ConnectionTable needs it: a WebSocket, or an in-process client of another protocol."""
 
@@ -126,38 +126,28 @@ class HttpRequestHandler(Protocol):
     def serves(self, head: bytes) -> bool:
         """Return whether this handler is responsible for an HTTP request, given its request line and headers."""
 
-    def handle_request(self, transport: asyncio.Transport, data: bytes, released: Callable[[], None]) -> None:
-        """Take over a connection and answer the HTTP request in `data`. Call `released` to cancel the gateway's deadline."""
+    def handle_request(self, transport: asyncio.Transport, data: bytes, release: Callable[[], None]) -> None:
+        """Take over a connection and answer the HTTP request in `data`. Call `release` to cancel the gateway's deadline."""
 
 
+@dataclass(kw_only=True, eq=False, repr=False)
 class ConnectionTable:
     """Shared state of all connections of a gateway. Bound to one event loop from `start` to `stop`."""
 
-    def __init__(
-        self,
-        *,
-        settings: GatewaySettings,
-        handler: MessageHandler,
-        deliver: Callable[[Connection, list[Message]], None],
-        clock: Callable[[], float],
-        close_seconds: float,
-        linger_seconds: float,
-        is_ready: Callable[[], bool] | None = None,
-        report_refusal: RefusalReporter = lambda address, reason, message: None,
-        may_read: Callable[[], bool] | None = None,
-        may_write: Callable[[], bool] | None = None,
-    ) -> None:
-        self.settings = settings
-        self.handler = handler
-        self.deliver = deliver
-        self.clock = clock
-        self.close_seconds = close_seconds
-        self.linger_seconds = linger_seconds
+    settings: GatewaySettings
+    handler: MessageHandler
+    deliver: Callable[[Connection, list[Message]], None]
+    clock: Callable[[], float]
+    close_seconds: float
+    linger_seconds: float
+    is_ready: Callable[[], bool] | None = None
+    report_refusal: RefusalReporter = lambda address, reason, message: None
+    may_read: Callable[[], bool] | None = None
+    may_write: Callable[[], bool] | None = None
+
+    def __post_init__(self) -> None:
+        settings, clock = self.settings, self.clock
         self.outboxes: Outboxes[Socket] = Outboxes(self._flush_soon, settings.outbox_shed_bytes, WRITE_BYTES)
-        self.is_ready = is_ready or (lambda: not (self.closing or self.draining))
-        self.report_refusal = report_refusal
-        self.may_read = may_read
-        self._may_write = may_write or (lambda: True)
         self.deferred_data: dict[DeferredInputReceiver, bytes] = {}
         """Client data that is buffered while the node recovers from a stall (`may_read`), by reader. These sockets are paused."""
         self.counters = GatewayCounters(self.outboxes)
@@ -225,7 +215,7 @@ class ConnectionTable:
             reader.feed_deferred(data)
 
     def flush(self) -> None:
-        if not self._may_write():
+        if self.may_write is not None and not self.may_write():
             return
         # One native call writes directly to all sockets. Writing through each transport would take 1 µs per socket.
         for socket, rest in self.outboxes.flush():
@@ -302,16 +292,25 @@ class ConnectionTable:
             if not (self.sockets or self.half_open):
                 self._empty.set()
 
-    async def wait_until_empty(self) -> None:
-        while self.sockets or self.half_open:
-            self._empty.clear()
-            await self._empty.wait()
+    async def wait_until_empty(self, seconds: float) -> bool:
+        """Wait at most `seconds` until all sockets are closed, and return whether they are."""
+        try:
+            async with asyncio.timeout(seconds):
+                while self.sockets or self.half_open:
+                    self._empty.clear()
+                    await self._empty.wait()
+        except TimeoutError:
+            return False
+        return True
+
+    def abort_half_open(self) -> None:
+        for half_open in list(self.half_open):
+            half_open.handle_deadline(self.clock())
 
     def abort_all(self) -> None:
         for socket in list(self.sockets):
             socket.abort()
-        for half_open in list(self.half_open):
-            half_open.handle_deadline(self.clock())
+        self.abort_half_open()
 
     def report_end(self, socket: Connection, code: int) -> None:
         try:

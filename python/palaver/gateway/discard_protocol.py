@@ -9,7 +9,7 @@ from typing import Protocol
 class ClosingConnection(Protocol):
     """Callbacks of a connection that DiscardProtocol needs while the socket closes."""
 
-    def lost(self) -> None: ...
+    def clean_up(self) -> None: ...
 
     def pause_writing(self) -> None: ...
 
@@ -17,7 +17,10 @@ class ClosingConnection(Protocol):
 
 
 class DiscardProtocol(asyncio.BufferedProtocol):
-    """Protocol that discards incoming data until the peer closes the socket. The connection must set a time limit."""
+    """Protocol that discards incoming data until the peer closes the socket. The connection must set a time limit.
+
+    At the end of the peer's data, the transport writes its buffer and closes itself.
+    """
 
     __slots__ = ("_connection", "_scratch")
 
@@ -31,9 +34,6 @@ class DiscardProtocol(asyncio.BufferedProtocol):
     def buffer_updated(self, nbytes: int) -> None:
         """Discard the data."""
 
-    def eof_received(self) -> bool:
-        return False  # the transport closes itself after it has written its buffer
-
     def pause_writing(self) -> None:
         self._connection.pause_writing()
 
@@ -41,4 +41,4 @@ class DiscardProtocol(asyncio.BufferedProtocol):
         self._connection.resume_writing()
 
     def connection_lost(self, exc: Exception | None) -> None:
-        self._connection.lost()
+        self._connection.clean_up()

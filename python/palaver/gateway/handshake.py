@@ -51,7 +51,7 @@ class Request(NamedTuple):
 
     def tokens(self, name: str) -> list[str]:
         """Return the elements of a comma-separated list, from all headers with this name (RFC 9110 § 5.6.1)."""
-        return [part for value in self.all(name) for part in _split_list(value)]
+        return [part for value in self.all(name) for part in split_list(value)]
 
 
 class UpgradeOptions(NamedTuple):
@@ -160,15 +160,15 @@ def answer_request(head: bytes, peer: str, policy: HandshakePolicy) -> AcceptedU
     `peer` is the IP address of the socket's peer. The native core parses the common form of requests
     (rust/signaling/src/upgrade.rs); `answer_request_slow_path` handles all others.
     """
-    plain = upgrade_request(head)
-    if plain is not None:
-        target, host, key, origin, protocols, forwarded_for = plain
+    parsed = upgrade_request(head)
+    if parsed is not None:
+        target, host, key, origin, protocols, forwarded_for = parsed
         path, _, query = target.partition("?")
         name = _host_name(host)
         if path == policy.path and name is not None and (origin is None or policy.origin_allowed([origin], [host])):
             if protocols == SUBPROTOCOL and forwarded_for is None and not policy.token_in_query:
                 return AcceptedUpgrade(key, SUBPROTOCOL, None, peer, name)  # no other option needs a check
-            options = UpgradeOptions(key, name, query, _split_list(protocols), _split_list(forwarded_for))
+            options = UpgradeOptions(key, name, query, split_list(protocols), split_list(forwarded_for))
             return _accept_upgrade(options, peer, policy)
     return answer_request_slow_path(head, peer, policy)
 
@@ -248,7 +248,7 @@ def _accept_upgrade(options: UpgradeOptions, peer: str, policy: HandshakePolicy)
     )
 
 
-def _split_list(value: str | None) -> list[str]:
+def split_list(value: str | None) -> list[str]:
     """Return the elements of a comma-separated list (RFC 9110 § 5.6.1)."""
     return [part.strip() for part in value.split(",") if part.strip()] if value else []
 

@@ -25,8 +25,7 @@ from palaver.gateway.handshake import (
     head_too_large,
 )
 from palaver.gateway.policy import HandshakePolicy, normal_address
-from palaver.gateway.refusal import HttpRefusal
-from palaver.gateway.refusal_log import ONE_PROXY_ADDRESS
+from palaver.gateway.refusal import ONE_PROXY_ADDRESS, HttpRefusal
 
 _NO_RESPONSE: Final = 0
 DOOR_SECONDS: Final = 20.0
@@ -70,9 +69,9 @@ class PendingUpgrade(asyncio.BufferedProtocol):
         self._is_answered = False
         self.wheel_slot = -1
 
-    def open(self, client: socket.socket, secure: ssl.SSLContext | None) -> None:
+    def open(self, client: socket.socket, tls: ssl.SSLContext | None) -> None:
         """Start the handshake on an accepted socket, or close the socket if too many handshakes are pending."""
-        self._descriptor = -1 if secure else client.fileno()
+        self._descriptor = -1 if tls else client.fileno()
         table = self._table
         if not table.admit_half_open(self, self._peer, self._policy.is_proxy(self._peer)):
             table.counters.refused[_NO_RESPONSE] += 1
@@ -81,10 +80,10 @@ class PendingUpgrade(asyncio.BufferedProtocol):
             return
         # The timer wheel enforces the time limit, so asyncio's own timeout must be longer.
         limits = {}
-        if secure:
+        if tls:
             limits["ssl_handshake_timeout"] = 2 * table.settings.handshake_seconds
             limits["ssl_shutdown_timeout"] = table.linger_seconds
-        accept_task = table.loop.connect_accepted_socket(lambda: self, client, ssl=secure, **limits)
+        accept_task = table.loop.connect_accepted_socket(lambda: self, client, ssl=tls, **limits)
         self._accept_task = table.loop.create_task(accept_task, name="half-open socket")
         self._accept_task.add_done_callback(self._accept_finished)
 
@@ -102,13 +101,13 @@ class PendingUpgrade(asyncio.BufferedProtocol):
     def _accept_finished(self, accept_task: asyncio.Task[Any]) -> None:
         self._accept_task = None
         if accept_task.cancelled():
-            self.lost()
+            self.clean_up()
         elif (error := accept_task.exception()) is not None:
             # The TLS handshake failed, or the client has disconnected.
             log.debug("no connection to %s: %s", self._peer, error)
             if not self._is_answered:
                 self._abort_refused("TLS", handshake_advice.advice_for_tls_error(error))
-            self.lost()
+            self.clean_up()
 
     def connection_made(self, transport: asyncio.BaseTransport) -> None:
         self._transport = cast(asyncio.Transport, transport)
@@ -130,11 +129,8 @@ class PendingUpgrade(asyncio.BufferedProtocol):
         elif end >= 0:
             self._answer_request(bytes(self._head[:end]), bytes(self._head[end + 4 :]))
 
-    def eof_received(self) -> bool:
-        return False
-
     def connection_lost(self, exc: Exception | None) -> None:
-        self.lost()
+        self.clean_up()
 
     def handle_deadline(self, now: float) -> float | None:
         if self._is_answered:
@@ -143,20 +139,17 @@ class PendingUpgrade(asyncio.BufferedProtocol):
             self._abort_refused("too slow", handshake_advice.SLOW_REQUEST if self._head else "")
         return None
 
-    def lost(self) -> None:
+    def clean_up(self) -> None:
+        """Cancel the deadline and stop counting the socket as half-open, after it was closed or upgraded."""
         self._table.wheel.discard(self)
         self._table.release_half_open(self, self._peer)
-
-    def pause_writing(self) -> None: ...
-
-    def resume_writing(self) -> None: ...
 
     def _answer_request(self, head: bytes, rest: bytes) -> None:
         door = self._table.door
         if door is not None and door.serves(head):
             self._is_answered = True  # the deadline now aborts the connection
             self._table.wheel.set(self, self._table.clock() + DOOR_SECONDS)
-            door.handle_request(self._open_transport(), head + b"\r\n\r\n" + rest, self.lost)
+            door.handle_request(self._open_transport(), head + b"\r\n\r\n" + rest, self.clean_up)
             return
         answer = answer_request(head, self._peer, self._policy)
         if isinstance(answer, AcceptedUpgrade):
@@ -166,13 +159,13 @@ class PendingUpgrade(asyncio.BufferedProtocol):
         if isinstance(answer, HttpRefusal):
             self._refuse(answer, client_address(head, self._peer, self._policy))
         elif isinstance(answer, HealthProbe):
-            self._respond_and_close(_health_response(self._table.is_ready()).response(with_body=answer.wants_body))
+            self._respond_and_close(_health_response(self._table).response(with_body=answer.wants_body))
         else:
             self._upgrade(answer, rest)
 
     def _upgrade(self, upgrade: AcceptedUpgrade, rest: bytes) -> None:
         self._is_answered = True
-        self.lost()
+        self.clean_up()
         if self._policy.is_proxy(self._peer) and upgrade.address == self._peer:
             self._table.refusal_log.warn(
                 "one address", handshake_advice.NO_CLIENT_ADDRESS, self._peer, ONE_PROXY_ADDRESS
@@ -212,12 +205,12 @@ class PendingUpgrade(asyncio.BufferedProtocol):
         assert self._transport is not None, "data only arrives after connection_made"
         return self._transport
 
-    def _abort_refused(self, kind: str, hint: str) -> None:
+    def _abort_refused(self, kind: str, advice: str) -> None:
         self._is_answered = True
         self._table.counters.refused[_NO_RESPONSE] += 1
-        self._table.refusal_log.warn(kind, hint, self._peer)
-        if hint:
-            self._table.report_refusal(self._peer, "handshake", hint)
+        self._table.refusal_log.warn(kind, advice, self._peer)
+        if advice:
+            self._table.report_refusal(self._peer, "handshake", advice)
         self._abort()
 
     def _abort(self) -> None:
@@ -232,8 +225,8 @@ def capacity_refusal(table: ConnectionTable, address: str) -> HttpRefusal | None
     if table.closing:
         return _unavailable("this node is shutting down")
     if table.draining:
-        hint = handshake_advice.CLIENTS_DURING_DRAIN if table.is_drain_ignored(address) else ""
-        return _unavailable("this node is draining", hint)
+        advice = handshake_advice.CLIENTS_DURING_DRAIN if table.is_drain_ignored(address) else ""
+        return _unavailable("this node is draining", advice)
     if table.is_full():
         return _unavailable("this node is full", handshake_advice.NODE_FULL)
     if table.is_full_for(address):
@@ -242,9 +235,10 @@ def capacity_refusal(table: ConnectionTable, address: str) -> HttpRefusal | None
     return None
 
 
-def _health_response(is_ready: bool) -> HttpRefusal:
+def _health_response(table: ConnectionTable) -> HttpRefusal:
+    is_ready = not (table.closing or table.draining) if table.is_ready is None else table.is_ready()
     return HttpRefusal(HTTPStatus.OK, "ok") if is_ready else _unavailable("this node accepts no clients right now")
 
 
-def _unavailable(reason: str, hint: str = "", status: HTTPStatus = HTTPStatus.SERVICE_UNAVAILABLE) -> HttpRefusal:
-    return HttpRefusal(status, reason, (("Retry-After", "5"),), hint)
+def _unavailable(reason: str, advice: str = "", status: HTTPStatus = HTTPStatus.SERVICE_UNAVAILABLE) -> HttpRefusal:
+    return HttpRefusal(status, reason, (("Retry-After", "5"),), advice)

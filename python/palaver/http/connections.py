@@ -13,7 +13,8 @@ from typing import Any, Final, cast
 from aiohttp import web
 from aiohttp.typedefs import Handler
 
-from palaver.acceptor import RESERVED_FOR_FILES, Acceptor, Address
+from palaver.acceptor import RESERVED_FOR_FILES, Acceptor
+from palaver.listening import Address
 
 MAX_CONNECTIONS: Final = 1024
 """Maximum number of connections to the HTTP port for health checks, metrics and admin API, if the open-file limit allows."""
@@ -36,13 +37,11 @@ class HttpAcceptor(Acceptor):
     # Few, because a new connection needs some loop iterations to send its request and must not be evicted before.
     max_accepts_per_turn = 4
 
-    def __init__(
-        self, server: web.Server, secure: ssl.SSLContext | None, handshake_seconds: Callable[[], float]
-    ) -> None:
+    def __init__(self, server: web.Server, tls: ssl.SSLContext | None, handshake_seconds: Callable[[], float]) -> None:
         """Create an acceptor. `handshake_seconds()` returns the timeout for a connection's TLS handshake and first request."""
         super().__init__(self._accepted)
         self._server = server
-        self._secure = secure
+        self._tls = tls
         self._handshake_seconds = handshake_seconds
         self._idle: dict[HttpConnection, None] = {}
         """Idle connections, longest idle time first."""
@@ -54,7 +53,7 @@ class HttpAcceptor(Acceptor):
             self.free_descriptor()
         connection = HttpConnection(self, self._server)
         self._idle[connection] = None
-        connection.open(client, self._secure, self._handshake_seconds())
+        connection.open(client, self._tls, self._handshake_seconds())
 
     def free_descriptor(self) -> bool:
         flushed = (idle for idle in self._idle if not idle.has_unsent_data)
@@ -91,20 +90,20 @@ class HttpConnection(web.RequestHandler):
     The object exists from accept until the connection ends, or until the gateway takes over the transport for a WebSocket.
     """
 
-    def __init__(self, connections: HttpAcceptor, server: web.Server) -> None:
+    def __init__(self, acceptor: HttpAcceptor, server: web.Server) -> None:
         self._event_loop = asyncio.get_running_loop()
         super().__init__(server, loop=self._event_loop, keepalive_timeout=KEEPALIVE_SECONDS, access_log=None)  # type: ignore[arg-type]  # None: no log
-        self._connections = connections
+        self._acceptor = acceptor
         self._accept_task: asyncio.Task[Any]
         self._deadline: asyncio.TimerHandle
-        self._connection: asyncio.Transport | None = None
+        self._open_transport: asyncio.Transport | None = None
 
-    def open(self, client: socket.socket, secure: ssl.SSLContext | None, seconds: float) -> None:
+    def open(self, client: socket.socket, tls: ssl.SSLContext | None, seconds: float) -> None:
         """Serve an accepted socket. `seconds` is the timeout for the TLS handshake and the first request."""
         client.setsockopt(socket.IPPROTO_TCP, socket.TCP_USER_TIMEOUT, round(WRITE_TIMEOUT_SECONDS * 1000))
         # asyncio's own timeout must not expire first.
-        limits = {} if secure is None else {"ssl_handshake_timeout": 2 * seconds}
-        opening = self._event_loop.connect_accepted_socket(lambda: self, client, ssl=secure, **limits)
+        limits = {} if tls is None else {"ssl_handshake_timeout": 2 * seconds}
+        opening = self._event_loop.connect_accepted_socket(lambda: self, client, ssl=tls, **limits)
         self._accept_task = self._event_loop.create_task(opening, name="connection of the side port")
         self._accept_task.add_done_callback(partial(self._accept_finished, client))
         self._deadline = self._event_loop.call_later(seconds, self.abort)
@@ -117,24 +116,24 @@ class HttpConnection(web.RequestHandler):
 
     @property
     def is_open(self) -> bool:
-        return self._connection is not None
+        return self._open_transport is not None
 
     @property
     def has_unsent_data(self) -> bool:
-        return self._connection is not None and self._connection.get_write_buffer_size() > 0
+        return self._open_transport is not None and self._open_transport.get_write_buffer_size() > 0
 
     def mark_busy(self) -> None:
         self._deadline.cancel()
-        self._connections.mark_busy(self)
+        self._acceptor.mark_busy(self)
 
     def mark_idle(self) -> None:
-        self._connections.mark_idle(self)
+        self._acceptor.mark_idle(self)
 
     def abort(self) -> None:
-        if self._connection is None:
+        if self._open_transport is None:
             self._accept_task.cancel()
         else:
-            self._connection.abort()
+            self._open_transport.abort()
 
     def detach_transport(self) -> asyncio.Transport | None:
         """Give up the transport, so that the gateway can serve a WebSocket on it. Return the transport, or None if closed."""
@@ -145,7 +144,7 @@ class HttpConnection(web.RequestHandler):
         return transport
 
     def connection_made(self, transport: asyncio.BaseTransport) -> None:
-        self._connection = cast(asyncio.Transport, transport)
+        self._open_transport = cast(asyncio.Transport, transport)
         super().connection_made(transport)
 
     def connection_lost(self, exc: BaseException | None) -> None:
@@ -154,7 +153,7 @@ class HttpConnection(web.RequestHandler):
 
     def _cleanup(self) -> None:
         self._deadline.cancel()
-        self._connections.remove(self)
+        self._acceptor.remove(self)
 
 
 @web.middleware

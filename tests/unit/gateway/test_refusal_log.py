@@ -3,7 +3,7 @@ from __future__ import annotations
 import pytest
 
 from harness.clock import Clock
-from palaver.gateway.refusal_log import MAX_WARNINGS, WINDOW_SECONDS, RefusalLog
+from palaver.gateway.refusal import MAX_WARNINGS, WINDOW_SECONDS, RefusalLog
 
 
 def test_a_cause_is_told_once_and_again_after_a_while(caplog: pytest.LogCaptureFixture) -> None:
