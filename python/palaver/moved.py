@@ -21,6 +21,7 @@ acceptor: gateway.acceptor AT_ONCE=MAX_ACCEPTS_PER_TURN
 admin: Attention=HealthIssueView NodeReport=NodeSetupReport
 admin.api: http.across http.admin Across=RequestForwarder merged=merge_pages
 admin.cluster: http.cluster_api ClusterPort=ClusterAdmin
+admin.cluster_client: http.nodes Nodes=ClusterAdminClient Place=RoomLocation
 admin.cluster_schemas: http.cluster_shapes ClusterEventQuery=palaver.admin.event_schemas.EventQuery
     CredentialsTaken=CredentialsUpdateResult ReportView=DiagnosticReportView
 admin.event_feed: http.event_feed Feed=EventFeed
@@ -28,7 +29,6 @@ admin.event_log: http.event_log news_for=read_new_events
 admin.event_schemas: http.event_shapes LogQuery=RoomLogQuery News=EventPollReply
 admin.events: http.events_api Living=palaver.rooms.room.Room
 admin.node: http.node_api http.node_shapes NodeReport=NodeSetupReport
-admin.nodes: http.nodes Nodes=ClusterAdminClient Place=RoomLocation
 admin.openapi: http.admin_openapi
 admin.operation: http.operation Call=OperationCall
 admin.requests: http.answering Answer=AdminResponse Asked=AdminRequest Desk=RequestExecutor answer_of=encode_result

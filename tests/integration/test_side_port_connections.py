@@ -122,7 +122,7 @@ async def test_a_visitor_that_takes_nothing_of_its_answers_is_cut_off(monkeypatc
         transport = writer.transport
         transport.pause_reading()
         writer.write(b"GET /palaver.js HTTP/1.1\r\nHost: a\r\n\r\n" * 1000)
-        here = node.node.side_port._connections
+        here = node.node.side_port._acceptor
         assert here is not None
         await eventually(lambda: len(here._idle) + len(here._busy) == 1, "it is here")
         await eventually(lambda: not here._idle and not here._busy, "it is cut off")

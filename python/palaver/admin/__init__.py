@@ -5,6 +5,7 @@ from palaver.admin.api import AdminApi as AdminApi
 from palaver.admin.bans import BansApi as BansApi
 from palaver.admin.cluster import ClusterAdmin as ClusterAdmin
 from palaver.admin.cluster import ClusterApi as ClusterApi
+from palaver.admin.cluster_client import RoomLocation as RoomLocation
 from palaver.admin.draining import DrainApi as DrainApi
 from palaver.admin.events import EventsApi as EventsApi
 from palaver.admin.invitations import InvitationsApi as InvitationsApi
@@ -12,7 +13,6 @@ from palaver.admin.node import HealthIssueView as HealthIssueView
 from palaver.admin.node import NodeApi as NodeApi
 from palaver.admin.node import NodeSetupReport as NodeSetupReport
 from palaver.admin.node import NodeView as NodeView
-from palaver.admin.nodes import RoomLocation as RoomLocation
 from palaver.admin.recordings import RecordingsApi as RecordingsApi
 from palaver.admin.refusals import RefusalsApi as RefusalsApi
 from palaver.admin.requests import AdminResponse as AdminResponse

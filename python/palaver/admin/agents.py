@@ -39,26 +39,26 @@ class AgentsApi:
         self._sessions = sessions
         self.operations = (
             Operation("GET", "/v1/rooms/{room}/agents", "listAgents", "List the agents that a room has requested.",
-                      self.show, JobList),
+                      self.list_agents, JobList),
             Operation("POST", "/v1/rooms/{room}/agents", "requestAgent",
                       "Request an agent for a room, which opens if necessary. A worker joins as soon as one is available.",
-                      self.request, JobView, body=DispatchAgentBody, body_required=True, status=201, opens_room=True),
+                      self.request_agent, JobView, body=DispatchAgentBody, body_required=True, status=201, opens_room=True),
             Operation("DELETE", "/v1/rooms/{room}/agents/{job}", "dismissAgent", "Disconnect an agent, and end its job.",
-                      self.dismiss, ChangedFlagResult),
+                      self.dismiss_agent, ChangedFlagResult),
         )  # fmt: skip
 
-    def show(self, call: OperationCall) -> JobList:
+    def list_agents(self, call: OperationCall) -> JobList:
         room = self._administration.find_room(call.path["room"])
         return JobList([job_view(room, job) for job in room.jobs.values()])
 
-    def request(self, call: OperationCall) -> JobView:
+    def request_agent(self, call: OperationCall) -> JobView:
         id, body = call.new_room, call.body
         room = self._sessions.rooms.get(id) or self._administration.prepared.open(
             id, PreparedRoomSettings(), WAIT_SECONDS
         )
         return job_view(room, self._sessions.request_agent(room, body.agent, body.metadata, body.restart == "always"))
 
-    def dismiss(self, call: OperationCall) -> ChangedFlagResult:
+    def dismiss_agent(self, call: OperationCall) -> ChangedFlagResult:
         room, job = self._administration.find_room(call.path["room"]), call.path["job"]
         if job not in room.jobs:
             raise ProtocolError("not_found", "there is no such agent; its job may have ended")

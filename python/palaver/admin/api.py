@@ -9,7 +9,7 @@ from typing import Any, TypeVar
 import msgspec
 
 from palaver.admin.audit_log import log_operation
-from palaver.admin.nodes import ClusterAdminClient
+from palaver.admin.cluster_client import ClusterAdminClient
 from palaver.admin.openapi import openapi
 from palaver.admin.operation import Operation, OperationCall
 from palaver.admin.requests import (
@@ -18,12 +18,10 @@ from palaver.admin.requests import (
     decode_request,
     decode_response,
     encode_result,
-    error_response,
-    log_internal_error,
+    failure_response,
 )
 from palaver.admin.schemas import ListQuery, NodeItemCount, NodeRef, OpenApi, Order, RoomPage, SessionPage
 from palaver.admin.views import room_sort_key
-from palaver.protocol.errors import ProtocolError
 from palaver.version import VERSION
 
 
@@ -52,10 +50,8 @@ class AdminApi:
         try:
             call = decode_request(operation, request)
             response = await self._execute(operation, request, call)
-        except ProtocolError as error:
-            return error_response(error)
-        except Exception:
-            return error_response(log_internal_error(operation))
+        except Exception as error:
+            return failure_response(operation, error)
         finally:
             self._notify_participants()
         if operation.method != "GET" and response.status == operation.status:

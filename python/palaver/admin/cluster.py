@@ -52,7 +52,7 @@ class ClusterApi:
             Operation("GET", "/v1/cluster/members/{node}", "getMember", "Get a cluster member by id or name.",
                       self.get_member, MemberView),
             Operation("GET", "/v1/cluster/members/{node}/rtt", "getRtt", "Get the round-trip time to a cluster member.",
-                      self.rtt, RttView),
+                      self.get_rtt, RttView),
             Operation("GET", "/v1/cluster/reachability", "getReachability", "Check which cluster members are reachable.",
                       lambda call: self._cluster.reachability(), ReachabilityView),
             Operation("GET", "/v1/cluster/diagnostics", "getDiagnostics", "Diagnose gossip, failure detection and heartbeats.",
@@ -77,7 +77,7 @@ class ClusterApi:
     def get_member(self, call: OperationCall) -> MemberView:
         return self._find_member(call.path["node"])
 
-    def rtt(self, call: OperationCall) -> RttView:
+    def get_rtt(self, call: OperationCall) -> RttView:
         member = self._find_member(call.path["node"])
         return RttView(member.node_id, member.name, member.rtt_ms)
 

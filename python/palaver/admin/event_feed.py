@@ -86,16 +86,16 @@ class EventFeed:
         assert self._ask_others is not None, "only a cluster-wide stream reads other nodes"
         await asyncio.sleep(self._poll_delay)
         self._poll_delay = POLL_SECONDS
-        answers = await self._ask_others(query)
-        members = {node_key(node.id) for node in (self._own_node, *(node for node, _ in answers))}
+        replies = await self._ask_others(query)
+        members = {node_key(node.id) for node in (self._own_node, *(node for node, _ in replies))}
         absent = [name for name in self._position if name not in members]
         for name in absent[:-MAX_ABSENT_NODES]:
             del self._position[name]
-        return answers
+        return replies
 
-    def _encode_chunks(self, answers: EventsByNode) -> Iterator[bytes]:
+    def _encode_chunks(self, replies: EventsByNode) -> Iterator[bytes]:
         chunk = bytearray()
-        for event in self._encode_events(answers):
+        for event in self._encode_events(replies):
             chunk += event
             if len(chunk) >= CHUNK_BYTES:
                 yield bytes(chunk)
@@ -103,12 +103,12 @@ class EventFeed:
         if chunk:
             yield bytes(chunk)
 
-    def _encode_events(self, answers: EventsByNode) -> Iterator[bytes]:
+    def _encode_events(self, replies: EventsByNode) -> Iterator[bytes]:
         """Yield the nodes' new room events as server-sent events, and advance the client's stream position.
 
         Also yields an event when a node stops or resumes responding, and when the client may have missed events of a node.
         """
-        for node, new_events in answers:
+        for node, new_events in replies:
             name, node_json = node_key(node.id), msgspec.json.encode({"node": node})
             if (new_events is None) != (name in self._unresponsive):
                 self._unresponsive ^= {name}

@@ -9,10 +9,10 @@ from typing import Any, Final, TypeVar
 import msgspec
 from msgspec.structs import replace
 
+from palaver.admin.cluster_client import ClusterAdminClient
 from palaver.admin.event_feed import EventFeed
 from palaver.admin.event_log import EventLog, read_new_events
 from palaver.admin.event_schemas import EventPage, EventPollReply, EventQuery, RoomLog, RoomLogQuery, StreamQuery
-from palaver.admin.nodes import ClusterAdminClient
 from palaver.admin.operation import Operation, OperationCall
 from palaver.admin.requests import AdminRequest, decode_response
 from palaver.admin.schemas import NodeRef
@@ -38,7 +38,7 @@ class EventsApi:
         self._log = log
         self._nodes = nodes
         room_log = Operation("GET", "/v1/rooms/{room}/log", "getRoomLog", "List the events of a room, which may have closed.",
-                             self.room_log, RoomLog, RoomLogQuery)  # fmt: skip
+                             self.get_room_log, RoomLog, RoomLogQuery)  # fmt: skip
         self.operations = (
             Operation("GET", "/v1/events", "listEvents", "List events of all rooms, in the format of webhooks.",
                       self.list_events, EventPage, EventQuery),
@@ -56,7 +56,7 @@ class EventsApi:
         """Operations that other nodes of the cluster may request from this one."""
 
     async def list_events(self, call: OperationCall) -> EventPage:
-        rows, oldest = await self._stored_events().events(call.query.after, call.query.limit)
+        rows, oldest = await self._require_log().events(call.query.after, call.query.limit)
         after = rows[-1][0] if rows else call.query.after
         return EventPage([msgspec.json.decode(body, type=WebhookEvent) for _, body in rows], after, oldest)
 
@@ -64,13 +64,13 @@ class EventsApi:
         ask_others = partial(self._ask_others, LIST_NEW_EVENTS, {}, kind=EventPollReply)
         wants_others = call.query.cluster and self._nodes is not None
         own = NodeRef(SINGLE_NODE, "") if self._nodes is None else self._nodes.this_node()
-        return EventFeed(call.query, self._stored_events(), own, ask_others if wants_others else None).run()
+        return EventFeed(call.query, self._require_log(), own, ask_others if wants_others else None).run()
 
     async def list_new_events(self, call: OperationCall) -> EventPollReply:
         assert self._nodes is not None, "only another node requests this operation"
-        return await read_new_events(call.query, self._stored_events(), self._nodes.this_node().id)
+        return await read_new_events(call.query, self._require_log(), self._nodes.this_node().id)
 
-    async def room_log(self, call: OperationCall) -> RoomLog:
+    async def get_room_log(self, call: OperationCall) -> RoomLog:
         """Return the stored events of one incarnation (opening to closing) of a room, by default the newest, from all nodes."""
         room, query = call.path["room"], call.query
         if room in self._rooms and not query.life:
@@ -95,8 +95,7 @@ class EventsApi:
 
     async def _read_all_logs(self, room: str, query: RoomLogQuery) -> list[RoomLog]:
         """Return the stored events of all nodes. Raises ProtocolError unavailable if no node can read any."""
-        others = await self._ask_others(GET_STORED_LOG, {"room": room}, query, RoomLog) if self._nodes else []
-        logs = [log for _, log in others if log is not None]
+        logs = await self._read_other_logs(room, query)
         try:
             logs.append(await self._read_stored_log(room, query))
         except ProtocolError as error:
@@ -105,26 +104,28 @@ class EventsApi:
         return logs
 
     async def _read_stored_log(self, room: str, query: RoomLogQuery) -> RoomLog:
-        bodies = await self._stored_events().events_of(room, query.life, query.before, query.limit)
+        bodies = await self._require_log().events_of(room, query.life, query.before, query.limit)
         if not bodies and room not in self._rooms:
             raise ProtocolError("not_found", "there are no stored events of this room")
         return _page([msgspec.json.decode(body, type=WebhookEvent) for body in bodies], query.limit)
 
     async def has_newer_events_elsewhere(self, incarnation: RoomIncarnation) -> bool:
         """Return whether another node has stored later events of a room incarnation than this one."""
-        if self._nodes is None:
-            return False
         newest = RoomLogQuery(life=incarnation.sid, limit=1)
-        answers = await self._ask_others(GET_STORED_LOG, {"room": incarnation.room}, newest, RoomLog)
-        return any(log is not None and log.events and log.events[-1].seq > incarnation.seq for _, log in answers)
+        logs = await self._read_other_logs(incarnation.room, newest)
+        return any(log.events and log.events[-1].seq > incarnation.seq for log in logs)
 
     async def event_ids_elsewhere(self, incarnation: RoomIncarnation) -> set[str]:
         """Return the ids of the newest events that other nodes have stored for a room incarnation."""
-        assert self._nodes is not None, "a room only continues elsewhere in a cluster"
-        answers = await self._ask_others(
-            GET_STORED_LOG, {"room": incarnation.room}, RoomLogQuery(life=incarnation.sid), RoomLog
-        )
-        return {event.id for _, log in answers if log is not None for event in log.events}
+        logs = await self._read_other_logs(incarnation.room, RoomLogQuery(life=incarnation.sid))
+        return {event.id for log in logs for event in log.events}
+
+    async def _read_other_logs(self, room: str, query: RoomLogQuery) -> list[RoomLog]:
+        """Return the stored events of a room from each other node that has some."""
+        if self._nodes is None:
+            return []
+        replies = await self._ask_others(GET_STORED_LOG, {"room": room}, query, RoomLog)
+        return [log for _, log in replies if log is not None]
 
     async def _ask_others(
         self, operation: str, path: dict[str, str], query: StreamQuery | RoomLogQuery, kind: type[T]
@@ -133,10 +134,10 @@ class EventsApi:
         assert self._nodes is not None, "callers check for a cluster"
         fields: dict[str, Any] = msgspec.to_builtins(query)
         parameters = {name: str(value) for name, value in fields.items() if value not in (None, False)}
-        answers = await self._nodes.ask_others(msgspec.msgpack.encode(AdminRequest(operation, path, parameters)))
-        return [(node, decode_response(answer, kind)) for node, answer in answers]
+        replies = await self._nodes.ask_others(msgspec.msgpack.encode(AdminRequest(operation, path, parameters)))
+        return [(node, decode_response(reply, kind)) for node, reply in replies]
 
-    def _stored_events(self) -> EventLog:
+    def _require_log(self) -> EventLog:
         if self._log is None:
             raise ProtocolError("unavailable", "the node that owns this room stores no events")
         return self._log

@@ -15,7 +15,7 @@ class InvitationsApi:
         self._administration = administration
         self.operations = (
             Operation("GET", "/v1/rooms/{room}/invitations", "listInvitations", "List the invitations of a room.",
-                      self.show, InvitationList),
+                      self.list_invitations, InvitationList),
             Operation("POST", "/v1/rooms/{room}/invitations", "createInvitation",
                       "Create an invitation link for guests of a room.",
                       self.create, Invitation, body=InvitationBody, status=201),
@@ -23,7 +23,7 @@ class InvitationsApi:
                       "Revoke an invitation. Guests who have already joined stay.", self.revoke, RevokeInvitationResult),
         )  # fmt: skip
 
-    def show(self, call: OperationCall) -> InvitationList:
+    def list_invitations(self, call: OperationCall) -> InvitationList:
         return InvitationList(self._administration.invitations.of_room(call.path["room"], OPERATOR.rank))
 
     def create(self, call: OperationCall) -> Invitation:

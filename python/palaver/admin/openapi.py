@@ -4,17 +4,15 @@ from __future__ import annotations
 
 import re
 from collections.abc import Iterable
-from typing import TYPE_CHECKING, Any, Final, TypeGuard
+from typing import Any, Final, TypeGuard
 
 import msgspec
 
+from palaver.admin.operation import Operation
 from palaver.admin.schemas import ErrorReply, OpenApi
 from palaver.protocol.errors import REASONS
 from palaver.protocol.schema import to_ecma_pattern
 from palaver.protocol.schema_names import REFERENCE, with_published_names
-
-if TYPE_CHECKING:
-    from palaver.admin.operation import Operation
 
 STATUS: Final[dict[str, int]] = {
     **dict.fromkeys(REASONS, 400),

@@ -7,7 +7,7 @@ from typing import Annotated
 
 from msgspec import Meta
 
-from palaver.admin.nodes import ClusterAdminClient
+from palaver.admin.cluster_client import ClusterAdminClient
 from palaver.admin.operation import Operation, OperationCall
 from palaver.admin.schemas import Address, ListPage, ListQuery, NodeRef
 from palaver.admin.views import page

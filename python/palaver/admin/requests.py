@@ -6,7 +6,7 @@ import asyncio
 import inspect
 import logging
 import secrets
-from collections.abc import Callable, Iterable
+from collections.abc import Callable, Iterable, Iterator
 from typing import Any, Final, NamedTuple, TypeVar
 
 import msgspec
@@ -93,6 +93,11 @@ def log_internal_error(operation: Operation) -> ProtocolError:
     return ProtocolError("internal", ref=reference)
 
 
+def failure_response(operation: Operation, error: Exception) -> AdminResponse:
+    """Return the response for the exception that is being handled. Any exception but ProtocolError is an internal error."""
+    return error_response(error if isinstance(error, ProtocolError) else log_internal_error(operation))
+
+
 SendResponse = Callable[[int, bytes], None]
 """Callback that receives the HTTP status and the JSON document of a reply."""
 
@@ -128,13 +133,8 @@ class RequestExecutor:
             self._running_tasks.add(task)
             task.add_done_callback(self._running_tasks.discard)
             return
-        response = self._run(operation, request)
-        while len(response.body) > MAX_RESPONSE_BYTES:
-            if (smaller := _with_half_limit(operation, request)) is None:
-                response = TOO_LARGE
-                break
-            request = smaller
-            response = self._run(operation, request)
+        responses = (self._run(operation, attempt) for attempt in _with_halving_limit(operation, request))
+        response = next(filter(_fits_link, responses), TOO_LARGE)
         if operation.method == "GET" or response.status != operation.status:
             reply(*response)
         else:
@@ -144,29 +144,30 @@ class RequestExecutor:
     def _run(self, operation: Operation, request: AdminRequest) -> AdminResponse:
         try:
             return encode_result(operation, operation.handler(decode_request(operation, request)))
-        except ProtocolError as error:
-            return error_response(error)
-        except Exception:
-            return error_response(log_internal_error(operation))
+        except Exception as error:
+            return failure_response(operation, error)
         finally:
             self._notify_participants()
 
-    async def _run_async(self, operation: Operation, request: AdminRequest | None, reply: SendResponse) -> None:
-        response = TOO_LARGE
-        while request is not None:
+    async def _run_async(self, operation: Operation, request: AdminRequest, reply: SendResponse) -> None:
+        for attempt in _with_halving_limit(operation, request):
             try:
-                response = encode_result(operation, await operation.handler(decode_request(operation, request)))
-            except ProtocolError as error:
-                response = error_response(error)
-            except Exception:
-                response = error_response(log_internal_error(operation))
-            if len(response.body) <= MAX_RESPONSE_BYTES:
-                break
-            response, request = TOO_LARGE, _with_half_limit(operation, request)
-        reply(*response)
+                response = encode_result(operation, await operation.handler(decode_request(operation, attempt)))
+            except Exception as error:
+                response = failure_response(operation, error)
+            if _fits_link(response):
+                return reply(*response)
+        reply(*TOO_LARGE)
 
 
-def _with_half_limit(operation: Operation, request: AdminRequest) -> AdminRequest | None:
-    """Return the request with half of its page size, or None if the request has no page size above 1."""
+def _fits_link(response: AdminResponse) -> bool:
+    return len(response.body) <= MAX_RESPONSE_BYTES
+
+
+def _with_halving_limit(operation: Operation, request: AdminRequest) -> Iterator[AdminRequest]:
+    """Yield the request, and then copies with half of the previous page size, down to a page size of 1."""
+    yield request
     limit = getattr(decode_request(operation, request).query, "limit", 1)
-    return None if limit == 1 else replace(request, query={**request.query, "limit": str(limit // 2)})
+    while limit > 1:
+        limit //= 2
+        yield replace(request, query={**request.query, "limit": str(limit)})

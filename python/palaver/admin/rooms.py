@@ -11,7 +11,7 @@ from typing import Final
 
 from msgspec.structs import asdict
 
-from palaver.admin.nodes import ClusterAdminClient
+from palaver.admin.cluster_client import ClusterAdminClient
 from palaver.admin.operation import Operation, OperationCall
 from palaver.admin.schemas import (
     CloseRoomQuery,
@@ -147,6 +147,9 @@ class RoomsApi:
         opened = self._sessions.index.in_order(query.order, after)
         return merge(opened, unopened) if is_by_name else chain(opened, unopened)
 
+    def _find_room(self, call: OperationCall) -> Room:
+        return self._administration.find_room(call.path["room"])
+
     def _is_unopened(self, id: str) -> bool:
         """Return whether an operator has configured the room in advance, and the room is not open."""
         return id not in self._sessions.rooms and self._administration.prepared.get(id) is not None
@@ -179,7 +182,7 @@ class RoomsApi:
         return self._administration.prepared.change(call.path["room"], call.body)
 
     def update_peer(self, call: OperationCall) -> UpdatePeerResult:
-        room = self._administration.find_room(call.path["room"])
+        room = self._find_room(call)
         target = room.participants.get(call.path["peer"])
         if target is None:
             raise ProtocolError("not_found", "there is no such participant")
@@ -195,7 +198,7 @@ class RoomsApi:
         return self._view(id)
 
     def send_message(self, call: OperationCall) -> MessageResult:
-        room, body = self._administration.find_room(call.path["room"]), call.body
+        room, body = self._find_room(call), call.body
         recipients = _recipients(room, body)
         is_for_all = body.to is None and body.identities is None
         sent = self._administration.send_message(room, body, None if is_for_all else recipients, OPERATOR)
@@ -216,15 +219,13 @@ class RoomsApi:
         return self._administration.set_lock(room, None, OPERATOR, body.if_version)
 
     def kick(self, call: OperationCall) -> KickUserResult:
-        room = self._administration.find_room(call.path["room"])
-        return self._administration.kick(room, call.body, OPERATOR)
+        return self._administration.kick(self._find_room(call), call.body, OPERATOR)
 
     def mute(self, call: OperationCall) -> MuteResult:
-        room, body = self._administration.find_room(call.path["room"]), call.body
-        return mute_as(room, OPERATOR, body.target, body.lasting)
+        return mute_as(self._find_room(call), OPERATOR, call.body.target, call.body.lasting)
 
     def unmute(self, call: OperationCall) -> MuteResult:
-        return unmute_as(self._administration.find_room(call.path["room"]), OPERATOR, call.body.target)
+        return unmute_as(self._find_room(call), OPERATOR, call.body.target)
 
     def close_room(self, call: OperationCall) -> CloseRoomResult:
         return CloseRoomResult(self._administration.prepared.close(call.path["room"], call.query.reason))

@@ -9,7 +9,7 @@ from typing import Literal, TypeVar
 
 from msgspec.structs import astuple
 
-from palaver.admin.nodes import ClusterAdminClient
+from palaver.admin.cluster_client import ClusterAdminClient
 from palaver.admin.schemas import (
     AgentWorkerView,
     BanView,

@@ -10,11 +10,11 @@ from contextlib import aclosing
 from typing import Any, Final
 
 from aiohttp import web
-from aiohttp.typedefs import Handler, Middleware
+from aiohttp.typedefs import Handler
 
 from palaver.admin.api import AdminApi
 from palaver.admin.operation import Operation
-from palaver.admin.requests import AdminRequest, AdminResponse, decode_request, error_response, log_internal_error
+from palaver.admin.requests import AdminRequest, AdminResponse, decode_request, error_response, failure_response
 from palaver.protocol.errors import ProtocolError
 
 log = logging.getLogger(__name__)
@@ -83,11 +83,9 @@ class EventStreams:
 
 
 class AdminHttpHandlers:
-    """HTTP handlers for an AdminApi. The application must install both `routes` and `error_middleware`."""
+    """HTTP handlers for an AdminApi. Every request needs the admin token."""
 
-    def __init__(
-        self, api: AdminApi, token: str, address_of: Callable[[web.Request], str] = lambda request: request.remote or ""
-    ) -> None:
+    def __init__(self, api: AdminApi, token: str, address_of: Callable[[web.Request], str]) -> None:
         """`token` must not be empty. `address_of` returns the client address of a request for log messages."""
         assert token, "the admin API is disabled without a token"
         self._api = api
@@ -103,35 +101,35 @@ class AdminHttpHandlers:
             self._token = token.encode()
             self.streams.end()
 
-    def routes(self) -> list[tuple[str, str, Handler]]:
-        """Return method, path and handler of each operation."""
-        # By default, aiohttp does not accept braces in a path parameter, not even encoded ones.
-        return [
-            (operation.method, operation.path.replace("}", ":[^/]+}"), self._http_handler(operation))
-            for operation in self._api.operations
-        ]
+    def add_to(self, app: web.Application) -> None:
+        """Serve the API in an application that has not started yet."""
+        for operation in self._api.operations:
+            # By default, aiohttp does not accept braces in a path parameter, not even encoded ones.
+            path = operation.path.replace("}", ":[^/]+}")
+            app.add_routes([web.route(operation.method, path, self._http_handler(operation))])
+        app.middlewares.append(self._refuse_unknown_routes)
+        app.on_shutdown.append(self._end_streams)
 
-    def error_middleware(self) -> Middleware:
-        """Return a middleware that answers unknown paths below PREFIX in JSON, and only to authorized clients."""
+    async def _end_streams(self, app: web.Application) -> None:
+        self.streams.end()
 
-        @web.middleware
-        async def middleware(request: web.Request, handler: Handler) -> web.StreamResponse:
-            if not request.path.startswith(PREFIX):
-                return await handler(request)
-            try:
-                return await handler(request)
-            except web.HTTPMethodNotAllowed as refused:
-                error = ProtocolError("method_not_found", "this path does not support the method")
-                headers = {"Allow": refused.headers["Allow"]}
-            except web.HTTPNotFound:
-                error, headers = ProtocolError("not_found"), {}
-            try:
-                self._authenticate(request)
-            except ProtocolError as auth_error:
-                return _http_error(auth_error)
-            return _http_error(error, headers)
-
-        return middleware
+    @web.middleware
+    async def _refuse_unknown_routes(self, request: web.Request, handler: Handler) -> web.StreamResponse:
+        """Answer unknown paths and methods below PREFIX in JSON, and only to authorized clients."""
+        if not request.path.startswith(PREFIX):
+            return await handler(request)
+        try:
+            return await handler(request)
+        except web.HTTPMethodNotAllowed as refused:
+            error = ProtocolError("method_not_found", "this path does not support the method")
+            headers = {"Allow": refused.headers["Allow"]}
+        except web.HTTPNotFound:
+            error, headers = ProtocolError("not_found"), {}
+        try:
+            self._authenticate(request)
+        except ProtocolError as auth_error:
+            return _http_error(error_response(auth_error))
+        return _http_error(error_response(error), headers)
 
     def _http_handler(self, operation: Operation) -> Handler:
         async def serve(request: web.Request) -> web.StreamResponse:
@@ -141,10 +139,8 @@ class AdminHttpHandlers:
                 if operation.streams:
                     chunks: Any = operation.handler(decode_request(operation, admin_request))
                     return await self.streams.send(request, chunks)
-            except ProtocolError as error:
-                return _http_error(error)
-            except Exception:
-                return _http_error(log_internal_error(operation))
+            except Exception as error:
+                return _http_error(failure_response(operation, error))
             return _http_response(await self._api.execute(admin_request))
 
         return serve
@@ -189,8 +185,8 @@ async def _read_body(request: web.Request) -> bytes:
     return bytes(data)
 
 
-def _http_error(error: ProtocolError, headers: dict[str, str] | None = None) -> web.Response:
-    response, headers = error_response(error), headers or {}
+def _http_error(response: AdminResponse, headers: dict[str, str] | None = None) -> web.Response:
+    headers = headers or {}
     if response.status == 401:
         headers["WWW-Authenticate"] = "Bearer"
     return _http_response(response, headers)

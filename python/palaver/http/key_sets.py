@@ -44,7 +44,7 @@ class KeySets:
         """Reason why a key set could not be read in the last refresh, by file name or URL."""
         self._unusable_sets: dict[str, str] = {}
         self._task: asyncio.Task[None] | None = None
-        self._reading = asyncio.Lock()
+        self._refresh_lock = asyncio.Lock()
         self._unknown_key_task: asyncio.Task[None] | None = None
         self._next_refresh_at = 0.0
 
@@ -58,14 +58,14 @@ class KeySets:
         await self.refresh()
         for source, reason in self.read_failures.items():
             if not _is_url(source):
-                raise _unusable(source, reason)
+                raise _settings_error(source, reason)
         self._task = asyncio.create_task(self._refresh_regularly(), name="key sets")
 
     async def check(self, settings: AuthSettings) -> None:
         """Raise SettingsError if reloaded settings add a key set that cannot be read."""
         for source in settings.jwks:
             if source not in self._settings.jwks and isinstance(keys := await self._read(source), str):
-                raise _unusable(source, keys)
+                raise _settings_error(source, keys)
 
     async def configure(self, settings: AuthSettings) -> None:
         """Apply new settings and read all sets."""
@@ -73,7 +73,7 @@ class KeySets:
         await self.refresh()
 
     async def refresh(self) -> None:
-        async with self._reading:
+        async with self._refresh_lock:
             sources = self._settings.jwks
             found = await asyncio.gather(*map(self._read, sources))
             self.read_failures = {}
@@ -83,7 +83,7 @@ class KeySets:
                 else:
                     self._sets[source] = keys
             self._sets = {source: self._sets[source] for source in sources if source in self._sets}
-            self._unusable_sets = {source: why for source, why in self._unusable_sets.items() if source in sources}
+            self._unusable_sets = {source: text for source, text in self._unusable_sets.items() if source in sources}
             all_keys: dict[str, VerificationKey] = {}
             # If several sets contain the same key id, the first source has priority.
             for keys in reversed(self._sets.values()):
@@ -110,8 +110,8 @@ class KeySets:
 
     async def _refresh_regularly(self) -> None:
         while True:
-            pause = self._settings.jwks_seconds
-            await asyncio.sleep(min(pause, RETRY_SECONDS) if self.read_failures else pause)
+            interval = self._settings.jwks_seconds
+            await asyncio.sleep(min(interval, RETRY_SECONDS) if self.read_failures else interval)
             await self._refresh_or_log()
 
     async def _refresh_or_log(self) -> None:
@@ -144,7 +144,7 @@ def _describe_unusable(source: str, reasons: Sequence[str]) -> str:
     return f"a key set contains no usable key: {source} ({'; '.join(explained) or 'the set is empty'})"
 
 
-def _unusable(source: str, reason: str) -> SettingsError:
+def _settings_error(source: str, reason: str) -> SettingsError:
     return SettingsError(f"auth.jwks: {redacted_source(source)} cannot be used: {reason}")
 
 

@@ -42,36 +42,6 @@ from palaver.settings.addresses import url_host
 from palaver.settings.groups import GatewaySettings, HttpSettings
 from palaver.settings.tls import read_certificate, server_tls
 
-
-def websocket_upgrade(gateway: ClientGateway) -> Middleware:
-    """Return a middleware that passes requests for the gateway's path to the gateway."""
-
-    @web.middleware
-    async def pass_on(request: web.Request, handler: Handler) -> web.StreamResponse:
-        if not _is_gateway_request(gateway.settings.path, request):
-            return await handler(request)
-        transport = cast(HttpConnection, request.protocol).detach_transport()
-        if transport is not None:
-            gateway.handle_upgrade(transport, _request_head(request))
-        return web.Response()  # nobody receives this response
-
-    return pass_on
-
-
-def _is_gateway_request(path: str, request: web.Request) -> bool:
-    """Return whether a request for the gateway's `path` is a WebSocket upgrade, or a client's query why an upgrade failed."""
-    target = request.raw_path.partition("?")[0]
-    return target == path and ("Upgrade" in request.headers or "origin" in request.query)
-
-
-def _request_head(request: web.Request) -> bytes:
-    """Rebuild the request line and headers of a request, for the gateway to parse."""
-    version = request.version
-    line = f"{request.method} {request.raw_path} HTTP/{version.major}.{version.minor}"
-    fields = [name + b": " + value for name, value in request.raw_headers]
-    return b"\r\n".join([line.encode("utf-8", "surrogateescape"), *fields])
-
-
 CLOSE_SECONDS = 1.0
 """Time that pending requests may take when the port closes, in seconds. Normal responses take milliseconds."""
 
@@ -86,9 +56,37 @@ DEFAULT_HEADERS = {
 IMMUTABLE = "public, max-age=31536000, immutable"
 """Cache-Control value for a file whose URL contains its version."""
 
-
 CODE_BYTES: Final = 9
 """Number of random bytes in the path of a shortened join URL. Too many to guess over a network."""
+
+
+def websocket_upgrade(gateway: ClientGateway) -> Middleware:
+    """Return a middleware that passes requests for the gateway's path to the gateway."""
+
+    @web.middleware
+    async def forward(request: web.Request, handler: Handler) -> web.StreamResponse:
+        if not _is_gateway_request(gateway.settings.path, request):
+            return await handler(request)
+        transport = cast(HttpConnection, request.protocol).detach_transport()
+        if transport is not None:
+            gateway.handle_upgrade(transport, _request_head(request))
+        return web.Response()  # nobody receives this response
+
+    return forward
+
+
+def _is_gateway_request(path: str, request: web.Request) -> bool:
+    """Return whether a request for the gateway's `path` is a WebSocket upgrade, or a client's query why an upgrade failed."""
+    target = request.raw_path.partition("?")[0]
+    return target == path and ("Upgrade" in request.headers or "origin" in request.query)
+
+
+def _request_head(request: web.Request) -> bytes:
+    """Rebuild the request line and headers of a request, for the gateway to parse."""
+    version = request.version
+    line = f"{request.method} {request.raw_path} HTTP/{version.major}.{version.minor}"
+    fields = [name + b": " + value for name, value in request.raw_headers]
+    return b"\r\n".join([line.encode("utf-8", "surrogateescape"), *fields])
 
 
 class ShortLinks:
@@ -152,7 +150,7 @@ class SidePortHttpServer:
         if admin and settings.admin_token:
             self._admin = AdminHttpHandlers(admin, settings.admin_token, self._address_of)
         self._runner: web.AppRunner | None = None
-        self._connections: HttpAcceptor | None = None
+        self._acceptor: HttpAcceptor | None = None
         self._address: tuple[str, int] | None = None
 
     @property
@@ -198,21 +196,19 @@ class SidePortHttpServer:
         app.on_response_prepare.append(_add_headers)
         if self._gateway is not None and self._forwards_websockets:
             app.middlewares.append(websocket_upgrade(self._gateway))
-        app.add_routes([web.get(path, handler) for path, handler in self._routes()])
+        app.add_routes(self._routes())
         if self._admin is not None:
-            app.middlewares.append(self._admin.error_middleware())
-            app.add_routes([web.route(*route) for route in self._admin.routes()])
-            app.on_shutdown.append(self._end_streams)
+            self._admin.add_to(app)
         runner = web.AppRunner(app, handle_signals=False, shutdown_timeout=CLOSE_SECONDS)
         await runner.setup()
         assert runner.server is not None, "setup() creates the server"
-        connections = HttpAcceptor(runner.server, self._tls, self._handshake_seconds)
+        acceptor = HttpAcceptor(runner.server, self._tls, self._handshake_seconds)
         try:
-            self._address = await connections.listen(self._settings.host, self._settings.port, shared=shared)
+            self._address = await acceptor.listen(self._settings.host, self._settings.port, shared=shared)
         except OSError as error:
             await runner.cleanup()
             raise StartError(explain_bind_error("http", self._settings.host, self._settings.port, error)) from error
-        self._runner, self._connections = runner, connections
+        self._runner, self._acceptor = runner, acceptor
 
     def _handshake_seconds(self) -> float:
         """Return the timeout for the TLS handshake and first request of an HTTP connection: gateway.handshake_seconds."""
@@ -221,15 +217,15 @@ class SidePortHttpServer:
 
     async def close(self) -> None:
         runner, self._runner, self._address = self._runner, None, None
-        if self._connections is not None:
-            self._connections.close()
+        if self._acceptor is not None:
+            self._acceptor.close()
         if runner is not None:
             await runner.cleanup()
 
     def metrics(self) -> list[Metric]:
         refused = {} if self._admin is None else self._admin.unauthorized_requests
         help = "Requests to the admin API with a wrong token or without one."
-        samples: dict[tuple[str, ...], float] = {(why,): float(count) for why, count in refused.items()}
+        samples: dict[tuple[str, ...], float] = {(reason,): float(count) for reason, count in refused.items()}
         return [Metric("http_refused_admins", "counter", help, samples, ("reason",))]
 
     def _address_of(self, request: web.Request) -> str:
@@ -237,25 +233,21 @@ class SidePortHttpServer:
         peer, proxies = request.remote or "", request.headers.getall("X-Forwarded-For", [])
         return peer if self._gateway is None else self._gateway.client_address(peer, proxies)
 
-    async def _end_streams(self, app: web.Application) -> None:
-        if self._admin is not None:
-            self._admin.streams.end()
-
-    def _routes(self) -> list[tuple[str, Handler]]:
-        routes: list[tuple[str, Handler]] = [
-            ("/livez", self._livez),
-            ("/readyz", self._readyz),
-            ("/metrics", self._metrics),
-            ("/config.json", self._config),
+    def _routes(self) -> list[web.RouteDef]:
+        routes = [
+            web.get("/livez", self._livez),
+            web.get("/readyz", self._readyz),
+            web.get("/metrics", self._metrics),
+            web.get("/config.json", self._config),
         ]
         # Fixed tables instead of a directory: no path can reach any other file.
         files: dict[str, tuple[str, str]] = {}
         if self._settings.demo:
             files |= PAGE_FILES
-            routes.append((ShortLinks.ROUTE, self.short_links.redirect))
+            routes.append(web.get(ShortLinks.ROUTE, self.short_links.redirect))
         if self._admin is not None:
             files |= CONSOLE_FILES
-        return routes + [(path, self._page(path)) for path in files]
+        return routes + [web.get(path, self._file_handler(path)) for path in files]
 
     async def _livez(self, request: web.Request) -> web.StreamResponse:
         return web.Response(text="ok\n")
@@ -280,7 +272,7 @@ class SidePortHttpServer:
         gateway = gateway_url_for(url, request.headers, request.secure, self._forwards_websockets)
         return config | {"gateway": gateway}
 
-    def _page(self, path: str) -> Handler:
+    def _file_handler(self, path: str) -> Handler:
         page = load_page(path)
 
         async def serve(request: web.Request) -> web.StreamResponse:
