@@ -56,7 +56,7 @@ def test_the_client_shows_exactly_the_tracks_of_the_room(seed: int) -> None:
     answers: deque[dict[str, str]] = deque()
 
     def check() -> None:
-        if (needed := door.needed(kinds.__getitem__)) is not None:
+        if (needed := door.request_sections(kinds.__getitem__)) is not None:
             requests.append(needed)
 
     def deliver() -> bool:
@@ -70,7 +70,7 @@ def test_the_client_shows_exactly_the_tracks_of_the_room(seed: int) -> None:
             offers.append(dict(browser.sections))
         elif queue is offers:
             offer = offers.popleft()
-            answers.append(dict(door.answer(node.answer(offer), Counter(offer.values()))))
+            answers.append(dict(door.negotiate(node.answer(offer), Counter(offer.values()))))
             check()
         else:
             browser.apply(answers.popleft())

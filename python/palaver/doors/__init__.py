@@ -1,5 +1,5 @@
 """Doors: translators from other protocols, such as WHIP, to the signaling protocol, so that all clients share rooms."""
 
-from palaver.doors.doors import ProtocolAdapters
+from palaver.doors.adapters import ProtocolAdapters
 
 __all__ = ["ProtocolAdapters"]

@@ -4,7 +4,8 @@ from __future__ import annotations
 
 import asyncio
 import logging
-from typing import Any, Final, Protocol, Self, TypeVar
+from collections.abc import Coroutine
+from typing import Any, Final, Self, TypeVar
 
 import msgspec
 from aiohttp import web
@@ -17,14 +18,7 @@ from palaver.native import Outbox
 from palaver.protocol import events
 from palaver.protocol.close_codes import CloseCode
 from palaver.protocol.codec import BINARY, MSGPACK, data_frame, payload_of, split_frames
-from palaver.protocol.methods.session import (
-    Empty,
-    Heartbeat,
-    Join,
-    JoinResult,
-    Leave,
-    Resume,
-)
+from palaver.protocol.methods.session import Empty, Heartbeat, Join, JoinResult, Leave, Resume
 from palaver.protocol.types import Params
 from palaver.signaling.ports import GOING_AWAY, SOCKET_LOST, FastPathHandler
 
@@ -68,20 +62,42 @@ _decode: Final = msgspec.msgpack.Decoder(_ReplyOrEvent).decode
 _decode_sequence: Final = msgspec.msgpack.Decoder(_EventSequence).decode
 _encode: Final = msgspec.msgpack.Encoder().encode
 
-EVENTS: Final[dict[str, type[events.Event]]] = {}
-"""Event classes by method name. If subclasses share a name, the base class is used, whose fields they all have."""
-for _event in vars(events).values():
-    if isinstance(_event, type) and issubclass(_event, events.Event) and _event.method:
-        EVENTS.setdefault(_event.method, _event)
+EVENTS: Final = {event.method: event for event in events.Event.__subclasses__()}
+"""Event classes by method name. Subclasses of an event share its name and are decoded as the base class."""
 
 
-class ClientEventListener(Protocol):
+class ClientEventListener:
     """Receiver of the events of an InProcessClient. Calls come from the event loop, never from within a call to the client."""
 
-    def on_event(self, event: events.Event) -> None: ...
+    def on_event(self, event: events.Event) -> None:
+        """Handle an event of the room. Does nothing by default."""
 
     def on_close(self, code: int, reason: str) -> None:
         """Handle the end of the connection, after all events. `code` is a close code of the protocol."""
+
+
+class BackgroundTasks:
+    """Tasks that a protocol adapter runs for one client. A refused request or a lost connection ends a task quietly."""
+
+    def __init__(self, name: str) -> None:
+        self._name = name
+        self._tasks: set[asyncio.Task[None]] = set()
+
+    def start(self, work: Coroutine[Any, Any, object]) -> asyncio.Task[None]:
+        task = asyncio.create_task(self._run(work), name=self._name)
+        self._tasks.add(task)
+        task.add_done_callback(self._tasks.discard)
+        return task
+
+    def cancel(self) -> None:
+        for task in self._tasks:
+            task.cancel()
+
+    async def _run(self, work: Coroutine[Any, Any, object]) -> None:
+        try:
+            await work
+        except (ConnectionError, RequestRefused) as error:
+            log.debug("a task of the %s has ended early: %s", self._name, error)
 
 
 class InProcessClient(Outbox):
@@ -102,6 +118,7 @@ class InProcessClient(Outbox):
         "_listener",
         "_pending",
         "_ping_seconds",
+        "acknowledged_seq",
         "address",
         "authenticated",
         "bearer",
@@ -110,7 +127,6 @@ class InProcessClient(Outbox):
         "id",
         "is_open",
         "resume_point",
-        "seen",
         "wheel_slot",
     )
 
@@ -133,7 +149,7 @@ class InProcessClient(Outbox):
         self.authenticated = False
         self.fast_path: FastPathHandler | None = None
         self.is_open = True
-        self.seen: int | None = None
+        self.acknowledged_seq: int | None = None
         """Sequence number up to which heartbeats acknowledge the room's events, or None for all delivered events.
 
         The room keeps unacknowledged events for a resume, so an adapter sets the number from which its client would resume.
@@ -153,7 +169,7 @@ class InProcessClient(Outbox):
         table.add(self, table.clock() + table.settings.handshake_seconds)
         table.handler.connected(self)
 
-    # --- for the door ---
+    # --- for the protocol adapter ---
 
     async def call(self, method: str, params: Params, result: type[R]) -> R:
         """Send a request and return its result. Raise RequestRefused, also if the connection ends before the reply."""
@@ -170,6 +186,14 @@ class InProcessClient(Outbox):
         finally:
             del self._pending[id]
 
+    async def try_call(self, method: str, params: Params, result: type[R]) -> R | None:
+        """Send a request and return its result, or None if the request is refused."""
+        try:
+            return await self.call(method, params, result)
+        except RequestRefused as error:
+            log.debug("the request %s of a WHIP or LiveKit client was refused: %s", method, error)
+            return None
+
     async def join(self, params: Join) -> JoinResult:
         """Join a room, and start the heartbeats that keep the session alive."""
         joined = await self.call("join", params, JoinResult)
@@ -183,11 +207,8 @@ class InProcessClient(Outbox):
     async def leave(self) -> None:
         """Leave the room and disconnect. Has no effect on a closed connection."""
         if self.is_open:
-            try:
-                await self.call("leave", Leave(), Empty)
-            except RequestRefused as error:
-                log.debug("a client behind a door could not leave: %s", error)
-            self.disconnect(1000)
+            await self.try_call("leave", Leave(), Empty)
+            self.disconnect(CloseCode.NORMAL)
 
     def disconnect(self, code: int = SOCKET_LOST) -> None:
         """Close the connection from the client's side. With SOCKET_LOST, the session stays resumable if `can_resume` was set."""
@@ -219,9 +240,11 @@ class InProcessClient(Outbox):
             for frame in split_frames(self.take_frames()):
                 self._receive(payload_of(frame))
         if self._closing is not None:
-            closing, self._closing = self._closing, None
-            self._fail_requests(closing[1])
-            self._listener.on_close(*closing)
+            (code, reason), self._closing = self._closing, None
+            for reply in self._pending.values():
+                if not reply.done():
+                    reply.set_exception(RequestRefused(reason or "the connection has ended", "unavailable"))
+            self._listener.on_close(code, reason)
 
     def write(self, piece: bytes) -> None:
         """Do nothing. Outbox requires this method, but calls it only for connections with a socket."""
@@ -234,7 +257,7 @@ class InProcessClient(Outbox):
         if self.resume_point is None:
             self.close(CloseCode.BAD_TOKEN, "no join in time")
             return None
-        seen = self.resume_point.last_seq if self.seen is None else self.seen
+        seen = self.resume_point.last_seq if self.acknowledged_seq is None else self.acknowledged_seq
         self._send("heartbeat", Heartbeat(t=now, seq_seen=seen))
         return now + self._ping_seconds
 
@@ -283,8 +306,3 @@ class InProcessClient(Outbox):
         end = code if self._can_resume else GOING_AWAY
         table.loop.call_soon(table.report_end, self, end)  # the caller may be the handler itself
         self.flush_soon()
-
-    def _fail_requests(self, reason: str) -> None:
-        for reply in self._pending.values():
-            if not reply.done():
-                reply.set_exception(RequestRefused(reason or "the connection has ended", "unavailable"))

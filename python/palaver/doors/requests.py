@@ -1,4 +1,4 @@
-"""Parts of HTTP requests that the WHIP and LiveKit adapters read in the same way: token, client address and host."""
+"""Data that the WHIP and LiveKit adapters read in the same way: a request's token, address and host, and admin API errors."""
 
 from __future__ import annotations
 
@@ -9,6 +9,7 @@ import msgspec
 from aiohttp import web
 from msgspec import Meta, Struct
 
+from palaver.admin import AdminResponse
 from palaver.admin.openapi import STATUS
 from palaver.gateway import ClientGateway
 from palaver.signaling.tokens import parts_of
@@ -82,3 +83,9 @@ def host_of(request: web.Request) -> str:
     """Return the host that the client connected to, without the port. IPv6 addresses keep their brackets."""
     host = request.host
     return host if host.endswith("]") else host.rpartition(":")[0] or host
+
+
+def error_of(response: AdminResponse) -> tuple[str, str]:
+    """Return the error code and the message from the error response of an admin operation."""
+    error = msgspec.json.decode(response.body)["error"]
+    return error["data"]["reason"], error["message"]

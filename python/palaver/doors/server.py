@@ -4,7 +4,8 @@ from __future__ import annotations
 
 import asyncio
 import logging
-from collections.abc import Callable, Iterable
+import re
+from collections.abc import Callable, Sequence
 from http import HTTPStatus
 from typing import Final
 
@@ -30,13 +31,13 @@ class AdapterHttpServer:
     room. `AdapterHttpConnection.release` exempts a WebSocket from these limits once its client has joined.
     """
 
-    def __init__(self, paths: Iterable[str], routes: Iterable[web.AbstractRouteDef]) -> None:
-        """Create the server. `paths` are the first path segments of the routes, such as "/whip"."""
-        self._paths = frozenset(path.encode() for path in paths)
-        self._app = web.Application(client_max_size=MAX_BODY_BYTES)
-        self._app.add_routes(routes)
-        self._app.on_response_prepare.append(_close_after_response)
-        self._runner = web.AppRunner(self._app, handle_signals=False, shutdown_timeout=CLOSE_SECONDS, access_log=None)
+    def __init__(self, routes: Sequence[web.RouteDef]) -> None:
+        self._paths = frozenset(re.findall(rb"^/\w+", route.path.encode())[0] for route in routes)
+        """First path segments of the routes, such as "/whip"."""
+        app = web.Application(client_max_size=MAX_BODY_BYTES)
+        app.add_routes(routes)
+        app.on_response_prepare.append(_close_after_response)
+        self._runner = web.AppRunner(app, handle_signals=False, shutdown_timeout=CLOSE_SECONDS, access_log=None)
 
     async def start(self) -> None:
         await self._runner.setup()
@@ -50,13 +51,10 @@ class AdapterHttpServer:
         path = rest.partition(b" ")[0].partition(b"?")[0]
         return b"/" + path[1:].partition(b"/")[0] in self._paths
 
-    def handle_request(self, transport: asyncio.Transport, data: bytes, released: Callable[[], None]) -> None:
-        """Take over a connection from the gateway and serve its request. `data` is what the gateway has already read.
-
-        `released` is called when the connection closes or `AdapterHttpConnection.release` exempts it from the handshake limits.
-        """
+    def handle_request(self, transport: asyncio.Transport, data: bytes, release: Callable[[], None]) -> None:
+        """Take over a connection from the gateway and serve its request. `data` is what the gateway has already read."""
         assert self._runner.server is not None, "the gateway starts after the doors"
-        connection = AdapterHttpConnection(self._runner.server, released)
+        connection = AdapterHttpConnection(self._runner.server, release)
         transport.pause_reading()  # uvloop checks the type of the protocol when reading starts
         transport.set_protocol(connection)
         connection.connection_made(transport)
@@ -67,7 +65,7 @@ class AdapterHttpServer:
 class AdapterHttpConnection(web.RequestHandler):
     """HTTP connection that the gateway has handed over. Notifies the gateway when the connection is closed or released."""
 
-    def __init__(self, server: web.Server, released: Callable[[], None]) -> None:
+    def __init__(self, server: web.Server, release: Callable[[], None]) -> None:
         super().__init__(
             server,
             loop=asyncio.get_running_loop(),
@@ -75,14 +73,9 @@ class AdapterHttpConnection(web.RequestHandler):
             max_line_size=MAX_HEAD_BYTES,
             max_field_size=MAX_HEAD_BYTES,
         )
-        self._released = released
-
-    def release(self) -> None:
-        """Exempt the connection from the gateway's limits for unfinished handshakes, once its client has joined a room.
-
-        The gateway then counts the client's InProcessClient instead.
-        """
-        self._released()
+        self.release = release
+        """Function that exempts the connection from the gateway's limits for unfinished handshakes, once its client has joined a
+        room. The gateway then counts the client's InProcessClient instead."""
 
     def handle_error(
         self, request: web.BaseRequest, status: int = 500, exc: BaseException | None = None, message: str | None = None
@@ -97,7 +90,7 @@ class AdapterHttpConnection(web.RequestHandler):
 
     def connection_lost(self, exc: BaseException | None) -> None:
         super().connection_lost(exc)
-        self._released()
+        self.release()
 
 
 async def _close_after_response(request: web.Request, response: web.StreamResponse) -> None:

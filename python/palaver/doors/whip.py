@@ -7,11 +7,10 @@ the POST keeps the session. Other nodes forward PATCH and DELETE to the node tha
 from __future__ import annotations
 
 import asyncio
-import logging
 import re
 import secrets
 from collections import Counter
-from collections.abc import Awaitable, Callable, Collection, Coroutine, Iterable, Mapping
+from collections.abc import Awaitable, Callable, Collection, Iterable, Mapping
 from http import HTTPStatus
 from typing import Any, Final, Literal, cast
 from urllib.parse import quote
@@ -22,8 +21,8 @@ from aiohttp import web
 from palaver.admin import AdminResponse
 from palaver.admin.operation import Operation, OperationCall
 from palaver.admin.requests import AdminRequest, encode_result, error_response
-from palaver.doors.client import InProcessClient, RequestRefused
-from palaver.doors.requests import HTTP_STATUS, address_of, bearer_of
+from palaver.doors.client import BackgroundTasks, ClientEventListener, InProcessClient, RequestRefused
+from palaver.doors.requests import HTTP_STATUS, address_of, bearer_of, error_of
 from palaver.gateway import ClientGateway
 from palaver.protocol import events
 from palaver.protocol.errors import ProtocolError
@@ -35,8 +34,6 @@ from palaver.protocol.methods.transport import SdpOffer, SdpOfferResult
 from palaver.protocol.types import IceServer, Kind, Name, Params, Result, Source, UsernameFragment
 from palaver.sdp.text import ParsedSdp, SdpError
 from palaver.signaling.invitations import ENCODER_SUFFIX
-
-log = logging.getLogger(__name__)
 
 CORS: Final = {
     "Access-Control-Allow-Origin": "*",
@@ -80,7 +77,7 @@ class IcePatchResult(Result):
     """Serial number of the ICE session, which increases with each ICE restart. The client receives it as the ETag."""
 
 
-class MediaSession:
+class MediaSession(ClientEventListener):
     """Session of one encoder or player in a room. Ends with a DELETE request, or when the media connection fails."""
 
     def __init__(self, gateway: ClientGateway, request: web.Request, on_end: Callable[[], object]) -> None:
@@ -92,17 +89,17 @@ class MediaSession:
         self._token = ""
         self._name: str | None = None
         """Display name for a guest whose invitation has none."""
-        self._offered = ""
+        self._client_sdp = ""
         """Client's SDP offer, updated with the credentials of the latest ICE restart."""
         self._direction: Literal["send", "recv"] = "send"
-        self._tasks: set[asyncio.Task[None]] = set()
+        self._tasks = BackgroundTasks("WHIP or WHEP session")
         self._sections: Counter[str] = Counter()
         """Number of media sections on which a player receives, by kind."""
         self._available: dict[str, Producer] = {}
         """Producers (published tracks) of the room from which a WHEP player's tracks are selected, by id, the oldest first."""
         self._consumers: dict[str, str] = {}
         """Consumer id by producer id, for the tracks that a WHEP player receives."""
-        self._selection = asyncio.Lock()
+        self._consumers_lock = asyncio.Lock()
 
     async def publish(self, room: str, token: str, offer: str) -> JoinResult:
         """Join the room and publish all tracks of the offer. Raise RequestRefused and SdpError."""
@@ -121,7 +118,7 @@ class MediaSession:
             raise RequestRefused("the offer sends no audio or video; players use /whep", "codec_unsupported")
         joined = await self._join(offer, "send", producers)
         # An encoder would not notice that one of its tracks is missing (RFC 9725 § 4.4.3).
-        for offered, answered in zip(text.media, ParsedSdp.parse(_answer(joined)).media, strict=False):
+        for offered, answered in zip(text.media, ParsedSdp.parse(_answer_sdp(joined)).media, strict=False):
             if answered.is_stopped and not offered.is_stopped and offered.kind in SOURCES:
                 raise RequestRefused(f"no codec in common for {offered.kind}", "codec_unsupported")
         return joined
@@ -143,7 +140,7 @@ class MediaSession:
             raise RequestRefused("the offer receives no audio or video; encoders use /whip", "codec_unsupported")
         joined = await self._join(offer, "recv", [])
         self._available = {producer.id: producer for producer in joined.producers} | self._available
-        await self._select()
+        await self._update_consumers()
         return joined
 
     async def patch(self, ufrag: str, password: str, version: str) -> IcePatchResult:
@@ -155,41 +152,29 @@ class MediaSession:
         if version not in ("*", str(self.generation)):
             raise RequestRefused("the ICE session has been restarted since", "stale_generation")
         credentials = {"ice-ufrag": ufrag, "ice-pwd": password}
-        if credentials == dict(_CREDENTIALS.findall(self._offered)):
+        if credentials == dict(_CREDENTIALS.findall(self._client_sdp)):
             return IcePatchResult()
-        offered = _CREDENTIALS.sub(lambda line: f"a={line[1]}:{credentials[line[1]]}", self._offered)
+        offered = _CREDENTIALS.sub(lambda line: f"a={line[1]}:{credentials[line[1]]}", self._client_sdp)
         offer = SdpOffer(TRANSPORT, self._direction, offered, self.generation + 1)
         answer = await self.client.call("sdpOffer", offer, SdpOfferResult)
-        self._offered, self.generation = offered, offer.generation
-        return IcePatchResult(_fragment(answer.sdp), self.generation)
+        self._client_sdp, self.generation = offered, offer.generation
+        return IcePatchResult(_ice_fragment(answer.sdp), self.generation)
 
     def on_event(self, event: events.Event) -> None:
         match event:
             case events.TransportState(state="failed"):  # encoders and players often end without a DELETE
-                self._start(self.client.leave())
+                self._tasks.start(self.client.leave())
             case events.ProducerAdded() if self._sections:
                 self._available[event.id] = event
-                self._start(self._select())
+                self._tasks.start(self._update_consumers())
             case events.ProducerClosed() if self._sections:
                 self._available.pop(event.id, None)
                 self._consumers.pop(event.id, None)
-                self._start(self._select())
+                self._tasks.start(self._update_consumers())
 
     def on_close(self, code: int, reason: str) -> None:
-        for task in self._tasks:
-            task.cancel()
+        self._tasks.cancel()
         self._on_end()
-
-    def _start(self, work: Coroutine[Any, Any, None]) -> None:
-        async def run() -> None:
-            try:
-                await work
-            except RequestRefused as error:
-                log.debug("a request of a WHIP or WHEP session was refused: %s", error)
-
-        task = asyncio.get_running_loop().create_task(run(), name="WHIP or WHEP session")
-        self._tasks.add(task)
-        task.add_done_callback(self._tasks.discard)
 
     async def _authorize(self, room: str, token: str, guest_name: str) -> dict[str, Any]:
         """Authenticate and return the grants. `guest_name` is used for a guest without a name. Raise RequestRefused."""
@@ -205,7 +190,7 @@ class MediaSession:
     async def _join(
         self, offer: str, direction: Literal["send", "recv"], producers: list[CreateProducer]
     ) -> JoinResult:
-        self._offered, self._direction = offer, direction
+        self._client_sdp, self._direction = offer, direction
         joined = await self.client.join(
             Join(
                 self.room,
@@ -220,9 +205,9 @@ class MediaSession:
             raise RequestRefused("the call in this room is peer to peer, without a media node", "wrong_state")
         return joined
 
-    async def _select(self) -> None:
+    async def _update_consumers(self) -> None:
         """Replace the player's consumers to match `select_producers`. Players never renegotiate, so media sections are reused."""
-        async with self._selection:
+        async with self._consumers_lock:
             chosen = select_producers(self._available.values(), self._sections, self._consumers.keys())
             for producer in self._consumers.keys() - chosen:
                 await self.client.call(
@@ -238,7 +223,7 @@ class MediaSession:
                     if error.reason != "not_found":
                         raise
                     self._available.pop(producer, None)  # the producer has just ended
-                    self._start(self._select())
+                    self._tasks.start(self._update_consumers())
                 else:
                     self._consumers[producer] = created.id
 
@@ -271,36 +256,33 @@ def select_producers(available: Iterable[Producer], sections: Mapping[str, int],
 class WhipAdapter:
     """HTTP routes of WHIP and WHEP, and the sessions that were created at this node."""
 
-    PATHS: Final = ("/whip", "/whep")
-
     def __init__(
         self,
         gateway: ClientGateway,
         node: Callable[[], str],
         ask_node: Callable[[str, bytes], Awaitable[AdminResponse | None]],
     ) -> None:
-        """Create the door. `node` returns this node's id, and `ask_node` sends an admin request to another node."""
+        """Create the adapter. `node` returns this node's id, and `ask_node` sends an admin request to another node."""
         self._gateway = gateway
         self._node = node
         self._ask_node = ask_node
         self._sessions: dict[str, MediaSession] = {}
-        self.operations = (
-            Operation("PATCH", "/whip/{room}/{session}", "patchMediaSession",
-                      "Restart ICE of an encoder or player, or add candidates.", self._patch, IcePatchResult,
-                      body=IcePatchBody, body_required=True),
-            Operation("DELETE", "/whip/{room}/{session}", "endMediaSession",
-                      "End the session of an encoder or player.", self._end, Empty),
-        )  # fmt: skip
+        self._patch_operation = Operation("PATCH", "/whip/{room}/{session}", "patchMediaSession",
+                                          "Restart ICE of an encoder or player, or add candidates.",
+                                          self._patch, IcePatchResult, body=IcePatchBody, body_required=True)  # fmt: skip
+        self._end_operation = Operation("DELETE", "/whip/{room}/{session}", "endMediaSession",
+                                        "End the session of an encoder or player.", self._end, Empty)  # fmt: skip
+        self.operations = (self._patch_operation, self._end_operation)
         """Internal admin operations with which other nodes forward PATCH and DELETE requests to this node."""
 
     def routes(self) -> list[web.RouteDef]:
         routes = []
-        for path in self.PATHS:
+        for path in ("/whip", "/whep"):
             session = path + "/{room}/{session}"
             routes += [
                 web.route("OPTIONS", path + "{rest:.*}", self._answer_options),
-                web.post(path + "{end:/?}", self._begin),
-                web.post(path + "/{room}{end:/?}", self._begin),
+                web.post(path + "{end:/?}", self._answer_post),
+                web.post(path + "/{room}{end:/?}", self._answer_post),
                 web.patch(session, self._answer_patch),
                 web.delete(session, self._answer_delete),
             ]
@@ -311,16 +293,15 @@ class WhipAdapter:
     async def _answer_options(self, request: web.Request) -> web.Response:
         return web.Response(status=204, headers=CORS | {"Accept-Post": SDP, "Accept-Patch": FRAGMENT})
 
-    async def _begin(self, request: web.Request) -> web.Response:
+    async def _answer_post(self, request: web.Request) -> web.Response:
         token, room = bearer_of(request), request.match_info.get("room", "")
         if not token and _INVITATION.fullmatch(room):  # for clients without a field for a token
             token, room = room, ""
         if not token:
             return _refusal(401, "a token is missing: add the header Authorization: Bearer <token>")
-        try:
-            offer = await _body(request, SDP)
-        except ProtocolError as error:
-            return _refusal(_BODY_STATUS[error.reason], str(error))
+        offer = await _read_body(request, SDP)
+        if isinstance(offer, web.Response):
+            return offer
         if (full := self._gateway.capacity_refusal(address_of(self._gateway, request))) is not None:
             return _refusal(full.status, full.reason)
         path = request.path.split("/")[1]
@@ -338,9 +319,9 @@ class WhipAdapter:
             "ETag": f'"{session.generation}"',
             "Accept-Patch": FRAGMENT,
         }
-        if links := [_link(url, server) for server in joined.ice_servers for url in server.urls]:
+        if links := [_link_header(url, server) for server in joined.ice_servers for url in server.urls]:
             headers["Link"] = ", ".join(links)
-        return web.Response(status=201, body=_answer(joined).encode(), content_type=SDP, headers=headers)
+        return web.Response(status=201, body=_answer_sdp(joined).encode(), content_type=SDP, headers=headers)
 
     async def _answer_patch(self, request: web.Request) -> web.Response:
         """Restart ICE if the client has new credentials.
@@ -348,29 +329,28 @@ class WhipAdapter:
         Candidates are ignored: the node learns the client's address from ICE checks (RFC 8445 § 2.5). Clients that omit
         If-Match are served, too.
         """
-        try:
-            fragment = await _body(request, FRAGMENT)
-        except ProtocolError as error:
-            return _refusal(_BODY_STATUS[error.reason], str(error))
+        fragment = await _read_body(request, FRAGMENT)
+        if isinstance(fragment, web.Response):
+            return fragment
         credentials = dict(_CREDENTIALS.findall(fragment))
         if len(credentials) != 2:
             return _refusal(400, "the fragment needs a=ice-ufrag and a=ice-pwd")
         version = request.headers.get("If-Match", "*").removeprefix("W/").strip('"')
         body = IcePatchBody(credentials["ice-ufrag"], credentials["ice-pwd"], version)
-        answer = await self._execute(self.operations[0], request, body)
-        if answer.status != HTTPStatus.OK:
-            return _refusal_of(answer)
-        result = msgspec.json.decode(answer.body, type=IcePatchResult)
+        response = await self._execute(self._patch_operation, request, body)
+        if response.status != HTTPStatus.OK:
+            return _refusal_of(response)
+        result = msgspec.json.decode(response.body, type=IcePatchResult)
         if not result.fragment:
             return web.Response(status=204, headers=CORS)
         headers = CORS | {"ETag": f'"{result.version}"'}
         return web.Response(body=result.fragment.encode(), content_type=FRAGMENT, headers=headers)
 
     async def _answer_delete(self, request: web.Request) -> web.Response:
-        answer = await self._execute(self.operations[1], request, None)
+        response = await self._execute(self._end_operation, request, None)
         # Some clients close the media connection first, which ends the session, too.
-        if answer.status not in (HTTPStatus.OK, HTTPStatus.NOT_FOUND):
-            return _refusal_of(answer)
+        if response.status not in (HTTPStatus.OK, HTTPStatus.NOT_FOUND):
+            return _refusal_of(response)
         return web.Response(headers=CORS)
 
     async def _execute(self, operation: Operation, request: web.Request, body: IcePatchBody | None) -> AdminResponse:
@@ -379,8 +359,8 @@ class WhipAdapter:
         node = path["session"].partition("-")[0]
         if node != self._node():
             forwarded = AdminRequest(operation.id, path, {}, b"" if body is None else msgspec.json.encode(body))
-            answer = await self._ask_node(node, msgspec.msgpack.encode(forwarded))
-            return answer or error_response(ProtocolError("not_found", "the node that had this session is gone"))
+            response = await self._ask_node(node, msgspec.msgpack.encode(forwarded))
+            return response or error_response(ProtocolError("not_found", "the node that had this session is gone"))
         try:
             return encode_result(operation, await operation.execute(OperationCall(path, None, body)))
         except ProtocolError as error:
@@ -405,32 +385,24 @@ class WhipAdapter:
         return session
 
 
-_BODY_STATUS: Final = {"invalid_request": 415, "too_large": 413, "bad_sdp": 400}
-"""HTTP status for each error code that `_body` raises."""
-
-
-async def _body(request: web.Request, content_type: str) -> str:
-    """Return the body of a request as text.
-
-    Raise ProtocolError with `invalid_request` for another Content-Type, `too_large` if the body exceeds the size limit,
-    or `bad_sdp` if the body is not UTF-8.
-    """
+async def _read_body(request: web.Request, content_type: str) -> str | web.Response:
+    """Return the body of a request as text, or the response that refuses the request."""
     if request.content_type != content_type:
-        raise ProtocolError("invalid_request", f"the Content-Type must be {content_type}")
+        return _refusal(415, f"the Content-Type must be {content_type}")
     try:
         return (await request.read()).decode()
     except web.HTTPRequestEntityTooLarge:
-        raise ProtocolError("too_large", "the body is too large for an SDP") from None
+        return _refusal(413, "the body is too large for an SDP")
     except UnicodeDecodeError:
-        raise ProtocolError("bad_sdp", "the body is not text in UTF-8") from None
+        return _refusal(400, "the body is not text in UTF-8")
 
 
-def _answer(joined: JoinResult) -> str:
+def _answer_sdp(joined: JoinResult) -> str:
     assert joined.answer is not None, "the join had an offer"
     return joined.answer.sdp
 
 
-def _fragment(answer: str) -> str:
+def _ice_fragment(answer: str) -> str:
     """Return the ICE credentials and the first candidate of an answer.
 
     Encoders based on libdatachannel and GStreamer's whip-whep join several candidates to one invalid line.
@@ -441,7 +413,7 @@ def _fragment(answer: str) -> str:
     return "".join(f"{line}\r\n" for line in (*credentials, *candidates[:1]))
 
 
-def _link(url: str, server: IceServer) -> str:
+def _link_header(url: str, server: IceServer) -> str:
     """Return a STUN or TURN server as an element of the Link header (RFC 9725 § 4.6)."""
     link = f'<{url}>; rel="ice-server"'
     if server.username:
@@ -449,14 +421,14 @@ def _link(url: str, server: IceServer) -> str:
     return link
 
 
-def _refusal(status: int, why: str) -> web.Response:
+def _refusal(status: int, message: str) -> web.Response:
     headers = CORS | ({"WWW-Authenticate": "Bearer"} if status == HTTPStatus.UNAUTHORIZED else {})
     if status in (HTTPStatus.SERVICE_UNAVAILABLE, HTTPStatus.TOO_MANY_REQUESTS):
         headers["Retry-After"] = "5"
-    return web.Response(status=status, text=f"{why}\n", headers=headers)
+    return web.Response(status=status, text=f"{message}\n", headers=headers)
 
 
-def _refusal_of(answer: AdminResponse) -> web.Response:
+def _refusal_of(response: AdminResponse) -> web.Response:
     """Convert the error response of an admin operation to a WHIP response."""
-    error = msgspec.json.decode(answer.body)["error"]
-    return _refusal(STATUS.get(error["data"]["reason"], 400), error["message"])
+    reason, message = error_of(response)
+    return _refusal(STATUS.get(reason, 400), message)

@@ -9,8 +9,8 @@ import pytest
 from livekit.protocol.models import ParticipantInfo, TrackSource, VideoQuality
 from livekit.protocol.rtc import JoinRequest, SignalResponse, WrappedJoinRequest
 
+from palaver.doors.livekit.adapter import MAX_JOIN_REQUEST_BYTES, BadJoinRequest, read_join_request
 from palaver.doors.livekit.ids import producer_of, track_sid
-from palaver.doors.livekit.join_request import MAX_JOIN_REQUEST_BYTES, BadJoinRequest, read_join_request
 from palaver.doors.livekit.media_sections import (
     PublishedTrack,
     SubscribedTrack,

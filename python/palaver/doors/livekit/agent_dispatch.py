@@ -19,7 +19,7 @@ from palaver.rooms.rights import Claims
 
 class AgentDispatchService:
     def __init__(self, admin: AdminClient) -> None:
-        self._call = admin
+        self._call = admin.call
         self.methods = {
             "CreateDispatch": Method(api.CreateAgentDispatchRequest, self.create_dispatch),
             "ListDispatch": Method(api.ListAgentDispatchRequest, self.list_dispatch),

@@ -24,7 +24,7 @@ import math
 import re
 import secrets
 import time
-from collections.abc import Callable, Coroutine
+from collections.abc import Callable
 from functools import partial
 from http import HTTPStatus
 from typing import Any, Final, cast
@@ -36,9 +36,10 @@ from livekit.protocol import agent
 from livekit.protocol.models import ParticipantInfo, Room
 
 from palaver.admin.operation import Operation, OperationCall
-from palaver.doors.client import ClientEventListener, InProcessClient, RequestRefused
+from palaver.doors.client import BackgroundTasks, ClientEventListener, InProcessClient, RequestRefused
 from palaver.doors.livekit.participant import AGENT_STORE, SERVER_INFO
 from palaver.doors.livekit.room_service import AdminClient
+from palaver.doors.livekit.room_view import with_metadata
 from palaver.doors.livekit.twirp import TwirpError
 from palaver.doors.requests import address_of, bearer_of, claims_of
 from palaver.doors.server import AdapterHttpConnection
@@ -49,7 +50,7 @@ from palaver.protocol.errors import ProtocolError
 from palaver.protocol.methods.agent import AgentReportParams
 from palaver.protocol.methods.conversation import UpdatePeer, UpdatePeerResult
 from palaver.protocol.methods.session import Empty, Join
-from palaver.protocol.types import LIVEKIT_METADATA, Result
+from palaver.protocol.types import Result
 from palaver.rooms.jobs import (
     JOIN_SECONDS,
     PARTICIPANT_AGENT,
@@ -101,8 +102,6 @@ class CurrentJobOfferResult(Result):
 
 
 class AgentWorkerAdapter:
-    PATHS: Final = ("/agent",)
-
     def __init__(
         self, gateway: ClientGateway, plane: SignalingPlane, admin: AdminClient, create_token: CreateToken
     ) -> None:
@@ -113,24 +112,25 @@ class AgentWorkerAdapter:
         self._create_token = create_token
         self.operations = (
             Operation("GET", "/v1/rooms/{room}/agents/{job}/chat", "getAgentChat",
-                      "Get the conversation of an agent.", self._show_chat, ChatHistoryResult),
+                      "Get the conversation of an agent.", self._get_chat, ChatHistoryResult),
             Operation("GET", "/v1/rooms/{room}/agents/{job}/seat", "getAgentSeat",
-                      "Get the offer whose agent has the seat of a job.", self._show_seat, CurrentJobOfferResult),
+                      "Get the offer whose agent has the seat of a job.", self._get_current_offer, CurrentJobOfferResult),
         )  # fmt: skip
         """Internal admin operations with which other nodes ask a room's owner for a job's conversation and its current agent."""
 
     def routes(self) -> list[web.RouteDef]:
         return [web.get("/agent", self._serve)]
 
-    def _show_chat(self, call: OperationCall) -> ChatHistoryResult:
+    def _get_chat(self, call: OperationCall) -> ChatHistoryResult:
         room = self._rooms.get(call.path["room"])
         job = None if room is None else room.jobs.get(call.path["job"])
         return ChatHistoryResult([] if job is None else job.chat)
 
-    def _show_seat(self, call: OperationCall) -> CurrentJobOfferResult:
+    def _get_current_offer(self, call: OperationCall) -> CurrentJobOfferResult:
         room = self._rooms.get(call.path["room"])
-        seat = None if room is None else room.participants.get(room.peer_of.get(call.path["job"], ""))
-        return CurrentJobOfferResult(0 if seat is None or seat.session.claims is None else seat.session.claims.job)
+        holder = None if room is None else room.participants.get(room.peer_of.get(call.path["job"], ""))
+        claims = None if holder is None else holder.session.claims
+        return CurrentJobOfferResult(0 if claims is None else claims.job)
 
     async def _serve(self, request: web.Request) -> web.StreamResponse:
         refusal = self._gateway.capacity_refusal(address_of(self._gateway, request))
@@ -165,7 +165,7 @@ class AgentWorkerAdapter:
         return websocket
 
 
-class AgentWorker:
+class AgentWorker(ClientEventListener):
     """WebSocket connection of one LiveKit agent worker. Call `register`, then `serve`, and always await `close`."""
 
     def __init__(
@@ -187,7 +187,7 @@ class AgentWorker:
 
         Used to terminate a job once another agent has accepted a later offer for the job.
         """
-        self._is_checking = False
+        self._is_checking_replaced = False
         self._registration = connect(self)
         self._status = agent.UpdateWorkerStatus()
         self._answers: dict[str, asyncio.Future[agent.AvailabilityResponse]] = {}
@@ -198,7 +198,7 @@ class AgentWorker:
         """Job id and attempt of each offer in progress. Repeated offers are dropped, because a slow worker would start
         a process for each one."""
         self._ponged = asyncio.Event()
-        self._tasks: set[asyncio.Task[None]] = set()
+        self._tasks = BackgroundTasks(f"agent worker {self.id}")
 
     # --- the worker's messages ---
 
@@ -219,7 +219,7 @@ class AgentWorker:
             return False
         answer = agent.RegisterWorkerResponse(worker_id=self.id, server_info=SERVER_INFO)
         await self._send(register=answer)
-        self._start(self._report())
+        self._tasks.start(self._report_load())
         return True
 
     async def serve(self) -> None:
@@ -234,12 +234,12 @@ class AgentWorker:
                         await self._terminate(message.availability.job_id)
                 case "update_worker":
                     self._status = message.update_worker
-                    if self._running and not self._is_checking:
-                        self._is_checking = True
-                        self._start(self._terminate_replaced())
+                    if self._running and not self._is_checking_replaced:
+                        self._is_checking_replaced = True
+                        self._tasks.start(self._terminate_replaced())
                 case "migrate_job":
                     for running in message.migrate_job.jobs:
-                        self._remember(running)
+                        self._track_running(running)
                 case "update_job" if message.update_job.status in (agent.JS_SUCCESS, agent.JS_FAILED):
                     self._running.pop(message.update_job.job_id, None)
                     # Only a placeholder client needs closing. An agent that has joined ends its job in the room.
@@ -255,8 +255,7 @@ class AgentWorker:
         self._registration.disconnect(GOING_AWAY)  # a worker that connects again has another id
         for job in [*self._accepted.values()]:
             job.client.disconnect()
-        for task in self._tasks:
-            task.cancel()
+        self._tasks.cancel()
         await self._websocket.close()
 
     async def _receive(self) -> agent.WorkerMessage | None:
@@ -282,30 +281,18 @@ class AgentWorker:
     async def _terminate(self, job: str) -> None:
         await self._send(termination=agent.JobTermination(job_id=job))
 
-    def _start(self, work: Coroutine[Any, Any, object]) -> asyncio.Task[None]:
-        async def run() -> None:
-            try:
-                await work
-            except (ConnectionError, RequestRefused) as error:
-                log.debug("an agent worker or its room is unavailable: %s", error)
-
-        task = asyncio.get_running_loop().create_task(run(), name=f"agent worker {self.id}")
-        self._tasks.add(task)
-        task.add_done_callback(self._tasks.discard)
-        return task
-
     # --- the registry ---
 
     def on_event(self, event: events.Event) -> None:
         if isinstance(event, events.JobOffered) and (key := (event.job, event.attempt)) not in self._offered:
             self._offered.add(key)
-            self._start(self._offer(event)).add_done_callback(lambda _: self._offered.remove(key))
+            self._tasks.start(self._offer(event)).add_done_callback(lambda _: self._offered.remove(key))
 
     def on_close(self, code: int, reason: str) -> None:
         """Close the worker's WebSocket after its session for job offers has ended, so that the worker registers again."""
-        self._start(self._websocket.close(code=CloseCode.SHUTDOWN))
+        self._tasks.start(self._websocket.close(code=CloseCode.SHUTDOWN))
 
-    async def _report(self) -> None:
+    async def _report_load(self) -> None:
         """Ping the worker in a loop. After each pong, report its load for job scheduling, and keep its accepted jobs alive."""
         while True:
             self._ponged.clear()
@@ -315,9 +302,10 @@ class AgentWorker:
             is_full = status.status == agent.WS_FULL or status.draining
             load = max(0.0, min(1.0, status.load))  # in this order, NaN becomes 1
             free = 0 if is_full else max(1, math.ceil((1 - load) * MAX_JOBS))
-            self._start(_report(self._registration, AgentReportParams(jobs=status.job_count, free=free)))
+            report = AgentReportParams(jobs=status.job_count, free=free)
+            self._tasks.start(self._registration.call("reportAgent", report, Empty))
             for job in self._accepted.values():
-                self._start(_report(job.client, AgentReportParams()))
+                self._tasks.start(job.client.call("reportAgent", AgentReportParams(), Empty))
             await asyncio.sleep(REPORT_SECONDS)
 
     # --- jobs ---
@@ -325,7 +313,7 @@ class AgentWorker:
     async def _offer(self, offer: events.JobOffered) -> None:
         """Offer a job to the worker, and assign the job if the worker accepts and no other worker was faster."""
         attributes = {AGENT_STORE: offer.state} if offer.state else {}
-        if offer.attempt > 1 and (chat := await self._find_chat(offer.room, offer.job)):
+        if offer.attempt > 1 and (chat := await self._fetch_chat(offer.room, offer.job)):
             attributes[CHAT] = msgspec.json.encode(chat).decode()
         # Workers mix up two offers with the same id. The id contains the offer number, because `migrate_job` returns the id.
         id = f"AJ_{secrets.token_hex(6)}_{offer.number}"
@@ -351,7 +339,7 @@ class AgentWorker:
             self._answers.pop(id, None)
         if not response.available:
             return
-        accepted = self._accepted[id] = AcceptedJob(self._connect, lambda: self._release(id))
+        accepted = self._accepted[id] = AcceptedJob(self._connect, partial(self._release, id))
         try:
             ticket = await accepted.join(offer, response)
         except RequestRefused as error:
@@ -366,101 +354,83 @@ class AgentWorker:
         token = self._create_token(offer.job, offer.room, job=number, seat=ticket)
         job.state.CopyFrom(agent.JobState(participant_identity=offer.job, worker_id=self.id))
         await self._send(assignment=agent.JobAssignment(job=job, token=token))
-        self._remember(job)
+        self._track_running(job)
 
-    def _remember(self, job: agent.Job) -> None:
+    def _track_running(self, job: agent.Job) -> None:
         match = re.fullmatch(r"AJ_\w{12}_([0-9]{1,19})", job.id)
         if match is not None and len(self._running) < MAX_RUNNING:
             self._running[job.id] = job.room.name[:128], job.dispatch_id[:128], int(match[1])
 
     async def _terminate_replaced(self) -> None:
-        """Tell the worker to terminate each job that a newer agent has taken over.
+        """Ask the worker to terminate each job that a newer agent has taken over.
 
         An agent process that continues after a stall would otherwise try to rejoin for half a minute.
         """
         try:
             for id, (room, job, number) in [*self._running.items()]:
-                if await self._find_holder(room, job) > number:
+                if await self._fetch_current_offer(room, job) > number:
                     self._running.pop(id, None)
                     await self._terminate(id)
         finally:
-            self._is_checking = False
+            self._is_checking_replaced = False
 
-    async def _find_holder(self, room: str, job: str) -> int:
+    async def _fetch_current_offer(self, room: str, job: str) -> int:
         """Ask the room's owner for the serial number of the offer that the job's current agent accepted. Return 0 if unknown."""
         try:
-            return (await self._admin("getAgentSeat", CurrentJobOfferResult, room=room, job=job)).number
+            return (await self._admin.call("getAgentSeat", CurrentJobOfferResult, room=room, job=job)).number
         except TwirpError:
             return 0
 
-    async def _find_chat(self, room: str, job: str) -> list[ChatMessage]:
+    async def _fetch_chat(self, room: str, job: str) -> list[ChatMessage]:
         """Fetch the conversation of a job's previous agents from the node that owns the room. Return [] on failure."""
         try:
-            return (await self._admin("getAgentChat", ChatHistoryResult, room=room, job=job)).messages
+            return (await self._admin.call("getAgentChat", ChatHistoryResult, room=room, job=job)).messages
         except TwirpError as error:
             log.warning("an agent starts without the conversation so far: %s", error, extra={"job": job})
             return []
 
-    def _release(self, id: str) -> None:
+    def _release(self, id: str, has_joined: bool) -> None:
         """Forget an accepted job after the client that reserved the agent's session has closed.
 
-        Unless the agent process has taken over the session, tell the worker to terminate the job.
+        Unless the agent process has taken over the session, ask the worker to terminate the job.
         """
-        job = self._accepted.pop(id, None)
-        if job is not None and not job.has_joined:
-            self._start(self._terminate(id))
+        if self._accepted.pop(id, None) is not None and not has_joined:
+            self._tasks.start(self._terminate(id))
 
 
-class AcceptedJob:
+class AcceptedJob(ClientEventListener):
     """In-process client that reserves an accepted job, so that no other worker gets the job while the agent process starts.
 
     The client joins the room as the agent, and the agent process then resumes the client's session.
     """
 
-    def __init__(self, connect: Callable[[ClientEventListener], InProcessClient], released: Callable[[], None]) -> None:
-        """Connect the in-process client that reserves the agent's session while the agent process starts.
-
-        `released` is called when the agent process takes over the session, or the connection ends.
-        """
+    def __init__(
+        self, connect: Callable[[ClientEventListener], InProcessClient], on_release: Callable[[bool], None]
+    ) -> None:
+        """Connect the client. When its connection ends, `on_release` receives whether the agent process has taken over."""
         self.client = connect(self)
-        self.has_joined = False
-        """Whether the worker's agent process has joined the room, by resuming the session that was reserved for the agent."""
-        self._released = released
+        self._on_release = on_release
 
     async def join(self, offer: events.JobOffered, response: agent.AvailabilityResponse) -> str:
         """Join the room as the agent, and return the ticket with which the agent process resumes the session.
 
         Raise RequestRefused if the job has ended or another agent has the job.
         """
-        attributes = dict(response.participant_attributes)
-        if response.participant_metadata:
-            attributes[LIVEKIT_METADATA] = response.participant_metadata
+        attributes = with_metadata(response.participant_attributes, response.participant_metadata)
         request = Join(offer.room, token=offer.token, name=response.participant_name or None, attributes=attributes)
         joined = await self.client.join(request)
         if AGENT_STATE in joined.you.attributes:
             attributes[AGENT_STATE] = "initializing"
         if attributes.items() - joined.you.attributes.items():
             await self.client.call("updatePeer", UpdatePeer(attributes={**attributes}), UpdatePeerResult)
-        point = self.client.resume_point
-        assert point is not None, "the client has joined"
-        return point.ticket
-
-    def on_event(self, event: events.Event) -> None: ...
+        return joined.session.ticket
 
     def on_close(self, code: int, reason: str) -> None:
-        self.has_joined = code == CloseCode.REPLACED
-        self._released()
+        self._on_release(code == CloseCode.REPLACED)
 
 
 async def report_agent(client: InProcessClient) -> None:
     """Report twice a second that an agent is alive, until the client's connection ends."""
     while client.is_open:
-        await _report(client, AgentReportParams())
+        await client.try_call("reportAgent", AgentReportParams(), Empty)  # after a refusal, the next may succeed
         await asyncio.sleep(REPORT_SECONDS)
-
-
-async def _report(client: InProcessClient, report: AgentReportParams) -> None:
-    try:
-        await client.call("reportAgent", report, Empty)
-    except RequestRefused as error:  # the next report may succeed
-        log.debug("a report of an agent was not accepted: %s", error)

@@ -130,7 +130,7 @@ def name_tracks(sdp: str, tracks: Mapping[str, SubscribedTrack]) -> str:
 class SubscriberSectionMap:
     """Assignment of received producers to a client's media sections. Detects when the client's SDP is out of date.
 
-    Call `assign` and `release` when a consumer is created or closed, `answer` for each negotiation, and `needed` afterwards.
+    Call `assign` and `release` when a consumer is created or closed, `negotiate` for each SDP, and then `request_sections`.
     """
 
     def __init__(self) -> None:
@@ -158,7 +158,7 @@ class SubscriberSectionMap:
     def release(self, producer: str) -> None:
         self.assigned.pop(producer, None)
 
-    def answer(self, assigned: Mapping[str, str], offered: Counter[str] | None = None) -> dict[str, str]:
+    def negotiate(self, assigned: Mapping[str, str], offered: Counter[str] | None = None) -> dict[str, str]:
         """Record an SDP negotiation, and return the producer that each media section of the node's SDP must carry, by mid.
 
         `assigned` has the mids by producer that the media node has chosen. `offered` is the result of `receiving_sections` for
@@ -179,7 +179,7 @@ class SubscriberSectionMap:
         self._may_request = True
         return self._shown
 
-    def needed(self, kind_of: Callable[[str], str]) -> RequiredMediaSections | None:
+    def request_sections(self, kind_of: Callable[[str], str]) -> RequiredMediaSections | None:
         """Return the sections that the next offer must add, or None if no offer is needed or one is already requested."""
         if not self._may_request:
             return None

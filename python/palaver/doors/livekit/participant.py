@@ -17,7 +17,7 @@ from livekit.protocol import rtc
 from livekit.protocol.models import Codec, DisconnectReason, ParticipantInfo, ServerInfo, VideoLayer
 from livekit.protocol.rtc import LeaveRequest, RequestResponse, SignalResponse
 
-from palaver.doors.client import InProcessClient, RequestRefused
+from palaver.doors.client import ClientEventListener, InProcessClient, RequestRefused
 from palaver.doors.livekit.ids import participant_sid, producer_of, track_sid
 from palaver.doors.livekit.media_sections import (
     PublishedTrack,
@@ -30,19 +30,26 @@ from palaver.doors.livekit.media_sections import (
     shown_tracks,
     sort_layers,
 )
-from palaver.doors.livekit.room_view import MIME_TYPES, RoomView, Track, mute_request
-from palaver.doors.livekit.seat import (
+from palaver.doors.livekit.resume_state import (
     GENERATION_STEP,
     MAX_ANNOUNCED,
     VERSION_STEP,
     ResumeState,
-    add_seat,
+    append_resume_state,
     fit_into_token,
+)
+from palaver.doors.livekit.room_view import (
+    MIME_TYPES,
+    SOURCES,
+    RoomView,
+    Track,
+    attribute_changes,
+    mute_request,
+    with_metadata,
 )
 from palaver.doors.livekit.signal_socket import PING_SECONDS, SILENT_SECONDS, SignalSocket
 from palaver.doors.livekit.subscriber_connection import SUBSCRIBER, SubscriberConnection
 from palaver.doors.livekit.subscriptions import Subscriptions
-from palaver.doors.livekit.track_sources import FROM_LIVEKIT
 from palaver.doors.requests import HTTP_STATUS, claims_of
 from palaver.gateway import ClientGateway
 from palaver.protocol import events
@@ -59,7 +66,7 @@ from palaver.protocol.methods.producer import (
 )
 from palaver.protocol.methods.session import Empty, Join, JoinResult, Resume
 from palaver.protocol.methods.transport import SdpOffer, SdpOfferResult
-from palaver.protocol.types import LIVEKIT_METADATA, Encoding, Kind, Resolution, Source, layer_sizes
+from palaver.protocol.types import Encoding, Kind, Resolution, Source, layer_sizes
 
 log = logging.getLogger(__name__)
 
@@ -105,7 +112,7 @@ class PendingTrack(NamedTuple):
     request: rtc.AddTrackRequest
 
 
-class LiveKitParticipant:
+class LiveKitParticipant(ClientEventListener):
     """One signaling connection of a LiveKit client. Call `enter`, and then `serve` if `enter` returns True.
 
     A resume creates a new instance, possibly at another node. State that must outlast a connection is therefore restored from
@@ -126,7 +133,7 @@ class LiveKitParticipant:
         self._token = ""
         self._is_agent = False
         """Whether the client is an agent process that runs a job: its token was issued with a job offer to an agent worker."""
-        self._seat: ResumeState | None = None
+        self._sent_resume_state: ResumeState | None = None
         """Resume state last sent to the client inside a refreshed token, so that a new token is only sent after a change."""
         self._generation = 0
         """Counter of the client's SDP offers, sent as `generation` in `sdpOffer` so that the node can reject outdated offers."""
@@ -164,7 +171,7 @@ class LiveKitParticipant:
         assert self._subscriptions is not None, "the client has joined"
         return self._subscriptions
 
-    async def enter(self, room: str, token: str, seat: ResumeState | None, request: rtc.JoinRequest) -> bool:
+    async def enter(self, room: str, token: str, state: ResumeState | None, request: rtc.JoinRequest) -> bool:
         """Join the room or resume a session, and queue the first messages.
 
         Return False if the client was sent a `leave` message instead. Raise RequestRefused if the token is invalid, or
@@ -179,8 +186,8 @@ class LiveKitParticipant:
         try:
             if not request.reconnect:
                 await self._join(room, claims.ticket, request)
-            elif seat is None or not await self._resume(room, seat, request.participant_sid):
-                self._restart()
+            elif state is None or not await self._resume(room, state, request.participant_sid):
+                self._request_rejoin()
                 return False
         except RequestRefused as error:
             if HTTP_STATUS.get(error.reason) == HTTPStatus.UNAUTHORIZED:
@@ -188,11 +195,11 @@ class LiveKitParticipant:
             if not request.reconnect:
                 is_banned = error.reason == "banned"
                 reason = DisconnectReason.PARTICIPANT_REMOVED if is_banned else DisconnectReason.JOIN_FAILURE
-                self._leave(reason, LeaveRequest.DISCONNECT)
+                self._send_leave(reason, LeaveRequest.DISCONNECT)
             elif error.reason == "unavailable":
                 raise
             else:
-                self._restart()
+                self._request_rejoin()
             return False
         early, self._early_events = self._early_events, []
         for event in early:
@@ -201,11 +208,9 @@ class LiveKitParticipant:
         return True
 
     async def _join(self, room: str, ticket: str, request: rtc.JoinRequest) -> None:
-        attributes = dict(request.participant_attributes)
-        if request.metadata:
-            attributes[LIVEKIT_METADATA] = request.metadata
+        attributes = with_metadata(request.participant_attributes, request.metadata)
         joined = None
-        if ticket:  # the agent worker has accepted the job, and keeps the seat for this client
+        if ticket:  # the agent worker has accepted the job, and has reserved the session for this client
             with contextlib.suppress(RequestRefused):
                 joined = await self.client.join(Join(room, token=self._token, resume=Resume(ticket, 0)))
         if joined is None:
@@ -214,7 +219,7 @@ class LiveKitParticipant:
         self._open_view(view)
         response = rtc.JoinResponse(
             room=view.room,
-            participant=view.participant(view.me, ParticipantInfo.JOINED),
+            participant=view.participant(view.own_peer, ParticipantInfo.JOINED),
             other_participants=view.others(),
             ping_interval=PING_SECONDS,
             ping_timeout=SILENT_SECONDS,
@@ -226,19 +231,19 @@ class LiveKitParticipant:
         self._socket.send(SignalResponse(join=response))
         self.subscriptions.update()
 
-    async def _resume(self, room: str, seat: ResumeState, sid: str) -> bool:
+    async def _resume(self, room: str, state: ResumeState, sid: str) -> bool:
         """Resume a session. Return False if the client must rejoin: its session, missed events or transport are lost."""
-        point = Resume(seat.ticket, seat.last_seq, seat.epoch)
+        point = Resume(state.ticket, state.last_seq, state.epoch)
         joined = await self.client.join(Join(room, token=self._token, resume=point))
         if participant_sid(joined.you.peer) != sid or not isinstance(joined.missed, list):
             return False
         if any(_is_failure(event) for event in self._early_events):
             return False
-        self._generation = seat.generation + GENERATION_STEP
+        self._generation = state.generation + GENERATION_STEP
         if self._subscriber is not None:
             self._subscriber.restart = "ice"
-        self._open_view(RoomView(joined, first_version=seat.version + VERSION_STEP, joined_at=seat.joined_at))
-        self._restore_publishing(seat)
+        self._open_view(RoomView(joined, first_version=state.version + VERSION_STEP, joined_at=state.joined_at))
+        self._restore_publishing(state)
         response = rtc.ReconnectResponse(ice_servers=_ice_servers(joined), server_info=SERVER_INFO)
         self._socket.send(SignalResponse(reconnect=response))
         for message in self.view.catch_up(joined.missed, joined.you.producers):
@@ -256,12 +261,12 @@ class LiveKitParticipant:
             on_updated=self._request_offer,
         )
 
-    def _restore_publishing(self, seat: ResumeState) -> None:
+    def _restore_publishing(self, state: ResumeState) -> None:
         """Restore the subscription permission and the announced but unpublished tracks of a resuming client."""
         # The last token may not have reached the client, so the allow-lists of published tracks count, too.
         allow_lists = [track.allow for track in self.view.tracks.values() if track.allow is not None]
-        if seat.audience is not None:
-            allow_lists.append(frozenset(seat.audience))
+        if state.audience is not None:
+            allow_lists.append(frozenset(state.audience))
         if allow_lists:
             self._permission = rtc.SubscriptionPermission(
                 track_permissions=[
@@ -269,15 +274,15 @@ class LiveKitParticipant:
                     for identity in frozenset.intersection(*allow_lists)
                 ]
             )
-        for id, serialized in seat.announced:
+        for id, serialized in state.announced:
             if id not in self.view.tracks:
                 with contextlib.suppress(DecodeError):
                     request = rtc.AddTrackRequest.FromString(serialized)
                     self._announced[request.cid] = PendingTrack(id, request)
 
-    def _restart(self) -> None:
+    def _request_rejoin(self) -> None:
         """Ask the client to join again with new peer connections. The new session replaces the current one."""
-        self._leave(DisconnectReason.STATE_MISMATCH, LeaveRequest.RECONNECT)
+        self._send_leave(DisconnectReason.STATE_MISMATCH, LeaveRequest.RECONNECT)
         # A client that is just resuming would ignore the message, and its data channels would not work.
         self._socket.finish()
 
@@ -288,7 +293,7 @@ class LiveKitParticipant:
             return
         audience = self._allowed_for(None)
         announced = [(id, request.SerializeToString()) for id, request in self._announced.values()]
-        seat = ResumeState(
+        state = ResumeState(
             point.ticket,
             point.last_seq,
             point.epoch,
@@ -298,10 +303,10 @@ class LiveKitParticipant:
             audience=None if audience is None else fit_into_token(sorted(audience)),
             announced=fit_into_token(announced[::-1])[::-1],
         )
-        if seat != self._seat:
-            self._seat = seat
-            self._socket.send(SignalResponse(refresh_token=add_seat(self._token, seat)))
-            self.client.seen = point.last_seq
+        if state != self._sent_resume_state:
+            self._sent_resume_state = state
+            self._socket.send(SignalResponse(refresh_token=append_resume_state(self._token, state)))
+            self.client.acknowledged_seq = point.last_seq
 
     async def serve(self, request: rtc.JoinRequest) -> None:
         """Handle requests until the client leaves, disconnects or is removed."""
@@ -336,13 +341,13 @@ class LiveKitParticipant:
                 self._sections.release(event.producer)
                 self._request_offer()
             case events.YouToken(token=str() as token):
-                self._token, self._seat = token, None
+                self._token, self._sent_resume_state = token, None
                 self._refresh_token()
             case events.TransportState(state="connected"):
-                self._socket.send(self._view.update([self._view.me]))
+                self._socket.send(self._view.own_update())
             case events.TransportState() if _is_failure(event):
                 # A leaving client closes its peer connections before it sends `leave`, and must not be asked to rejoin.
-                asyncio.get_running_loop().call_later(LEAVE_SECONDS, self._restart)
+                asyncio.get_running_loop().call_later(LEAVE_SECONDS, self._request_rejoin)
 
     def on_close(self, code: int, reason: str) -> None:
         if self._subscriptions is not None:
@@ -350,12 +355,12 @@ class LiveKitParticipant:
         if self._subscriber is not None:
             self._subscriber.close()
         if code in LEAVE_REASONS:
-            self._leave(LEAVE_REASONS[code], LeaveRequest.DISCONNECT)
+            self._send_leave(LEAVE_REASONS[code], LeaveRequest.DISCONNECT)
         elif code != CloseCode.NORMAL:
-            self._leave(DisconnectReason.SERVER_SHUTDOWN, LeaveRequest.RESUME)
+            self._send_leave(DisconnectReason.SERVER_SHUTDOWN, LeaveRequest.RESUME)
         self._socket.finish()
 
-    def _leave(self, reason: DisconnectReason, action: LeaveRequest.Action) -> None:
+    def _send_leave(self, reason: DisconnectReason, action: LeaveRequest.Action) -> None:
         can_reconnect = action != LeaveRequest.DISCONNECT
         self._socket.send(SignalResponse(leave=LeaveRequest(reason=reason, action=action, can_reconnect=can_reconnect)))
 
@@ -389,17 +394,15 @@ class LiveKitParticipant:
         self._socket.send(SignalResponse(pong=int(time.time() * 1000)))
 
     async def _update_metadata(self, request: rtc.UpdateParticipantMetadata) -> None:
-        """Change name, metadata and attributes. Empty attributes are removed, an empty name or metadata means no change."""
-        changes: dict[str, str | None] = {name: value or None for name, value in request.attributes.items()}
-        if request.metadata:
-            changes[LIVEKIT_METADATA] = request.metadata
+        """Change name, metadata and attributes. An empty name means no change."""
+        changes = attribute_changes(request.attributes, request.metadata)
         if self._is_agent and AGENT_STORE in changes:
             await self.client.call("reportAgent", AgentReportParams(state=changes.pop(AGENT_STORE) or ""), Empty)
         update = UpdatePeer(name=request.name or None, attributes=changes)
         current = await self.client.call("updatePeer", update, UpdatePeerResult)
-        me = self.view.participants[self.view.me]
-        me.name, me.attributes = current.name, current.attributes
-        self._socket.send(self.view.update([self.view.me]))
+        own = self.view.participants[self.view.own_peer]
+        own.name, own.attributes = current.name, current.attributes
+        self._socket.send(self.view.own_update())
         self._respond(request.request_id, RequestResponse.OK)
 
     # --- publishing ---
@@ -409,7 +412,7 @@ class LiveKitParticipant:
         if len(self._announced) >= MAX_ANNOUNCED:
             del self._announced[next(iter(self._announced))]
         announced = self._announced[request.cid] = PendingTrack(secrets.token_hex(8), request)
-        track = _track_of(announced, self.view.me)
+        track = _track_of(announced, self.view.own_peer)
         response = rtc.TrackPublishedResponse(cid=request.cid, track=track.info)
         self._refresh_token()  # first, so that a client that knows the id can resume with the announcement
         self._socket.send(SignalResponse(track_published=response))
@@ -439,19 +442,19 @@ class LiveKitParticipant:
         await self._publish(sent_tracks(offer.sdp))
         description = rtc.SessionDescription(type="answer", sdp=answer.sdp, id=offer.id)
         if self._subscriber is None:
-            tracks = self._tracks_of(self._sections.answer(answer.consumers, receiving_sections(offer.sdp)))
+            tracks = self._tracks_of(self._sections.negotiate(answer.consumers, receiving_sections(offer.sdp)))
             description.sdp = name_tracks(answer.sdp, tracks)
             description.mid_to_track_id.update({mid: track.sid for mid, track in tracks.items()})
         self._socket.send(SignalResponse(answer=description))
-        if self._seat is not None and self._seat.announced:
+        if self._sent_resume_state is not None and self._sent_resume_state.announced:
             self._refresh_token()
         self._request_offer()
 
     async def _publish(self, sent: Mapping[str, PublishedTrack]) -> None:
         """Publish the announced tracks in an SDP offer, and close producers whose section was reused or has stopped sending."""
         view = self.view
-        own = {track.mid: track for track in view.tracks_of(view.me)}
-        announced = {mid: self._announcement_of(track, mid in own) for mid, track in sent.items()}
+        own = {track.mid: track for track in view.tracks_of(view.own_peer)}
+        announced = {mid: self._pop_announcement(track, mid in own) for mid, track in sent.items()}
         for mid, track in own.items():
             if mid is not None and (mid not in sent or announced[mid] is not None):
                 del view.tracks[track.id]
@@ -459,7 +462,7 @@ class LiveKitParticipant:
         for mid, announcement in announced.items():
             if announcement is None:
                 continue
-            track = _track_of(announcement, view.me)
+            track = _track_of(announcement, view.own_peer)
             track.mid = mid
             track.allow = self._allowed_for(track.id)
             try:
@@ -468,8 +471,8 @@ class LiveKitParticipant:
             except RequestRefused as error:
                 log.debug("a LiveKit client may not publish: %s", error)
                 self._socket.send(_unpublished(track))
-        if any(announced.values()) or {track.mid for track in view.tracks_of(view.me)} != own.keys():
-            self._socket.send(view.update([view.me]))
+        if any(announced.values()) or {track.mid for track in view.tracks_of(view.own_peer)} != own.keys():
+            self._socket.send(view.own_update())
 
     async def _create_producer(self, track: Track) -> None:
         producer = CreateProducer(
@@ -489,7 +492,7 @@ class LiveKitParticipant:
         """Change who may receive the client's tracks. The allow-list of a producer is fixed, so producers are replaced."""
         self._permission = permission
         self._refresh_token()
-        for track in self.view.tracks_of(self.view.me):
+        for track in self.view.tracks_of(self.view.own_peer):
             allow = self._allowed_for(track.id)
             if allow != track.allow:
                 track.allow = allow
@@ -516,7 +519,7 @@ class LiveKitParticipant:
             if allowed.all_tracks or sid in allowed.track_sids
         ) - {""}
 
-    def _announcement_of(self, sent: PublishedTrack, is_published: bool) -> PendingTrack | None:
+    def _pop_announcement(self, sent: PublishedTrack, is_published: bool) -> PendingTrack | None:
         """Remove and return the `add_track` announcement for a track in an SDP offer, or return None.
 
         Some browsers use a different track id in the offer. For an unpublished section with an unknown id, take the
@@ -553,7 +556,7 @@ class LiveKitParticipant:
         """Start a negotiation if the received tracks have changed, or if the client needs more media sections."""
         if self._subscriber is not None and self._subscriber.is_busy:
             return
-        needed = self._sections.needed(self._kind_of)
+        needed = self._sections.request_sections(self._kind_of)
         if self._subscriber is not None:
             if needed is not None or self._subscriber.is_new:
                 self._subscriber.offer()
@@ -600,7 +603,7 @@ def _track_of(announced: PendingTrack, peer: str) -> Track:
     id, request = announced
     kind: Kind = "video" if request.type else "audio"
     default: Source = "camera" if kind == "video" else "microphone"
-    source = FROM_LIVEKIT.get(request.source, default)
+    source = SOURCES.get(request.source, default)
     encodings = _encodings(request)
     return Track(id, peer, kind, source, request.muted, request.name, sizes=layer_sizes(encodings), encodings=encodings)
 

@@ -19,9 +19,9 @@ from palaver.admin.requests import AdminRequest
 from palaver.admin.schemas import MAX_PAGE, MessageResult, ParticipantPage, ParticipantView, RoomPage, RoomView
 from palaver.doors.livekit.data_packets import DEFAULT_TOPIC, data_of
 from palaver.doors.livekit.ids import participant_sid, peer_of, producer_of, room_sid
-from palaver.doors.livekit.room_view import Track, permission_of, profile_of
-from palaver.doors.livekit.track_sources import FROM_LIVEKIT
+from palaver.doors.livekit.room_view import SOURCES, Track, attribute_changes, permission_of, profile_of
 from palaver.doors.livekit.twirp import Method, TwirpError
+from palaver.doors.requests import error_of
 from palaver.protocol.types import LIVEKIT_METADATA
 from palaver.rooms.rights import RANK, Claims, RoleDemotions, is_moderator
 from palaver.signaling.plane import SignalingPlane
@@ -48,19 +48,6 @@ WAIT_SECONDS: Final = 300
 """Time that a new room waits for its first participant by default, in seconds, as at LiveKit's server."""
 
 
-class _ErrorData(msgspec.Struct):
-    reason: str
-
-
-class _Error(msgspec.Struct):
-    message: str
-    data: _ErrorData
-
-
-class _ErrorBody(msgspec.Struct):
-    error: _Error
-
-
 class AdminClient:
     """Client of the admin API for LiveKit's services. Converts error responses to TwirpError."""
 
@@ -68,7 +55,7 @@ class AdminClient:
         """Create the client. `administer` executes an admin operation at the node that owns the room."""
         self._administer = administer
 
-    async def __call__(
+    async def call(
         self,
         operation: str,
         result: type[T] = dict,  # type: ignore[assignment]
@@ -82,8 +69,8 @@ class AdminClient:
         response = await self._administer(AdminRequest(operation, path, dict(query or {}), data))
         if response.status < 400:
             return msgspec.json.decode(response.body, type=result)
-        error = msgspec.json.decode(response.body, type=_ErrorBody).error
-        raise TwirpError(CODES.get(error.data.reason, "internal"), error.message)
+        reason, message = error_of(response)
+        raise TwirpError(CODES.get(reason, "internal"), message)
 
 
 class AdminTokenVerifier:
@@ -92,14 +79,14 @@ class AdminTokenVerifier:
     def __init__(self, plane: SignalingPlane, admin: AdminClient) -> None:
         self._verify = plane.auth.verify_server
         self._rooms = plane.sessions.rooms
-        self._call = admin
+        self._call = admin.call
         self.operations = (
             Operation("GET", "/v1/rooms/{room}/demotions/{identity}", "getDemotion",
-                      "Get the role that a participant was demoted to.", self._show_demotion, RoleDemotions),
+                      "Get the role that a participant was demoted to.", self._get_demotion, RoleDemotions),
         )  # fmt: skip
         """Internal admin operation with which other nodes ask a room's owner whether a participant has been demoted."""
 
-    def _show_demotion(self, call: OperationCall) -> RoleDemotions:
+    def _get_demotion(self, call: OperationCall) -> RoleDemotions:
         room, identity = self._rooms.get(call.path["room"]), call.path["identity"]
         demotion = None if room is None else room.role_revocations.roles.get(identity)
         return RoleDemotions({} if demotion is None else {identity: demotion})
@@ -119,7 +106,7 @@ class AdminTokenVerifier:
 
 class RoomService:
     def __init__(self, admin: AdminClient) -> None:
-        self._call = admin
+        self._call = admin.call
         self.methods = {
             "CreateRoom": Method(api.CreateRoomRequest, self.create_room),
             "ListRooms": Method(api.ListRoomsRequest, self.list_rooms),
@@ -207,14 +194,11 @@ class RoomService:
         return api.RemoveParticipantResponse()
 
     async def update_participant(self, request: api.UpdateParticipantRequest, claims: Claims) -> ParticipantInfo:
-        """Change a participant. Empty attributes are removed, an empty name or metadata means no change."""
+        """Change a participant. An empty name means no change."""
         require_admin(claims, request.room)
         participant = await self._find(request.room, request.identity)
         _require_rank(claims, participant)
-        attributes: dict[str, str | None] = {name: text or None for name, text in request.attributes.items()}
-        if request.metadata:
-            attributes[LIVEKIT_METADATA] = request.metadata
-        body: dict[str, Any] = {"attributes": attributes}
+        body: dict[str, Any] = {"attributes": attribute_changes(request.attributes, request.metadata)}
         if request.name:
             body["name"] = request.name
         if request.HasField("permission"):
@@ -223,7 +207,7 @@ class RoomService:
                 "canPublish": permission.can_publish,
                 "canPublishData": permission.can_publish_data,
                 "canPublishSources": [
-                    FROM_LIVEKIT[source] for source in permission.can_publish_sources if source in FROM_LIVEKIT
+                    SOURCES[source] for source in permission.can_publish_sources if source in SOURCES
                 ],
                 "canSubscribe": permission.can_subscribe,
                 "canUpdateOwnMetadata": permission.can_update_metadata,

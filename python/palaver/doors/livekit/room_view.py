@@ -14,6 +14,7 @@ from livekit.protocol.models import (
     Room,
     SpeakerInfo,
     TrackInfo,
+    TrackSource,
     TrackType,
     VideoLayer,
     VideoQuality,
@@ -33,7 +34,6 @@ from livekit.protocol.rtc import (
 from msgspec import Struct
 
 from palaver.doors.livekit.ids import participant_sid, room_sid, track_sid
-from palaver.doors.livekit.track_sources import TO_LIVEKIT
 from palaver.protocol import events
 from palaver.protocol.methods.producer import OwnProducerInfo, ProducerInfo
 from palaver.protocol.methods.session import JoinResult, PeerInfo
@@ -49,6 +49,15 @@ MIME_TYPES: Final = {"audio": "audio/opus", "video": "video/VP8"}
 """Codecs that LiveKit clients must publish with, by kind of media."""
 QUALITIES: Final = (VideoQuality.LOW, VideoQuality.MEDIUM, VideoQuality.HIGH)
 """LiveKit's names for simulcast layers, the smallest first."""
+LIVEKIT_SOURCES: Final[dict[Source, TrackSource]] = {
+    "camera": TrackSource.CAMERA,
+    "microphone": TrackSource.MICROPHONE,
+    "screen": TrackSource.SCREEN_SHARE,
+    "screenAudio": TrackSource.SCREEN_SHARE_AUDIO,
+    "data": TrackSource.UNKNOWN,
+}
+SOURCES: Final = {source: name for name, source in LIVEKIT_SOURCES.items() if name != "data"}
+"""Track source of the signaling protocol for each of LiveKit's."""
 
 
 class Track(Struct):
@@ -106,7 +115,7 @@ class Track(Struct):
             sid=track_sid(self.id),
             type=TrackType.VIDEO if self.kind == "video" else TrackType.AUDIO,
             name=self.label,
-            source=TO_LIVEKIT[self.source],
+            source=LIVEKIT_SOURCES[self.source],
             muted=self.is_muted,
             stream=self.sync_group,
             mime_type=MIME_TYPES[self.kind],
@@ -132,17 +141,19 @@ class RoomView:
         After a resume, `first_version` must exceed all participant versions that the client has received, and `joined_at` is
         the time of the original join, in seconds since the Unix epoch.
         """
-        self.me = joined.you.peer
+        self.own_peer = joined.you.peer
         self.grants: Mapping[str, Any] = joined.you.grants
         self.participants: dict[str, PeerInfo] = {peer.peer: peer for peer in joined.peers}
-        self.participants[self.me] = PeerInfo(
-            self.me, joined.you.identity, joined.you.role, joined.you.name, joined.you.attributes
+        self.participants[self.own_peer] = PeerInfo(
+            self.own_peer, joined.you.identity, joined.you.role, joined.you.name, joined.you.attributes
         )
         self.tracks: dict[str, Track] = {
             producer.id: Track.of(producer) for producer in joined.producers if producer.kind != "data"
         }
         self.tracks |= {
-            producer.id: Track.own(self.me, producer) for producer in joined.you.producers if producer.kind != "data"
+            producer.id: Track.own(self.own_peer, producer)
+            for producer in joined.you.producers
+            if producer.kind != "data"
         }
         self.room = Room(
             sid=room_sid(joined.room.epoch),
@@ -172,18 +183,21 @@ class RoomView:
             is_publisher=bool(tracks),
             version=self.last_version,
             joined_at=self.joined_at,
-            permission=permission_of(self.grants if peer == self.me else {}),
+            permission=permission_of(self.grants if peer == self.own_peer else {}),
             **profile_of(participant.attributes),
         )
 
     def others(self) -> list[ParticipantInfo]:
-        return [self.participant(peer) for peer in self.participants if peer != self.me]
+        return [self.participant(peer) for peer in self.participants if peer != self.own_peer]
 
     def update(self, peers: Iterable[str]) -> SignalResponse:
         """Return a LiveKit participant update with the current state of the participants `peers`, except those who have left."""
         return _update(self.participant(peer) for peer in peers if peer in self.participants)
 
-    def departure(self, peer: str, identity: str) -> SignalResponse:
+    def own_update(self) -> SignalResponse:
+        return self.update([self.own_peer])
+
+    def remove_participant(self, peer: str, identity: str) -> SignalResponse:
         """Remove a participant and its tracks, and return the update that marks the participant as disconnected.
 
         After a resume, the participant may already be missing from the view.
@@ -212,7 +226,7 @@ class RoomView:
             match event["method"]:
                 case events.PeerLeft.method:
                     left = msgspec.convert(params, events.PeerLeft)
-                    yield self.departure(left.peer, left.identity)
+                    yield self.remove_participant(left.peer, left.identity)
                 case events.ActiveSpeakers.method:
                     speakers = params["peers"]
                 case events.ProducerWanted.method:
@@ -242,7 +256,7 @@ class RoomView:
                 participant.name, participant.attributes = event.name, event.attributes
                 yield self.update([event.peer])
             case events.PeerLeft():
-                yield self.departure(event.peer, event.identity)
+                yield self.remove_participant(event.peer, event.identity)
             case events.ProducerAdded() if event.kind != "data":
                 self.tracks[event.id] = Track.of(event)
                 yield self.update([event.peer])
@@ -261,21 +275,21 @@ class RoomView:
                     yield mute_request(id)
             case events.YouRole():
                 self.grants = event.grants
-                yield self.update([self.me])
+                yield self.own_update()
             case events.ActiveSpeakers():
                 yield self._update_speakers(event.peers)
             case events.PeerQuality():
-                yield _quality(event)
+                yield _quality_update(event)
             case events.ProducerWanted():
-                yield _wanted(event)
+                yield _dynacast_update(event)
             case events.ProducerLayers() if track := self.tracks.get(event.id):
                 track.sizes = layer_sizes(event.layers)
                 yield self.update([track.peer])
-            case events.RoomUpdated() | events.RecordingStarted() | events.RecordingEnded():
-                if isinstance(event, events.RoomUpdated):
-                    self.room.metadata = event.attributes.get(LIVEKIT_METADATA, "")
-                else:
-                    self.room.active_recording = isinstance(event, events.RecordingStarted)
+            case events.RoomUpdated():
+                self.room.metadata = event.attributes.get(LIVEKIT_METADATA, "")
+                yield SignalResponse(room_update=RoomUpdate(room=self.room))
+            case events.RecordingStarted() | events.RecordingEnded():
+                self.room.active_recording = isinstance(event, events.RecordingStarted)
                 yield SignalResponse(room_update=RoomUpdate(room=self.room))
 
     def _mute(self, producers: Iterable[str], is_muted: bool) -> Iterator[SignalResponse]:
@@ -314,13 +328,23 @@ def profile_of(attributes: Mapping[str, str]) -> dict[str, Any]:
     }
 
 
+def with_metadata(attributes: Mapping[str, str], metadata: str) -> dict[str, str]:
+    """Return LiveKit's attributes and metadata of a participant as attributes of the signaling protocol."""
+    return {**attributes, LIVEKIT_METADATA: metadata} if metadata else dict(attributes)
+
+
+def attribute_changes(attributes: Mapping[str, str], metadata: str) -> dict[str, str | None]:
+    """Convert a LiveKit update of a participant. Empty attributes are removed, and empty metadata means no change."""
+    return {name: value or None for name, value in with_metadata(attributes, metadata).items()}
+
+
 def permission_of(grants: Mapping[str, Any]) -> ParticipantPermission:
     """Convert grants to LiveKit's permissions. Missing grants have the defaults of a token."""
     return ParticipantPermission(
         can_subscribe=grants.get("canSubscribe", True),
         can_publish=grants.get("canPublish", True),
         can_publish_data=grants.get("canPublishData", True),
-        can_publish_sources=[TO_LIVEKIT[source] for source in grants.get("canPublishSources", ())],
+        can_publish_sources=[LIVEKIT_SOURCES[source] for source in grants.get("canPublishSources", ())],
         hidden=grants.get("hidden", False),
         can_update_metadata=grants.get("canUpdateOwnMetadata", True),
         recorder=grants.get("recorder", False),
@@ -328,7 +352,7 @@ def permission_of(grants: Mapping[str, Any]) -> ParticipantPermission:
     )
 
 
-def _quality(event: events.PeerQuality) -> SignalResponse:
+def _quality_update(event: events.PeerQuality) -> SignalResponse:
     quality = ConnectionQuality.POOR
     if event.score >= GOOD_SCORE:
         quality = ConnectionQuality.EXCELLENT if event.score >= EXCELLENT_SCORE else ConnectionQuality.GOOD
@@ -336,7 +360,7 @@ def _quality(event: events.PeerQuality) -> SignalResponse:
     return SignalResponse(connection_quality=ConnectionQualityUpdate(updates=[info]))
 
 
-def _wanted(event: events.ProducerWanted) -> SignalResponse:
+def _dynacast_update(event: events.ProducerWanted) -> SignalResponse:
     """Return the message that lists the simulcast layers that a publisher must send (dynacast).
 
     Layers below the highest requested one stay enabled, for subscribers whose bandwidth drops.

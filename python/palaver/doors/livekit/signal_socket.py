@@ -12,6 +12,7 @@ from google.protobuf.message import DecodeError
 from livekit.protocol.rtc import SignalRequest, SignalResponse
 
 from palaver.settings import GatewaySettings
+from palaver.signaling.message import RateLimiter
 
 PING_SECONDS: Final = 5
 """Interval at which clients send pings, in seconds."""
@@ -45,11 +46,7 @@ class SignalSocket:
         self._queued_bytes = 0
         self._has_work = asyncio.Event()
         self._is_closing = False
-        self._paid_until = 0.0
-        """State of the rate limiter: the time at which the client's burst allowance is full again, in monotonic seconds.
-
-        The generic cell rate algorithm calls this value the theoretical arrival time.
-        """
+        self._rate_limiter = RateLimiter(REQUESTS_PER_SECOND, REQUEST_BURST)
         self._writer: asyncio.Task[None] | None = None
         self._transport: asyncio.Transport | None = None
 
@@ -73,16 +70,11 @@ class SignalSocket:
         """Return the next request, or None if the client has disconnected, is silent, or sends invalid or too many messages."""
         try:
             message = await self.websocket.receive()
-            if message.type != WSMsgType.BINARY or not self._admits_request(time.monotonic()):
+            if message.type != WSMsgType.BINARY or self._rate_limiter.admit(time.monotonic()) > 0:
                 return None
             return SignalRequest.FromString(message.data)
         except (TimeoutError, DecodeError):
             return None
-
-    def _admits_request(self, now: float) -> bool:
-        """Charge one request to the rate limiter, and return whether the client is within the limit."""
-        self._paid_until = max(self._paid_until, now) + 1 / REQUESTS_PER_SECOND
-        return self._paid_until <= now + REQUEST_BURST / REQUESTS_PER_SECOND
 
     def finish(self) -> None:
         """Start closing the socket once the queued messages are sent, without waiting. `receive` then returns None."""

@@ -6,6 +6,7 @@ import asyncio
 import logging
 import re
 from collections.abc import Callable, Mapping
+from dataclasses import dataclass
 from typing import Final
 
 from livekit.protocol.rtc import SessionDescription, SignalResponse
@@ -23,6 +24,7 @@ SUBSCRIBER: Final = "livekit-subscriber"
 _INACTIVE: Final = re.compile(r"^a=inactive\b", re.MULTILINE)
 
 
+@dataclass(eq=False)
 class SubscriberConnection:
     """Negotiation of the peer connection on which a client receives media. The node offers, and the client answers.
 
@@ -32,22 +34,17 @@ class SubscriberConnection:
     such a section for a later track.
     """
 
-    def __init__(
-        self,
-        client: InProcessClient,
-        sections: SubscriberSectionMap,
-        tracks_of: Callable[[Mapping[str, str]], dict[str, SubscribedTrack]],
-        send: Callable[[SignalResponse], None],
-    ) -> None:
-        """Create the connection state. `tracks_of` maps producers by mid to tracks by mid, and skips closed producers."""
-        self._client = client
-        self._sections = sections
-        self._tracks_of = tracks_of
-        self._send = send
+    client: InProcessClient
+    sections: SubscriberSectionMap
+    tracks_of: Callable[[Mapping[str, str]], dict[str, SubscribedTrack]]
+    """Function that maps producers by mid to tracks by mid, and skips closed producers."""
+    send: Callable[[SignalResponse], None]
+
+    def __post_init__(self) -> None:
         self.restart: Restart | None = None
         """Kind of restart that the next offer performs, such as "ice", or None for no restart."""
         self._negotiation: asyncio.Task[None] | None = None
-        self._offered: int | None = None
+        self._pending_generation: int | None = None
         """Serial number (`generation`) of the node's unanswered SDP offer, or None. Not all clients repeat it in their answer."""
 
     @property
@@ -58,45 +55,45 @@ class SubscriberConnection:
     @property
     def is_busy(self) -> bool:
         """Whether an offer is being created or awaits its answer."""
-        return self._offered is not None or (self._negotiation is not None and not self._negotiation.done())
+        return self._pending_generation is not None or (self._negotiation is not None and not self._negotiation.done())
 
     def offer(self) -> None:
         """Send an offer with all tracks that the client receives. Call only if the connection is not busy."""
         restart, self.restart = self.restart, None
-        self._negotiation = asyncio.get_running_loop().create_task(self._offer(restart), name="LiveKit offer")
+        self._negotiation = asyncio.get_running_loop().create_task(self._send_offer(restart), name="LiveKit offer")
 
     async def accept(self, answer: SessionDescription) -> None:
         """Pass the client's SDP answer to the node's pending offer on to the media node. Raise RequestRefused."""
-        if self._offered is None:
+        if self._pending_generation is None:
             return
-        generation, self._offered = self._offered, None
+        generation, self._pending_generation = self._pending_generation, None
         sdp = _INACTIVE.sub("a=recvonly", answer.sdp)
-        await self._client.call("sdpAnswer", SdpAnswer(SUBSCRIBER, sdp, generation), Empty)
+        await self.client.call("sdpAnswer", SdpAnswer(SUBSCRIBER, sdp, generation), Empty)
 
     def close(self) -> None:
         if self._negotiation is not None:
             self._negotiation.cancel()
 
-    async def _offer(self, restart: Restart | None) -> None:
+    async def _send_offer(self, restart: Restart | None) -> None:
         try:
-            offer = await self._request(restart)
+            offer = await self._request_offer(restart)
         except RequestRefused as error:
             log.debug("the media node made no offer to a LiveKit client: %s", error)
             return
-        self._offered = offer.generation
-        tracks = self._tracks_of(self._sections.answer(offer.consumers))
+        self._pending_generation = offer.generation
+        tracks = self.tracks_of(self.sections.negotiate(offer.consumers))
         description = SessionDescription(
             type="offer",
             sdp=name_tracks(offer.sdp, tracks),
             id=offer.generation,
             mid_to_track_id={mid: track.sid for mid, track in tracks.items()},
         )
-        self._send(SignalResponse(offer=description))
+        self.send(SignalResponse(offer=description))
 
-    async def _request(self, restart: Restart | None) -> RequestOfferResult:
+    async def _request_offer(self, restart: Restart | None) -> RequestOfferResult:
         try:
-            return await self._client.call("requestOffer", RequestOffer(SUBSCRIBER, restart), RequestOfferResult)
+            return await self.client.call("requestOffer", RequestOffer(SUBSCRIBER, restart), RequestOfferResult)
         except RequestRefused as error:
             if restart is None or error.reason != "rate_limited":
                 raise
-            return await self._client.call("requestOffer", RequestOffer(SUBSCRIBER), RequestOfferResult)
+            return await self.client.call("requestOffer", RequestOffer(SUBSCRIBER), RequestOfferResult)

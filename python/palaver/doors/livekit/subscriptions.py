@@ -3,14 +3,14 @@
 from __future__ import annotations
 
 import asyncio
-import logging
 from collections.abc import Callable, Iterable, Mapping
-from typing import Final, TypeVar
+from dataclasses import KW_ONLY, dataclass
+from typing import Final
 
 from livekit.protocol import rtc
 from livekit.protocol.models import VideoQuality
 
-from palaver.doors.client import InProcessClient, RequestRefused
+from palaver.doors.client import InProcessClient
 from palaver.doors.livekit.ids import producer_of
 from palaver.doors.livekit.media_sections import SubscriberSectionMap
 from palaver.doors.livekit.room_view import RoomView
@@ -24,40 +24,31 @@ from palaver.protocol.methods.consumer import (
     PreferredLayersResult,
 )
 from palaver.protocol.methods.producer import ChangedFlagResult
-from palaver.protocol.types import Params
 from palaver.rooms.participant import MAX_LAYER
-
-log = logging.getLogger(__name__)
-R = TypeVar("R")
 
 SPATIAL_LAYERS: Final[Mapping[int, int]] = {VideoQuality.LOW: 0, VideoQuality.MEDIUM: 1}
 """Spatial layer for each quality that a client can request. Other qualities select the highest layer."""
 
 
+@dataclass(eq=False)
 class Subscriptions:
     """Client's preferences for the tracks of others, and the task that makes the client's consumers match them.
 
     Preferences are stored until a track has a consumer, because clients send them as soon as they know of the track. Each
     consumer has the id of its producer. Call `update` after a producer was added, and `forget` after one was closed.
+    Refused requests are ignored, because a producer may have just been closed.
     """
 
-    def __init__(
-        self,
-        client: InProcessClient,
-        view: RoomView,
-        sections: SubscriberSectionMap,
-        *,
-        transport: str,
-        auto_subscribe: bool,
-        on_updated: Callable[[], None],
-    ) -> None:
-        """Create the state without consumers. `on_updated` is called each time the consumers have been reconciled."""
-        self._client = client
-        self._view = view
-        self._sections = sections
-        self._transport = transport
-        self._auto_subscribe = auto_subscribe
-        self._on_updated = on_updated
+    client: InProcessClient
+    view: RoomView
+    sections: SubscriberSectionMap
+    _: KW_ONLY
+    transport: str
+    auto_subscribe: bool
+    on_updated: Callable[[], None]
+    """Function that is called each time the consumers have been reconciled."""
+
+    def __post_init__(self) -> None:
         self._is_subscribed: dict[str, bool] = {}
         """Explicit subscribe (True) and unsubscribe (False) requests, by producer. Other producers follow `auto_subscribe`."""
         self._is_paused: dict[str, bool] = {}
@@ -95,7 +86,7 @@ class Subscriptions:
         for id in self._known_producers(request.track_sids):
             self._is_paused[id] = request.disabled
             self._unapplied.add(id)
-            if self._view.tracks[id].kind != "video" or request.disabled:
+            if self.view.tracks[id].kind != "video" or request.disabled:
                 continue
             if request.width and request.height:
                 self._layers[id] = PreferredLayers(id, width=request.width, height=request.height)
@@ -109,36 +100,36 @@ class Subscriptions:
         `received` has the producers that the client has been receiving, by mid.
         """
         exceptions = self._known_producers(state.subscription.track_sids)
-        self._is_subscribed |= dict.fromkeys(exceptions, not self._auto_subscribe)
+        self._is_subscribed |= dict.fromkeys(exceptions, not self.auto_subscribe)
         disabled = set(self._known_producers(state.track_sids_disabled))
         for mid, id in received.items():
-            if id in self._view.tracks:
+            if id in self.view.tracks:
                 self._is_paused[id] = id in disabled
                 if not self._wants(id):
-                    self._sections.assign(id, mid)  # so that the update closes the consumer
+                    self.sections.assign(id, mid)  # so that the update closes the consumer
         self._is_paused |= dict.fromkeys(disabled, True)
         self._unapplied.update(self._is_paused)
         self.update()
 
     def _known_producers(self, sids: Iterable[str]) -> list[str]:
-        return [id for id in map(producer_of, sids) if id in self._view.tracks]
+        return [id for id in map(producer_of, sids) if id in self.view.tracks]
 
     def _wants(self, producer: str) -> bool:
-        track = self._view.tracks.get(producer)
-        if track is None or track.peer == self._view.me:
+        track = self.view.tracks.get(producer)
+        if track is None or track.peer == self.view.own_peer:
             return False
-        return self._is_subscribed.get(producer, self._auto_subscribe)
+        return self._is_subscribed.get(producer, self.auto_subscribe)
 
     async def _reconcile(self) -> None:
-        assigned = self._sections.assigned
+        assigned = self.sections.assigned
         refused: set[str] = set()
         while True:
             if surplus := [id for id in assigned if not self._wants(id)]:
                 for id in surplus:
-                    self._sections.release(id)
-                await self._call("closeConsumer", ConsumerIdsParams(ids=surplus), ChangedFlagResult)
+                    self.sections.release(id)
+                await self.client.try_call("closeConsumer", ConsumerIdsParams(ids=surplus), ChangedFlagResult)
             elif missing := [
-                id for id in self._view.tracks if id not in assigned and id not in refused and self._wants(id)
+                id for id in self.view.tracks if id not in assigned and id not in refused and self._wants(id)
             ]:
                 refused |= await self._create_consumers(missing[:MAX_CONSUMERS_PER_REQUEST])
             elif changed := self._unapplied & assigned.keys():
@@ -146,13 +137,13 @@ class Subscriptions:
                 await self._apply_preferences(sorted(changed))
             else:
                 break
-        self._on_updated()
+        self.on_updated()
 
     async def _create_consumers(self, producers: list[str]) -> set[str]:
         """Create a consumer for each producer. Return the producers for which the node has refused one."""
         items = [ConsumerBatchItem(producer=id, id=id, paused=self._is_paused.get(id, False)) for id in producers]
-        request = CreateConsumer(transport=self._transport, items=items)
-        created = await self._call("createConsumer", request, CreateConsumersResult)
+        request = CreateConsumer(transport=self.transport, items=items)
+        created = await self.client.try_call("createConsumer", request, CreateConsumersResult)
         if created is None:
             return set(producers)
         refused = set()
@@ -160,7 +151,7 @@ class Subscriptions:
             if "error" in result:
                 refused.add(id)
                 continue
-            self._sections.assign(id, result.get("mid"))
+            self.sections.assign(id, result.get("mid"))
             if id in self._layers:
                 self._unapplied.add(id)
         return refused
@@ -169,15 +160,7 @@ class Subscriptions:
         # Layers come first, so that a resumed video starts with the right one.
         for id in producers:
             if (layers := self._layers.get(id)) is not None:
-                await self._call("preferredLayers", layers, PreferredLayersResult)
+                await self.client.try_call("preferredLayers", layers, PreferredLayersResult)
         for method, is_paused in (("pauseConsumer", True), ("resumeConsumer", False)):
             if ids := [id for id in producers if self._is_paused.get(id) == is_paused]:
-                await self._call(method, ConsumerIdsParams(ids=ids), ChangedFlagResult)
-
-    async def _call(self, method: str, params: Params, result: type[R]) -> R | None:
-        """Send a request. Return None if the node refuses it, for example because a producer has just been closed."""
-        try:
-            return await self._client.call(method, params, result)
-        except RequestRefused as error:
-            log.debug("%s for a LiveKit client was refused: %s", method, error)
-            return None
+                await self.client.try_call(method, ConsumerIdsParams(ids=ids), ChangedFlagResult)

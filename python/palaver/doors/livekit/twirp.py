@@ -56,8 +56,6 @@ class Method(NamedTuple):
 class TwirpServer:
     """HTTP handler for the Twirp services of the package `livekit`. Every request needs a valid token."""
 
-    PATHS: Final = ("/twirp",)
-
     def __init__(
         self, verify: Callable[[str], Awaitable[Claims]], services: Mapping[str, Mapping[str, Method]]
     ) -> None:

@@ -36,15 +36,14 @@ class ProtocolAdapters:
         node. `administer` executes an admin operation at the node that owns the room. `create_agent_token` returns a token for
         an identity, a room and further grants, or raises LookupError.
         """
-        paths: list[str] = []
         routes: list[web.RouteDef] = []
         self.operations: tuple[Operation, ...] = ()
         """Internal admin operations that other nodes of the cluster call on this node."""
         if settings.livekit:
             # Imported only here, because LiveKit's Protobuf messages take 0.3 s and 20 MB to load.
+            from palaver.doors.livekit.adapter import LiveKitAdapter
             from palaver.doors.livekit.agent_dispatch import AgentDispatchService
             from palaver.doors.livekit.agent_worker import AgentWorkerAdapter
-            from palaver.doors.livekit.door import LiveKitAdapter
             from palaver.doors.livekit.room_service import AdminClient, AdminTokenVerifier, RoomService
             from palaver.doors.livekit.twirp import TwirpServer
 
@@ -57,16 +56,14 @@ class ProtocolAdapters:
             tokens = AdminTokenVerifier(plane, admin)
             twirp = TwirpServer(tokens.verify, services)
             workers = AgentWorkerAdapter(gateway, plane, admin, create_agent_token)
-            paths += [*livekit.PATHS, *twirp.PATHS, *workers.PATHS]
             routes += [*livekit.routes(), *twirp.routes(), *workers.routes()]
             self.operations += (*tokens.operations, *workers.operations)
         if settings.whip:
             whip = WhipAdapter(gateway, node, ask_node)
-            paths += whip.PATHS
             routes += whip.routes()
             self.operations += whip.operations
         self._gateway = gateway
-        self._server = AdapterHttpServer(paths, routes)
+        self._server = AdapterHttpServer(routes)
 
     async def start(self) -> None:
         await self._server.start()

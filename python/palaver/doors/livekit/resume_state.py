@@ -56,12 +56,12 @@ def fit_into_token(items: Iterable[T]) -> tuple[T, ...]:
     return tuple(fitting)
 
 
-def add_seat(token: str, seat: ResumeState) -> str:
+def append_resume_state(token: str, state: ResumeState) -> str:
     """Return the JWT with the encoded resume state appended as a fourth segment. LiveKit clients treat tokens as opaque."""
-    return f"{token}.{base64.urlsafe_b64encode(msgspec.msgpack.encode(seat)).decode().rstrip('=')}"
+    return f"{token}.{base64.urlsafe_b64encode(msgspec.msgpack.encode(state)).decode().rstrip('=')}"
 
 
-def split_seat(token: str) -> tuple[str, ResumeState | None]:
+def split_resume_state(token: str) -> tuple[str, ResumeState | None]:
     """Split a token into the plain JWT and the appended resume state, which is None if it is missing or invalid."""
     if token.count(".") != 3:
         return token, None
