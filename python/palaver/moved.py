@@ -202,7 +202,7 @@ node.drain: node_drain
 node.event_delivery: node_events journals_left=abandoned_journals webhooks_of=create_webhooks
 node.gossip_cluster_admin: node_cluster ClusterViews=GossipClusterAdmin view_of=member_view
 node.membership: node_membership RoomLinks=InterNodeLinks membership_of=create_membership
-node.metrics: node_metrics sources_of=optional_sources
+node.metrics: node_metrics sources_of=metric_sources
 node.nats_cluster_admin: node_nats NatsViews=NatsClusterAdmin
 node.page_config: node_page page_config_of=page_config
 node.report: node_report api_of=palaver.admin.NodeApi open_settings=public_settings report_of=node_report

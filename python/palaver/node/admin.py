@@ -2,8 +2,7 @@
 
 from __future__ import annotations
 
-from collections.abc import Sequence
-from typing import NamedTuple
+from typing import TYPE_CHECKING, NamedTuple
 
 from palaver.admin import (
     AdminApi,
@@ -20,17 +19,15 @@ from palaver.admin import (
     RequestExecutor,
     RoomsApi,
 )
-from palaver.admin.operation import Operation
 from palaver.cluster import ClusterMember
 from palaver.node.admin_nodes import LinkedClusterAdminClient
-from palaver.node.cluster_rooms import RoomRouterDriver
-from palaver.node.drain import NodeDrain
 from palaver.node.gossip_cluster_admin import GossipClusterAdmin
-from palaver.node.membership import Membership
 from palaver.node.nats_cluster_admin import NatsClusterAdmin
+from palaver.node.report import node_report, node_view
 from palaver.sharing.owner_requests import RequestHandler
-from palaver.signaling.plane import SignalingPlane
-from palaver.webhooks import WebhookService
+
+if TYPE_CHECKING:
+    from palaver.node.wiring import NodeComponents
 
 
 class NodeAdminService(NamedTuple):
@@ -38,11 +35,11 @@ class NodeAdminService(NamedTuple):
 
     api: AdminApi | None
     """Admin API for the operator, or None if it is disabled."""
-    answer: RequestHandler
+    handle_request: RequestHandler
     """Handler of requests from the admin APIs of other nodes."""
     events: EventsApi
     nodes: LinkedClusterAdminClient | None
-    rooms: AdminApi
+    door_api: AdminApi
     """Room operations for the server APIs of other protocols, such as LiveKit's RoomService. Always enabled."""
 
     async def ask_node(self, node: str, request: bytes) -> AdminResponse | None:
@@ -50,18 +47,12 @@ class NodeAdminService(NamedTuple):
         return None if self.nodes is None else await self.nodes.ask_node(node, request)
 
 
-def create_admin(
-    *,
-    plane: SignalingPlane,
-    webhooks: WebhookService | None,
-    drain: NodeDrain,
-    about: NodeApi,
-    cluster: Membership | None,
-    rooms: RoomRouterDriver | None,
-    others: Sequence[Operation],
-) -> NodeAdminService:
-    """Create a node's admin APIs. `others` are internal operations that only other nodes and protocols may call."""
+def create_admin(node: NodeComponents) -> NodeAdminService:
+    plane, cluster, rooms, webhooks = node.plane, node.cluster, node.rooms, node.webhooks
     sessions, administration = plane.sessions, plane.administration
+    node_api = NodeApi(lambda: node_report(node), lambda: node_view(node))
+    # Only other nodes and other protocols may call these operations.
+    internal_operations = (*node.doors.operations, *node.agents.operations)
     nodes = LinkedClusterAdminClient(rooms, cluster, sessions) if rooms and cluster else None
     events = EventsApi(sessions.rooms, webhooks, nodes)
     refusals = RefusalsApi(plane.refused_joins.recent, nodes)
@@ -71,27 +62,29 @@ def create_admin(
         *RecordingsApi(administration, plane.recordings).operations,
         *agents.operations,
     )
-    answer: RequestHandler = lambda request, reply: reply(503, b"")  # noqa: E731 — a node without a cluster gets no such requests
+    # A node without a cluster gets no requests of other nodes.
+    handle_request: RequestHandler = lambda request, reply: reply(503, b"")  # noqa: E731
     room_api = RoomsApi(sessions, administration, nodes)
     if nodes is not None:
-        node_queries = (about.list_operation, refusals.list_operation, *events.internal_operations)
-        operations = (*room_api.operations, *feature_operations, *node_queries, *others)
-        answer = RequestExecutor(operations, room_api.notify_participants, nodes.confirm).execute
-    door_api = AdminApi((*room_api.operations, *agents.operations, *others), room_api.notify_participants, nodes)
+        node_queries = (node_api.list_operation, refusals.list_operation, *events.internal_operations)
+        operations = (*room_api.operations, *feature_operations, *node_queries, *internal_operations)
+        handle_request = RequestExecutor(operations, room_api.notify_participants, nodes.confirm).execute
+    door_operations = (*room_api.operations, *agents.operations, *internal_operations)
+    door_api = AdminApi(door_operations, room_api.notify_participants, nodes)
     if webhooks is None:
-        return NodeAdminService(None, answer, events, nodes, door_api)
+        return NodeAdminService(None, handle_request, events, nodes, door_api)
     table = [
         *room_api.operations,
         *BansApi(administration).operations,
-        *DrainApi(drain, lambda: len(sessions.sessions)).operations,
+        *DrainApi(node.drain, lambda: len(sessions.sessions)).operations,
         *events.operations,
         refusals.list_operation,
         *feature_operations,
-        *about.operations,
+        *node_api.operations,
     ]
     if isinstance(cluster, ClusterMember):
         table += ClusterApi(GossipClusterAdmin(cluster)).operations
     elif cluster is not None:
         table += ClusterApi(NatsClusterAdmin(cluster)).operations
     api = AdminApi(table, room_api.notify_participants, nodes)
-    return NodeAdminService(api, answer, events, nodes, door_api)
+    return NodeAdminService(api, handle_request, events, nodes, door_api)

@@ -47,11 +47,10 @@ class RoomRouterDriver:
         self._knows_all_members = False
         """Whether the node has joined the cluster or found itself alone. Before that, its list of members may be incomplete."""
 
-    def start(self, cluster: Membership, plane: SignalingPlane, gateway: ClientGateway, answer: RequestHandler) -> None:
-        """Create the router and open the links.
-
-        `cluster` must have been started, and `answer` handles other nodes' admin requests.
-        """
+    def start(
+        self, cluster: Membership, plane: SignalingPlane, gateway: ClientGateway, handler: RequestHandler
+    ) -> None:
+        """Create the router and open the links. `cluster` must be running. `handler` answers other nodes' admin requests."""
         self._cluster = cluster
         self.links = links_of(cluster)
         if self._worker_handoff is not None:
@@ -68,7 +67,7 @@ class RoomRouterDriver:
             promise=asyncio.get_running_loop().create_future,
             read=gateway.table.read_deferred,
             write=gateway.table.flush,
-            answer=answer,
+            answer=handler,
             hand_off=None if self._worker_handoff is None else self._worker_handoff.hand_over,
             client_url=client_url(gateway.settings, gateway.address[1], cluster.advertised),
             name=cluster.name,

@@ -24,7 +24,7 @@ class NodeDrain:
         sessions: SessionManager,
         gateway: ClientGateway,
         rooms: RoomRouterDriver | None,
-        spawn: Callable[[Coroutine[Any, Any, None]], None],
+        spawn: Callable[[Coroutine[Any, Any, object]], None],
     ) -> None:
         self.is_on = False
         """Whether the node refuses new clients because of a drain. Remains true after the drain until `undrain`."""
@@ -50,7 +50,7 @@ class NodeDrain:
         """Disconnect all clients, spread over `seconds` (gateway.drain_seconds). Return False if another call interrupts."""
         if seconds is None:
             seconds = self._settings.gateway.drain_seconds
-        self.cancel()
+        self._cancel()
         self._set_draining(True)
         log.info("draining", extra={"connections": len(self._gateway.table.sockets), "seconds": seconds})
         task = self._drain_task = asyncio.create_task(self._move_rooms_and_clients(seconds), name="drain")
@@ -62,12 +62,8 @@ class NodeDrain:
 
     def begin(self, seconds: float | None) -> None:
         """Start a drain without waiting for its end (admin API)."""
-
-        async def drain() -> None:
-            await self.drain(seconds)
-
         self.is_on = True
-        self._spawn(drain())
+        self._spawn(self.drain(seconds))
 
     async def drain_before_shutdown(self) -> None:
         """Drain before a shutdown. If another drain with a different deadline starts meanwhile, wait for that one as well."""
@@ -89,7 +85,7 @@ class NodeDrain:
         """Abort the drain and accept clients again. Raises ProtocolError wrong_state during a shutdown."""
         if self._is_shutting_down:
             raise ProtocolError("wrong_state", "the node is stopping and accepts no clients any more")
-        self.cancel()
+        self._cancel()
         if self.is_on:
             self._set_draining(False)
             log.info("the drain was cancelled", extra={"connections": len(self._gateway.table.sockets)})
@@ -97,9 +93,9 @@ class NodeDrain:
     def close(self) -> None:
         """Refuse new clients and cancel a running drain, because the node closes."""
         self.is_on = True
-        self.cancel()
+        self._cancel()
 
-    def cancel(self) -> None:
+    def _cancel(self) -> None:
         """Cancel a running drain. The node still refuses new clients."""
         if self._drain_task is not None:
             self._drain_task.cancel()

@@ -14,8 +14,7 @@ import msgspec
 from palaver.settings.tls import certificate_expiry
 
 if TYPE_CHECKING:
-    from palaver.gossip.identity import Credentials
-    from palaver.settings import Settings
+    from palaver.node.wiring import NodeComponents
 
 WARNING_SECONDS: Final = 14 * 86_400
 """Time before an expiry at which the operator is warned, in seconds. Let's Encrypt clients renew 30 days before the expiry, so
@@ -31,15 +30,14 @@ class CredentialExpiry(NamedTuple):
     advice: str = RENEWAL_ADVICE
 
 
-def find_expiries(
-    settings: Settings, gateway_certificate: str, http_certificate: str, ticket: Credentials | None
-) -> Iterator[tuple[str, CredentialExpiry]]:
+def find_expiries(node: NodeComponents) -> Iterator[tuple[str, CredentialExpiry]]:
     """Yield (setting name, expiry) for certificates and credentials. The loaded certificates count, not their current files."""
-    in_use = {"gateway.tls_certificate": gateway_certificate, "http.tls_certificate": http_certificate}
+    settings = node.live.tree
+    in_use = {"gateway.tls_certificate": node.gateway.certificate, "http.tls_certificate": node.side_port.certificate}
     for setting, certificate in in_use.items():
         if certificate and (timestamp := certificate_expiry(certificate)) is not None:
             yield setting, CredentialExpiry(timestamp)
-    if ticket is not None:
+    if node.cluster is not None and (ticket := node.cluster.keeper.credentials) is not None:
         advice = "give the node a new ticket (palaver cluster invite)"
         yield "cluster.invitation", CredentialExpiry(ticket.not_after, advice)
     for group, access in (("cluster", settings.cluster), ("events", settings.events)):

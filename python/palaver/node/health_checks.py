@@ -7,19 +7,13 @@ from collections.abc import Iterable, Iterator
 from datetime import UTC, datetime
 from typing import TYPE_CHECKING, Final
 
-from palaver.node.expiry import WARNING_SECONDS, CredentialExpiry
+from palaver.node.expiry import WARNING_SECONDS, find_expiries
 from palaver.node.health import HealthIssue
 from palaver.settings.addresses import redacted_source
 
 if TYPE_CHECKING:
     from palaver.core.events import Member
-    from palaver.http import KeySets
-    from palaver.media import EmbeddedMediaNode
-    from palaver.node.cluster_rooms import RoomRouterDriver
-    from palaver.node.membership import Membership
-    from palaver.observe import BackgroundSpanExporter
-    from palaver.webhooks import WebhookService
-    from palaver.webhooks.join_authorizer import JoinAuthorizer
+    from palaver.node.wiring import NodeComponents
 
 BUSY_SECONDS: Final = 0.1
 """Average delay of the event loop at which the processor core counts as overloaded, in seconds."""
@@ -27,68 +21,85 @@ WAITING_SECONDS: Final = 60.0
 """Age of an undelivered webhook at which a health issue is reported, in seconds. Allows for a restart of the receiver."""
 
 
-def check_readiness(
-    *, is_draining: bool, is_out_of_descriptors: bool, ledger_problem: str | None, journal_problem: str | None
-) -> Iterator[HealthIssue]:
-    if is_draining:
+def find_issues(node: NodeComponents) -> Iterator[HealthIssue]:
+    """Yield all health issues, first those that keep clients away."""
+    yield from check_readiness(node)
+    yield from check_load(node)
+    yield from check_settings(node)
+    yield from check_expiries(node)
+    yield from check_cluster(node)
+    yield from check_media(node)
+    yield from check_join_authorizer(node)
+    yield from check_event_delivery(node)
+    yield from check_refusals(node)
+    yield from check_recording(node)
+    yield from check_tracing(node)
+
+
+def check_readiness(node: NodeComponents) -> Iterator[HealthIssue]:
+    if node.drain.fails_health_checks:
         advice = "stop the node, or end the drain (POST /v1/undrain)"
         yield HealthIssue("draining", "the node is draining", advice)
-    if is_out_of_descriptors:
+    if node.gateway.paused:
         advice = "raise the hard limit (LimitNOFILE, ulimit -Hn) and restart the node, or add nodes"
         yield HealthIssue("descriptors", "the node is out of file descriptors", advice)
-    for subject, problem in (("rulings", ledger_problem), ("events", journal_problem)):
+    journal_problem = None if node.webhooks is None else node.webhooks.why_not_ready()
+    for subject, problem in (("rulings", node.ledger.why_not_ready()), ("events", journal_problem)):
         if problem is not None:
             advice = "free some disk space for the state directory, or make the directory writable for the node"
             yield HealthIssue("disk", problem, advice, subject)
 
 
-def check_load(loop_lag_seconds: float) -> Iterator[HealthIssue]:
-    if loop_lag_seconds > BUSY_SECONDS:
+def check_load(node: NodeComponents) -> Iterator[HealthIssue]:
+    if node.lag.seconds > BUSY_SECONDS:
         advice = "add nodes, or workers (gateway.workers) if the machine has idle cores"
         yield HealthIssue("busy", "the node uses its processor core completely", advice)
 
 
-def check_settings(reload_problem: str, key_sets: KeySets, why_tokens_refused: str | None) -> Iterator[HealthIssue]:
-    if reload_problem:
-        advice = f"correct the settings before the node has to restart ({reload_problem})"
+def check_settings(node: NodeComponents) -> Iterator[HealthIssue]:
+    if node.reloader.problem:
+        advice = f"correct the settings before the node has to restart ({node.reloader.problem})"
         yield HealthIssue("settings", "the settings cannot be reloaded", advice)
-    for source, reason in key_sets.read_failures.items():
+    for source, failure in node.key_sets.read_failures.items():
         advice = (
             "make the source reachable from this machine, or correct auth.jwks; until then, tokens with new keys are "
-            f"refused ({reason})"
+            f"refused ({failure})"
         )
         yield HealthIssue("keys", f"the key set {redacted_source(source)} cannot be read", advice, subject=source)
-    for warning in key_sets.unusable:
+    for warning in node.key_sets.unusable:
         summary, _, subject = warning.partition(": ")
         yield HealthIssue(
             "keys", summary, f"have the issuer publish another key, or correct auth.jwks ({subject})", subject
         )
-    if why_tokens_refused:
+    if reason := node.plane.auth.tokens.why_refused():
         advice = (
             "check that auth.keys and auth.jwks contain the keys that sign the tokens, and that all clocks are right "
-            f"({why_tokens_refused})"
+            f"({reason})"
         )
         yield HealthIssue("tokens", "more tokens are refused than accepted", advice)
 
 
-def check_expiries(expiries: Iterable[tuple[str, CredentialExpiry]]) -> Iterator[HealthIssue]:
+def check_expiries(node: NodeComponents) -> Iterator[HealthIssue]:
     now = time.time()
-    for setting, expiry in expiries:
+    for setting, expiry in find_expiries(node):
         if expiry.timestamp - now < WARNING_SECONDS:
             day = f"{datetime.fromtimestamp(expiry.timestamp, UTC):%Y-%m-%d}"
             summary = f"{setting} {'expires' if expiry.timestamp > now else 'expired'} on {day}"
             yield HealthIssue("certificate", summary, expiry.advice, subject=setting, may_wait=expiry.timestamp > now)
 
 
-def check_cluster(cluster: Membership, rooms: RoomRouterDriver) -> Iterator[HealthIssue]:
-    why = cluster.why_alone()
+def check_cluster(node: NodeComponents) -> Iterator[HealthIssue]:
+    cluster, rooms = node.cluster, node.rooms
+    if cluster is None or rooms is None:
+        return
+    why_alone = cluster.why_alone()
     if cluster.is_banned:
         advice = "stop the node; to bring it back, start it with a new identity and invitation (palaver cluster invite)"
-        yield HealthIssue("banned", why or "banned from its cluster", advice)
+        yield HealthIssue("banned", why_alone or "banned from its cluster", advice)
         return
-    if why is not None:
+    if why_alone is not None:
         advice = "check that other nodes run and are reachable from this one (palaver reachability)"
-        yield HealthIssue("alone", why, advice)
+        yield HealthIssue("alone", why_alone, advice)
     if rooms.has_started and rooms.router.ownership.is_cut_off:
         summary = (
             "the node reaches fewer than half of its cluster, and refuses clients because rooms.partition is refuse"
@@ -115,7 +126,7 @@ def check_cluster(cluster: Membership, rooms: RoomRouterDriver) -> Iterator[Heal
         if not any(member.suspected for member in unreachable):  # other members cannot reach these nodes either
             advice += "; to remove a node permanently, use palaver force-leave"
         yield HealthIssue("members", "some members of the cluster are unreachable", advice)
-    if rooms.links is not None and why is None:
+    if rooms.links is not None and why_alone is None:
         linked = {traffic.member.node for traffic in rooms.links.figures()}
         if unlinked := [member for member in alive if member.node_id not in linked]:
             advice = (
@@ -129,25 +140,28 @@ def _names(members: Iterable[Member]) -> str:
     return ", ".join(sorted(member.name or member.node_id for member in members))
 
 
-def check_media(media: EmbeddedMediaNode) -> Iterator[HealthIssue]:
-    for issue in media.issues():
+def check_media(node: NodeComponents) -> Iterator[HealthIssue]:
+    for issue in node.media.issues() if node.media is not None else ():
         yield HealthIssue("media", issue.what, issue.cure, subject=issue.what, may_wait=True)
 
 
-def check_join_authorizer(authorizer: JoinAuthorizer, fallback: str) -> Iterator[HealthIssue]:
+def check_join_authorizer(node: NodeComponents) -> Iterator[HealthIssue]:
+    authorizer = node.join_authorizer
     if why := authorizer.failure:
-        admits = fallback == "admit"
+        admits = node.live.auth.ask_away == "admit"
         admitted = "all" if admits else "no"
         summary = f"{authorizer.application_name} does not authorize joins, so {admitted} participants are admitted"
         advice = f"make sure that the application runs and answers within auth.ask_seconds, or correct auth.ask ({why})"
         yield HealthIssue("joins", summary, advice, may_wait=admits)
 
 
-def check_event_delivery(webhooks: WebhookService) -> Iterator[HealthIssue]:
-    if why := webhooks.nats_waiting_reason:
+def check_event_delivery(node: NodeComponents) -> Iterator[HealthIssue]:
+    if node.webhooks is None:
+        return
+    if why := node.webhooks.nats_waiting_reason:
         advice = f"check that a server of events.nats runs, and that its stream has free space ({why})"
         yield HealthIssue("nats", "events are waiting for NATS", advice)
-    for receiver, status in webhooks.receiver_statuses().items():
+    for receiver, status in node.webhooks.receiver_statuses().items():
         if status.seconds > WAITING_SECONDS:
             advice = (
                 "make sure that the receiver runs and answers with 2xx within webhooks.timeout_seconds "
@@ -156,19 +170,19 @@ def check_event_delivery(webhooks: WebhookService) -> Iterator[HealthIssue]:
             yield HealthIssue("webhooks", f"webhooks are waiting for {receiver}", advice, subject=receiver)
 
 
-def check_refusals(warnings: Iterable[str]) -> Iterator[HealthIssue]:
-    for warning in warnings:
+def check_refusals(node: NodeComponents) -> Iterator[HealthIssue]:
+    for warning in node.gateway.table.refusal_log.recent_warnings():
         summary, _, advice = warning.partition(": ")
         yield HealthIssue("refusals", summary, advice, subject=advice)
 
 
-def check_recording(storage_problem: str | None) -> Iterator[HealthIssue]:
-    if storage_problem:
+def check_recording(node: NodeComponents) -> Iterator[HealthIssue]:
+    if problem := node.recorders.storage_problem:
         advice = "free some disk space, or set recording.folder to another writable directory"
-        yield HealthIssue("recording", f"calls cannot be recorded, because {storage_problem}", advice, may_wait=True)
+        yield HealthIssue("recording", f"calls cannot be recorded, because {problem}", advice, may_wait=True)
 
 
-def check_tracing(spans: BackgroundSpanExporter) -> Iterator[HealthIssue]:
-    if spans.is_failing:
+def check_tracing(node: NodeComponents) -> Iterator[HealthIssue]:
+    if node.spans is not None and node.spans.is_failing:
         advice = "start the collector, or correct tracing.endpoint"
         yield HealthIssue("tracing", "the OpenTelemetry collector does not accept spans", advice, may_wait=True)

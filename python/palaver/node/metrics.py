@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 import platform
-from collections.abc import Iterable, Mapping
+from collections.abc import Mapping
 from functools import cache
 from typing import TYPE_CHECKING, Any
 
@@ -11,39 +11,41 @@ from palaver.cluster import ClusterMember
 from palaver.gateway import ClientGateway
 from palaver.node.agents import AgentDispatcher
 from palaver.node.cluster_rooms import RoomRouterDriver
-from palaver.node.expiry import CredentialExpiry
+from palaver.node.expiry import find_expiries
 from palaver.node.gossip_cluster_admin import cluster_metrics
-from palaver.node.membership import Membership
 from palaver.node.nats_cluster_admin import nats_metrics
-from palaver.observe import BackgroundSpanExporter, Histogram, LoopLag, Metric, MetricSource, counters, gauges
+from palaver.observe import LoopLag, Metric, MetricSource, counters, gauges
 from palaver.protocol.errors import REASONS
 from palaver.signaling.plane import SignalingPlane
 from palaver.version import VERSION, build
-from palaver.webhooks import WebhookService
 
 if TYPE_CHECKING:
     from palaver.media import EmbeddedMediaNode
+    from palaver.node.wiring import NodeComponents
 
 
-def optional_sources(
-    *,
-    spans: BackgroundSpanExporter | None,
-    cluster: Membership | None,
-    rooms: RoomRouterDriver | None,
-    webhooks: WebhookService | None,
-) -> dict[str, MetricSource]:
-    """Return the metric sources of optional parts (tracing, cluster, shared rooms, webhooks) that this node has, by name."""
-    sources: dict[str, MetricSource] = {}
-    if spans is not None:
-        sources["tracing"] = spans.metrics
+def metric_sources(node: NodeComponents) -> dict[str, MetricSource]:
+    """Return the metric sources of all parts that the node has, by name."""
+    cluster, rooms = node.cluster, node.rooms
+    sources: dict[str, MetricSource] = {
+        "gateway": lambda: gateway_metrics(node.gateway),
+        "signaling": lambda: signaling_metrics(node.plane),
+        "media": lambda: media_metrics(node.media),
+        "http": lambda: node.side_port.metrics(),  # the side port is created after its sources
+        "agents": lambda: agent_metrics(node.agents),
+        "node": lambda: [*node_metrics(node.lag, node.drain.is_on), build_info()],
+        "attention": lambda: [*node.health.metrics(), certificate_expiries(node)],
+    }
+    if node.spans is not None:
+        sources["tracing"] = node.spans.metrics
     if isinstance(cluster, ClusterMember):
         sources["cluster"] = lambda: cluster_metrics(cluster)
     elif cluster is not None:
         sources["cluster"] = lambda: nats_metrics(cluster)
     if rooms is not None:
         sources["rooms"] = lambda: room_metrics(rooms)
-    if webhooks is not None:
-        sources["webhooks"] = webhooks.metrics
+    if node.webhooks is not None:
+        sources["webhooks"] = node.webhooks.metrics
     return sources
 
 
@@ -101,12 +103,6 @@ def signaling_metrics(plane: SignalingPlane) -> list[Metric]:
     }
     # Zeros, because alerts cannot detect the increase of a missing time series.
     errors = dict.fromkeys(REASONS, 0) | messages.errors
-    limited: dict[tuple[str, ...], float] = {
-        labels: float(number) for labels, number in plane.admission.refused.items()
-    }
-    seconds: dict[tuple[str, ...], Histogram] = {
-        (method,): histogram for method, histogram in messages.seconds.items() if any(histogram.counts)
-    }
     return [
         *gauges("signaling", levels),
         _labelled_counter("signaling_requests", "Requests by method.", plane.router.calls, "method"),
@@ -119,14 +115,14 @@ def signaling_metrics(plane: SignalingPlane) -> list[Metric]:
             "signaling_rate_limited",
             "counter",
             "Requests refused with rate_limited, by class and by the account that exceeded its limit.",
-            limited,
+            {labels: float(number) for labels, number in plane.admission.refused.items()},
             ("class", "account"),
         ),
         Metric(
             "signaling_handler_seconds",
             "histogram",
             "Time from a decoded request to its result, by method, without refused requests.",
-            seconds,
+            {(method,): histogram for method, histogram in messages.seconds.items() if any(histogram.counts)},
             ("method",),
         ),
         Metric(
@@ -220,12 +216,11 @@ def build_info() -> Metric:
     return Metric("build_info", "gauge", help, {labels: 1.0}, ("version", "build", "python"))
 
 
-def certificate_expiries(expiries: Iterable[tuple[str, CredentialExpiry]]) -> Metric:
-    samples: dict[tuple[str, ...], float] = {(setting,): expiry.timestamp for setting, expiry in expiries}
+def certificate_expiries(node: NodeComponents) -> Metric:
+    samples: dict[tuple[str, ...], float] = {(setting,): expiry.timestamp for setting, expiry in find_expiries(node)}
     help = "Expiry of a certificate or ticket of the node, in seconds since the Unix epoch."
     return Metric("certificate_end_timestamp_seconds", "gauge", help, samples, ("setting",))
 
 
 def _labelled_counter(name: str, help: str, counts: Mapping[Any, int], label: str) -> Metric:
-    samples: dict[tuple[str, ...], float] = {(str(key),): float(number) for key, number in counts.items()}
-    return Metric(name, "counter", help, samples, (label,))
+    return Metric(name, "counter", help, {(str(key),): float(number) for key, number in counts.items()}, (label,))

@@ -92,7 +92,7 @@ class SignalingNode:
             if self.cluster is not None:
                 await self.cluster.start()
                 if self.rooms is not None:
-                    self.rooms.start(self.cluster, self.plane, self.gateway, parts.admin.answer)
+                    self.rooms.start(self.cluster, self.plane, self.gateway, parts.admin.handle_request)
             if self.webhooks is not None:
                 await start_event_delivery(self.webhooks, parts.admin.events, self.rooms)
         except BaseException:

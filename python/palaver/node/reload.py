@@ -15,17 +15,12 @@ from typing import TYPE_CHECKING, Final
 
 from palaver.cluster import IdentityStore
 from palaver.errors import PalaverError, SettingsError
-from palaver.gateway import ClientGateway
-from palaver.http import KeySets
-from palaver.node.health import HealthReport
-from palaver.node.membership import Membership
 from palaver.observe.logs import configure as configure_logs
-from palaver.settings import LiveSettings, Settings, Source, reloaded, remarks
+from palaver.settings import Settings, Source, reloaded, remarks
 from palaver.settings.load import CREDENTIALS_VARIABLE, credentials
-from palaver.signaling.plane import SignalingPlane
 
 if TYPE_CHECKING:
-    from palaver.http import SidePortHttpServer
+    from palaver.node.wiring import NodeComponents
 
 log = logging.getLogger(__name__)
 
@@ -40,34 +35,13 @@ after a change."""
 class SettingsReloader:
     """Service that applies changed settings to a running node. `run` must run in a task; `reload` can be called at any time."""
 
-    def __init__(
-        self,
-        *,
-        live: LiveSettings,
-        source: Callable[[], Settings] | None,
-        plane: SignalingPlane,
-        gateway: ClientGateway,
-        side_port: SidePortHttpServer,
-        key_sets: KeySets,
-        cluster: Membership | None,
-        health: HealthReport,
-    ) -> None:
-        """Create the reloader.
-
-        `source` loads settings in a thread or raises SettingsError. If it is a `Source`, its settings files are watched for
-        changes.
-        """
+    def __init__(self, node: NodeComponents, source: Callable[[], Settings] | None) -> None:
+        """`source` loads settings in a thread or raises SettingsError. The files of a `Source` are watched for changes."""
         self.problem = ""
         """Reason why the stored settings are unusable for a reload or the next start. Empty if they are valid."""
-        self._live = live
-        self._plane = plane
-        self._gateway = gateway
-        self._side_port = side_port
-        self._key_sets = key_sets
-        self._cluster = cluster
-        self._health = health
+        self._node = node
         self._source = source
-        self._files = (*_credentials(), *_certificates(live.tree))
+        self._files = (*_credentials(), *_certificates(node.live.tree))
         """Contents of the secret and certificate files that are currently in use."""
         self._last_contents: object = None
         """Contents of the settings, secret and certificate files at the last check."""
@@ -108,7 +82,7 @@ class SettingsReloader:
             new = await asyncio.to_thread(self._source)
             if new == self._rejected:
                 return False
-            await self._prepare(reloaded(self._live.tree, new).settings)
+            await self._prepare(reloaded(self._node.live.tree, new).settings)
         except (PalaverError, OSError) as error:  # a directory can be replaced while it is read
             self.problem = _in_one_line(error)
             return False
@@ -117,13 +91,13 @@ class SettingsReloader:
 
     def _read_files(self) -> tuple[object, object]:
         """Return file contents for detecting changes: the secrets and certificates, and these plus the settings files."""
-        files = (*_credentials(), *_certificates(self._live.tree))
+        files = (*_credentials(), *_certificates(self._node.live.tree))
         config_files = self._source.files if isinstance(self._source, Source) else ()
         return files, (files, [_content(file) for file in config_files])
 
     async def reload(self) -> bool:
         """Apply the settings that can change at runtime. See `SignalingNode.reload`."""
-        before, self._rejected = self._live.tree, None
+        before, self._rejected = self._node.live.tree, None
         if self._source is None:
             log.warning("this node has no source from which to reload its settings")
             return False
@@ -134,8 +108,8 @@ class SettingsReloader:
             files = (*secrets, *await asyncio.to_thread(_certificates, settings))
             changes = await self._prepare(settings)
             self._rejected = new
-            if self._cluster is not None and settings.cluster != before.cluster:
-                self._cluster.reconfigure(settings.cluster)  # the last step that can fail
+            if self._node.cluster is not None and settings.cluster != before.cluster:
+                self._node.cluster.reconfigure(settings.cluster)  # the last step that can fail
         except (PalaverError, OSError) as error:
             self.problem, self._has_failed = _in_one_line(error), True
             log.error("the settings were not reloaded, and the previous ones stay in effect: %s", self.problem)
@@ -144,10 +118,10 @@ class SettingsReloader:
             change()
         if settings.log != before.log:
             configure_logs(settings.log)
-        self._live.replace(settings)
+        self._node.live.replace(settings)
         self._files = files
         self.problem, self._rejected, self._has_failed = "", None, False
-        await self._key_sets.configure(settings.auth)
+        await self._node.key_sets.configure(settings.auth)
         log.info("settings reloaded", extra={"changed": changed})
         self.log_warnings()
         if need_restart:
@@ -156,18 +130,18 @@ class SettingsReloader:
 
     async def _prepare(self, settings: Settings) -> list[Callable[[], None]]:
         """Return functions that apply these settings and cannot fail. Raises PalaverError if the settings are invalid."""
-        await self._key_sets.check(settings.auth)
+        await self._node.key_sets.check(settings.auth)
         return [
-            self._plane.prepare(settings),
-            self._gateway.prepare(settings.gateway, token_in_query=settings.auth.token_in_query),
-            self._side_port.prepare(settings.http),
+            self._node.plane.prepare(settings),
+            self._node.gateway.prepare(settings.gateway, token_in_query=settings.auth.token_in_query),
+            self._node.side_port.prepare(settings.http),
         ]
 
     def log_warnings(self) -> None:
         """Log warnings about the settings and all health issues."""
-        for remark in remarks(self._live.tree):
+        for remark in remarks(self._node.live.tree):
             log.warning("settings: %s", remark)
-        self._health.log_issues(anew=True)
+        self._node.health.log_issues(anew=True)
 
 
 def _next_start_problem(settings: Settings) -> str:

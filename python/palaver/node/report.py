@@ -5,44 +5,38 @@ from __future__ import annotations
 import os
 import resource
 import time
-from typing import Any, Final
+from typing import TYPE_CHECKING, Any, Final
 
 import msgspec
 
 from palaver.admin import HealthIssueView, NodeSetupReport, NodeView
 from palaver.cluster import ClusterMember, Vitals
-from palaver.gateway import ClientGateway
 from palaver.node.health import HealthReport
-from palaver.node.membership import Membership
 from palaver.node.page_config import gateway_url
-from palaver.observe import BackgroundSpanExporter, LoopLag
 from palaver.settings import Settings, remarks
 from palaver.settings.addresses import redacted_source, redacted_url
 from palaver.settings.describe import all_settings
 from palaver.settings.nats import redacted_servers
 from palaver.signaling.media import ice_servers
 from palaver.version import VERSION
-from palaver.webhooks import WebhookService
-from palaver.webhooks.join_authorizer import JoinAuthorizer
+
+if TYPE_CHECKING:
+    from palaver.node.wiring import NodeComponents
 
 OPERATOR: Final = "palaver-operator"
 """User identity of the TURN credentials that the admin API's node report contains."""
 
 
-def node_vitals(gateway: ClientGateway, lag: LoopLag, sessions: int, draining: bool) -> Vitals:
+def node_vitals(node: NodeComponents) -> Vitals:
     """Return the node's load: the greater of its connections and the event loop's delay, relative to their limits."""
-    load = round(1_000 * max(len(gateway.table.sockets) / gateway.settings.max_connections, lag.share))
-    return Vitals(min(load, 1_000), sessions, draining)
+    gateway = node.gateway
+    load = round(1_000 * max(len(gateway.table.sockets) / gateway.settings.max_connections, node.lag.share))
+    return Vitals(min(load, 1_000), len(node.plane.sessions.sessions), node.drain.is_on)
 
 
-def node_report(
-    settings: Settings,
-    gateway: ClientGateway,
-    cluster: Membership | None,
-    health: HealthReport,
-    failing: dict[str, str],
-) -> NodeSetupReport:
-    """Return the report of a started node. `failing` is the result of `failing_services`."""
+def node_report(node: NodeComponents) -> NodeSetupReport:
+    """Return the report of a started node for `GET /v1/node`."""
+    settings, gateway, cluster = node.live.tree, node.gateway, node.cluster
     member = cluster if isinstance(cluster, ClusterMember) and cluster.is_member else None
     return NodeSetupReport(
         pid=os.getpid(),
@@ -52,11 +46,11 @@ def node_report(
         descriptors=resource.getrlimit(resource.RLIMIT_NOFILE)[0],
         settings=public_settings(settings),
         remarks=list(remarks(settings)),
-        not_ready=health.why_not_ready(),
+        not_ready=node.health.why_not_ready(),
         refused=gateway.table.refusal_log.recent_warnings(),
         ice_servers=ice_servers(settings.media, OPERATOR, time.time()),
-        away=failing,
-        attention=_health_issues(health),
+        away=_failing_services(node),
+        attention=_health_issues(node.health),
     )
 
 
@@ -66,43 +60,33 @@ def _health_issues(health: HealthReport) -> list[HealthIssueView]:
     ]
 
 
-def failing_services(
-    webhooks: WebhookService | None, authorizer: JoinAuthorizer, spans: BackgroundSpanExporter | None
-) -> dict[str, str]:
+def _failing_services(node: NodeComponents) -> dict[str, str]:
     """Return the reasons why external services fail, by the setting that names the service."""
     reasons = {
-        "events.nats": webhooks and webhooks.nats_waiting_reason,
-        "auth.ask": authorizer.failure,
-        "webhooks.urls": webhooks and webhooks.failures,
-        "tracing.endpoint": "the collector does not accept spans" if spans and spans.is_failing else "",
+        "events.nats": node.webhooks and node.webhooks.nats_waiting_reason,
+        "auth.ask": node.join_authorizer.failure,
+        "webhooks.urls": node.webhooks and node.webhooks.failures,
+        "tracing.endpoint": "the collector does not accept spans" if node.spans and node.spans.is_failing else "",
     }
     return {setting: reason for setting, reason in reasons.items() if reason}
 
 
-def node_view(
-    *,
-    id: str,
-    name: str,
-    settings: Settings,
-    vitals: Vitals,
-    rooms: int,
-    connections: int,
-    lag: LoopLag,
-    health: HealthReport,
-) -> NodeView:
+def node_view(node: NodeComponents) -> NodeView:
     """Return this node's row in the list of all nodes."""
+    vitals = node_vitals(node)
+    settings_remarks = [HealthIssueView("remark", remark) for remark in remarks(node.live.tree)]
     return NodeView(
-        id=id,
-        name=name,
+        id=node.name if node.cluster is None else node.cluster.node_id,
+        name=node.name,
         version=VERSION,
         time=time.time(),
-        rooms=rooms,
+        rooms=len(node.plane.sessions.rooms),
         sessions=vitals.sessions,
-        connections=connections,
+        connections=len(node.gateway.table.sockets),
         load=vitals.load,
-        lag_ms=round(lag.seconds * 1000, 1),
+        lag_ms=round(node.lag.seconds * 1000, 1),
         draining=vitals.draining,
-        attention=[*_health_issues(health), *(HealthIssueView("remark", remark) for remark in remarks(settings))],
+        attention=_health_issues(node.health) + settings_remarks,
     )
 
 

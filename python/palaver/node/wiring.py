@@ -10,37 +10,35 @@ import logging
 import random
 import socket
 import time
-from collections.abc import Awaitable, Callable, Coroutine, Iterator, Sequence
+from collections.abc import Awaitable, Callable, Coroutine, Sequence
 from functools import lru_cache
 from pathlib import Path
 from typing import TYPE_CHECKING, Any, Final, cast
 
-from palaver.admin import NodeApi
-from palaver.cluster import Vitals
 from palaver.doors import ProtocolAdapters
 from palaver.gateway import ClientGateway
 from palaver.http import KeySets, SidePortHttpServer
 from palaver.ledger import MemoryBanStorage, SqliteBanStorage
-from palaver.node import health_checks, metrics
-from palaver.node.admin import create_admin
+from palaver.node.admin import NodeAdminService, create_admin
 from palaver.node.agents import AgentDispatcher
 from palaver.node.cluster_rooms import RoomRouterDriver
 from palaver.node.drain import NodeDrain
 from palaver.node.event_delivery import create_webhooks
-from palaver.node.expiry import CredentialExpiry, find_expiries
-from palaver.node.health import HealthIssue, HealthReport
+from palaver.node.health import HealthReport
+from palaver.node.health_checks import find_issues
 from palaver.node.membership import Membership, create_membership
+from palaver.node.metrics import metric_sources
 from palaver.node.page_config import page_config
 from palaver.node.recorders import RecorderManager
 from palaver.node.reload import SettingsReloader
-from palaver.node.report import failing_services, node_report, node_view, node_vitals
+from palaver.node.report import node_vitals
 from palaver.node.state_lock import StateLock
 from palaver.node.worker_handoff import WorkerHandoff
-from palaver.observe import BackgroundSpanExporter, LoopLag, MetricsExporter, MetricSource
+from palaver.observe import BackgroundSpanExporter, LoopLag, MetricsExporter
 from palaver.rooms.session_manager import RandomBytePool
 from palaver.settings import LiveSettings, Settings, Worker, rulings_file
 from palaver.sharing.router import DeferredRoomRouter
-from palaver.signaling.media import T, WaitWithTimeout
+from palaver.signaling.media import T
 from palaver.signaling.plane import SignalingPlane
 from palaver.signaling.ports import MediaEventListener, MediaNode
 from palaver.signaling.tokens import mint_for_room
@@ -48,11 +46,10 @@ from palaver.tasks import cancel_and_wait
 from palaver.version import VERSION
 from palaver.webhooks.join_authorizer import JoinAuthorizer
 
-log = logging.getLogger(__name__)
-
 if TYPE_CHECKING:
     from palaver.media import EmbeddedMediaNode
 
+log = logging.getLogger(__name__)
 
 TICK_SECONDS: Final = 0.05
 """Interval at which the timers of sessions and rooms are processed, in seconds."""
@@ -129,52 +126,45 @@ class MediaRequestTasks:
     """Running tasks of requests that wait for a media node. `close` cancels them."""
 
     def __init__(self) -> None:
-        self._running: set[asyncio.Task[None]] = set()
+        self._running: set[asyncio.Task[object]] = set()
 
-    def spawn(self, work: Coroutine[Any, Any, None]) -> None:
+    def spawn(self, work: Coroutine[Any, Any, object]) -> None:
         task = asyncio.create_task(work, name="media request")
         self._running.add(task)
         task.add_done_callback(self._done)
 
-    @staticmethod
-    def within(seconds: Callable[[], float]) -> WaitWithTimeout:
-        """Return a function that awaits an answer of a media node and raises TimeoutError after `seconds()`."""
-
-        async def within(answer: Awaitable[T]) -> T:
-            async with asyncio.timeout(seconds()):
-                return await answer
-
-        return within
-
     async def close(self) -> None:
         await cancel_and_wait(*self._running)
 
-    def _done(self, task: asyncio.Task[None]) -> None:
+    def _done(self, task: asyncio.Task[object]) -> None:
         self._running.discard(task)
         if not task.cancelled() and task.exception() is not None:
             log.error("a media request failed", exc_info=task.exception())
 
 
 class NodeComponents:
-    """Parts of a node that SignalingNode starts, runs and closes."""
+    """Parts of a node that SignalingNode starts, runs and closes.
+
+    Code that concerns the whole node takes this object: admin API, reports, health checks, metrics and the reload.
+    """
 
     def __init__(self, settings: Settings, source: Callable[[], Settings] | None, worker: Worker | None) -> None:
         """Create the parts and lock the state directory, without serving yet. Raises StartError and SettingsError."""
         live = self.live = LiveSettings(settings)
         self.worker = worker
         name = self.name = settings.node.name or socket.gethostname()
-        lag = self.lag = LoopLag(TICK_SECONDS)
+        self.lag = LoopLag(TICK_SECONDS)
         tasks = self.tasks = MediaRequestTasks()
 
         # Persistent state, and the delivery of events.
         state_dir = settings.node.state_dir
-        lock = self.lock = StateLock.of(Path(state_dir)) if state_dir else None
-        if lock is not None:
-            lock.acquire()
-        ledger = self.ledger = SqliteBanStorage(rulings_file(settings, worker)) if state_dir else MemoryBanStorage()
-        spans = self.spans = BackgroundSpanExporter(settings.tracing, name) if settings.tracing.endpoint else None
+        self.lock = StateLock.of(Path(state_dir)) if state_dir else None
+        if self.lock is not None:
+            self.lock.acquire()
+        self.ledger = SqliteBanStorage(rulings_file(settings, worker)) if state_dir else MemoryBanStorage()
+        self.spans = BackgroundSpanExporter(settings.tracing, name) if settings.tracing.endpoint else None
         webhooks = self.webhooks = create_webhooks(live, name, worker)
-        join_authorizer = self.join_authorizer = JoinAuthorizer(lambda: live.auth)
+        self.join_authorizer = JoinAuthorizer(lambda: live.auth)
 
         # Rooms, and media for rooms that other nodes own.
         is_first = worker is None or worker.number == 1
@@ -188,12 +178,13 @@ class NodeComponents:
         def create_engine(events: MediaEventListener) -> EmbeddedMediaNode | None:
             if not hosts_media:
                 return None
-            from palaver.media import (  # only needed for media, and the import takes a second
-                media_node,
-                with_free_port,
-            )
+            from palaver.media import media_node, with_free_port  # the import takes a second
 
             return media_node(with_free_port(settings), name, events)
+
+        async def wait_for_media_node(answer: Awaitable[T]) -> T:
+            async with asyncio.timeout(live.media.answer_seconds):
+                return await answer
 
         rooms: RoomRouterDriver | None = None
         media_nodes: dict[str, MediaNode] = {}
@@ -209,20 +200,20 @@ class NodeComponents:
             version=VERSION,
             directory=directory,
             media=media_nodes,
-            ledger=ledger,
+            ledger=self.ledger,
             clock=time.monotonic,
             wall=time.time,
             entropy=RandomBytePool(),
             spawn=tasks.spawn,
-            drain=lambda seconds: drain.fail_health_checks_for(seconds),
+            drain=lambda seconds: self.drain.fail_health_checks_for(seconds),
             observer=None if webhooks is None else webhooks.observe,
-            tracer=spans,
+            tracer=self.spans,
             forwarding=None if rooms is None else rooms.forwarding,
-            within=tasks.within(lambda: live.media.answer_seconds),
-            join_policy=join_authorizer,
+            within=wait_for_media_node,
+            join_policy=self.join_authorizer,
             expects_media=expects_media,
-            refetch_keys=lambda: key_sets.refresh_for_unknown_key(),
-            why_no_recording=lambda: recorders.storage_problem,
+            refetch_keys=lambda: self.key_sets.refresh_for_unknown_key(),
+            why_no_recording=lambda: self.recorders.storage_problem,
         )
         if rooms is not None:
             media = cast("EmbeddedMediaNode | None", rooms.hosted_media.engine)
@@ -235,120 +226,47 @@ class NodeComponents:
             settings.gateway,
             plane.messages,
             token_in_query=settings.auth.token_in_query,
-            is_ready=lambda: health.why_not_ready() is None,
+            is_ready=lambda: self.health.why_not_ready() is None,
             report_refusal=plane.record_gateway_refusal,
             may_read=None if rooms is None else rooms.forwarding.may_read,
             may_write=None if rooms is None else rooms.forwarding.may_write,
         )
-        doors = self.doors = ProtocolAdapters(
+        self.doors = ProtocolAdapters(
             settings.doors,
             gateway,
             plane,
-            node=lambda: cluster.node_id if cluster is not None else "",
-            ask_node=lambda node, request: admin.ask_node(node, request),
-            administer=lambda request: admin.rooms.execute(request),
+            node=lambda: "" if self.cluster is None else self.cluster.node_id,
+            ask_node=lambda node, request: self.admin.ask_node(node, request),
+            administer=lambda request: self.admin.door_api.execute(request),
             create_agent_token=lambda identity, room, **grants: mint_for_room(
                 live.auth, identity, room, time.time(), agent=True, **grants
             ),
         )
-        drain = self.drain = NodeDrain(live, plane.sessions, gateway, rooms, tasks.spawn)
-        recorders = self.recorders = RecorderManager(live, plane.sessions, gateway, drain)
-        agents = self.agents = AgentDispatcher(
+        self.drain = NodeDrain(live, plane.sessions, gateway, rooms, tasks.spawn)
+        self.recorders = RecorderManager(live, plane.sessions, gateway, self.drain)
+        self.agents = AgentDispatcher(
             live,
             plane.sessions,
             time.monotonic,
             time.time,
             None if rooms is None else lambda room, request, on_reply: rooms.router.ask_owner(room, request, on_reply),
         )
-        key_sets = self.key_sets = KeySets(settings.auth, plane.verifier.set_published_keys)
+        self.key_sets = KeySets(settings.auth, plane.verifier.set_published_keys)
 
         # Other nodes, and operators.
-        def vitals() -> Vitals:
-            return node_vitals(gateway, lag, len(plane.sessions.sessions), drain.is_on)
-
-        cluster: Membership | None = None
+        self.cluster: Membership | None = None
         if settings.cluster.enabled:
-            cluster = create_membership(settings, name, vitals, is_new=bool(worker and worker.invitation))
-        self.cluster = cluster
-
-        def expiries() -> Iterator[tuple[str, CredentialExpiry]]:
-            ticket = None if cluster is None else cluster.keeper.credentials
-            return find_expiries(live.tree, gateway.certificate, side_port.certificate, ticket)
-
-        def find_issues() -> Iterator[HealthIssue]:
-            """Yield all health issues, first those that keep clients away."""
-            yield from health_checks.check_readiness(
-                is_draining=drain.fails_health_checks,
-                is_out_of_descriptors=gateway.paused,
-                ledger_problem=ledger.why_not_ready(),
-                journal_problem=None if webhooks is None else webhooks.why_not_ready(),
-            )
-            yield from health_checks.check_load(lag.seconds)
-            yield from health_checks.check_settings(reloader.problem, key_sets, plane.auth.tokens.why_refused())
-            yield from health_checks.check_expiries(expiries())
-            if cluster is not None and rooms is not None:
-                yield from health_checks.check_cluster(cluster, rooms)
-            if media is not None:
-                yield from health_checks.check_media(media)
-            yield from health_checks.check_join_authorizer(join_authorizer, live.auth.ask_away)
-            if webhooks is not None:
-                yield from health_checks.check_event_delivery(webhooks)
-            yield from health_checks.check_refusals(gateway.table.refusal_log.recent_warnings())
-            yield from health_checks.check_recording(recorders.storage_problem)
-            if spans is not None:
-                yield from health_checks.check_tracing(spans)
-
-        health = self.health = HealthReport(find_issues)
-        node_api = NodeApi(
-            lambda: node_report(
-                live.tree, gateway, cluster, health, failing_services(webhooks, join_authorizer, spans)
-            ),
-            lambda: node_view(
-                id=name if cluster is None else cluster.node_id,
-                name=name,
-                settings=live.tree,
-                vitals=vitals(),
-                rooms=len(plane.sessions.rooms),
-                connections=len(gateway.table.sockets),
-                lag=lag,
-                health=health,
-            ),
-        )
-        admin = self.admin = create_admin(
-            plane=plane,
-            webhooks=webhooks,
-            drain=drain,
-            about=node_api,
-            cluster=cluster,
-            rooms=rooms,
-            others=(*doors.operations, *agents.operations),
-        )
-        metric_sources: dict[str, MetricSource] = {
-            "gateway": lambda: metrics.gateway_metrics(gateway),
-            "signaling": lambda: metrics.signaling_metrics(plane),
-            "media": lambda: metrics.media_metrics(media),
-            "http": lambda: side_port.metrics(),
-            "agents": lambda: metrics.agent_metrics(agents),
-            "node": lambda: [*metrics.node_metrics(lag, drain.is_on), metrics.build_info()],
-            "attention": lambda: [*health.metrics(), metrics.certificate_expiries(expiries())],
-            **metrics.optional_sources(spans=spans, cluster=cluster, rooms=rooms, webhooks=webhooks),
-        }
-        side_port = self.side_port = SidePortHttpServer(
+            is_new = bool(worker and worker.invitation)
+            self.cluster = create_membership(settings, name, lambda: node_vitals(self), is_new=is_new)
+        self.health: HealthReport = HealthReport(lambda: find_issues(self))
+        self.admin: NodeAdminService = create_admin(self)
+        self.side_port = SidePortHttpServer(
             settings=settings.http,
-            ready=health.why_not_ready,
-            exporter=MetricsExporter(metric_sources),
+            ready=self.health.why_not_ready,
+            exporter=MetricsExporter(metric_sources(self)),
             page_config=lambda host: page_config(live.tree, gateway.address, worker, directory.nodes, host),
-            admin=admin.api,
-            remark=health.summary,
+            admin=self.admin.api,
+            remark=self.health.summary,
             gateway=gateway,
         )
-        reloader = self.reloader = SettingsReloader(
-            live=live,
-            source=source,
-            plane=plane,
-            gateway=gateway,
-            side_port=side_port,
-            key_sets=key_sets,
-            cluster=cluster,
-            health=health,
-        )
+        self.reloader = SettingsReloader(self, source)

@@ -71,8 +71,8 @@ class WorkerHandoff:
         self._gateway: ClientGateway
         self._signaling: SignalingMessageHandler
 
-    def start(self, me: NodeIncarnation, gateway: ClientGateway, signaling: SignalingMessageHandler) -> None:
-        self._own_member, self._gateway, self._signaling = me, gateway, signaling
+    def start(self, member: NodeIncarnation, gateway: ClientGateway, signaling: SignalingMessageHandler) -> None:
+        self._own_member, self._gateway, self._signaling = member, gateway, signaling
         asyncio.get_running_loop().add_reader(self._inboxes[self._number], self._read)
         for number in self._inboxes.keys() - {self._number}:
             self._announce(number, is_answer=False)
