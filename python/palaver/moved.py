@@ -63,27 +63,28 @@ bench.scenario: Fanout=FanoutStage Heartbeat=HeartbeatStage Idle=IdleStage Joins
 bench.target: target_of=parse_target
 cli.app: build=build_app
 cli.bot: Reporter=BotEventPrinter
+cli.cluster: tell_again=distribute_keys
 cli.columns: Columns=TableLayout
 cli.dev: cli.qr_code cli.slots LOCK=palaver.node.state_lock.LOCK_FILE SLOTS=MAX_DEV_NODES claim=claim_state_dir
     named=with_node_number plain=information_text shorten=add_short_links typed=own_command welcome_of=node_information
+cli.leave: SECONDS=TIMEOUT_SECONDS
 cli.local_cluster: cli.trial trial=run_local_cluster
 cli.local_node: NOTE=CONNECTION_FILE SECONDS=TIMEOUT_SECONDS no_node=missing_node_error noted=store_connection_info
     noted_node=find_admin_node
-cli.member_table: DROPPED=OPTIONAL_COLUMNS GAP=palaver.cli.columns.GAP MARGIN=palaver.cli.columns.MARGIN
+cli.members: cli.member_table DROPPED=OPTIONAL_COLUMNS GAP=palaver.cli.columns.GAP MARGIN=palaver.cli.columns.MARGIN
     RIGHT=RIGHT_ALIGNED by_name=sorted_by_name rows=member_rows
 cli.native_build: cli.whole_core is_whole=is_core_complete need_whole_core=ensure_complete_core
 cli.node_process: cli.running give_memory_back=release_free_memory gossip_of=gossip_information run=run_node
     side_port=side_port_url state_of=palaver.cli.service_manager.status_line take_descriptors=raise_file_limit
     visible=local_address
+cli.options: cli.duration cli.names seconds=parse_duration without_surplus=strip_option
 cli.output: FAILED=EXIT_FAILED USAGE=EXIT_USAGE complain=print_error rest=pause_output say=print_text
     say_json=print_json
-cli.protocol_names: cli.names
 cli.rooms: cli.room_table person_row=participant_row
-cli.service_manager: ServiceManager=SystemdNotifier
-cli.simulate: table=results_table
-cli.simulation_plot: POINTS=MAX_POINTS stacked=stack_plots thin=thin_out
-cli.socket_activation: cli.given_sockets given_sockets=inherited_sockets opened=open_sockets
-    settings_at=with_socket_address
+cli.service_manager: cli.given_sockets ServiceManager=SystemdNotifier given_sockets=inherited_sockets
+    opened=open_sockets settings_at=with_socket_address
+cli.simulate: cli.simulation_plot POINTS=MAX_POINTS stacked=palaver.bench.plot.stack_plots table=results_table
+    thin=thin_out
 cli.stop_signals: cli.stopping Stopping=StopSignals
 cli.top: ALWAYS=ALWAYS_SHOWN LEVELS=GAUGES
 cli.view: View=TableView

@@ -79,6 +79,17 @@ def _scale(axis: Axis, begin: float, end: float) -> Callable[[float], float]:
     return lambda value: begin + (axis.place(value) - low) / ((high - low) or 1.0) * (end - begin)
 
 
+def stack_plots(plots: Sequence[str]) -> str:
+    """Return one SVG document that contains several plots of equal size below each other."""
+    height = HEIGHT * len(plots)
+    head = f'<svg xmlns="http://www.w3.org/2000/svg" viewBox="0 0 {WIDTH} {height}">'
+    placed = [
+        document.replace("<svg ", f'<svg y="{HEIGHT * row}" width="{WIDTH}" height="{HEIGHT}" ', 1)
+        for row, document in enumerate(plots)
+    ]
+    return "\n".join([head, *placed, "</svg>", ""])
+
+
 class Bar(NamedTuple):
     name: str
     value: float

@@ -16,6 +16,7 @@ import typer
 
 from palaver.cli.options import Verbosity
 from palaver.cli.output import EXIT_FAILED, EXIT_USAGE, print_error
+from palaver.cli.version import version as print_version
 from palaver.errors import PalaverError, SettingsError
 
 COMMANDS: Final = (
@@ -70,17 +71,15 @@ def build_app() -> typer.Typer:
     return app
 
 
-def _print_version(is_requested: bool) -> None:
+def _show_version(is_requested: bool) -> None:
     if is_requested:
-        from palaver.cli.version import version
-
-        version()
+        print_version()
         raise typer.Exit
 
 
 def _palaver(
     version: Annotated[
-        bool, typer.Option("--version", help="Print the version and exit.", is_eager=True, callback=_print_version)
+        bool, typer.Option("--version", help="Print the version and exit.", is_eager=True, callback=_show_version)
     ] = False,
 ) -> None:
     """Run a distributed WebRTC signaling node. Begin with `palaver dev`; each command has --help with examples."""

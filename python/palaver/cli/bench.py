@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import difflib
 import os
 import sys
 import time
@@ -10,9 +11,10 @@ from typing import TYPE_CHECKING, Annotated, cast
 
 import typer
 
-from palaver.cli.duration import option_seconds
-from palaver.cli.options import Config, Json, StateDir, Verbose
+from palaver.cli.native_build import ensure_complete_core
+from palaver.cli.options import Config, Json, StateDir, Verbose, option_seconds
 from palaver.cli.output import EXIT_FAILED, print_json
+from palaver.cli.token import signing_settings
 
 if TYPE_CHECKING:
     from palaver.bench.load_test import RunMeasurement
@@ -110,7 +112,6 @@ def bench(
     from palaver.bench.server_process import ServerProcess, find_listener
     from palaver.bench.table import show
     from palaver.bench.target import check_reachable, parse_target
-    from palaver.cli.native_build import ensure_complete_core
 
     test_scenario = with_options(
         _find_scenario(scenario),
@@ -158,8 +159,6 @@ def _find_scenario(name: str) -> Scenario:
         return load_preset(name)
     if name.endswith(".toml"):
         return load_scenario(Path(name))
-    import difflib
-
     if suggestions := difflib.get_close_matches(name, PRESETS, n=1):
         hint = f"; did you mean {suggestions[0]}?"
     else:
@@ -195,7 +194,6 @@ def _check_options(scenario: Scenario, config: Path | None, key: str | None, plo
 
 def token_maker(config: Path | None, key: str | None, state_dir: Path | None) -> TokenMaker:
     """Return a function that signs tokens with the same key as `palaver token`."""
-    from palaver.cli.token import signing_settings
     from palaver.signaling.tokens import mint
 
     auth, key_id, secret = signing_settings(config, key, state_dir, "--token-key")
@@ -226,7 +224,7 @@ def _run_plan(scenario: Scenario, plan: Plan, server: ServerProcess | None, *, q
     columns = (
         TextColumn("{task.description:<11}"),
         BarColumn(),
-        TextColumn("{task.fields[facts]}"),
+        TextColumn("{task.fields[counts]}"),
         TimeElapsedColumn(),
     )
     # Each update of the display takes one or two milliseconds of the interpreter's time.
@@ -237,7 +235,7 @@ def _run_plan(scenario: Scenario, plan: Plan, server: ServerProcess | None, *, q
         transient=True,
         disable=quiet or not sys.stderr.isatty(),
     ) as bar:
-        task = bar.add_task("connecting", total=scenario.warm_up + scenario.seconds, facts="")
+        task = bar.add_task("connecting", total=scenario.warm_up + scenario.seconds, counts="")
         runner = LoadTestRun(plan, server)
         began = None
         while True:
@@ -246,8 +244,8 @@ def _run_plan(scenario: Scenario, plan: Plan, server: ServerProcess | None, *, q
                     if began is None and progress.phase in ("warming", "measuring"):
                         began = time.monotonic()
                     done = 0.0 if began is None else time.monotonic() - began
-                    facts = f"{progress.ready:,} joined, {progress.messages:,} messages"
-                    bar.update(task, description=progress.phase, completed=done, facts=facts)
+                    counts = f"{progress.ready:,} joined, {progress.messages:,} messages"
+                    bar.update(task, description=progress.phase, completed=done, counts=counts)
                 return runner.finish()
             except KeyboardInterrupt:
                 runner.stop()

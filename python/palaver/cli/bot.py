@@ -4,12 +4,11 @@ from __future__ import annotations
 
 from collections.abc import Mapping
 from pathlib import Path
-from typing import Annotated, Any, Literal
+from typing import Annotated, Any, Literal, NamedTuple
 
 import typer
 
-from palaver.cli.duration import option_seconds
-from palaver.cli.options import Json, StateDir, Verbose, without_surplus
+from palaver.cli.options import Json, StateDir, Verbose, option_seconds, protocol_name, strip_option
 from palaver.cli.output import print_json, print_text
 from palaver.cli.participant import (
     Addresses,
@@ -31,7 +30,7 @@ def bot(
         str | None,
         typer.Option(
             envvar="PALAVER_TOKEN",
-            callback=without_surplus,
+            callback=strip_option,
             help="Token of the bot. Default: a token signed with the development key, as from `palaver token`.",
         ),
     ] = None,
@@ -72,7 +71,6 @@ def bot(
     """
     import asyncio
 
-    from palaver.cli.protocol_names import protocol_name
     from palaver.client import connect
     from palaver.client.bot import Bot
     from palaver.client.recording import RecordingError, check_path
@@ -91,11 +89,11 @@ def bot(
         raise typer.BadParameter(str(error), param_hint="--record") from None
     tokens = [token] if token is not None else [development_token(room, name, state_dir) for name in names]
 
-    async def live() -> None:
+    async def run_bots() -> None:
         bots = []
-        for name, secret, path in zip(names, tokens, files, strict=True):
-            reporter = BotEventPrinter(name, count, json)
-            client = connect(url, secret, addresses=tuple(address or ()))
+        for name, bot_token, path in zip(names, tokens, files, strict=True):
+            reporter = BotEventPrinter(name, shows_name=count > 1, json=json)
+            client = connect(url, bot_token, addresses=tuple(address or ()))
             bots.append(Bot(client, room=room, mode=mode, file=file, record=path, report=reporter.report))
 
         def stop() -> None:
@@ -107,22 +105,22 @@ def bot(
             for running_bot in bots:
                 group.create_task(running_bot.run(seconds), name="bot")
 
-    run_participant(live(), url, is_dev_token=token is None)
+    run_participant(run_bots(), url, is_dev_token=token is None)
 
 
-class BotEventPrinter:
+class BotEventPrinter(NamedTuple):
     """Printer of a bot's events, as sentences or as lines of JSON."""
 
-    def __init__(self, name: str, count: int, json: bool) -> None:
-        self._name = name
-        self._prefix = f"{name}: " if count > 1 else ""
-        self._json = json
+    name: str
+    shows_name: bool
+    json: bool
 
     def report(self, event: str, details: Mapping[str, Any]) -> None:
-        if self._json:
-            print_json({"event": event, "bot": self._name, **details})
+        if self.json:
+            print_json({"event": event, "bot": self.name, **details})
         else:
-            print_text(printable(self._prefix + _describe_event(event, details)))
+            prefix = f"{self.name}: " if self.shows_name else ""
+            print_text(printable(prefix + _describe_event(event, details)))
 
 
 def _describe_event(event: str, details: Mapping[str, Any]) -> str:

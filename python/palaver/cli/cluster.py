@@ -3,16 +3,14 @@
 from __future__ import annotations
 
 import base64
-import os
 import time
 from pathlib import Path
 from typing import TYPE_CHECKING, Annotated
 
 import typer
 
-from palaver.cli.duration import option_seconds
 from palaver.cli.local_node import AdminToken, LocalNode, NodeError, Url, find_node
-from palaver.cli.options import Json, StateDir, Verbose
+from palaver.cli.options import Json, StateDir, Verbose, find_state_dir, option_seconds
 from palaver.cli.output import EXIT_FAILED, print_error, print_json, print_result, print_text
 
 if TYPE_CHECKING:
@@ -36,9 +34,7 @@ AuthorityDir = Annotated[
 
 
 def _authority_directory(authority: Path | None, state_dir: Path | None) -> Path:
-    from palaver import settings
-
-    return authority or settings.state_dir(state_dir, environ=os.environ) / "authority"
+    return authority or find_state_dir(state_dir) / "authority"
 
 
 def _open_authority(authority: Path | None, state_dir: Path | None) -> Authority:
@@ -138,10 +134,9 @@ def show_id(state_dir: StateDir = None, json: Json = False, verbose: Verbose = F
 
     Example: palaver cluster invite --key $(palaver cluster id)
     """
-    from palaver import settings
     from palaver.cluster import IdentityStore
 
-    directory = settings.state_dir(state_dir, environ=os.environ) / "cluster"
+    directory = find_state_dir(state_dir) / "cluster"
     node_keys = IdentityStore(directory).keys()
     public = node_keys.public_key.hex()
     print_result({"publicKey": public, "nodeId": node_keys.node_id}, public, json=json)
@@ -204,14 +199,14 @@ def rotate(
 
     Example: palaver cluster keys rotate
     """
-    opened = _open_authority(authority, state_dir)
-    notices = opened.rotate()
-    active = opened.ledger.keys[0]
+    issuer = _open_authority(authority, state_dir)
+    notices = issuer.rotate()
+    active = issuer.ledger.keys[0]
     if not json:
         print_text(f"{active.id} is the new signing key: {active.public_key}")
     accepted = _distribute(notices, url, admin_token, state_dir) if tell else 0
     if json:
-        print_json({"key": active.id, "publicKey": active.public_key, "serial": opened.ledger.serial, "told": accepted})
+        print_json({"key": active.id, "publicKey": active.public_key, "serial": issuer.ledger.serial, "told": accepted})
 
 
 @keys.command()
@@ -233,11 +228,11 @@ def revoke(
       palaver cluster keys revoke 1f2e3d4c
       palaver cluster keys revoke 5a1b…32 hex digits
     """
-    opened = _open_authority(authority, state_dir)
+    issuer = _open_authority(authority, state_dir)
     # Checked first, because a ban has no effect unless the cluster gets it.
     node = find_node(url, admin_token, state_dir)
     if len(what) == 32:
-        ban = opened.ban(what)
+        ban = issuer.ban(what)
         try:
             accepted = node.post("/v1/cluster/credentials", {"ban": base64.b64encode(ban).decode()})["taken"]
         except NodeError as error:
@@ -246,13 +241,13 @@ def revoke(
                 "(`palaver cluster keys tell`), then repeat this command"
             ) from None
     else:
-        _send_notices(node, opened.notices())  # nodes that only know the revoked key could not verify later notices
-        accepted = _send_notices(node, opened.revoke_key(what))
+        _send_notices(node, issuer.notices())  # nodes that only know the revoked key could not verify later notices
+        accepted = _send_notices(node, issuer.revoke_key(what))
     print_result({"revoked": what, "told": accepted}, f"{what} is revoked", json=json)
 
 
 @keys.command("tell")
-def tell_again(
+def distribute_keys(
     authority: AuthorityDir = None,
     url: Url = None,
     admin_token: AdminToken = None,

@@ -16,7 +16,21 @@ from urllib.parse import quote, urlsplit
 
 import typer
 
-from palaver.cli.options import Assignments, GossipPort, Host, HttpPort, Join, Json, Port, StateDir, Verbose, overrides
+from palaver.cli.native_build import build_in_background, can_be_built
+from palaver.cli.node_process import gateway_url, gossip_information, local_address, run_node, side_port_url
+from palaver.cli.options import (
+    Assignments,
+    GossipPort,
+    Host,
+    HttpPort,
+    Join,
+    Json,
+    Port,
+    StateDir,
+    Verbose,
+    overrides,
+    protocol_name,
+)
 from palaver.cli.output import print_error, print_json, print_text
 from palaver.errors import SettingsError, StartError
 
@@ -27,7 +41,7 @@ if TYPE_CHECKING:
     from palaver.settings import NodeSettings, Settings
     from palaver.signaling.administration import ModerationService
 
-DEVELOPMENT_WARNING: Final = (
+CERTIFICATE_NOTICE: Final = (
     "Each browser warns once that this is not private, for the certificate is this machine's own: go on to the page\n"
     "(Chrome: Advanced, Proceed; Safari: Show Details, visit this website; Firefox: Advanced, Accept the Risk)."
 )
@@ -79,9 +93,6 @@ def dev(
     """
     from msgspec.structs import replace
 
-    from palaver.cli.native_build import build_in_background, can_be_built
-    from palaver.cli.node_process import gossip_information, run_node
-    from palaver.cli.protocol_names import protocol_name
     from palaver.settings import dev_settings
     from palaver.settings.dev import lan_host
 
@@ -166,7 +177,6 @@ def with_node_number(node: NodeSettings, node_directory: Path) -> NodeSettings:
 
 def node_information(settings: Settings, room: str, gateway: tuple[str, int], http: tuple[str, int]) -> dict[str, Any]:
     """Return the URLs, admin token and join links of a development node, in the format of --json."""
-    from palaver.cli.node_process import gateway_url, local_address, side_port_url
     from palaver.http.pages import gateway_url_for
     from palaver.settings import DEV_KEY_ID
     from palaver.signaling.tokens import mint
@@ -218,14 +228,11 @@ def guest_code(administration: ModerationService, room: str) -> str:
 
 def whip_url(settings: Settings, gateway: tuple[str, int], code: str) -> str:
     """Return the WHIP URL at which encoders such as OBS publish with this invitation code."""
-    from palaver.cli.node_process import local_address
-
     return f"{'https' if settings.gateway.tls_certificate else 'http'}://{local_address(gateway)}/whip/{code}"
 
 
 def livekit_variables(settings: Settings, gateway: tuple[str, int]) -> dict[str, str]:
     """Return the environment variables with which applications made for LiveKit find the node."""
-    from palaver.cli.node_process import local_address
     from palaver.settings import DEV_KEY_ID
 
     return {
@@ -273,14 +280,14 @@ def information_text(info: dict[str, Any], command: str = "palaver") -> str:
     if page.scheme == "http" and page.hostname not in LOCAL_HOSTS:
         lines += ["", f"Browsers block the camera on a page from {page.hostname} without HTTPS: add --lan"]
     if "short" in guest:
-        lines += ["", DEVELOPMENT_WARNING]
+        lines += ["", CERTIFICATE_NOTICE]
     return "\n".join(lines)
 
 
 def own_command() -> str:
     """Return the command to print in hints: "palaver" if it is on PATH, otherwise the path by which it was started."""
-    run = sys.argv[0]
-    return run if Path(run).name == "palaver" and shutil.which("palaver") is None else "palaver"
+    path = sys.argv[0]
+    return path if Path(path).name == "palaver" and shutil.which("palaver") is None else "palaver"
 
 
 def _print_panel(info: dict[str, Any]) -> None:
@@ -299,7 +306,7 @@ def _print_panel(info: dict[str, Any]) -> None:
     console.print(Text("Ctrl-C stops the node.", style="dim"))
 
 
-BORDER = 2
+QR_BORDER: Final = 2
 """Width of a QR code's quiet zone, in modules. The standard requires 4, but phones accept 2, which saves two lines."""
 
 
@@ -308,5 +315,5 @@ def qr_code(text: str) -> str:
     import segno
 
     lines = io.StringIO()
-    segno.make_qr(text, error="l").terminal(lines, border=BORDER, compact=True)
+    segno.make_qr(text, error="l").terminal(lines, border=QR_BORDER, compact=True)
     return lines.getvalue()

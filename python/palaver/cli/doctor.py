@@ -10,7 +10,7 @@ from typing import TYPE_CHECKING, Annotated, Any
 import typer
 
 from palaver.cli.local_node import OLDER_RELEASE, NodeError, find_admin_node, missing_node_error
-from palaver.cli.options import Assignments, Config, Json, StateDir, Verbose, overrides
+from palaver.cli.options import Assignments, Config, Json, StateDir, Verbose, find_state_dir, overrides
 from palaver.cli.output import EXIT_FAILED, print_error, print_json, print_text
 
 if TYPE_CHECKING:
@@ -92,7 +92,7 @@ def _settings_to_check(
     if settings is None:
         return title, None, findings
     findings += [Finding(remark) for remark in sources.remarks(settings)]
-    directory = sources.state_dir(state_dir, environ=os.environ, settings=settings)
+    directory = find_state_dir(state_dir, settings)
     return title, CheckTarget(settings, directory), findings
 
 
@@ -100,12 +100,11 @@ def _running_node(state_dir: Path | None, timeout: float) -> tuple[str, CheckTar
     """Query the running node of a state directory. Return a title, the check target and findings. Raises NodeError."""
     import msgspec
 
-    from palaver import settings as sources
     from palaver.admin import NodeSetupReport
     from palaver.doctor import CheckTarget, Finding, RunningNode
     from palaver.settings.load import settings_of_node
 
-    directory = sources.state_dir(state_dir, environ=os.environ)
+    directory = find_state_dir(state_dir)
     node = find_admin_node(directory)
     if node is None:
         raise missing_node_error(directory, "select your node with --state-dir, or check settings with --config")

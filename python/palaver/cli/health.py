@@ -2,13 +2,12 @@
 
 from __future__ import annotations
 
-import os
 from typing import Annotated, Final
 
 import typer
 
 from palaver.cli.local_node import NodeError, running_nodes
-from palaver.cli.options import StateDir, Verbose
+from palaver.cli.options import StateDir, Verbose, find_state_dir
 from palaver.cli.output import print_text
 
 TIMEOUT_SECONDS: Final = 5.0
@@ -28,9 +27,7 @@ def health(
       palaver health
       palaver health --ready
     """
-    from palaver import settings
-
-    directory = settings.state_dir(state_dir, environ=os.environ)
+    directory = find_state_dir(state_dir)
     nodes = list(running_nodes(directory))
     if not nodes:
         raise NodeError(f"no node runs with the state directory {directory}")

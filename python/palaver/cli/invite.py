@@ -9,9 +9,8 @@ from urllib.parse import quote, urlsplit
 import typer
 
 from palaver.cli.columns import TableLayout
-from palaver.cli.duration import option_seconds
 from palaver.cli.local_node import AdminToken, LocalNode, Url, find_node
-from palaver.cli.options import Json, StateDir, Verbose
+from palaver.cli.options import Json, StateDir, Verbose, option_seconds, protocol_name
 from palaver.cli.output import print_error, print_json, print_text
 from palaver.cli.token import RoleName
 from palaver.cli.view import TableView, show
@@ -59,8 +58,6 @@ def invite(
       palaver invite demo --list
       palaver invite demo --revoke pi4wppv
     """
-    from palaver.cli.protocol_names import protocol_name
-
     room = protocol_name("ROOM", room)
     node = find_node(url, admin_token, state_dir)
     path = f"/v1/rooms/{quote(room, safe='')}/invitations"

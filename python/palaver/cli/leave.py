@@ -6,7 +6,7 @@ from palaver.cli.local_node import AdminToken, Url, find_node
 from palaver.cli.options import Json, StateDir, Verbose
 from palaver.cli.output import print_result
 
-SECONDS = 310.0
+TIMEOUT_SECONDS = 310.0
 """Timeout for the leave request, in seconds: above the maximum of cluster.leave_seconds (300)."""
 
 
@@ -24,6 +24,6 @@ def leave(
     Example: palaver leave
     """
     node = find_node(url, admin_token, state_dir)
-    node.timeout = SECONDS
+    node.timeout = TIMEOUT_SECONDS
     result = node.post("/v1/cluster/leave")
     print_result(result, f"left the cluster; members that confirmed the departure: {result['acknowledged']}", json=json)

@@ -21,7 +21,7 @@ from urllib.parse import quote, urlencode
 
 import typer
 
-from palaver.cli.options import without_surplus
+from palaver.cli.options import find_state_dir, strip_option
 from palaver.errors import PalaverError, SettingsError
 from palaver.server import Admin, AdminError, AdminUnreachable, reach, side_port
 
@@ -46,7 +46,7 @@ Url = Annotated[
     typer.Option(
         "--url",
         envvar="PALAVER_URL",
-        callback=without_surplus,
+        callback=strip_option,
         help="URL of the node's side port. Default: from the state directory.",
     ),
 ]
@@ -55,7 +55,7 @@ AdminToken = Annotated[
     typer.Option(
         "--admin-token",
         envvar="PALAVER_ADMIN_TOKEN",
-        callback=without_surplus,
+        callback=strip_option,
         help="Admin token of the node (http.admin_token).",
     ),
 ]
@@ -100,11 +100,9 @@ def store_connection_info(
 
 def find_node(url: str | None, token: str | None, state_dir: Path | None) -> LocalNode:
     """Return a client for the node given by --url and --admin-token, or else by the state directory. Raises NodeError."""
-    from palaver import settings
-
     if url is not None and token is not None:
         return LocalNode(url, token)
-    directory = settings.state_dir(state_dir, environ=os.environ)
+    directory = find_state_dir(state_dir)
     if (node := find_admin_node(directory, url, token)) is not None:
         return node
     if url is not None:

@@ -1,11 +1,19 @@
-"""Command `palaver members`: a table of the cluster's members."""
+"""Command `palaver members`: a table of the cluster's members, which `palaver top` also shows."""
 
 from __future__ import annotations
 
+from collections.abc import Iterable, Mapping
+from typing import Any
+
+from palaver.cli.columns import TableLayout
 from palaver.cli.local_node import AdminToken, LocalNode, Url, find_node
-from palaver.cli.member_table import MEMBER_COLUMNS, member_rows, sorted_by_name
 from palaver.cli.options import Every, Json, StateDir, Verbose, Watch
 from palaver.cli.view import TableView, show_or_watch
+
+COLOURS = {"alive": "green", "unreachable": "red", "dead": "red dim", "left": "dim", "banned": "magenta"}
+HEADINGS = ("name", "status", "address", "zone", "load", "sessions", "rtt", "heard", "id", "rooms")
+RIGHT_ALIGNED = frozenset({"load", "sessions", "rtt", "heard", "rooms"})
+OPTIONAL_COLUMNS = ("id", "zone", "rooms", "heard", "address", "sessions", "rtt", "load")
 
 
 def members(
@@ -38,3 +46,42 @@ def members_view(node: LocalNode) -> TableView:
     verb = "is banned from" if view["state"] == "banned" else "has left"
     remark = "" if member_list else f"this node {verb} its cluster, and has no members to show"
     return TableView(member_list, MEMBER_COLUMNS, member_rows(member_list), title, remark=remark)
+
+
+def sorted_by_name(members: Iterable[Mapping[str, Any]]) -> list[Mapping[str, Any]]:
+    """Return the members sorted by name, with the queried node first."""
+    return sorted(members, key=lambda member: (not member["self"], member["name"], member["nodeId"]))
+
+
+def member_rows(members: Iterable[Mapping[str, Any]]) -> list[tuple[str, ...]]:
+    return [_row(member) for member in members]
+
+
+def _row(member: Mapping[str, Any]) -> tuple[str, ...]:
+    status = member["status"]
+    if status == "alive" and member["suspected"]:
+        status = "alive?"  # only the queried node misses answers of this member
+    if member["draining"]:
+        status += ", draining"
+    silence, rtt, rooms = member.get("heardS"), member.get("rttMs"), member.get("rooms")
+    return (
+        (member["name"] or "-") + (" (this)" if member["self"] else ""),
+        status,
+        member.get("address") or "-",
+        "/".join(filter(None, (member["region"], member["zone"]))) or "-",
+        f"{member['load'] / 10:.1f} %",
+        str(member["sessions"]),
+        "-" if rtt is None else f"{rtt:.1f} ms",
+        "-" if silence is None else f"{silence:.1f} s ago",
+        member["nodeId"],
+        "-" if rooms is None else str(rooms),
+    )
+
+
+def _colour(heading: str, cell: str) -> str:
+    if heading != "status":
+        return ""
+    return "yellow" if cell.startswith("alive?") else COLOURS.get(cell.split(",")[0], "")
+
+
+MEMBER_COLUMNS = TableLayout(HEADINGS, RIGHT_ALIGNED, OPTIONAL_COLUMNS, _colour)

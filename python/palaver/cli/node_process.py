@@ -5,6 +5,7 @@ from __future__ import annotations
 import gc
 import logging
 import os
+import resource
 import signal
 import socket
 from collections.abc import Callable, Iterator, Sequence
@@ -12,7 +13,10 @@ from contextlib import contextmanager
 from pathlib import Path
 from typing import TYPE_CHECKING, Final
 
+from palaver.cli.local_node import store_connection_info
+from palaver.cli.stop_signals import IMMEDIATE, process_stop
 from palaver.errors import StartError
+from palaver.version import installed_twice
 
 if TYPE_CHECKING:
     from palaver.node import SignalingNode
@@ -43,19 +47,15 @@ def run_node(
     import uvloop
 
     import palaver.cli.structured  # noqa: F401 - must precede the import of the node, which uses the logs
-    from palaver.cli.local_node import store_connection_info
     from palaver.cli.service_manager import SystemdNotifier, status_line
-    from palaver.cli.stop_signals import IMMEDIATE, process_stop
     from palaver.node import SignalingNode
     from palaver.node.state_lock import StateLock
     from palaver.observe.logs import configure
-    from palaver.version import installed_twice
 
     configure(settings.log)
-    if (why := installed_twice()) is not None:
-        logging.getLogger("palaver").warning("%s", why)
-    token = settings.http.admin_token
-    manager = SystemdNotifier(os.environ)
+    if (warning := installed_twice()) is not None:
+        logging.getLogger("palaver").warning("%s", warning)
+    notifier = SystemdNotifier(os.environ)
     raise_file_limit()
     release_free_memory()
 
@@ -65,7 +65,7 @@ def run_node(
         process_stop.set_listener(lambda _: loop.call_soon_threadsafe(main_task.cancel))
         await StateLock.of(Path(settings.node.state_dir)).wait_and_acquire()
         node = SignalingNode(settings, source, worker)
-        heartbeat_task = asyncio.create_task(manager.send_heartbeat(lambda: status_line(node)), name="service manager")
+        heartbeat_task = asyncio.create_task(notifier.send_heartbeat(lambda: status_line(node)), name="service manager")
         collect_garbage_rarely()
         try:
             try:
@@ -74,19 +74,18 @@ def run_node(
                 raise StartError(f"the node cannot start: {error.strerror or error}") from error
 
             def stop(urgency: int) -> None:
-                manager.stopping()
+                notifier.stopping()
                 node.stop(urgency >= IMMEDIATE)
 
             process_stop.set_listener(lambda urgency: loop.call_soon_threadsafe(stop, urgency))
             http = side_port_url(settings, node.http_address)
             gateway = gateway_url(settings, node.gateway_address)
-            with store_connection_info(
-                settings.node.state_dir, http, token, node.side_port.certificate, gateway
-            ) as renew:
+            token, certificate = settings.http.admin_token, node.side_port.certificate
+            with store_connection_info(settings.node.state_dir, http, token, certificate, gateway) as renew:
 
                 @contextmanager
                 def reloading() -> Iterator[None]:
-                    with manager.reloading():
+                    with notifier.reloading():
                         yield
                         renew(node.side_port.certificate, node.settings.http.admin_token)
 
@@ -96,7 +95,7 @@ def run_node(
                 await asyncio.sleep(0)
                 signal.pthread_sigmask(signal.SIG_UNBLOCK, {signal.SIGHUP})
                 announce(node)
-                manager.ready()
+                notifier.ready()
                 await stopped
         finally:
             process_stop.set_listener(None)
@@ -139,8 +138,6 @@ def release_free_memory() -> None:
 
 def raise_file_limit() -> None:
     """Raise the limit for open files to the hard limit, because each client needs a file descriptor."""
-    import resource
-
     _, hard_limit = resource.getrlimit(resource.RLIMIT_NOFILE)
     resource.setrlimit(resource.RLIMIT_NOFILE, (hard_limit, hard_limit))
 

@@ -1,15 +1,18 @@
-"""Options that several commands share."""
+"""Options that several commands share, and the parsing of their values."""
 
 from __future__ import annotations
 
+import os
+import re
 from collections.abc import Iterable
+from contextlib import suppress
 from pathlib import Path
 from typing import TYPE_CHECKING, Annotated
 
 import typer
 
 if TYPE_CHECKING:
-    from palaver.settings import Override
+    from palaver.settings import Override, Settings
 
 
 class Verbosity:
@@ -23,7 +26,7 @@ def _set_verbose(value: bool) -> bool:
     return value
 
 
-def without_surplus(value: str | None) -> str | None:
+def strip_option(value: str | None) -> str | None:
     """Strip surrounding line breaks and quotes from an option's value, which may come from an environment variable."""
     from palaver.settings.keys import normalize_secret
 
@@ -102,3 +105,46 @@ def overrides(
     )
     result += [Override(flag, path, value) for flag, path, value in flags if value is not None]
     return result
+
+
+def find_state_dir(option: Path | None, settings: Settings | None = None) -> Path:
+    """Return the state directory from --state-dir, or else from the environment, the settings or the default."""
+    from palaver.settings import state_dir
+
+    return state_dir(option, environ=os.environ, settings=settings)
+
+
+def protocol_name(option: str, text: str) -> str:
+    """Return a room name or identity in Unicode NFC, as a terminal may send NFD. Raises BadParameter if it is invalid."""
+    import msgspec
+
+    from palaver.protocol.text import broken_rule, in_nfc
+    from palaver.protocol.types import Name
+
+    text = in_nfc(text)  # docs/protocol.md § 1
+    if broken_rule(text) is None:
+        with suppress(msgspec.ValidationError):
+            return msgspec.convert(text, Name)
+    raise typer.BadParameter("must be 1 to 128 characters, without control characters", param_hint=option)
+
+
+_NUMBER = r"[0-9]{1,9}"
+_DECIMAL = rf"{_NUMBER}(?:\.{_NUMBER})?"
+_DURATION = re.compile(rf"(?=.)(?:({_NUMBER})d)?(?:({_NUMBER})h)?(?:({_NUMBER})m)?(?:({_DECIMAL})s)?|({_DECIMAL})")
+
+
+def parse_duration(text: str) -> float:
+    """Return the seconds of a duration such as "3600", "1h", "1h30m", "2d", "0.5" or "2.5s". Raises ValueError."""
+    match = _DURATION.fullmatch(text)
+    if match is None:
+        raise ValueError(f"{text!r} is not a duration such as 3600, 2.5, 90s, 15m, 1h or 1h30m")
+    days, hours, minutes, seconds, bare_seconds = (float(number or 0) for number in match.groups())
+    return ((days * 24 + hours) * 60 + minutes) * 60 + seconds + bare_seconds
+
+
+def option_seconds(option: str, text: str) -> float:
+    """Parse the duration given for a command-line option, and return seconds. Raises BadParameter that names `option`."""
+    try:
+        return parse_duration(text)
+    except ValueError as error:
+        raise typer.BadParameter(str(error), param_hint=option) from None

@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-import os
 import signal
 import time
 from collections.abc import Callable, Coroutine
@@ -13,6 +12,8 @@ from typing import Annotated, Any
 import typer
 
 from palaver.cli.local_node import NodeError, find_gateway_url
+from palaver.cli.options import find_state_dir, protocol_name
+from palaver.cli.token import signing_settings
 
 
 def _parse_ip_address(text: str) -> str:
@@ -44,17 +45,13 @@ GatewayUrl = Annotated[
 
 def find_gateway(url: str | None, state_dir: Path | None) -> str:
     """Return the gateway URL: `url` if given, else that of the node running with the state directory, else the default."""
-    from palaver import settings
-
     if url is not None:
         return url
-    return find_gateway_url(settings.state_dir(state_dir, environ=os.environ)) or "ws://127.0.0.1:7880/v1"
+    return find_gateway_url(find_state_dir(state_dir)) or "ws://127.0.0.1:7880/v1"
 
 
 def development_token(room: str, identity: str, state_dir: Path | None, **grants: bool) -> str:
     """Return a token signed with the development key, which a running `palaver dev` accepts."""
-    from palaver.cli.protocol_names import protocol_name
-    from palaver.cli.token import signing_settings
     from palaver.signaling.tokens import mint
 
     _, key_id, secret = signing_settings(None, None, state_dir)
@@ -67,19 +64,16 @@ def run_participant(work: Coroutine[Any, Any, None], url: str, is_dev_token: boo
 
     `is_dev_token` means that the token was signed with the development key (`development_token`).
     """
-    import asyncio
-
     import uvloop
 
-    with asyncio.Runner(loop_factory=uvloop.new_event_loop) as runner:
-        try:
-            runner.run(work)
-        except Exception as error:
-            # If there are several errors, report only the first one.
-            first = error.exceptions[0] if isinstance(error, ExceptionGroup) else error
-            if (advice := _advice(first, url, is_dev_token)) is not None:
-                raise NodeError(advice) from first
-            raise first from first.__cause__
+    try:
+        uvloop.run(work)
+    except Exception as error:
+        # If there are several errors, report only the first one.
+        first = error.exceptions[0] if isinstance(error, ExceptionGroup) else error
+        if (advice := _advice(first, url, is_dev_token)) is not None:
+            raise NodeError(advice) from first
+        raise first from first.__cause__
 
 
 def handle_signals(stop: Callable[[], object], terminate: Callable[[], object] | None = None) -> None:

@@ -13,7 +13,7 @@ from typing import Annotated, Any
 import typer
 
 from palaver.cli.local_node import pinned_tls_context
-from palaver.cli.options import Json, StateDir, Verbose, without_surplus
+from palaver.cli.options import Json, StateDir, Verbose, protocol_name, strip_option
 from palaver.cli.output import is_drawable, print_json, print_text
 from palaver.cli.participant import (
     Addresses,
@@ -45,7 +45,7 @@ def record(
         str | None,
         typer.Option(
             envvar="PALAVER_TOKEN",
-            callback=without_surplus,
+            callback=strip_option,
             help="Token with the grants hidden and recorder. Default: a token signed with the development key, as from "
             "`palaver token`.",
         ),
@@ -82,7 +82,6 @@ def record(
     import asyncio
     import secrets
 
-    from palaver.cli.protocol_names import protocol_name
     from palaver.client import connect
     from palaver.client.room_recorder import RoomRecorder
 
@@ -92,21 +91,21 @@ def record(
     folder = to or Path(time.strftime("%Y-%m-%d-%H%M%S-") + room.replace("/", "_"))
     secret = token or development_token(room, f"recorder-{secrets.token_hex(4)}", state_dir, hidden=True, recorder=True)
 
-    async def live() -> None:
+    async def run_recorder() -> None:
         client = connect(url, secret, addresses=tuple(address or ()), tls=trust, decode=False)
         recorder = RoomRecorder(client, folder, waits=not for_node, report=RecordingProgressPrinter(json).report)
         if for_node:  # node/recorders.py lists the signals
-            node, give_way = os.getppid(), partial(recorder.stop, goes_on_elsewhere=True)
+            node_pid, hand_over = os.getppid(), partial(recorder.stop, goes_on_elsewhere=True)
             # systemd restarts a crashed node only after its recorders have ended, so its recorders must exit at once.
             handle_signals(
-                recorder.stop, lambda: recorder.request_replacement() if os.getppid() == node else give_way()
+                recorder.stop, lambda: recorder.request_replacement() if os.getppid() == node_pid else hand_over()
             )
-            asyncio.get_running_loop().add_signal_handler(signal.SIGUSR1, give_way)
+            asyncio.get_running_loop().add_signal_handler(signal.SIGUSR1, hand_over)
         else:
             handle_signals(recorder.stop)
         await recorder.run(room, seconds)
 
-    run_participant(live(), url, is_dev_token=token is None)
+    run_participant(run_recorder(), url, is_dev_token=token is None)
 
 
 class RecordingProgressPrinter:
@@ -114,20 +113,20 @@ class RecordingProgressPrinter:
 
     def __init__(self, json: bool) -> None:
         self._json = json
-        self._draws = is_drawable() and not json
-        self._is_drawn = False
+        self._updates_in_place = is_drawable() and not json
+        self._shows_progress = False
 
     def report(self, event: str, details: Mapping[str, Any]) -> None:
         if self._json:
             print_json({"event": event, **details})
             return
         text = printable(_describe_event(event, details))
-        before = "\r\x1b[K" if self._is_drawn else ""
-        self._is_drawn = self._draws and event == "progress"
-        if self._is_drawn:
-            print(before + text, end="", flush=True)
+        erase_line = "\r\x1b[K" if self._shows_progress else ""
+        self._shows_progress = self._updates_in_place and event == "progress"
+        if self._shows_progress:
+            print(erase_line + text, end="", flush=True)
         else:
-            print_text(before + text)
+            print_text(erase_line + text)
 
 
 def _describe_event(event: str, details: Mapping[str, Any]) -> str:
@@ -143,14 +142,14 @@ def _describe_event(event: str, details: Mapping[str, Any]) -> str:
         case "problem":
             return f"problem: {details['message']}"
         case "progress":
-            return _size(details)
+            return _describe_progress(details)
         case "ended":
-            return f"ended ({details['reason']}): {_size(details)}"
+            return f"ended ({details['reason']}): {_describe_progress(details)}"
         case _:
             return event
 
 
-def _size(details: Mapping[str, Any]) -> str:
+def _describe_progress(details: Mapping[str, Any]) -> str:
     minutes, seconds = divmod(int(details["seconds"]), 60)
     files = "1 file" if details["files"] == 1 else f"{details['files']} files"
     return f"{minutes}:{seconds:02}, {files}, {details['bytes'] / 1e6:.1f} MB"

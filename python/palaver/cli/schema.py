@@ -7,6 +7,7 @@ from typing import Annotated
 import typer
 
 from palaver.cli.output import print_json, print_text
+from palaver.version import VERSION
 
 
 def schema(
@@ -19,7 +20,6 @@ def schema(
     Example: palaver schema > palaver.openrpc.json
     """
     from palaver.protocol.schema import openrpc, tables
-    from palaver.version import VERSION
 
     if markdown:
         print_text(tables())

@@ -9,6 +9,7 @@ from typing import TYPE_CHECKING, Annotated, Any
 
 import typer
 
+from palaver.cli.node_process import gateway_url, gossip_information, run_node, side_port_url
 from palaver.cli.options import (
     Assignments,
     Config,
@@ -21,9 +22,11 @@ from palaver.cli.options import (
     StateDir,
     Verbose,
     Workers,
+    find_state_dir,
     overrides,
 )
 from palaver.cli.output import print_error, print_json
+from palaver.cli.stop_signals import process_stop
 from palaver.errors import SettingsError
 
 if TYPE_CHECKING:
@@ -61,9 +64,7 @@ def serve(
     from msgspec.structs import replace
 
     from palaver import settings as sources
-    from palaver.cli.node_process import gateway_url, gossip_information, run_node, side_port_url
-    from palaver.cli.socket_activation import inherited_sockets, open_sockets, with_socket_address
-    from palaver.cli.stop_signals import process_stop
+    from palaver.cli.service_manager import inherited_sockets, open_sockets, with_socket_address
     from palaver.cli.workers import end_with_supervisor, parse_worker, receive_invitation, supervise
 
     flags = overrides(
@@ -76,47 +77,46 @@ def serve(
         workers=workers,
         verbose=verbose,
     )
-    assigned = receive_invitation(parse_worker(worker)) if worker is not None else None
-    if assigned is not None:
+    this_worker = receive_invitation(parse_worker(worker)) if worker is not None else None
+    if this_worker is not None:
         process_stop.handle_supervisor_signals()
-    listeners = inherited_sockets(os.environ) if assigned is None else open_sockets(assigned.listeners)
+    listeners = inherited_sockets(os.environ) if this_worker is None else open_sockets(this_worker.listeners)
 
-    def source() -> Settings:
+    def load_settings() -> Settings:
         settings = sources.load(config, environ=os.environ, overrides=flags, state=state_dir)
         if not settings.auth.keys and not settings.auth.jwks:
             raise SettingsError(
                 f"{config or 'settings'}: auth.keys is empty, so no client could join: add a key there or in "
                 "PALAVER_AUTH__KEYS__<id>, or key sets in auth.jwks; `palaver dev` has a key of its own"
             )
-        directory = sources.state_dir(state_dir, environ=os.environ, settings=settings)
+        directory = find_state_dir(state_dir, settings)
         name = settings.node.name or socket.gethostname()
         settings = replace(settings, node=replace(settings.node, name=name, state_dir=str(directory)))
         settings = with_socket_address(listeners, settings)
-        return settings if assigned is None else sources.worker_settings(settings, assigned)
+        return settings if this_worker is None else sources.worker_settings(settings, this_worker)
 
-    settings = source()
-    if assigned is None and settings.gateway.workers > 1:
+    settings = load_settings()
+    if this_worker is None and settings.gateway.workers > 1:
         command = [sys.executable, "-m", "palaver.cli", *sys.argv[1:], *([] if json else ["--json"])]
         sys.exit(supervise(settings, command, lambda nodes: _print_workers(nodes, json), listeners))
 
     def announce(node: SignalingNode) -> None:
         gateway = gateway_url(settings, node.gateway_address)
         http = side_port_url(settings, node.http_address)
-        if json:
-            own_gateway = {}
-            if assigned is not None:
-                host, _ = node.gateway_address
-                own_gateway = {"ownGateway": gateway_url(settings, (host, assigned.own_ports[assigned.number - 1]))}
-            cluster_address = {} if assigned is not None and assigned.invitation else gossip_information(node)
-            print_json({"gateway": gateway, **own_gateway, "http": http, **cluster_address})
-            if assigned is not None:
-                end_with_supervisor()
+        cluster = gossip_information(node)
+        if json and this_worker is not None:  # the supervisor reads this line
+            own_address = node.gateway_address[0], this_worker.own_ports[this_worker.number - 1]
+            addresses = {"gateway": gateway, "ownGateway": gateway_url(settings, own_address), "http": http}
+            print_json(addresses if this_worker.invitation else addresses | cluster)
+            end_with_supervisor()
+        elif json:
+            print_json({"gateway": gateway, "http": http, **cluster})
         else:
-            others = "".join(f", {key} {value}" for key, value in gossip_information(node).items() if key != "nodeId")
+            others = "".join(f", {key} {value}" for key, value in cluster.items() if key != "nodeId")
             print_error(f"palaver: clients {gateway}, side port {http}{others}")
 
-    reload_source = sources.Source(source, () if config is None else (config,))
-    run_node(settings, announce, reload_source, assigned, listeners)
+    reload_source = sources.Source(load_settings, () if config is None else (config,))
+    run_node(settings, announce, reload_source, this_worker, listeners)
 
 
 def _print_workers(nodes: list[dict[str, Any]], json: bool) -> None:

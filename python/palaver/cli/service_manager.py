@@ -1,6 +1,8 @@
-"""Notifications to systemd or another service manager: readiness, status and watchdog.
+"""Cooperation with systemd or another service manager: notifications and socket activation.
 
-Implements the protocol of sd_notify(3): datagrams with lines NAME=value to the socket NOTIFY_SOCKET.
+Notifications about readiness, status and watchdog follow sd_notify(3): datagrams with lines NAME=value to the socket
+NOTIFY_SOCKET. Socket activation follows sd_listen_fds(3): the service manager passes listening sockets, in which clients wait
+during a restart of the node, as descriptors from 3 on, with their number in LISTEN_FDS.
 """
 
 from __future__ import annotations
@@ -9,15 +11,21 @@ import asyncio
 import os
 import socket
 import time
-from collections.abc import Callable, Iterator, MutableMapping
+from collections.abc import Callable, Iterable, Iterator, MutableMapping, Sequence
 from contextlib import contextmanager, suppress
 from typing import TYPE_CHECKING, Final
 
+from msgspec.structs import replace
+
+from palaver.errors import StartError
+
 if TYPE_CHECKING:
     from palaver.node import SignalingNode
+    from palaver.settings import Settings
 
 STATUS_SECONDS: Final = 10.0
 """Maximum interval between notifications to the service manager, in seconds. A watchdog can require a shorter one."""
+FIRST_DESCRIPTOR: Final = 3
 
 
 class SystemdNotifier:
@@ -75,5 +83,41 @@ class SystemdNotifier:
 def status_line(node: SignalingNode) -> str:
     """Return the line that `systemctl status` shows: numbers of clients and rooms, and why the node is not ready."""
     counts = f"clients: {len(node.gateway.table.sockets)}, rooms: {len(node.plane.sessions.rooms)}"
-    why_not = node.why_not_ready()
-    return f"{why_not}; {counts}" if why_not else counts
+    reason = node.why_not_ready()
+    return f"{reason}; {counts}" if reason else counts
+
+
+def inherited_sockets(environ: MutableMapping[str, str]) -> list[socket.socket]:
+    """Return the listening sockets that systemd has passed, and remove LISTEN_* from `environ`. Raises StartError."""
+    count, process = environ.pop("LISTEN_FDS", ""), environ.pop("LISTEN_PID", "")
+    environ.pop("LISTEN_FDNAMES", None)
+    if process != str(os.getpid()) or not count.isdecimal():
+        return []
+    return open_sockets(range(FIRST_DESCRIPTOR, FIRST_DESCRIPTOR + int(count)))
+
+
+def open_sockets(descriptors: Iterable[int]) -> list[socket.socket]:
+    """Wrap inherited file descriptors in socket objects. Raises StartError if one is not a listening TCP socket."""
+    sockets = []
+    for descriptor in descriptors:
+        try:
+            inherited = socket.socket(fileno=descriptor)
+            listens = inherited.family in (socket.AF_INET, socket.AF_INET6)
+            listens = listens and bool(inherited.getsockopt(socket.SOL_SOCKET, socket.SO_ACCEPTCONN))
+        except OSError:
+            listens = False
+        if not listens:
+            raise StartError(
+                f"the inherited file descriptor {descriptor} is not a listening TCP socket: check ListenStream= and "
+                "Accept= in the unit of the socket"
+            )
+        inherited.set_inheritable(False)
+        sockets.append(inherited)
+    return sockets
+
+
+def with_socket_address(sockets: Sequence[socket.socket], settings: Settings) -> Settings:
+    """Return the settings with gateway.host set to the address of the first inherited socket, if there is one."""
+    if not sockets:
+        return settings
+    return replace(settings, gateway=replace(settings.gateway, host=sockets[0].getsockname()[0]))

@@ -4,11 +4,13 @@ from __future__ import annotations
 
 import os
 import sys
+from collections.abc import Sequence
 from pathlib import Path
 from typing import TYPE_CHECKING, Annotated, Any, Final, Literal
 
 import typer
 
+from palaver.cli.native_build import ensure_complete_core
 from palaver.cli.options import Json
 from palaver.cli.output import EXIT_FAILED, print_json
 
@@ -30,6 +32,8 @@ MEASURES: Final = {
     "unreachable_99": ("s", "until 99 % know the unreachable nodes"),
 }
 """Unit and meaning of the simulator's results (rust/lab/sim/src/measure.rs). Times count from the first or the last fault."""
+MAX_POINTS: Final = 100
+"""Maximum number of points per curve of a plot. More would not be visible."""
 
 
 def simulate(
@@ -66,10 +70,11 @@ def simulate(
       palaver simulate crash-100 --seed 7 --plot crash.svg
       palaver simulate partition --nodes 50 --rules memberlist
     """
+    import tomllib
+
     from rich.console import Console
     from rich.progress import Progress
 
-    from palaver.cli.native_build import ensure_complete_core
     from palaver.core import ArgumentError, simulation_scenarios
     from palaver.core import simulate as run
     from palaver.settings.keys import TextFileError
@@ -77,8 +82,6 @@ def simulate(
 
     ensure_complete_core()
     if scenario == "list":
-        import tomllib
-
         titles = {name: tomllib.loads(text)["title"] for name, text in simulation_scenarios().items()}
         if json:
             print_json(titles)
@@ -90,9 +93,9 @@ def simulate(
     if scenario.endswith(".toml"):
         try:
             text, document = read_toml(Path(scenario))
-        except TextFileError as fault:
-            where = f"{scenario}:{fault.line}:" if fault.line else scenario
-            raise typer.BadParameter(f"{where} {fault}", param_hint="SCENARIO") from None
+        except TextFileError as error:
+            where = f"{scenario}:{error.line}:" if error.line else scenario
+            raise typer.BadParameter(f"{where} {error}", param_hint="SCENARIO") from None
         if not document:
             raise typer.BadParameter(f"{scenario} contains no scenario", param_hint="SCENARIO")
     if plot is not None and not os.access(plot.absolute().parent, os.W_OK | os.X_OK):
@@ -105,8 +108,6 @@ def simulate(
         except ArgumentError as error:
             raise typer.BadParameter(str(error)) from None
     if plot is not None:
-        from palaver.cli.simulation_plot import simulation_plot
-
         try:
             plot.write_text(simulation_plot(results), "utf-8")
         except OSError as error:
@@ -114,10 +115,14 @@ def simulate(
     if json:
         print_json(results)
     else:
-        typer.echo(f"{results['title']}: {results['nodes']} nodes, seed {results['seed']}, rules of {results['rules']}")
+        typer.echo(_title(results))
         Console().print(results_table(results))
     if not all(met for *_, met in results["bars"]) and rules == "palaver":
         raise typer.Exit(EXIT_FAILED)
+
+
+def _title(results: dict[str, Any]) -> str:
+    return f"{results['title']}: {results['nodes']} nodes, seed {results['seed']}, rules of {results['rules']}"
 
 
 def results_table(results: dict[str, Any]) -> Table:
@@ -128,10 +133,10 @@ def results_table(results: dict[str, Any]) -> Table:
     for heading in ("measure", "value", "at most", "met", "meaning"):
         right = heading in ("value", "at most")
         table.add_column(heading, justify="right" if right else "left", no_wrap=heading != "meaning")
-    bars = {name: (at_most, met) for name, at_most, _, met in results["bars"]}
-    for name in sorted({*results["measures"], *bars}):
+    limits = {name: (at_most, met) for name, at_most, _, met in results["bars"]}
+    for name in sorted({*results["measures"], *limits}):
         value = results["measures"].get(name)
-        at_most, met = bars.get(name, (None, None))
+        at_most, met = limits.get(name, (None, None))
         unit, meaning = MEASURES.get(name, ("", ""))
         table.add_row(
             name,
@@ -141,3 +146,34 @@ def results_table(results: dict[str, Any]) -> Table:
             meaning,
         )
     return table
+
+
+def simulation_plot(results: dict[str, Any]) -> str:
+    """Return an SVG document that plots how many members the nodes see over time and, if measured, how fast gossip spreads."""
+    from palaver.bench.plot import PlotSeries, line_plot, stack_plots, zero_axis
+
+    samples = thin_out(results["samples"])
+    spread = thin_out(results["spread"])
+    sizes = [
+        PlotSeries(label, [(sample[0], sample[column]) for sample in samples])
+        for label, column in (("running", 1), ("fewest seen", 3), ("seen on average", 4), ("most seen", 5))
+    ]
+    plots = [
+        line_plot(
+            f"members over time, {_title(results)}",
+            zero_axis("seconds", [sample[0] for sample in samples]),
+            zero_axis("members", [value for line in sizes for _, value in line.points]),
+            sizes,
+        )
+    ]
+    if spread:
+        shares = [PlotSeries("nodes that know", [(at, share * 100) for at, share in spread])]
+        seconds = zero_axis("seconds since it began", [at for at, _ in spread])
+        plots.append(line_plot("spread of the news", seconds, zero_axis("percent", [100.0]), shares))
+    return stack_plots(plots)
+
+
+def thin_out(points: Sequence[Any]) -> list[Any]:
+    """Return about MAX_POINTS evenly spaced points of a curve, including the last one."""
+    step = max(1, -(-len(points) // MAX_POINTS))
+    return [*points[::step], *points[-1:]]

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import difflib
 import os
 import time
 from collections.abc import Iterable
@@ -10,8 +11,7 @@ from typing import TYPE_CHECKING, Annotated, Any, Final, Literal
 
 import typer
 
-from palaver.cli.duration import option_seconds
-from palaver.cli.options import Config, Json, StateDir, Verbose
+from palaver.cli.options import Config, Json, StateDir, Verbose, find_state_dir, option_seconds, protocol_name
 from palaver.cli.output import print_result
 
 if TYPE_CHECKING:
@@ -50,7 +50,6 @@ def token(
       palaver token --room demo --identity bob --role observer --ttl 15m --json
       palaver token --room demo --identity cam --grant canPublishSources=camera,screen
     """
-    from palaver.cli.protocol_names import protocol_name
     from palaver.signaling.tokens import mint
 
     auth, key_id, secret = signing_settings(config, key, state_dir)
@@ -92,7 +91,7 @@ def signing_settings(
     settings = sources.load(config, environ=os.environ, dev=config is None, files=False)
     auth = settings.auth
     if config is None:
-        dev_key, secret = sources.dev_keys(sources.state_dir(state_dir, environ=os.environ, settings=settings))
+        dev_key, secret = sources.dev_keys(find_state_dir(state_dir, settings))
         auth, key = replace(auth, keys={**auth.keys, dev_key: secret}), key or dev_key
     return auth, *signing_key(auth, key, option)
 
@@ -124,8 +123,6 @@ def _parse_ttl(text: str, max_seconds: float) -> int:
 
 
 def _parse_grants(texts: Iterable[str]) -> dict[str, Any]:
-    import difflib
-
     from msgspec.structs import fields
 
     from palaver.rooms.rights import Grants

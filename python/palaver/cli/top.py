@@ -9,7 +9,7 @@ from typing import Annotated
 import typer
 
 from palaver.cli.local_node import AdminToken, Url, find_node
-from palaver.cli.member_table import MEMBER_COLUMNS, member_rows
+from palaver.cli.members import MEMBER_COLUMNS, member_rows
 from palaver.cli.options import Json, StateDir, Verbose
 from palaver.cli.output import pause_output
 from palaver.cli.view import TableView, show, watch

@@ -2,8 +2,11 @@
 
 from __future__ import annotations
 
+import platform
+
 from palaver.cli.options import Json
 from palaver.cli.output import print_error, print_result
+from palaver.version import VERSION, installed_twice
 
 
 def version(json: Json = False) -> None:
@@ -11,11 +14,7 @@ def version(json: Json = False) -> None:
 
     Example: palaver version --json
     """
-    import platform
-
-    from palaver.version import VERSION, installed_twice
-
     versions = {"palaver": VERSION, "python": platform.python_version()}
     print_result(versions, f"palaver {VERSION}", json=json)
-    if (why := installed_twice()) is not None:
-        print_error(f"palaver: {why}")
+    if (warning := installed_twice()) is not None:
+        print_error(f"palaver: {warning}")

@@ -70,13 +70,13 @@ def supervise(
     asyncio.run(lock.wait_and_acquire())
     # Create the database before the workers start, because they all open it at the same time.
     SqliteBanStorage(rulings_file(settings)).close()
-    manager = SystemdNotifier(os.environ)
+    notifier = SystemdNotifier(os.environ)
     with ExitStack() as stack:
-        workers = _workers(settings, listeners, stack)
-        return asyncio.run(_Supervisor(workers, command, announce, lock, manager).run())
+        workers = _prepare_workers(settings, listeners, stack)
+        return asyncio.run(_Supervisor(workers, command, announce, lock, notifier).run())
 
 
-def _workers(settings: Settings, listeners: Sequence[socket.socket], stack: ExitStack) -> list[Worker]:
+def _prepare_workers(settings: Settings, listeners: Sequence[socket.socket], stack: ExitStack) -> list[Worker]:
     """Reserve the ports and create the sockets of all worker processes, and return a `Worker` with them for each process.
 
     Closing `stack` releases all ports and sockets.
@@ -105,10 +105,10 @@ MAX_TRIES: Final = 32
 """Maximum number of free TCP ports to try for gossip until one is also free for UDP."""
 
 
-def reserve_port(stack: ExitStack, settings: str, host: str, port: int) -> int:
+def reserve_port(stack: ExitStack, group: str, host: str, port: int) -> int:
     """Bind a TCP port without listening, so that it stays free for restarting workers. Return the port; 0 picks one.
 
-    `settings` is the group of settings that an error message names. Raises StartError if another program uses the port.
+    `group` is the group of settings that an error message names. Raises StartError if another program uses the port.
     """
     try:
         addresses = socket.getaddrinfo(host, port, type=socket.SOCK_STREAM, flags=socket.AI_PASSIVE)
@@ -122,7 +122,7 @@ def reserve_port(stack: ExitStack, settings: str, host: str, port: int) -> int:
             placeholder.bind((address[0], port, *address[2:]))
             port = placeholder.getsockname()[1]
     except OSError as error:
-        raise StartError(explain_bind_error(settings, host, port, error)) from error
+        raise StartError(explain_bind_error(group, host, port, error)) from error
     return port
 
 
@@ -157,11 +157,11 @@ def _worker_inboxes(count: int, stack: ExitStack) -> Iterator[tuple[int, ...]]:
     Each tuple has one descriptor per worker: a worker receives on the entry at its own index, and sends on the others.
     """
     pairs = [socket.socketpair(socket.AF_UNIX, socket.SOCK_SEQPACKET) for _ in range(count)]
-    for reads, writes in pairs:
-        stack.enter_context(reads)
-        stack.enter_context(writes)
+    for reader, writer in pairs:
+        stack.enter_context(reader)
+        stack.enter_context(writer)
     for own, _ in pairs:
-        yield tuple((reads if reads is own else writes).fileno() for reads, writes in pairs)
+        yield tuple((reader if reader is own else writer).fileno() for reader, writer in pairs)
 
 
 MESSAGE_SECONDS: Final = 10.0
@@ -210,10 +210,10 @@ class _Supervisor:
         command: Sequence[str],
         announce: Callable[[list[dict[str, Any]]], None],
         lock: StateLock,
-        manager: SystemdNotifier,
+        notifier: SystemdNotifier,
     ) -> None:
         self._lock = lock
-        self._manager = manager
+        self._notifier = notifier
         self._workers = workers
         self._command = command
         self._announce = announce
@@ -228,7 +228,7 @@ class _Supervisor:
         process_stop.set_listener(lambda urgency: loop.call_soon_threadsafe(self._stop, urgency))
         loop.add_signal_handler(signal.SIGHUP, self._reload)
         signal.pthread_sigmask(signal.SIG_UNBLOCK, {signal.SIGHUP})
-        heartbeat_task = asyncio.create_task(self._manager.send_heartbeat(self._status_line), name="service manager")
+        heartbeat_task = asyncio.create_task(self._notifier.send_heartbeat(self._status_line), name="service manager")
         try:
             starts = await asyncio.gather(*map(self._start, self._workers), return_exceptions=True)
             failed = [result for result in starts if isinstance(result, BaseException)]
@@ -240,7 +240,7 @@ class _Supervisor:
                 raise failed[0]
             if not failed:
                 self._announce([result for result in starts if isinstance(result, dict)])
-                self._manager.ready()
+                self._notifier.ready()
             await asyncio.gather(*map(self._keep_running, self._workers))
             return 0
         finally:
@@ -282,21 +282,21 @@ class _Supervisor:
     async def _keep_running(self, worker: Worker) -> None:
         """Restart a worker whenever it ends, until the shutdown."""
         loop = asyncio.get_running_loop()
-        wait, began = MIN_RESTART_SECONDS, loop.time()
+        backoff, began = MIN_RESTART_SECONDS, loop.time()
         while True:
             code = await self._wait_for_exit(worker)
             if self._stopping.is_set():
                 return
             if loop.time() - began >= STABLE_SECONDS:
-                wait = MIN_RESTART_SECONDS
-            fields = {"worker": worker.number, "code": code, "againInSeconds": wait}
+                backoff = MIN_RESTART_SECONDS
+            fields = {"worker": worker.number, "code": code, "againInSeconds": backoff}
             log.error("a worker has ended; the other workers continue its rooms", extra=fields)
             try:
-                async with asyncio.timeout(wait):
+                async with asyncio.timeout(backoff):
                     await self._stopping.wait()
                 return
             except TimeoutError:
-                wait = min(MAX_RESTART_SECONDS, 2 * wait)
+                backoff = min(MAX_RESTART_SECONDS, 2 * backoff)
             began = loop.time()
             try:
                 started = await self._start(worker)
@@ -329,7 +329,7 @@ class _Supervisor:
 
     def _reload(self) -> None:
         """Forward SIGHUP to the workers. Starting workers get it later, because it ends a process without a handler."""
-        with self._manager.reloading():
+        with self._notifier.reloading():
             for number, process in self._processes.items():
                 if number in self._starting:
                     self._starting[number] = True
@@ -339,7 +339,7 @@ class _Supervisor:
     def _stop(self, urgency: int) -> None:
         """Stop the workers: the first signal starts a drain, the second stops them immediately, and the third kills them."""
         self._stopping.set()
-        self._manager.stopping()
+        self._notifier.stopping()
         self._lock.mark_stopping(self)
         self._send_signal(SUPERVISOR_SIGNALS.get(urgency, signal.SIGKILL))
 

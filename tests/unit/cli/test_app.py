@@ -15,8 +15,7 @@ from typer.testing import CliRunner
 
 import palaver.version
 from palaver.cli import app as cli
-from palaver.cli.duration import seconds
-from palaver.cli.options import Verbosity, overrides
+from palaver.cli.options import Verbosity, overrides, parse_duration
 from palaver.errors import PalaverError, SettingsError, StartError
 from palaver.version import VERSION
 
@@ -153,13 +152,13 @@ def test_verbose_shows_where_it_came_from(monkeypatch: pytest.MonkeyPatch, capsy
     [("3600", 3600), ("90s", 90), ("15m", 900), ("1h", 3600), ("1d2h3m4s", 93784), ("0.5", 0.5), ("1m2.5s", 62.5)],
 )
 def test_a_span_of_time_is_read(text: str, expected: float) -> None:
-    assert seconds(text) == expected
+    assert parse_duration(text) == expected
 
 
 @pytest.mark.parametrize("text", ["", "h", "-1", ".5", "1.", "1.5h", "1h1h", "1m1h", "1w", "1 h", "9" * 10])
 def test_what_is_no_span_of_time_is_refused(text: str) -> None:
     with pytest.raises(ValueError, match="is not a duration"):
-        seconds(text)
+        parse_duration(text)
 
 
 def test_a_flag_goes_before_set() -> None:

@@ -9,7 +9,7 @@ import pytest
 from rich.console import Console
 
 from palaver.cli.columns import MARGIN
-from palaver.cli.member_table import MEMBER_COLUMNS, member_rows, sorted_by_name
+from palaver.cli.members import MEMBER_COLUMNS, member_rows, sorted_by_name
 from palaver.cli.top import headline
 from palaver.cli.view import TableView
 
