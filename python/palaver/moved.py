@@ -198,13 +198,14 @@ nats_client: NatsTrouble=NatsConnectionError
 node: HURRY_SECONDS=QUICK_CLOSE_SECONDS
 node.admin: node_admin admin_of=create_admin
 node.admin_nodes: node_room_views RoomViews=LinkedClusterAdminClient
+node.cluster_admin: node_cluster node_nats ClusterViews=GossipClusterAdmin NatsViews=NatsClusterAdmin
+    STATUSES=palaver.node.metrics.STATUSES cluster_metrics=palaver.node.metrics.cluster_metrics
+    nats_metrics=palaver.node.metrics.nats_metrics view_of=member_view
 node.cluster_rooms: node_rooms ClusterRooms=RoomRouterDriver door=client_url
 node.drain: node_drain
 node.event_delivery: node_events journals_left=abandoned_journals webhooks_of=create_webhooks
-node.gossip_cluster_admin: node_cluster ClusterViews=GossipClusterAdmin view_of=member_view
 node.membership: node_membership RoomLinks=InterNodeLinks membership_of=create_membership
 node.metrics: node_metrics sources_of=metric_sources
-node.nats_cluster_admin: node_nats NatsViews=NatsClusterAdmin
 node.page_config: node_page page_config_of=page_config
 node.report: node_report api_of=palaver.admin.NodeApi open_settings=public_settings report_of=node_report
     view_of=node_view

@@ -21,8 +21,7 @@ from palaver.admin import (
 )
 from palaver.cluster import ClusterMember
 from palaver.node.admin_nodes import LinkedClusterAdminClient
-from palaver.node.gossip_cluster_admin import GossipClusterAdmin
-from palaver.node.nats_cluster_admin import NatsClusterAdmin
+from palaver.node.cluster_admin import GossipClusterAdmin, NatsClusterAdmin
 from palaver.node.report import node_report, node_view
 from palaver.sharing.owner_requests import RequestHandler
 

@@ -3,17 +3,19 @@
 from __future__ import annotations
 
 import platform
-from collections.abc import Mapping
+from collections import Counter
+from collections.abc import Iterable, Mapping
 from functools import cache
-from typing import TYPE_CHECKING, Any
+from typing import TYPE_CHECKING, Any, Final
 
 from palaver.cluster import ClusterMember
+from palaver.core import Status
+from palaver.core.events import Member
 from palaver.gateway import ClientGateway
 from palaver.node.agents import AgentDispatcher
 from palaver.node.cluster_rooms import RoomRouterDriver
 from palaver.node.expiry import find_expiries
-from palaver.node.gossip_cluster_admin import cluster_metrics
-from palaver.node.nats_cluster_admin import nats_metrics
+from palaver.node.membership import Membership
 from palaver.observe import LoopLag, Metric, MetricSource, counters, gauges
 from palaver.protocol.errors import REASONS
 from palaver.signaling.plane import SignalingPlane
@@ -22,6 +24,35 @@ from palaver.version import VERSION, build
 if TYPE_CHECKING:
     from palaver.media import EmbeddedMediaNode
     from palaver.node.wiring import NodeComponents
+
+STATUSES: tuple[Status, ...] = ("alive", "suspect", "unreachable", "dead", "left", "banned")
+SIZE_HELP: Final = "Number of active members, alive or unreachable, including this node."
+GOSSIP_COUNTER_HELP: Final = {
+    "cpu_seconds": "CPU time of the native gossip thread, in seconds.",
+    "heartbeats": "Heartbeats received from members, counted at most once a second for each.",
+    "suspicions": "Number of times that a member was suspected to have failed.",
+    "received": "Datagrams and TCP messages received.",
+    "refused": "Received messages that were rejected without any effect.",
+    "throttled": "Messages rejected unread, because their source had sent too many invalid signatures.",
+    "bad_signatures": "Invalid signatures received.",
+    "received_bytes": "Bytes of datagrams received.",
+    "sent": "Datagrams sent.",
+    "sent_bytes": "Bytes of datagrams sent.",
+    "unsent": "Datagrams that could not be sent because the buffer was full or there was no route.",
+    "streams": "Messages sent over TCP.",
+    "stream_bytes": "Bytes of messages sent over TCP.",
+    "streams_received": "Complete messages received over TCP.",
+    "streams_failed": "TCP messages that failed: refused, timed out, or too many at once.",
+    "connections_dropped": "TCP connections closed before a message was complete, or to make room for others.",
+    "probes": "Probes begun.",
+    "probes_failed": "Probes without an answer, direct or indirect.",
+    "accusations": "Members that this node has reported as failed, in signed accusations.",
+    "refutations": "Accusations against this node that it has refuted.",
+    "syncs": "Synchronizations started because the views of two members differed.",
+    "records": "Member records that changed the view of this node.",
+    "broadcasts_lost": "Broadcasts lost because the application read too slowly.",
+    "log_bytes_lost": "Bytes of the membership log lost because the disk was too slow or failed.",
+}
 
 
 def metric_sources(node: NodeComponents) -> dict[str, MetricSource]:
@@ -148,6 +179,52 @@ def agent_metrics(agents: AgentDispatcher) -> list[Metric]:
     }
     lost = "Agents that were lost, so that other workers were asked to continue."
     return [*gauges("agent", levels), *counters("agent", {"takeovers": (agents.takeovers, lost)})]
+
+
+def cluster_metrics(member: ClusterMember) -> list[Metric]:
+    members, reachability, summary = member.members(), member.reachability(), member.tracker.get_summary()
+    numbers = dict(member.driver.counters())
+    is_alone = member.why_alone() is not None and not member.is_banned
+    levels = {
+        "size": (reachability.members if reachability else 0, SIZE_HELP),
+        "suspected": (
+            sum(known.suspected for known in members),
+            "Number of members that only this node gets no answers from.",
+        ),
+        "is_member": (float(member.is_member), "Whether this node is a member of its cluster."),
+        "alone": (
+            float(is_alone),
+            "Whether the node expects other members, from seeds or earlier runs, but none has answered.",
+        ),
+        "is_banned": (float(member.is_banned), "Whether an authority has banned this node from its cluster."),
+        "partition_suspected": (
+            float(reachability.partition_suspected if reachability else False),
+            "Whether so many members are unreachable at once that a partition is likely.",
+        ),
+        "connections": (numbers.pop("connections", 0.0), "Open TCP connections to other members."),
+    }
+    numbers |= {"heartbeats": summary.heartbeats, "suspicions": summary.suspicions}
+    return [
+        *gauges("cluster", levels),
+        *counters("cluster", {name: (number, GOSSIP_COUNTER_HELP.get(name, "")) for name, number in numbers.items()}),
+        _members_by_status(members, STATUSES),
+    ]
+
+
+def nats_metrics(member: Membership) -> list[Metric]:
+    """Return the metrics that exist for both gossip and NATS, under the same names."""
+    members = member.members()
+    levels = {
+        "size": (len(members), SIZE_HELP),
+        "alone": (float(member.why_alone() is not None), "Whether NATS cannot be reached."),
+    }
+    return [*gauges("cluster", levels), _members_by_status(members, ("alive", "unreachable"))]
+
+
+def _members_by_status(members: Iterable[Member], statuses: Iterable[Status]) -> Metric:
+    counts = Counter(member.status for member in members)
+    samples: dict[tuple[str, ...], float] = {(status,): counts[status] for status in statuses}
+    return Metric("cluster_members", "gauge", "Number of members by status.", samples, ("status",))
 
 
 def room_metrics(rooms: RoomRouterDriver) -> list[Metric]:

@@ -1,11 +1,11 @@
-"""State of the cluster for the admin API and for Prometheus."""
+"""Implementations of `palaver.admin.ClusterAdmin`, for a membership by gossip and for one over NATS."""
 
 from __future__ import annotations
 
 import logging
 import time
 from collections.abc import Iterable
-from typing import Final, Literal
+from typing import Any, Literal, NoReturn
 
 from palaver.admin.cluster_schemas import (
     ClusterEvent,
@@ -19,76 +19,35 @@ from palaver.admin.cluster_schemas import (
     ReachabilityView,
 )
 from palaver.cluster import ClusterMember, NoticeError
-from palaver.core import CoreError, Status
+from palaver.core import CoreError
 from palaver.core import events as cluster_events
 from palaver.errors import SettingsError
 from palaver.node.membership import Membership
-from palaver.observe import DiagnosticTool, Metric, counters, gauges
+from palaver.observe import DiagnosticTool
 from palaver.protocol.errors import ProtocolError
 
 log = logging.getLogger(__name__)
 
-STATUSES: tuple[Status, ...] = ("alive", "suspect", "unreachable", "dead", "left", "banned")
-COUNTER_HELP: Final = {
-    "cpu_seconds": "CPU time of the native gossip thread, in seconds.",
-    "heartbeats": "Heartbeats received from members, counted at most once a second for each.",
-    "suspicions": "Number of times that a member was suspected to have failed.",
-    "received": "Datagrams and TCP messages received.",
-    "refused": "Received messages that were rejected without any effect.",
-    "throttled": "Messages rejected unread, because their source had sent too many invalid signatures.",
-    "bad_signatures": "Invalid signatures received.",
-    "received_bytes": "Bytes of datagrams received.",
-    "sent": "Datagrams sent.",
-    "sent_bytes": "Bytes of datagrams sent.",
-    "unsent": "Datagrams that could not be sent because the buffer was full or there was no route.",
-    "streams": "Messages sent over TCP.",
-    "stream_bytes": "Bytes of messages sent over TCP.",
-    "streams_received": "Complete messages received over TCP.",
-    "streams_failed": "TCP messages that failed: refused, timed out, or too many at once.",
-    "connections_dropped": "TCP connections closed before a message was complete, or to make room for others.",
-    "probes": "Probes begun.",
-    "probes_failed": "Probes without an answer, direct or indirect.",
-    "accusations": "Members that this node has reported as failed, in signed accusations.",
-    "refutations": "Accusations against this node that it has refuted.",
-    "syncs": "Synchronizations started because the views of two members differed.",
-    "records": "Member records that changed the view of this node.",
-    "broadcasts_lost": "Broadcasts lost because the application read too slowly.",
-    "log_bytes_lost": "Bytes of the membership log lost because the disk was too slow or failed.",
-}
-
 
 class GossipClusterAdmin:
-    """Implementation of palaver.admin.ClusterAdmin for a ClusterMember."""
-
     def __init__(self, member: ClusterMember) -> None:
         self._member = member
         self._diagnostics = DiagnosticTool(member.tracker)
 
     def view(self) -> ClusterView:
-        member, keeper = self._member, self._member.keeper
-        reachability = self.reachability()
-        return ClusterView(
-            node_id=member.node_id,
-            name=member.name,
-            cluster=keeper.cluster,
-            address=member.address if member.is_member else "",
-            public_key=keeper.keys.public_key.hex(),
+        member = self._member
+        return _cluster_view(
+            member,
+            self.reachability(),
             state=self._state(),
+            address=member.address if member.is_member else "",
             incarnation=member.driver.incarnation if member.is_member else 0,
-            members=reachability.members,
-            suspected=reachability.suspected,
-            unreachable=reachability.unreachable,
-            dead=reachability.dead,
-            partition_suspected=reachability.partition_suspected,
-            admission=keeper.kind,
-            ticket_ends=None if keeper.credentials is None else keeper.credentials.not_after,
             seeds=list(member.bootstrap.entries),
             root=member.driver.root().hex() if member.is_member else "",
         )
 
     def members(self) -> list[MemberView]:
-        now = time.monotonic()
-        return [member_view(member, self._member.node_id, now) for member in self._member.members()]
+        return _member_views(self._member)
 
     def reachability(self) -> ReachabilityView:
         reachability = self._member.reachability()
@@ -122,7 +81,7 @@ class GossipClusterAdmin:
 
     def take_notice(self, notice: bytes) -> None:
         self._require_membership()
-        apply_notice(self._member, notice)
+        _apply_notice(self._member, notice)
 
     def ban(self, ban: bytes) -> None:
         self._require_membership()
@@ -182,7 +141,86 @@ def _findings(reachability: cluster_events.Reachability) -> Iterable[str]:
         yield "a partition is suspected: no member is declared dead until the partition ends"
 
 
-def apply_notice(member: Membership, notice: bytes) -> None:
+class NatsClusterAdmin:
+    """Admin of a cluster over NATS, which has no suspicions, diagnostics or event journal."""
+
+    def __init__(self, member: Membership) -> None:
+        self._member = member
+
+    def view(self) -> ClusterView:
+        member = self._member
+        own = member.member(member.node_id)
+        return _cluster_view(
+            member,
+            self.reachability(),
+            state="banned" if member.is_banned else "member" if member.why_alone() is None else "alone",
+            address=member.address,
+            incarnation=0 if own is None else own.incarnation,
+            seeds=[],
+            root="",
+        )
+
+    def members(self) -> list[MemberView]:
+        return _member_views(self._member)
+
+    def reachability(self) -> ReachabilityView:
+        members, why_alone = self._member.members(), self._member.why_alone()
+        unreachable = [member.node_id for member in members if member.status == "unreachable"]
+        findings = [f"unreachable: {len(unreachable)}"] if unreachable else []
+        findings += [f"this node is {why_alone}"] if why_alone else []
+        return ReachabilityView(
+            members=len(members),
+            suspected=[],
+            unreachable=unreachable,
+            dead=[],
+            partition_suspected=False,
+            seeds="joined" if why_alone is None else "silent",
+            findings=findings or [f"all {len(members)} members can be reached"],
+        )
+
+    def diagnostics(self) -> DiagnosticsView:
+        return DiagnosticsView([], {})
+
+    def events(self, after: int, limit: int) -> ClusterEventPage:
+        return ClusterEventPage([])
+
+    def take_notice(self, notice: bytes) -> None:
+        _apply_notice(self._member, notice)
+
+    ban = take_notice
+
+    async def leave(self) -> LeaveView:
+        _raise_unsupported()
+
+    async def force_leave(self, node_id: str) -> ForceLeaveView:
+        _raise_unsupported()
+
+
+def _raise_unsupported() -> NoReturn:
+    message = "this command needs gossip, but the nodes communicate over NATS (cluster.nats): stop the node instead"
+    raise ProtocolError("wrong_state", message)
+
+
+def _cluster_view(membership: Membership, reachability: ReachabilityView, **specific: Any) -> ClusterView:
+    """Return the view of the cluster. `specific` has the fields that gossip and NATS determine differently."""
+    keeper = membership.keeper
+    return ClusterView(
+        node_id=membership.node_id,
+        name=membership.name,
+        cluster=keeper.cluster,
+        public_key=keeper.keys.public_key.hex(),
+        members=reachability.members,
+        suspected=reachability.suspected,
+        unreachable=reachability.unreachable,
+        dead=reachability.dead,
+        partition_suspected=reachability.partition_suspected,
+        admission=keeper.kind,
+        ticket_ends=None if keeper.credentials is None else keeper.credentials.not_after,
+        **specific,
+    )
+
+
+def _apply_notice(member: Membership, notice: bytes) -> None:
     """Apply a signed update of the cluster's authority, such as new keys, for the admin API. Raises ProtocolError."""
     try:
         member.take_notice(notice)
@@ -191,6 +229,11 @@ def apply_notice(member: Membership, notice: bytes) -> None:
     except SettingsError as error:
         log.error("a notice cannot be stored: %s", error)
         raise ProtocolError("unavailable", "the node cannot store the notice") from None
+
+
+def _member_views(membership: Membership) -> list[MemberView]:
+    now = time.monotonic()
+    return [member_view(member, membership.node_id, now) for member in membership.members()]
 
 
 def member_view(member: cluster_events.Member, own_id: str, now: float) -> MemberView:
@@ -211,39 +254,3 @@ def member_view(member: cluster_events.Member, own_id: str, now: float) -> Membe
         rtt_ms=None if member.rtt is None else round(member.rtt * 1e3, 3),
         self=member.node_id == own_id,
     )
-
-
-def cluster_metrics(member: ClusterMember) -> list[Metric]:
-    members, reachability, summary = member.members(), member.reachability(), member.tracker.get_summary()
-    by_status: dict[tuple[str, ...], float] = dict.fromkeys([(status,) for status in STATUSES], 0)
-    for known in members:
-        by_status[known.status,] += 1
-    numbers = dict(member.driver.counters())
-    is_alone = member.why_alone() is not None and not member.is_banned
-    levels = {
-        "size": (
-            reachability.members if reachability else 0,
-            "Number of active members, alive or unreachable, including this node.",
-        ),
-        "suspected": (
-            sum(known.suspected for known in members),
-            "Number of members that only this node gets no answers from.",
-        ),
-        "is_member": (float(member.is_member), "Whether this node is a member of its cluster."),
-        "alone": (
-            float(is_alone),
-            "Whether the node expects other members, from seeds or earlier runs, but none has answered.",
-        ),
-        "is_banned": (float(member.is_banned), "Whether an authority has banned this node from its cluster."),
-        "partition_suspected": (
-            float(reachability.partition_suspected if reachability else False),
-            "Whether so many members are unreachable at once that a partition is likely.",
-        ),
-        "connections": (numbers.pop("connections", 0.0), "Open TCP connections to other members."),
-    }
-    numbers |= {"heartbeats": summary.heartbeats, "suspicions": summary.suspicions}
-    return [
-        *gauges("cluster", levels),
-        *counters("cluster", {name: (number, COUNTER_HELP.get(name, "")) for name, number in numbers.items()}),
-        Metric("cluster_members", "gauge", "Number of members by status.", by_status, ("status",)),
-    ]
