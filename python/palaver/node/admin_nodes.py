@@ -22,13 +22,13 @@ from palaver.sharing.clients.remote_clients import RemoteClient
 class LinkedClusterAdminClient:
     """Access of the admin API to other nodes. Until the node has joined its cluster, all rooms count as owned by this node."""
 
-    def __init__(self, rooms: RoomRouterDriver, member: Membership, sessions: SessionManager) -> None:
+    def __init__(self, rooms: RoomRouterDriver, membership: Membership, sessions: SessionManager) -> None:
         self._rooms = rooms
-        self._member = member
+        self._membership = membership
         self._sessions = sessions
 
     def this_node(self) -> NodeRef:
-        return NodeRef(self._member.node_id, self._member.name)
+        return NodeRef(self._membership.node_id, self._membership.name)
 
     def location(self, room: Room) -> RoomLocation:
         router = self._rooms.router
@@ -65,7 +65,7 @@ class LinkedClusterAdminClient:
         owner, reply = await future
         if owner is None:
             raise ProtocolError("unavailable", "the node that owns the room cannot be reached right now")
-        if owner == NO_OWNER or owner.node == self._member.node_id:
+        if owner == NO_OWNER or owner.node == self._membership.node_id:
             return None
         if reply is None:
             name = self._ref(owner.node).name or owner.node
@@ -85,11 +85,11 @@ class LinkedClusterAdminClient:
         linked = {member.node: member for member in self._rooms.router.roster.members}
         others = [
             member.node_id
-            for member in self._member.members()
-            if member.status in LINKABLE_STATUSES and member.node_id != self._member.node_id
+            for member in self._membership.members()
+            if member.status in LINKABLE_STATUSES and member.node_id != self._membership.node_id
         ]
-        answers = await asyncio.gather(*(self._ask(linked.get(node), request) for node in others))
-        return [(self._ref(node), answer) for node, answer in zip(others, answers, strict=True)]
+        responses = await asyncio.gather(*(self._ask(linked.get(node), request) for node in others))
+        return [(self._ref(node), response) for node, response in zip(others, responses, strict=True)]
 
     async def _ask(self, member: NodeIncarnation | None, request: bytes) -> AdminResponse | None:
         if member is None:  # unreachable, or a release without links
@@ -100,5 +100,5 @@ class LinkedClusterAdminClient:
         return None if reply is None else AdminResponse(reply.status, reply.body)
 
     def _ref(self, node: str) -> NodeRef:
-        member = self._member.member(node)
+        member = self._membership.member(node)
         return NodeRef(node, "" if member is None else member.name)

@@ -75,10 +75,8 @@ class JobOfferRequest(Params):
     offer: JobOffered
     tried: list[str] = []
     """Identities of workers that have had an offer for this job before, the earliest first."""
-
     void_number: int = 0
-    """Number of the last offer made in earlier, failed attempts to start the job's agent. Progress that workers report for offers
-    up to this number is stale and ignored."""
+    """See `JobDispatchState.void_number`."""
 
 
 class JobOfferResult(Result):
@@ -97,7 +95,7 @@ class AgentWorkerCount(Result):
 class JobDispatchState(Struct):
     """Dispatch state of one job, kept by the node that owns the job's room. Times are on the node's clock, in seconds."""
 
-    waits_since: float
+    waiting_since: float
     next_at: float = 0.0
     """Time at which the job is next offered to a worker, unless an agent joins before."""
     served_since: float | None = None
@@ -189,7 +187,9 @@ class AgentDispatcher:
         """Time for which each job without an agent has been waiting, in seconds, by job id."""
         now = self._clock()
         return {
-            id: now - dispatch.waits_since for id, dispatch in self._dispatches.items() if dispatch.served_since is None
+            id: now - dispatch.waiting_since
+            for id, dispatch in self._dispatches.items()
+            if dispatch.served_since is None
         }
 
     # --- at the owner of a job's room ---
@@ -206,7 +206,7 @@ class AgentDispatcher:
         status = dispatch.status
         if dispatch.served_since is not None:
             dispatch.begin_attempt(room.next_number(), dispatch.served_since, now)
-            dispatch.waits_since = now
+            dispatch.waiting_since = now
             self.takeovers += job.restart
             log.info("an agent is lost", extra={"room": room.id, "job": job.id, "attempts": job.attempts})
         elif status is not None and status.state == "done":
@@ -273,9 +273,9 @@ class AgentDispatcher:
         self._ask_registry(admin_request, JobOfferResult, lambda: self.offer(registry, request), record)
 
     def _ask_registry(
-        self, request: AdminRequest, kind: type[R], answer: Callable[[], R], on_result: Callable[[R | None], None]
+        self, request: AdminRequest, kind: type[R], run_here: Callable[[], R], on_result: Callable[[R | None], None]
     ) -> None:
-        """Send a request to the node that owns the workers' registry room, or call `answer` if this node is the owner.
+        """Send a request to the node that owns the workers' registry room, or call `run_here` if this node is the owner.
 
         `on_result` gets None if the registry does not exist or its owner does not reply.
         """
@@ -284,10 +284,10 @@ class AgentDispatcher:
             if reply is not None:
                 on_result(decode_response(AdminResponse(reply.status, reply.body), kind))
             else:
-                on_result(None if owner in (None, NO_OWNER) else answer())
+                on_result(None if owner in (None, NO_OWNER) else run_here())
 
         if self._ask_owner is None:
-            on_result(answer())
+            on_result(run_here())
         else:
             self._ask_owner(request.path["room"], msgspec.msgpack.encode(request), handle_reply)
 

@@ -147,19 +147,21 @@ def check_media(node: NodeComponents) -> Iterator[HealthIssue]:
 
 def check_join_authorizer(node: NodeComponents) -> Iterator[HealthIssue]:
     authorizer = node.join_authorizer
-    if why := authorizer.failure:
+    if reason := authorizer.failure:
         admits = node.live.auth.ask_away == "admit"
         admitted = "all" if admits else "no"
         summary = f"{authorizer.application_name} does not authorize joins, so {admitted} participants are admitted"
-        advice = f"make sure that the application runs and answers within auth.ask_seconds, or correct auth.ask ({why})"
+        advice = (
+            f"make sure that the application runs and answers within auth.ask_seconds, or correct auth.ask ({reason})"
+        )
         yield HealthIssue("joins", summary, advice, may_wait=admits)
 
 
 def check_event_delivery(node: NodeComponents) -> Iterator[HealthIssue]:
     if node.webhooks is None:
         return
-    if why := node.webhooks.nats_waiting_reason:
-        advice = f"check that a server of events.nats runs, and that its stream has free space ({why})"
+    if reason := node.webhooks.nats_waiting_reason:
+        advice = f"check that a server of events.nats runs, and that its stream has free space ({reason})"
         yield HealthIssue("nats", "events are waiting for NATS", advice)
     for receiver, status in node.webhooks.receiver_statuses().items():
         if status.seconds > WAITING_SECONDS:

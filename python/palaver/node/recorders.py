@@ -74,7 +74,7 @@ class RecorderManager:
         self._gateway = gateway
         self._drain = drain
         self._tasks: dict[str, asyncio.Task[None]] = {}
-        """Tasks that each supervise one recorder process, by recording id. `_processes` and `_failures` have the same keys."""
+        """Tasks that each supervise one recorder process, by recording id, which is also the key of the other dicts."""
         self._processes: dict[str, Process] = {}
         self._rooms: dict[str, Room] = {}
         """Rooms of running recorders, by recording id. A room may have moved to another node since its recorder started."""
@@ -154,13 +154,13 @@ class RecorderManager:
             may_reconnect = id in self._disconnected_at and now - self._disconnected_at[id] <= RECONNECT_SECONDS
             if may_reconnect or any(WANTS_REPLACEMENT not in recorder.attributes for recorder in recorders):
                 continue
-            if not (why := self._refusal_reason(id)):
+            if not (reason := self._refusal_reason(id)):
                 self._rooms[id] = room
                 self._tasks[id] = asyncio.create_task(self._record(room.id, id), name=f"recording {id}")
             elif not recorders:  # the end must not be announced while a recorder still records
-                log.warning("a room cannot be recorded", extra={"room": room.id, "recording": id, "why": why})
+                log.warning("a room cannot be recorded", extra={"room": room.id, "recording": id, "why": reason})
                 self._failures.pop(id, None)
-                room.recording.fail(why)
+                room.recording.fail(reason)
                 sessions.deliver_all()
 
     def _refusal_reason(self, id: str) -> str:
@@ -174,11 +174,11 @@ class RecorderManager:
     async def _record(self, room: str, id: str) -> None:
         try:
             began = time.monotonic()
-            why = await self._run_recorder(room, id)
+            reason = await self._run_recorder(room, id)
             if not self._is_wanted(room, id):
                 self._failures.pop(id, None)
                 return
-            log.warning("a recorder has ended unexpectedly", extra={"recording": id, "why": why})
+            log.warning("a recorder has ended unexpectedly", extra={"recording": id, "why": reason})
             was_stable = time.monotonic() - began > STABLE_SECONDS
             self._failures[id] = 1 if was_stable else self._failures.get(id, 0) + 1
             await asyncio.sleep(RESTART_DELAY_SECONDS)
