@@ -122,8 +122,7 @@ doctor.keys: look=check
 doctor.members: about_clocks=check_clocks about_links=check_links about_place=check_membership
     about_reach=check_reachability about_refused=check_refused_nodes about_twice=check_duplicate_identity
     about_versions=check_versions look=check
-doctor.nats: ask=check_servers
-doctor.nats_cluster: doctor.meeting look=check
+doctor.nats: doctor.meeting ask=check_servers look=check_cluster_subjects
 doctor.origins: judge=check_settings look=check
 doctor.ports: look=check
 doctor.state_directory: look=check

@@ -21,7 +21,7 @@ class RunningNode(Struct, frozen=True):
     """Status report and admin API of the running node that `palaver doctor` checks."""
 
     report: NodeSetupReport
-    ask: AdminQuery
+    query: AdminQuery
     side_port: str
     """URL of the node's HTTP port for the admin API, health checks and metrics."""
 

@@ -8,10 +8,10 @@ from collections.abc import Iterator, Sequence
 from contextlib import suppress
 from pathlib import Path
 
-from palaver.doctor import nats_cluster
 from palaver.doctor.check_target import CheckTarget
 from palaver.doctor.daemon_thread import run_in_daemon_thread
 from palaver.doctor.finding import Finding, warning
+from palaver.doctor.nats import check_cluster_subjects
 from palaver.errors import SettingsError
 from palaver.gossip.bootstrap import Address, BootstrapConfig
 from palaver.gossip.credential_keeper import NodeCredentialManager
@@ -30,7 +30,7 @@ async def check(target: CheckTarget) -> list[Finding]:
     credentials = await run_in_daemon_thread(_usable_credentials, target)
     if cluster.nats:
         name = cluster.name if credentials is None else credentials.cluster
-        return findings + await nats_cluster.check(cluster, name, target.timeout)
+        return findings + await check_cluster_subjects(cluster, name, target.timeout)
     findings += check_announced_address(cluster, await run_in_daemon_thread(host_addresses))
     stored_seeds = () if credentials is None else credentials.seeds
     return findings + await _check_seeds((*cluster.seeds, *stored_seeds), target.timeout)

@@ -22,18 +22,18 @@ async def check(target: CheckTarget) -> list[Finding]:
     if not events.nats:
         return []
     if running is not None:  # the report of a running node does not contain its NATS credentials
-        why = running.report.away.get(SETTING)
-        return [undelivered_events(why, events.nats_subject)] if why else []
+        reason = running.report.away.get(SETTING)
+        return [undelivered_events(reason, events.nats_subject)] if reason else []
     streams = partial(_check_stream, events.nats_subject, target.timeout / 2)
     return await check_servers(
         "events", events, streams, "events are waiting, and other services receive none", target.timeout
     )
 
 
-def undelivered_events(why: str, subject: str) -> Finding:
-    """Return the finding for a running node that cannot publish its events to NATS for the reason `why`."""
+def undelivered_events(reason: str, subject: str) -> Finding:
+    """Return the finding for a running node that cannot publish its events to NATS."""
     return Finding(
-        f"{SETTING}: events are waiting, and other services receive none ({why}): check that a server runs, accepts "
+        f"{SETTING}: events are waiting, and other services receive none ({reason}): check that a server runs, accepts "
         f"this node, and has a stream for {subject}.>"
     )
 

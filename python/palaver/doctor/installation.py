@@ -8,5 +8,5 @@ from palaver.version import installed_twice
 
 
 async def check(target: CheckTarget) -> list[Finding]:
-    why = installed_twice()
-    return [] if why is None else [warning(why)]
+    problem = installed_twice()
+    return [] if problem is None else [warning(problem)]

@@ -29,11 +29,11 @@ async def check(target: CheckTarget) -> list[Finding]:
         return []
     own = running.report.advertised
     view, members, reachability, (unlinked, nodes), recent, is_reachable = await asyncio.gather(
-        run_in_daemon_thread(running.ask, "/v1/cluster"),
-        run_in_daemon_thread(running.ask, "/v1/cluster/members"),
-        run_in_daemon_thread(running.ask, "/v1/cluster/reachability"),
-        _query_members(running.ask),
-        run_in_daemon_thread(running.ask, "/v1/cluster/events", limit=1000),
+        run_in_daemon_thread(running.query, "/v1/cluster"),
+        run_in_daemon_thread(running.query, "/v1/cluster/members"),
+        run_in_daemon_thread(running.query, "/v1/cluster/reachability"),
+        _query_members(running.query),
+        run_in_daemon_thread(running.query, "/v1/cluster/events", limit=1000),
         _is_reachable(own, target.timeout),
     )
     if membership_findings := list(check_membership(view["state"])):
@@ -65,16 +65,16 @@ async def check(target: CheckTarget) -> list[Finding]:
     return findings
 
 
-async def _query_members(ask: AdminQuery) -> tuple[dict[str, str], dict[str, Any]]:
+async def _query_members(query: AdminQuery) -> tuple[dict[str, str], dict[str, Any]]:
     """Query a running node, and return the names of members that do not answer it (by id), and all members' /v1/nodes reports."""
-    return await _members_without_link(ask), await run_in_daemon_thread(ask, "/v1/nodes", cluster="true")
+    return await _members_without_link(query), await run_in_daemon_thread(query, "/v1/nodes", cluster="true")
 
 
-async def _members_without_link(ask: AdminQuery) -> dict[str, str]:
+async def _members_without_link(query: AdminQuery) -> dict[str, str]:
     """Return the names of members that do not answer over the TCP link between nodes, by id. Retries for LINK_SECONDS."""
     began = time.monotonic()
     while True:
-        rooms = await run_in_daemon_thread(ask, "/v1/rooms", cluster="true", limit=1)
+        rooms = await run_in_daemon_thread(query, "/v1/rooms", cluster="true", limit=1)
         silent = {node["id"]: node["name"] or node["id"] for node in rooms.get("silent", ())}
         if not silent or time.monotonic() - began > LINK_SECONDS:
             return silent
@@ -112,9 +112,9 @@ def check_refused_nodes(events: Iterable[dict[str, Any]], now: float) -> Iterato
     refused = [
         event["facts"] for event in events if event["kind"] == "refused" and now - event["time"] < RECENT_SECONDS
     ]
-    for node, why in {refusal["member"]: refusal["why"] for refusal in refused}.items():
+    for node, reason in {refusal["member"]: refusal["why"] for refusal in refused}.items():
         yield warning(
-            f"node {node} wants to join, but is refused: {why}; if the node is yours, correct its invitation "
+            f"node {node} wants to join, but is refused: {reason}; if the node is yours, correct its invitation "
             "(`palaver cluster invite`) or cluster.keys"
         )
 

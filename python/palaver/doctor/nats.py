@@ -1,4 +1,4 @@
-"""Connection to the servers of cluster.nats or events.nats, shared by the checks of both settings."""
+"""Connection to the servers of cluster.nats or events.nats for their checks, and the check of cluster.nats before a start."""
 
 from __future__ import annotations
 
@@ -8,12 +8,16 @@ from typing import TYPE_CHECKING
 
 from palaver.doctor.finding import Finding
 from palaver.errors import StartError
+from palaver.links.nats.discovery import NatsSubjects
+from palaver.links.port import NodeIncarnation
 from palaver.nats_client import ConnectionEnd, require_client, stay_connected
+from palaver.settings import ClusterSettings
 from palaver.settings.nats import NatsConnectionSettings, NatsServer, parse_servers
 from palaver.tasks import cancel_and_wait
 
 if TYPE_CHECKING:
     from nats.aio.client import Client
+    from nats.aio.msg import Msg
 
 ServerCheck = Callable[["Client", ConnectionEnd], Awaitable[list[Finding]]]
 """Check that runs on a connected NATS client. Raises OSError, NatsConnectionError or a nats error if the server is unusable."""
@@ -40,8 +44,8 @@ async def check_servers(
         findings.set_result(await check(client, connection_end))
         await connection_end
 
-    def record_failure(server: NatsServer, why: str) -> None:
-        reasons[server.url] = why
+    def record_failure(server: NatsServer, reason: str) -> None:
+        reasons[server.url] = reason
         if all(reasons.values()) and not findings.done():
             findings.set_result([_no_usable_server(group, reasons, consequence)])
 
@@ -58,8 +62,30 @@ async def check_servers(
 
 
 def _no_usable_server(group: str, reasons: dict[str, str], consequence: str) -> Finding:
-    reasons_text = ", ".join(f"{url}: {why or 'no answer'}" for url, why in reasons.items())
+    reasons_text = ", ".join(f"{url}: {reason or 'no answer'}" for url, reason in reasons.items())
     return Finding(
         f"{group}.nats: no server can be used ({reasons_text}), so {consequence}: start one, correct the address and "
         f"credentials, or leave {group}.nats empty"
     )
+
+
+async def check_cluster_subjects(settings: ClusterSettings, cluster: str, seconds: float) -> list[Finding]:
+    """Check that a server in cluster.nats lets this node subscribe and publish on the subjects of the named cluster."""
+    subjects = NatsSubjects(cluster)
+
+    async def check_echo(client: Client, connection_end: ConnectionEnd) -> list[Finding]:
+        """Publish a message that only this client receives."""
+        own, echo = subjects.of(NodeIncarnation("doctor", 0), "mark"), asyncio.get_running_loop().create_future()
+
+        async def on_message(message: Msg) -> None:
+            echo.set_result(None)
+
+        await client.subscribe(subjects.all_members)
+        await client.subscribe(own, cb=on_message)
+        await client.publish(own, b"")
+        await asyncio.wait({echo, connection_end}, return_when=asyncio.FIRST_COMPLETED)
+        if connection_end.done():
+            connection_end.result()
+        return []
+
+    return await check_servers("cluster", settings, check_echo, "this node would be alone", seconds)

@@ -66,13 +66,13 @@ def process_of(pid: int) -> Process:
         return Process(pid, "of another user")
 
 
-def belongs_to(pid: int, family: int) -> bool:
-    """Return whether `pid` is the process `family` or a child of it, such as a worker of a supervisor."""
-    if pid == family:
+def belongs_to(pid: int, parent: int) -> bool:
+    """Return whether `pid` is the process `parent` or one of its children, such as a worker of a supervisor."""
+    if pid == parent:
         return True
     with suppress(OSError, ValueError, IndexError):
         status = (PROC / str(pid) / "stat").read_text()
-        return int(status.rpartition(")")[2].split()[1]) == family
+        return int(status.rpartition(")")[2].split()[1]) == parent
     return False
 
 

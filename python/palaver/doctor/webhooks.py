@@ -38,18 +38,20 @@ async def check(target: CheckTarget) -> list[Finding]:
     return findings
 
 
-async def _unreachable_servers(target: CheckTarget, path: str, urls: Iterable[str]) -> list[str]:
+async def _unreachable_servers(target: CheckTarget, setting: str, urls: Iterable[str]) -> list[str]:
     """Return a message for each unreachable server in `urls`. If all are reachable, report the node's last refused request.
 
-    `path` is the name of the setting that contains the URLs.
+    `setting` is the name of the setting that contains the URLs.
     """
     addresses = list(dict.fromkeys(_addresses(urls)))
-    reasons = await asyncio.gather(*(_connection_error(*address, target.timeout) for address in addresses))
+    errors = await asyncio.gather(*(_connection_error(*address, target.timeout) for address in addresses))
     problems = [
-        f"{host}:{port} is unreachable ({why})" for (host, port), why in zip(addresses, reasons, strict=True) if why
+        f"{host}:{port} is unreachable ({error})"
+        for (host, port), error in zip(addresses, errors, strict=True)
+        if error
     ]
     if not problems and target.running is not None:
-        refusals = target.running.report.away.get(path, "")
+        refusals = target.running.report.away.get(setting, "")
         problems = [f"the last request was refused ({refusals})"] if refusals else []
     return problems
 
