@@ -63,7 +63,7 @@ class StageReport(Struct, frozen=True):
     lost: int
     """Number of deliveries and replies that never arrived although the server answered later messages."""
     undrained: int
-    """Number of deliveries and replies that were still in flight when the wait after the measurement (`Timing.drain`) ended."""
+    """Number of deliveries and replies still in flight when the wait after the measurement (`PhaseDurations.drain`) ended."""
     limited: tuple[int, int] | None
     """Onset of rate limiting, or None if the server has rejected and lost no message.
 
@@ -168,7 +168,7 @@ class LoadTestRun:
         self._settled = self._sample(0)
 
     def run_round(self) -> RunMeasurement:
-        """Run one more warm-up, measurement and drain (`Timing.rounds`), and return the results of that round.
+        """Run one more warm-up, measurement and drain (`PhaseDurations.rounds`), and return the results of that round.
 
         The server's resource usage is sampled at the start of the measurement and at the end of the round. If polling misses the
         start, a sample from before the round is used, so that messages always arrive between the two samples.

@@ -5,7 +5,7 @@ from __future__ import annotations
 import json
 import math
 import re
-from collections.abc import Callable, Iterator, Sequence
+from collections.abc import Callable, Sequence
 from typing import Any, Final, NamedTuple
 
 from msgspec.structs import replace
@@ -122,63 +122,67 @@ class _PlanBuilder:
         self._run = run
         self._rooms = 0
 
-    def add(self, load: StageOptions) -> None:
-        has_churn = isinstance(load, JoinsStage)
-        window = None if has_churn or load.rate is not None else load.window
-        self.stages.append(Stage(load.label, window=window, rate=load.rate, churn=has_churn))
-        match load:
+    def add(self, stage: StageOptions) -> None:
+        has_churn = isinstance(stage, JoinsStage)
+        window = None if has_churn or stage.rate is not None else stage.window
+        self.stages.append(Stage(stage.label, window=window, rate=stage.rate, churn=has_churn))
+        match stage:
             case RelayStage():
-                for _ in range(load.pairs):
-                    self._add_flow(relay_flow(self._add_room(2), load.bytes, load.replies))
+                for _ in range(stage.pairs):
+                    self._add_flow(relay_flow(self._add_room(2), stage.bytes, stage.replies))
             case TrickleStage():
-                for _ in range(load.pairs):
-                    self._add_flow(trickle_flow(self._add_room(2), load.bytes, load.burst))
+                for _ in range(stage.pairs):
+                    self._add_flow(trickle_flow(self._add_room(2), stage.bytes, stage.burst))
             case IdleStage():
-                for _ in range(load.sessions // 2):
+                for _ in range(stage.sessions // 2):
                     pair = self._add_room(2)
-                    if load.messages:
-                        flow = relay_flow(pair, load.bytes, replies=False)
-                        epilogue = ACKNOWLEDGEMENT if load.seen else None
-                        self._add_flow(replace(flow, limit=load.messages, epilogue=epilogue))
+                    if stage.messages:
+                        flow = relay_flow(pair, stage.bytes, replies=False)
+                        epilogue = ACKNOWLEDGEMENT if stage.seen else None
+                        self._add_flow(replace(flow, limit=stage.messages, epilogue=epilogue))
             case FanoutStage():
-                make_flow = message_flow if load.verb == "sendMessage" else lock_flow
-                for _ in range(load.rooms):
-                    self._add_flow(make_flow(self._add_room(load.room_size), load.bytes))
+                make_flow = message_flow if stage.verb == "sendMessage" else lock_flow
+                for _ in range(stage.rooms):
+                    self._add_flow(make_flow(self._add_room(stage.room_size), stage.bytes))
             case HeartbeatStage():
-                for first in range(0, load.sessions, load.room_size):
-                    for client in self._add_room(min(load.room_size, load.sessions - first)):
+                for first in range(0, stage.sessions, stage.room_size):
+                    for client in self._add_room(min(stage.room_size, stage.sessions - first)):
                         self._add_flow(heartbeat_flow(client))
             case SlowReaderStage():
-                room = self._add_room(1 + load.readers)
+                room = self._add_room(1 + stage.readers)
                 # The slow clients also receive everything, but the test does not wait for them.
-                self._add_room(load.slow, same=True, reads=False)
-                self._add_flow(lock_flow(room, load.bytes))
+                self._add_room(stage.slow, same_room=True, reads=False)
+                self._add_flow(lock_flow(room, stage.bytes))
             case JoinsStage():
-                tokens = math.ceil(JOIN_TOKENS / load.clients) if load.rate is None else self._tokens_per_client(load)
-                for first in range(0, load.clients, load.room_size):
-                    size = min(load.room_size, load.clients - first)
+                tokens = (
+                    math.ceil(JOIN_TOKENS / stage.clients) if stage.rate is None else self._tokens_per_client(stage)
+                )
+                for first in range(0, stage.clients, stage.room_size):
+                    size = min(stage.room_size, stage.clients - first)
                     self._add_room(size, churns=len(self.stages) - 1, tokens=tokens)
             case JoinStormStage():
-                self._add_room(load.sessions)
+                self._add_room(stage.sessions)
             case _:
-                raise AssertionError(f"{load} is an unknown kind of stage")
+                raise AssertionError(f"{stage} is an unknown kind of stage")
 
     def _add_flow(self, flow: MessageFlow) -> None:
         self.flows.append(replace(flow, stage=len(self.stages) - 1))
 
     def _add_room(
-        self, size: int, *, same: bool = False, reads: bool = True, churns: int | None = None, tokens: int = 1
+        self, size: int, *, same_room: bool = False, reads: bool = True, churns: int | None = None, tokens: int = 1
     ) -> list[int]:
-        """Add `size` simulated clients that join a new room, or with `same` the previous room. Return the clients' indexes.
+        """Add `size` simulated clients that join a new room, or with `same_room` the previous room. Return the clients' indexes.
 
         Each client gets `tokens` access tokens, one per join. `reads` and `churns` become the fields of `Client`.
         """
-        self._rooms += not same
+        self._rooms += not same_room
         room = f"{self._run}-{self._rooms}"
         first = len(self.clients)
         for index in range(first, first + size):
-            role = "moderator" if index == first and not same else "participant"
-            words = tuple(self._token(name, room, role).encode() for name in self._identities(index, tokens))
+            role = "moderator" if index == first and not same_room else "participant"
+            identity = f"{self._run}-{index}"
+            identities = (f"{identity}.{join}" if join else identity for join in range(tokens))
+            words = tuple(self._token(name, room, role).encode() for name in identities)
             self.clients.append(
                 Client(
                     target=self._target.path,
@@ -194,16 +198,11 @@ class _PlanBuilder:
             )
         return list(range(first, first + size))
 
-    def _tokens_per_client(self, load: JoinsStage) -> int:
+    def _tokens_per_client(self, stage: JoinsStage) -> int:
         """Return how many tokens a client needs for joins at a fixed rate: twice its average share, because shares are uneven."""
         seconds = self._scenario.warm_up + self._scenario.seconds
-        due = (load.rate or 0.0) * seconds
-        return math.ceil(min(2 * due, JOIN_TOKENS) / load.clients) + 1
-
-    def _identities(self, index: int, count: int) -> Iterator[str]:
-        """Yield the identities of a client, one for each join."""
-        for join_number in range(count):
-            yield f"{self._run}-{index}.{join_number}" if join_number else f"{self._run}-{index}"
+        due = (stage.rate or 0.0) * seconds
+        return math.ceil(min(2 * due, JOIN_TOKENS) / stage.clients) + 1
 
     def _source_address(self, index: int) -> str | None:
         """Return a client's source IP, or None for the default. It changes every 20,000 clients, so that ports suffice."""

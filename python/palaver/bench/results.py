@@ -33,31 +33,28 @@ class LatencyDistribution(Struct, frozen=True, rename="camel"):
 
 
 class StageResults(Struct, frozen=True, rename="camel"):
+    """Results of one stage. `StageReport` explains the fields of the same name."""
+
     name: str
     sent: int
     arrived: int
     replies: int
     refused: int
-    """Number of messages that the node rejected with an error."""
     lost: int
-    """Number of deliveries and replies that never arrived although the node answered later messages."""
     undrained: int
-    """Number of deliveries and replies that were still in flight when the wait after the measurement (`Timing.drain`) ended."""
     left_out: int
     overdue: int
-    """Number of messages that a fixed-rate stage should have sent by the end of the measurement, but had not."""
+    """Number of overdue messages, with each message of a burst counted."""
     per_second: float
     """Throughput during the measurement: delivered messages per second, or successful joins per second."""
     latency: LatencyDistribution | None
     reply_latency: LatencyDistribution | None
     lateness: LatencyDistribution | None
-    """How long after their scheduled time a fixed-rate stage sent its messages."""
     limited_after: float | None
     """Seconds from the start of the measurement until the node first rejected or dropped a message; None if it never did."""
     limited_per_second: float | None
     """Messages per second that arrived after the node had first rejected or dropped a message."""
     cut: int = 0
-    """Number of deliveries and replies that were lost because the sender was disconnected."""
 
 
 class ServerUsage(Struct, frozen=True, rename="camel"):
@@ -133,7 +130,8 @@ def results_of(
         sessions=report.ready,
         failed=report.failed,
         stages=[
-            _stage_results(stage, load, seconds) for stage, load in zip(report.stages, scenario.stage, strict=True)
+            _stage_results(stage, options, seconds)
+            for stage, options in zip(report.stages, scenario.stage, strict=True)
         ],
         entering=latency_of(report.ready_after),
         entering_since_start=latency_of(report.ready_since_start),
@@ -151,7 +149,7 @@ def results_of(
     return replace(results, notes=warnings_of(scenario, results, report.stopped))
 
 
-def _stage_results(stage: StageReport, load: StageOptions, seconds: float) -> StageResults:
+def _stage_results(stage: StageReport, options: StageOptions, seconds: float) -> StageResults:
     limited_after = limited_rate = None
     if stage.limited is not None:
         onset_ns, deliveries = stage.limited
@@ -168,7 +166,7 @@ def _stage_results(stage: StageReport, load: StageOptions, seconds: float) -> St
         cut=stage.cut,
         undrained=stage.undrained,
         left_out=stage.left_out,
-        overdue=stage.overdue * (load.burst if isinstance(load, TrickleStage) else 1),
+        overdue=stage.overdue * (options.burst if isinstance(options, TrickleStage) else 1),
         per_second=stage.in_time / seconds if seconds else 0.0,
         latency=latency_of(stage.latency),
         reply_latency=latency_of(stage.reply_latency),
@@ -180,19 +178,19 @@ def _stage_results(stage: StageReport, load: StageOptions, seconds: float) -> St
 
 def latency_of(buckets: Buckets) -> LatencyDistribution | None:
     """Return the percentiles of a histogram, or None if it is empty."""
-    count = sum(times for _, times in buckets)
+    count = sum(occurrences for _, occurrences in buckets)
     if not count:
         return None
 
     def at(percentile: float) -> float:
         rank, seen = max(1.0, count * percentile / 100), 0
-        for value, times in buckets:
-            seen += times
+        for value, occurrences in buckets:
+            seen += occurrences
             if seen >= rank - 1e-9:
                 return value / 1e6
         return buckets[-1][0] / 1e6
 
-    mean = sum(value * times for value, times in buckets) / count / 1e6
+    mean = sum(value * occurrences for value, occurrences in buckets) / count / 1e6
     curve = [(percentile, at(percentile)) for percentile in CURVE_PERCENTILES]
     return LatencyDistribution(count, mean, at(50), at(90), at(99), at(99.9), buckets[-1][0] / 1e6, curve)
 

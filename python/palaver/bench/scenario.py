@@ -161,20 +161,20 @@ def load_scenario(path: Path) -> Scenario:
     """Load a scenario from a TOML file. Raises ScenarioError with the location and the violated rule."""
     try:
         return _convert_scenario(read_toml(path).document, str(path))
-    except TextFileError as fault:
-        raise ScenarioError(_error_with_location(str(path), fault)) from None
+    except TextFileError as error:
+        raise ScenarioError(_error_with_location(str(path), error)) from None
 
 
 def parse_scenario(text: str, where: str) -> Scenario:
     """Parse a scenario in TOML. `where` is the location in error messages."""
     try:
         return _convert_scenario(parse_toml(text), where)
-    except TextFileError as fault:
-        raise ScenarioError(_error_with_location(where, fault)) from None
+    except TextFileError as error:
+        raise ScenarioError(_error_with_location(where, error)) from None
 
 
-def _error_with_location(where: str, fault: TextFileError) -> str:
-    return f"{where}:{fault.line}: {fault}" if fault.line else f"{where}: {fault}"
+def _error_with_location(where: str, error: TextFileError) -> str:
+    return f"{where}:{error.line}: {error}" if error.line else f"{where}: {error}"
 
 
 def _convert_scenario(document: dict[str, Any], where: str) -> Scenario:

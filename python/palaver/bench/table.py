@@ -3,13 +3,12 @@
 from __future__ import annotations
 
 from collections.abc import Iterator
-from typing import TYPE_CHECKING, Final
+from typing import Final
+
+from rich.console import Console
+from rich.table import Table
 
 from palaver.bench.results import LatencyDistribution, LoadTestResults, ServerUsage, StageResults
-
-if TYPE_CHECKING:
-    from rich.console import Console
-    from rich.table import Table
 
 HEADINGS: Final = ("count", "per s", "mean", "p50", "p90", "p99", "p99.9", "max")
 OPTIONAL_COLUMNS: Final = ("p99.9", "mean", "p90", "max", "p50")
@@ -36,8 +35,6 @@ def show(results: LoadTestResults, console: Console) -> None:
 
 def _table(results: LoadTestResults, console: Console) -> Table:
     """Return the table. On a narrow terminal, names are wrapped first, then columns are omitted. Numbers are never cut."""
-    from rich.table import Table
-
     title, unlimited = f"{results.scenario}: {results.url}", console.options.update(max_width=PIPE_WIDTH)
     for omitted in range(len(OPTIONAL_COLUMNS) + 1):
         headings = [heading for heading in HEADINGS if heading not in OPTIONAL_COLUMNS[:omitted]]
