@@ -154,9 +154,7 @@ class _PlanBuilder:
                 self._add_room(stage.slow, same_room=True, reads=False)
                 self._add_flow(lock_flow(room, stage.bytes))
             case JoinsStage():
-                tokens = (
-                    math.ceil(JOIN_TOKENS / stage.clients) if stage.rate is None else self._tokens_per_client(stage)
-                )
+                tokens = self._tokens_per_client(stage)
                 for first in range(0, stage.clients, stage.room_size):
                     size = min(stage.room_size, stage.clients - first)
                     self._add_room(size, churns=len(self.stages) - 1, tokens=tokens)
@@ -199,9 +197,10 @@ class _PlanBuilder:
         return list(range(first, first + size))
 
     def _tokens_per_client(self, stage: JoinsStage) -> int:
-        """Return how many tokens a client needs for joins at a fixed rate: twice its average share, because shares are uneven."""
-        seconds = self._scenario.warm_up + self._scenario.seconds
-        due = (stage.rate or 0.0) * seconds
+        """Return how many tokens a client needs. At a fixed rate, this is twice its average share, because shares are uneven."""
+        if stage.rate is None:
+            return math.ceil(JOIN_TOKENS / stage.clients)
+        due = stage.rate * (self._scenario.warm_up + self._scenario.seconds)
         return math.ceil(min(2 * due, JOIN_TOKENS) / stage.clients) + 1
 
     def _source_address(self, index: int) -> str | None:
