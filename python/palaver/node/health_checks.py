@@ -141,7 +141,9 @@ def _names(members: Iterable[Member]) -> str:
 
 
 def check_media(node: NodeComponents) -> Iterator[HealthIssue]:
-    for issue in node.media.issues() if node.media is not None else ():
+    if node.media is None:
+        return
+    for issue in node.media.issues():
         yield HealthIssue("media", issue.what, issue.cure, subject=issue.what, may_wait=True)
 
 
