@@ -58,8 +58,8 @@ class EmbeddedMediaNode(ABC):
         self._rooms: dict[str, set[SfuTransportId]] = {}
         self._producers: dict[tuple[str, str], Producer] = {}
         self._consumers: dict[tuple[str, str], Consumer] = {}
-        self._audiences: dict[tuple[str, str], dict[str, Consumer]] = {}
-        """Consumers of each producer: a map from (room, producer id) to the consumers by their id."""
+        self._consumers_by_producer: dict[tuple[str, str], dict[str, Consumer]] = {}
+        """Map from (room, producer id) to the consumers by their id."""
         self._to_reassign: dict[Transport, None] = {}
         self._to_forward: dict[tuple[str, str], None] = {}
         """Producers, as (room, id), whose forwarding is updated at the end of this event-loop turn. Changes are batched, because
@@ -93,9 +93,9 @@ class EmbeddedMediaNode(ABC):
     async def accept_offer(self, handle: SfuTransportId, direction: Direction, sdp: str) -> SdpWithConsumerMids:
         with _convert_sdp_errors():
             offer = Offer.parse(sdp, self.codecs, data=self.data_channels)
-        transport = self._transport(handle)
+        transport = self._ensure_transport(handle)
         async with transport.lock:
-            self._check_open(transport)
+            transport.check_open()
             if offer.is_stopped and transport.was_answered:
                 self._close_connection(transport, "new")
                 return SdpWithConsumerMids(sdp=reject_all(offer), consumers={})
@@ -103,7 +103,7 @@ class EmbeddedMediaNode(ABC):
                 offer.require(self.codecs)
             connection = transport.connection
             if connection is None or not connection.can_answer(offer):
-                connection = self._connect(transport)
+                connection = self._create_connection(transport)
             with self._use_connection(transport, connection):
                 answer = await connection.answer(offer, direction)
             transport.was_answered = True
@@ -112,15 +112,15 @@ class EmbeddedMediaNode(ABC):
             return described
 
     async def make_offer(self, handle: SfuTransportId, restart: Restart | None = None) -> SdpWithConsumerMids:
-        transport = self._transport(handle)
+        transport = self._ensure_transport(handle)
         async with transport.lock:
-            self._check_open(transport)
+            transport.check_open()
             connection = transport.connection
             if connection is None or connection.state in ("failed", "closed") or restart == "connection":
-                connection = self._connect(transport)
+                connection = self._create_connection(transport)
             with self._use_connection(transport, connection):
                 is_new = connection is not transport.connection
-                consumers = transport.consumers.values() if is_new else transport.waiting()
+                consumers = transport.consumers.values() if is_new else transport.unassigned_consumers()
                 offer = await connection.offer([consumer.kind for consumer in consumers], restarts_ice=restart == "ice")
             return transport.describe(offer)
 
@@ -152,7 +152,7 @@ class EmbeddedMediaNode(ABC):
     ) -> None:
         if self._closed or kind not in self.kinds or (handle.room, producer) in self._producers:
             return
-        transport = self._transport(handle)
+        transport = self._ensure_transport(handle)
         entry = Producer(producer, kind, mid, paused, transport, is_voice)
         self._producers[handle.room, producer] = transport.producers[producer] = entry
         self._reassign_sections(transport)
@@ -165,10 +165,10 @@ class EmbeddedMediaNode(ABC):
         existing = self._consumers.get((handle.room, consumer))
         if existing is not None:
             return existing.mid
-        transport = self._transport(handle)
+        transport = self._ensure_transport(handle)
         entry = Consumer(consumer, producer, kind, paused, transport, sync_group)
         self._consumers[handle.room, consumer] = transport.consumers[consumer] = entry
-        self._audiences.setdefault((handle.room, producer), {})[consumer] = entry
+        self._consumers_by_producer.setdefault((handle.room, producer), {})[consumer] = entry
         if transport.has_free_section(kind, sync_group):
             self._reassign_sections(transport)
         return entry.mid
@@ -212,10 +212,10 @@ class EmbeddedMediaNode(ABC):
         entry = self._consumers.pop((room, consumer), None)
         if entry is not None:
             entry.transport.close_consumer(entry)
-            audience = self._audiences[room, entry.producer]
-            del audience[consumer]
-            if not audience:
-                del self._audiences[room, entry.producer]
+            consumers = self._consumers_by_producer[room, entry.producer]
+            del consumers[consumer]
+            if not consumers:
+                del self._consumers_by_producer[room, entry.producer]
             self._schedule_forwarding(room, [entry.producer])
             self._to_reassign[entry.transport] = None
 
@@ -235,7 +235,7 @@ class EmbeddedMediaNode(ABC):
         if transport.connection is not None:
             self._close_later(transport.connection)
             transport.connection = None
-            self._report(handle, "closed")
+            self._report_state(handle, "closed")
 
     def keep_only(
         self, room: str, transports: Sequence[SfuTransportId], producers: Sequence[str], consumers: Sequence[str]
@@ -250,7 +250,7 @@ class EmbeddedMediaNode(ABC):
                 self.close_producer(room, producer)
         for handle in transports:
             connection = self._transports[handle].connection if handle in self._transports else None
-            self._report(handle, "failed" if connection is None else connection.state)
+            self._report_state(handle, "failed" if connection is None else connection.state)
             for label in () if connection is None else connection.data_channels:
                 asyncio.get_running_loop().call_soon(self._events.data_channel, handle, label, True)
 
@@ -277,7 +277,7 @@ class EmbeddedMediaNode(ABC):
 
     # details
 
-    def _transport(self, handle: SfuTransportId) -> Transport:
+    def _ensure_transport(self, handle: SfuTransportId) -> Transport:
         if handle not in self._transports:
             if self._closed:
                 raise MediaUnavailable("the media node is shutting down")
@@ -285,18 +285,14 @@ class EmbeddedMediaNode(ABC):
             self._rooms.setdefault(handle.room, set()).add(handle)
         return self._transports[handle]
 
-    def _check_open(self, transport: Transport) -> None:
-        if transport.closed:
-            raise MediaUnavailable("the transport was closed in the meantime")
-
-    def _connect(self, transport: Transport) -> MediaConnection:
+    def _create_connection(self, transport: Transport) -> MediaConnection:
         def on_state(connection: MediaConnection, state: TransportState) -> None:
             if transport.connection is not connection:
                 return
             if state == "closed":  # the client has closed the connection
                 self._close_connection(transport, state)
             else:
-                self._report(transport.handle, state)
+                self._report_state(transport.handle, state)
 
         def on_layers(connection: MediaConnection, mid: str, spatial: int, temporal: int, reason: LayerReason) -> None:
             for consumer in transport.consumers.values() if transport.connection is connection else ():
@@ -311,19 +307,19 @@ class EmbeddedMediaNode(ABC):
         old = transport.connection
         try:
             yield
-            self._check_open(transport)
+            transport.check_open()
         except BaseException:
             if connection is not old:
                 self._close_later(connection)
-            self._check_open(transport)
+            transport.check_open()
             raise
         if transport.connection is not connection:
             if transport.connection is not None:
                 self._close_later(transport.connection)
             transport.connection = connection
-            self._report(transport.handle, "new")
+            self._report_state(transport.handle, "new")
             if connection.state != "new":
-                self._report(transport.handle, connection.state)
+                self._report_state(transport.handle, connection.state)
         self._reassign_sections(transport)
 
     def _close_connection(self, transport: Transport, state: TransportState) -> None:
@@ -332,7 +328,7 @@ class EmbeddedMediaNode(ABC):
             self._close_later(transport.connection)
             transport.connection = None
             self._reassign_sections(transport)
-            self._report(transport.handle, state)
+            self._report_state(transport.handle, state)
 
     def _close_later(self, connection: MediaConnection) -> None:
         self._forwarded += connection.forwarded
@@ -358,14 +354,14 @@ class EmbeddedMediaNode(ABC):
         for room, name in producers:
             producer = self._producers.get((room, name))
             if producer is not None and producer.source is not None:
-                audience = () if producer.paused else self._consumers_of(room, name)
-                downtracks = [c.downtrack for c in audience if c.downtrack is not None and not c.paused]
+                consumers = () if producer.paused else self._consumers_of(room, name)
+                downtracks = [c.downtrack for c in consumers if c.downtrack is not None and not c.paused]
                 producer.source.forward_to(frozenset(downtracks))
                 if producer.is_voice:
                     self._update_speaker_detection(producer)
 
     def _consumers_of(self, room: str, producer: str) -> Iterable[Consumer]:
-        return self._audiences.get((room, producer), {}).values()
+        return self._consumers_by_producer.get((room, producer), {}).values()
 
     async def _trickle(self, transport: Transport) -> None:
         async with transport.lock:
@@ -375,7 +371,7 @@ class EmbeddedMediaNode(ABC):
         if transport.connection is not None and transport.connection.identity and not transport.closed:
             await transport.connection.trickle(transport.take_candidates())
 
-    def _report(self, handle: SfuTransportId, state: TransportState) -> None:
+    def _report_state(self, handle: SfuTransportId, state: TransportState) -> None:
         asyncio.get_running_loop().call_soon(self._events.transport_state, handle, state)
 
     def _spawn(self, work: Coroutine[Any, Any, None], name: str) -> None:

@@ -44,9 +44,9 @@ def media_node(settings: MediaSettings, node: str, events: MediaEventListener) -
     except StartError as error:
         if settings.engine == "native" or settings.port not in (0, DEFAULT_PORT):
             raise
-        created = _aiortc_node(settings, node, events)
-        _add_limitation(created, "media use aiortc, which only supports a handful of participants", str(error))
-        return created
+        sfu = _aiortc_node(settings, node, events)
+        _add_limitation(sfu, "media use aiortc, which only supports a handful of participants", str(error))
+        return sfu
 
 
 def _aiortc_node(settings: MediaSettings, node: str, events: MediaEventListener) -> EmbeddedMediaNode:
@@ -63,23 +63,23 @@ def _native_node(settings: MediaSettings, node: str, events: MediaEventListener)
     except ImportError as error:
         raise StartError(f"the native media engine is missing ({error}); `make engine` builds it") from error
 
-    def at(port: int) -> NativeMediaNode:
+    def listen_on(port: int) -> NativeMediaNode:
         return NativeMediaNode(node, events, settings.addresses, port=port, advertised=settings.advertise)
 
     try:
-        created = at(settings.port)
+        sfu = listen_on(settings.port)
     except OSError as error:
         if error.errno != errno.EADDRINUSE or settings.port != DEFAULT_PORT:
             raise StartError(_explain_listen_error(settings, error)) from error
-        created = at(0)
-        what = f"media.port {DEFAULT_PORT} is taken, so media use port {created.port}"
-        _add_limitation(created, what, "allow that port in the firewall, or set another media.port")
-    log.info("media use the native engine", extra={"port": created.port})
-    return created
+        sfu = listen_on(0)
+        what = f"media.port {DEFAULT_PORT} is taken, so media use port {sfu.port}"
+        _add_limitation(sfu, what, "allow that port in the firewall, or set another media.port")
+    log.info("media use the native engine", extra={"port": sfu.port})
+    return sfu
 
 
-def _add_limitation(created: EmbeddedMediaNode, what: str, cure: str) -> None:
-    created.limitations.append(MediaHealthIssue(what, cure))
+def _add_limitation(sfu: EmbeddedMediaNode, what: str, cure: str) -> None:
+    sfu.limitations.append(MediaHealthIssue(what, cure))
     log.warning("%s: %s", what, cure)
 
 

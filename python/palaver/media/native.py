@@ -13,12 +13,14 @@ from collections.abc import Callable, Sequence
 from itertools import count
 from typing import Any, Final, cast
 
+from msgspec import Struct
+
 from palaver.media._engine import Engine
 from palaver.media.addresses import media_addresses
 from palaver.media.connection import LayerLimits, MediaConnection, is_incoming
 from palaver.media.embedded import EmbeddedMediaNode, MediaHealthIssue, OnLayersChanged, OnState
 from palaver.media.transport import Producer
-from palaver.sdp import Codec, Description, NegotiatedSections, Offer, complete_answer
+from palaver.sdp import Codec, Description, NegotiatedSections, Offer, Section, complete_answer
 from palaver.signaling.ports import BadSdp, Candidate, Direction, MediaEventListener, MediaUnavailable, SfuTransportId
 
 log = logging.getLogger(__name__)
@@ -73,7 +75,7 @@ class NativeMediaNode(EmbeddedMediaNode):
 
     def _update_speaker_detection(self, producer: Producer) -> None:
         handle = producer.transport.handle
-        cast("IncomingSection", producer.source).set_speaker(None if producer.paused else (handle.room, handle.peer))
+        cast("_IncomingSection", producer.source).set_speaker(None if producer.paused else (handle.room, handle.peer))
 
     def send_data(
         self,
@@ -112,9 +114,8 @@ class NativeMediaNode(EmbeddedMediaNode):
         crashed_at = self._engine.crashed_at
         if crashed_at is not None and time.monotonic() - crashed_at < FAILURE_REPORT_SECONDS:
             what = "the media engine has crashed within the last hour, and all calls had to reconnect"
-            issues.append(
-                MediaHealthIssue(what, 'report the error from the log, or set media.engine = "aiortc" for now')
-            )
+            cure = 'report the error from the log, or set media.engine = "aiortc" for now'
+            issues.append(MediaHealthIssue(what, cure))
         return issues
 
     def stats(self) -> dict[str, int]:
@@ -148,7 +149,7 @@ class AsyncEngineWrapper:
     def new_peer(self, connection: NativeConnection) -> int:
         if self._loop is None:
             self._loop = asyncio.get_running_loop()
-            self._loop.add_reader(self.engine.fileno(), self._read)
+            self._loop.add_reader(self.engine.fileno(), self._dispatch_events)
         number = next(self._numbers)
         self._peers[number] = connection
         return number
@@ -175,7 +176,7 @@ class AsyncEngineWrapper:
                 self._loop.remove_reader(self.engine.fileno())
             self.engine.close()
 
-    def _read(self) -> None:
+    def _dispatch_events(self) -> None:
         for event in self.engine.events():
             match event:
                 case "state", peer, state if peer in self._peers:
@@ -204,20 +205,20 @@ class AsyncEngineWrapper:
                 case "data", peer, label, data, is_text if peer in self._peers:
                     self._events.data(self._peers[peer].handle, label, data, is_text)
                 case "done", request, text:
-                    self._reply(request, text)
+                    self._complete_request(request, text)
                 case "refused", request, "":
-                    self._reply(request, MediaUnavailable("this transport has nothing to offer"))
+                    self._complete_request(request, MediaUnavailable("this transport has nothing to offer"))
                 case "refused", request, reason:
-                    self._reply(request, BadSdp(f"the description cannot be applied: {reason}"))
+                    self._complete_request(request, BadSdp(f"the description cannot be applied: {reason}"))
 
     def _fail_all(self, reason: str) -> None:
         """Fail all pending requests after the engine has crashed and restarted without its peers. Clients will connect again."""
         self.crashed_at = time.monotonic()
         log.error("the media engine has crashed and was restarted; all calls reconnect: %s", reason)
         for request in self._requests:
-            self._reply(request, MediaUnavailable("the media engine was restarted: send a new offer"))
+            self._complete_request(request, MediaUnavailable("the media engine was restarted: send a new offer"))
 
-    def _reply(self, request: int, result: str | Exception) -> None:
+    def _complete_request(self, request: int, result: str | Exception) -> None:
         reply = self._requests.get(request)
         if reply is None or reply.done():
             return
@@ -227,38 +228,34 @@ class AsyncEngineWrapper:
             reply.set_exception(result)
 
 
-class OutgoingSection:
-    """Media section that sends to the client."""
-
-    def __init__(self, kind: str, peer: int, mid: str) -> None:
-        self.kind = kind
-        self.section = peer, mid
-        self.layers = LayerLimits()
+class _OutgoingSection(Struct, eq=False):
+    kind: str
+    section: tuple[int, str]
+    """Id of the section in the engine: peer number and mid."""
+    layers: LayerLimits = LayerLimits()
 
 
-class IncomingSection:
-    """Media section that receives from the client."""
-
-    def __init__(self, engine: AsyncEngineWrapper, kind: str, peer: int, mid: str) -> None:
+class _IncomingSection:
+    def __init__(self, engine: Engine, kind: str, section: tuple[int, str]) -> None:
         self.kind = kind
         self._engine = engine
-        self._section = peer, mid
-        self._downtracks: frozenset[OutgoingSection] = frozenset()
+        self._section = section
+        self._downtracks: frozenset[_OutgoingSection] = frozenset()
         self._speaker: tuple[str, str] | None = None
 
-    def forward_to(self, downtracks: frozenset[OutgoingSection]) -> None:
+    def forward_to(self, downtracks: frozenset[_OutgoingSection]) -> None:
         if downtracks != self._downtracks:
             self._downtracks = downtracks
-            self._engine.engine.plug(*self._section, [downtrack.section for downtrack in downtracks])
+            self._engine.plug(*self._section, [downtrack.section for downtrack in downtracks])
 
     def set_speaker(self, speaker: tuple[str, str] | None) -> None:
         """Register the section for speaker detection as the microphone of (room, peer). None unregisters the section."""
         if speaker != self._speaker:
             self._speaker = speaker
             if speaker is None:
-                self._engine.engine.ignore(*self._section)
+                self._engine.ignore(*self._section)
             else:
-                self._engine.engine.listen(*self._section, *speaker)
+                self._engine.listen(*self._section, *speaker)
 
     def reset(self) -> None:
         self.forward_to(frozenset())
@@ -270,14 +267,14 @@ class NativeConnection(MediaConnection):
         self, engine: AsyncEngineWrapper, handle: SfuTransportId, on_state: OnState, on_layers: OnLayersChanged
     ) -> None:
         super().__init__(on_state)
-        self.sources: dict[str, IncomingSection] = {}
-        self.downtracks: dict[str, OutgoingSection] = {}
+        self.sources: dict[str, _IncomingSection] = {}
+        self.downtracks: dict[str, _OutgoingSection] = {}
         self._engine = engine
         self.on_layers = on_layers
         self.handle = handle
         self.peer = engine.new_peer(self)
         self._has_open_offer = False
-        self._before_offer = self._negotiated
+        self._negotiated_before_offer = self._negotiated
 
     # --- negotiation ---
 
@@ -287,14 +284,12 @@ class NativeConnection(MediaConnection):
         description = negotiated.description(offer, simulcast=True)
         answer = await self._engine.request(self._engine.engine.answer, self.peer, description.text)
         self._check_open()
-        for section in description.sections:
-            if section.kind == "application":
-                continue
-            if section.mid not in self.sources and section.mid not in self.downtracks:
-                if is_incoming(section, direction):
-                    self.sources[section.mid] = IncomingSection(self._engine, section.kind, self.peer, section.mid)
-                else:
-                    self.downtracks[section.mid] = OutgoingSection(section.kind, self.peer, section.mid)
+        for section in self._new_sections(description):
+            section_id = self.peer, section.mid
+            if is_incoming(section, direction):
+                self.sources[section.mid] = _IncomingSection(self._engine.engine, section.kind, section_id)
+            else:
+                self.downtracks[section.mid] = _OutgoingSection(section.kind, section_id)
         self._store_negotiation(negotiated, description)
         return complete_answer(offer, answer)
 
@@ -304,11 +299,10 @@ class NativeConnection(MediaConnection):
         offer = await self._engine.request(self._engine.engine.offer, self.peer, kinds, restarts_ice)
         self._check_open()
         description = Description.parse(offer)
-        for section in description.sections:
-            if section.kind != "application" and section.mid not in self.downtracks and section.mid not in self.sources:
-                self.downtracks[section.mid] = OutgoingSection(section.kind, self.peer, section.mid)
-                self._receiving.add(section.mid)  # assumed until the answer arrives
-        self._before_offer = self._negotiated
+        for section in self._new_sections(description):
+            self.downtracks[section.mid] = _OutgoingSection(section.kind, (self.peer, section.mid))
+            self._receiving.add(section.mid)  # assumed until the answer arrives
+        self._negotiated_before_offer = self._negotiated
         self._negotiated = NegotiatedSections.from_description(description)
         self._has_open_offer = True
         return offer
@@ -328,6 +322,11 @@ class NativeConnection(MediaConnection):
 
     # --- details ---
 
+    def _new_sections(self, description: Description) -> list[Section]:
+        """Return the audio and video sections that are neither incoming nor outgoing yet."""
+        known = self.sources.keys() | self.downtracks.keys()
+        return [s for s in description.sections if s.kind != "application" and s.mid not in known]
+
     def _awaits_answer(self) -> bool:
         return self._has_open_offer
 
@@ -344,10 +343,10 @@ class NativeConnection(MediaConnection):
         try:
             await self._engine.request(self._engine.engine.accept, self.peer, answer.text)
         except BadSdp:  # the engine has dropped the offer with its new sections
-            known = {section.mid for section in self._before_offer.engine}
+            known = {section.mid for section in self._negotiated_before_offer.engine}
             for mid in self.downtracks.keys() - known:
                 self._release_section(mid)
-            self._negotiated = self._before_offer
+            self._negotiated = self._negotiated_before_offer
             raise
 
     def _release_section(self, mid: str) -> None:

@@ -7,8 +7,8 @@ each consumer. The load therefore grows with the square of the number of cameras
 from __future__ import annotations
 
 import contextlib
-from collections.abc import Callable, Iterator, Sequence
-from typing import get_args
+from collections.abc import Iterator, Sequence
+from typing import cast
 
 from aiortc import MediaStreamTrack, RTCRtpTransceiver
 
@@ -35,6 +35,9 @@ from palaver.signaling.ports import (
     TransportState,
 )
 
+MAX_TRICKLED = 128
+"""Maximum number of trickled candidates per connection. Each causes connectivity checks."""
+
 
 class AiortcMediaNode(EmbeddedMediaNode):
     """Media node that gathers candidates on `addresses`; empty: all addresses of the host except loopback."""
@@ -52,12 +55,6 @@ class AiortcMediaNode(EmbeddedMediaNode):
         return AiortcConnection(self._addresses, self._timeline, on_state)
 
 
-MAX_TRICKLED = 128
-"""Maximum number of trickled candidates per connection. Each causes connectivity checks."""
-
-_STATES: dict[str, TransportState] = {s: s for s in get_args(TransportState)}
-
-
 class AiortcConnection(MediaConnection):
     """Peer connection between a client and the aiortc engine.
 
@@ -65,22 +62,17 @@ class AiortcConnection(MediaConnection):
     sections are never removed (RFC 8829 § 5.2.2).
     """
 
-    def __init__(
-        self,
-        addresses: Sequence[str],
-        timeline: MediaTimeline,
-        on_state: Callable[[AiortcConnection, TransportState], None],
-    ) -> None:
+    def __init__(self, addresses: Sequence[str], timeline: MediaTimeline, on_state: OnState) -> None:
         super().__init__(on_state)
         self.sources: dict[str, FanOut] = {}
         self.downtracks: dict[str, SenderTrack] = {}
-        self._on_transport = frozenset({0})
-        self._addresses = tuple(addresses)
+        self._candidate_sections = frozenset({0})
+        self._addresses = addresses
         self._timeline = timeline
         self._forwarded = 0
         self._trickled = 0
         self._pc = peer_connection(addresses=addresses)
-        self._pc.on("connectionstatechange", lambda: self.report_state(_STATES[self._pc.connectionState]))
+        self._pc.on("connectionstatechange", lambda: self.report_state(cast(TransportState, self._pc.connectionState)))
 
     # negotiation
 
@@ -98,7 +90,7 @@ class AiortcConnection(MediaConnection):
                 if transceiver.mid in sections:
                     self._assign_section(transceiver, sections[transceiver.mid], direction)
             await self._pc.setLocalDescription()
-        self._on_transport = offer.on_transport
+        self._candidate_sections = offer.candidate_sections
         self._store_negotiation(negotiated, description)
         return complete_answer(offer, self._local_sdp())
 
@@ -126,8 +118,8 @@ class AiortcConnection(MediaConnection):
 
     async def trickle(self, candidates: Sequence[IceCandidateLike]) -> None:
         if self._trickled < MAX_TRICKLED and not self._closed:
-            mids = [mid for mid, _, _ in self._negotiated.client_sections]
-            self._trickled += await add_candidates(self._pc, candidates, mids, self._on_transport)
+            mids = self._negotiated.client_mids
+            self._trickled += await add_candidates(self._pc, candidates, mids, self._candidate_sections)
 
     def set_layers(self, mid: str, limits: LayerLimits) -> None:
         """Do nothing: each client sends only one encoding to this engine."""
@@ -137,7 +129,6 @@ class AiortcConnection(MediaConnection):
 
     @property
     def forwarded(self) -> int:
-        """Number of frames passed to downtracks since the connection was opened."""
         return self._forwarded + sum(source.forwarded for source in self.sources.values())
 
     async def close(self) -> None:
@@ -197,7 +188,7 @@ class AiortcConnection(MediaConnection):
             if is_incoming(section, direction):
                 track = transceiver.receiver.track
                 if isinstance(track, MediaStreamTrack):
-                    self.sources[mid] = FanOut(track, self._timeline, remembers=True)
+                    self.sources[mid] = FanOut(track, self._timeline, keeps_last=True)
             else:
                 self.downtracks[mid] = SenderTrack(section.kind)
                 transceiver.sender.replaceTrack(self.downtracks[mid])

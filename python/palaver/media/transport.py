@@ -10,7 +10,7 @@ from msgspec import Struct
 
 from palaver.media.connection import IncomingSection, LayerLimits, MediaConnection, OutgoingSection
 from palaver.sdp.streams import assign_streams, find_section, join_stream, set_stream_ids
-from palaver.signaling.ports import Candidate, Kind, SdpWithConsumerMids, SfuTransportId
+from palaver.signaling.ports import Candidate, Kind, MediaUnavailable, SdpWithConsumerMids, SfuTransportId
 
 MAX_EARLY_CANDIDATES = 64
 """Maximum number of candidates that are buffered until a remote description exists."""
@@ -60,68 +60,73 @@ class Transport:
         """Lip-sync group of the track on each outgoing media section that is in use, by mid."""
         self._pending_candidates: list[Candidate] = []
 
+    def check_open(self) -> None:
+        if self.closed:
+            raise MediaUnavailable("the transport was closed in the meantime")
+
     def assign(self) -> None:
         """Assign a media section to each producer and consumer, as far as the connection has suitable sections.
 
         Existing assignments stay. Producers and consumers without a section get a free one of their kind, the oldest first.
         """
-        sources = self.connection.sources if self.connection is not None else {}
-        downtracks = self.connection.downtracks if self.connection is not None else {}
-        self._assign_producers(sources)
-        for consumer in self.consumers.values():
-            if consumer.mid is not None and downtracks.get(consumer.mid) is not consumer.downtrack:
-                consumer.mid, consumer.downtrack = None, None
-        taken = self._sections_in_use = {
-            consumer.mid: consumer.sync_group for consumer in self.consumers.values() if consumer.mid is not None
-        }
-        if self.connection is None:
-            return
-        sections, streams = self.sections(), self.connection.streams
-        free = sections.keys() - taken.keys()
-        for consumer in self.waiting():
-            if not free:
-                break
-            mid = find_section(consumer.kind, consumer.sync_group, sections, streams, taken)
-            if mid is not None:
-                free.remove(mid)
-                join_stream(mid, consumer.sync_group, streams, taken)
-                taken[mid] = consumer.sync_group
-                consumer.mid, consumer.downtrack = mid, downtracks[mid]
-                self.connection.set_layers(mid, consumer.layers)
-
-    def has_free_section(self, kind: Kind, sync_group: str) -> bool:
-        """Return whether a new consumer of this kind and lip-sync group could get a media section without renegotiation."""
-        streams = {} if self.connection is None else self.connection.streams
-        return find_section(kind, sync_group, self.sections(), streams, self._sections_in_use) is not None
-
-    def close_consumer(self, consumer: Consumer) -> None:
-        """Remove a consumer, and free its media section for another consumer."""
-        self.consumers.pop(consumer.id, None)
-        self._sections_in_use.pop(consumer.mid or "", None)
+        self._assign_producers(self.connection.sources if self.connection is not None else {})
+        self._assign_consumers(self.connection.downtracks if self.connection is not None else {})
 
     def _assign_producers(self, sources: Mapping[str, IncomingSection]) -> None:
         producers = self.producers.values()
         for producer in producers:
             if producer.mid not in sources:
                 producer.mid = None
-        taken = {producer.mid for producer in producers}
+        in_use = {producer.mid for producer in producers}
         requested = {producer.wanted_mid for producer in producers}
         for producer in producers:
             if producer.mid is None:
                 wanted = producer.wanted_mid
                 choice = [wanted] if wanted is not None else [mid for mid in sources if mid not in requested]
-                free = (mid for mid in choice if mid in sources and mid not in taken)
+                free = (mid for mid in choice if mid in sources and mid not in in_use)
                 producer.mid = next((mid for mid in free if sources[mid].kind == producer.kind), None)
-                taken.add(producer.mid)
+                in_use.add(producer.mid)
             producer.source = None if producer.mid is None else sources[producer.mid]
-        for mid in sources.keys() - taken:
+        for mid in sources.keys() - in_use:
             sources[mid].forward_to(frozenset())
 
-    def waiting(self) -> list[Consumer]:
+    def _assign_consumers(self, downtracks: Mapping[str, OutgoingSection]) -> None:
+        for consumer in self.consumers.values():
+            if consumer.mid is not None and downtracks.get(consumer.mid) is not consumer.downtrack:
+                consumer.mid, consumer.downtrack = None, None
+        in_use = self._sections_in_use = {
+            consumer.mid: consumer.sync_group for consumer in self.consumers.values() if consumer.mid is not None
+        }
+        if self.connection is None:
+            return
+        sections, streams = self.outgoing_sections(), self.connection.streams
+        free = sections.keys() - in_use.keys()
+        for consumer in self.unassigned_consumers():
+            if not free:
+                break
+            mid = find_section(consumer.kind, consumer.sync_group, sections, streams, in_use)
+            if mid is not None:
+                free.remove(mid)
+                join_stream(mid, consumer.sync_group, streams, in_use)
+                in_use[mid] = consumer.sync_group
+                consumer.mid, consumer.downtrack = mid, downtracks[mid]
+                self.connection.set_layers(mid, consumer.layers)
+
+    def has_free_section(self, kind: Kind, sync_group: str) -> bool:
+        """Return whether a new consumer of this kind and lip-sync group could get a media section without renegotiation."""
+        streams = {} if self.connection is None else self.connection.streams
+        return find_section(kind, sync_group, self.outgoing_sections(), streams, self._sections_in_use) is not None
+
+    def close_consumer(self, consumer: Consumer) -> None:
+        """Remove a consumer, and free its media section for another consumer."""
+        self.consumers.pop(consumer.id, None)
+        self._sections_in_use.pop(consumer.mid or "", None)
+
+    def unassigned_consumers(self) -> list[Consumer]:
         """Return the consumers that have no media section yet and need a renegotiation."""
         return [consumer for consumer in self.consumers.values() if consumer.mid is None]
 
-    def sections(self) -> dict[str, Kind]:
+    def outgoing_sections(self) -> dict[str, Kind]:
         """Return the kinds of all outgoing sections that the client can receive on, by mid."""
         if self.connection is None:
             return {}
@@ -131,7 +136,7 @@ class Transport:
     def describe(self, sdp: str) -> SdpWithConsumerMids:
         """Return the node's SDP with MediaStream ids inserted, together with the mid of each consumer."""
         streams = {} if self.connection is None else self.connection.streams
-        sections = self.sections()
+        sections = self.outgoing_sections()
         assign_streams(sections, streams, self._sections_in_use)
         mids = {consumer.id: consumer.mid for consumer in self.consumers.values() if consumer.mid is not None}
         return SdpWithConsumerMids(set_stream_ids(sdp, streams), mids, sections, {**streams})
@@ -142,5 +147,5 @@ class Transport:
         return bool(self._pending_candidates)
 
     def take_candidates(self) -> list[Candidate]:
-        taken, self._pending_candidates = self._pending_candidates, []
-        return taken
+        candidates, self._pending_candidates = self._pending_candidates, []
+        return candidates

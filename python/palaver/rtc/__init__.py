@@ -20,8 +20,9 @@ from palaver.rtc.timeline import MediaTimeline
 from palaver.sdp.agreement import MediaEngineSection, NegotiatedSections
 from palaver.sdp.answer import complete_answer, reject_all
 from palaver.sdp.codecs import Codec
-from palaver.sdp.description import Description, SdpError, Section
+from palaver.sdp.description import Description, Section
 from palaver.sdp.offer import NoUsableMedia, Offer
+from palaver.sdp.text import SdpError
 
 __all__ = [
     "CODECS",

@@ -35,44 +35,33 @@ from palaver.settings.addresses import can_bind
 
 MAX_CANDIDATE_BYTES = 1024
 """Maximum length of a candidate, in bytes. RFC 8839 § 5.1 has no limit; actual candidates are below 300 bytes."""
+CLOSE_SECONDS = 5.0
+"""Maximum time to wait for a connection to close, in seconds. aiortc waits for its own tasks, which normally takes less."""
+
+_log = logging.getLogger(__name__)
 
 
-class IceCandidateLike(Protocol):
-    """Object with the fields of RTCIceCandidateInit."""
-
-    @property
-    def candidate(self) -> str: ...
-    @property
-    def sdpMid(self) -> str | None: ...  # noqa: N802 (the wire's name)
-    @property
-    def sdpMLineIndex(self) -> int | None: ...  # noqa: N802 (the wire's name)
+def _codecs(kind: str) -> Iterator[Codec]:
+    capabilities = RTCRtpReceiver.getCapabilities(kind)
+    for codec in capabilities.codecs if capabilities is not None else ():
+        if codec.name.lower() != "rtx":
+            parameters = ";".join(f"{name}={value}" for name, value in codec.parameters.items())
+            yield Codec(kind, codec.name, codec.clockRate, codec.channels or 1, parameters)
 
 
-def parse_candidate(text: str) -> RTCIceCandidate | None:
-    """Return the parsed candidate, or None if it cannot be used.
-
-    Unusable candidates are the end-of-candidates marker, protocols other than UDP, invalid ones, and mDNS names (`.local`). A
-    server should not resolve these by multicast. The browser sends connectivity checks in any case and is then found as a
-    peer-reflexive candidate.
-    """
-    text = text.strip().removeprefix("a=").removeprefix("candidate:")
-    if not text or len(text) > MAX_CANDIDATE_BYTES:
-        return None
-    try:
-        candidate = candidate_from_sdp(text)
-    except (ValueError, AssertionError):
-        return None
-    if candidate.ip.lower().endswith(".local") or candidate.protocol.lower() != "udp":
-        return None
-    return candidate
+CODECS = (*_codecs("audio"), *_codecs("video"))
+"""Codecs of aiortc in order of preference."""
 
 
-def mline_of(candidate: IceCandidateLike, mids: list[str]) -> int | None:
-    """Return the index of the media section that a trickled candidate belongs to, by its mid or, if unknown, by its index."""
-    if candidate.sdpMid is not None and candidate.sdpMid in mids:
-        return mids.index(candidate.sdpMid)
-    return candidate.sdpMLineIndex
+class IceServer(Struct, frozen=True, omit_defaults=True):
+    """STUN or TURN server, as RTCIceServer in webrtc-pc."""
 
+    urls: str | list[str]
+    username: str | None = None
+    credential: str | None = None
+
+
+# --- tasks that aiortc starts ---
 
 Task = asyncio.Future[Any]
 """Return type of an asyncio task factory, usually an asyncio.Task."""
@@ -106,40 +95,17 @@ class _ReportingTaskFactory:
     """Task factory that reports new tasks to `watch_tasks`, and delegates their creation to the previous factory."""
 
     def __init__(self, inner: Any) -> None:
-        self._make = inner or (lambda loop, coro, **options: asyncio.Task(coro, loop=loop, **options))
+        self._create_task = inner or (lambda loop, coro, **options: asyncio.Task(coro, loop=loop, **options))
 
     def __call__(self, loop: asyncio.AbstractEventLoop, coro: TaskSource, **options: Any) -> Task:
-        task: Task = self._make(loop, coro, **options)
+        task: Task = self._create_task(loop, coro, **options)
         watching = _watching.get()
         if watching is not None and watching[0] is asyncio.current_task(loop):
             watching[1](task)
         return task
 
 
-CLOSE_SECONDS = 5.0
-"""Maximum time to wait for a connection to close, in seconds. aiortc waits for its own tasks, which normally takes less."""
-
-_log = logging.getLogger(__name__)
-
-
-def _codecs(kind: str) -> Iterator[Codec]:
-    capabilities = RTCRtpReceiver.getCapabilities(kind)
-    for codec in capabilities.codecs if capabilities is not None else ():
-        if codec.name.lower() != "rtx":
-            parameters = ";".join(f"{name}={value}" for name, value in codec.parameters.items())
-            yield Codec(kind, codec.name, codec.clockRate, codec.channels or 1, parameters)
-
-
-CODECS = (*_codecs("audio"), *_codecs("video"))
-"""Codecs of aiortc in order of preference."""
-
-
-class IceServer(Struct, frozen=True, omit_defaults=True):
-    """STUN or TURN server, as RTCIceServer in webrtc-pc."""
-
-    urls: str | list[str]
-    username: str | None = None
-    credential: str | None = None
+# --- peer connections ---
 
 
 class _PeerConnection(RTCPeerConnection):
@@ -151,7 +117,7 @@ class _PeerConnection(RTCPeerConnection):
 
     def __init__(self, configuration: RTCConfiguration, addresses: tuple[str, ...], decode: bool) -> None:
         super().__init__(configuration)
-        self._gather_on = addresses
+        self._local_addresses = addresses
         self._decode = decode
         self._connecting: set[Task] = set()
         self._gathering = asyncio.Lock()
@@ -165,11 +131,11 @@ class _PeerConnection(RTCPeerConnection):
     async def setLocalDescription(self, sessionDescription: RTCSessionDescription | None = None) -> None:  # noqa: N802
         """Set the local description. aiortc gathers candidates only here."""
         async with self._gathering:
-            with gather_on(self._gather_on), watch_tasks(self._track_task):
+            with gather_on(self._local_addresses), watch_tasks(self._on_task_start):
                 await super().setLocalDescription(sessionDescription)
 
     async def setRemoteDescription(self, sessionDescription: RTCSessionDescription) -> None:  # noqa: N802
-        with watch_tasks(self._track_task):
+        with watch_tasks(self._on_task_start):
             await super().setRemoteDescription(sessionDescription)
 
     async def close(self) -> None:
@@ -182,7 +148,7 @@ class _PeerConnection(RTCPeerConnection):
                 _, connecting = await asyncio.wait(connecting, timeout=0.05)
             await super().close()
 
-    def _track_task(self, task: Task) -> None:
+    def _on_task_start(self, task: Task) -> None:
         self._connecting.add(task)
         task.add_done_callback(self._on_task_done)
 
@@ -211,33 +177,6 @@ def peer_connection(
     return _PeerConnection(configuration, tuple(addresses), decode)
 
 
-async def apply_description(pc: RTCPeerConnection, description: Description, kind: str) -> None:
-    """Set the remote description and its candidates. `kind` is "offer" or "answer". The caller must set a timeout.
-
-    Candidates are added separately, because aiortc reads those of the last bundled section, where browsers have none. The end
-    of candidates is not signaled: aioice would fail as soon as no pair is left, although a peer with mDNS names becomes known
-    only by its connectivity checks.
-    """
-    await pc.setRemoteDescription(RTCSessionDescription(description.text, kind))
-    for line in description.candidates:
-        await _add_candidate(pc, line)
-
-
-async def add_candidates(
-    pc: RTCPeerConnection, candidates: Iterable[IceCandidateLike], mids: Sequence[str], sections: Collection[int] = (0,)
-) -> int:
-    """Add trickled candidates to a connection with a remote description, and return the number of usable ones.
-
-    `mids` are those of the remote description. Candidates of sections other than `sections` are ignored, because they belong to
-    transports that BUNDLE has removed.
-    """
-    used = 0
-    for candidate in candidates:
-        if mline_of(candidate, list(mids)) in (None, *sections):
-            used += await _add_candidate(pc, candidate.candidate)
-    return used
-
-
 async def close_connection(pc: RTCPeerConnection) -> None:
     """Close a peer connection within CLOSE_SECONDS.
 
@@ -250,15 +189,6 @@ async def close_connection(pc: RTCPeerConnection) -> None:
         _log.warning("a peer connection cannot be closed")
     elif not closing.cancelled() and closing.exception() is not None:
         _log.warning("a peer connection did not close cleanly", exc_info=closing.exception())
-
-
-async def _add_candidate(pc: RTCPeerConnection, text: str) -> bool:
-    candidate = parse_candidate(text)
-    if candidate is None:
-        return False
-    candidate.sdpMLineIndex = 0
-    await pc.addIceCandidate(candidate)
-    return True
 
 
 async def reaches_peer(pc: RTCPeerConnection, seconds: float) -> bool:
@@ -295,3 +225,79 @@ def _ice_connection(pc: RTCPeerConnection) -> Any:
     if pc.sctp is not None:
         transports.append(pc.sctp.transport)
     return next((dtls.transport._connection for dtls in transports if dtls is not None), None)
+
+
+# --- remote descriptions and candidates ---
+
+
+class IceCandidateLike(Protocol):
+    """Object with the fields of RTCIceCandidateInit."""
+
+    @property
+    def candidate(self) -> str: ...
+    @property
+    def sdpMid(self) -> str | None: ...  # noqa: N802 (the wire's name)
+    @property
+    def sdpMLineIndex(self) -> int | None: ...  # noqa: N802 (the wire's name)
+
+
+def parse_candidate(text: str) -> RTCIceCandidate | None:
+    """Return the parsed candidate, or None if it cannot be used.
+
+    Unusable candidates are the end-of-candidates marker, protocols other than UDP, invalid ones, and mDNS names (`.local`). A
+    server should not resolve these by multicast. The browser sends connectivity checks in any case and is then found as a
+    peer-reflexive candidate.
+    """
+    text = text.strip().removeprefix("a=").removeprefix("candidate:")
+    if not text or len(text) > MAX_CANDIDATE_BYTES:
+        return None
+    try:
+        candidate = candidate_from_sdp(text)
+    except (ValueError, AssertionError):
+        return None
+    if candidate.ip.lower().endswith(".local") or candidate.protocol.lower() != "udp":
+        return None
+    return candidate
+
+
+def mline_of(candidate: IceCandidateLike, mids: Sequence[str]) -> int | None:
+    """Return the index of the media section that a trickled candidate belongs to, by its mid or, if unknown, by its index."""
+    if candidate.sdpMid is not None and candidate.sdpMid in mids:
+        return mids.index(candidate.sdpMid)
+    return candidate.sdpMLineIndex
+
+
+async def apply_description(pc: RTCPeerConnection, description: Description, kind: str) -> None:
+    """Set the remote description and its candidates. `kind` is "offer" or "answer". The caller must set a timeout.
+
+    Candidates are added separately, because aiortc reads those of the last bundled section, where browsers have none. The end
+    of candidates is not signaled: aioice would fail as soon as no pair is left, although a peer with mDNS names becomes known
+    only by its connectivity checks.
+    """
+    await pc.setRemoteDescription(RTCSessionDescription(description.text, kind))
+    for line in description.candidates:
+        await _add_candidate(pc, line)
+
+
+async def add_candidates(
+    pc: RTCPeerConnection, candidates: Iterable[IceCandidateLike], mids: Sequence[str], sections: Collection[int] = (0,)
+) -> int:
+    """Add trickled candidates to a connection with a remote description, and return the number of usable ones.
+
+    `mids` are those of the remote description. Candidates of sections other than `sections` are ignored, because they belong to
+    transports that BUNDLE has removed.
+    """
+    used = 0
+    for candidate in candidates:
+        if mline_of(candidate, mids) in (None, *sections):
+            used += await _add_candidate(pc, candidate.candidate)
+    return used
+
+
+async def _add_candidate(pc: RTCPeerConnection, text: str) -> bool:
+    candidate = parse_candidate(text)
+    if candidate is None:
+        return False
+    candidate.sdpMLineIndex = 0
+    await pc.addIceCandidate(candidate)
+    return True

@@ -20,6 +20,14 @@ from av.filter import Graph
 from palaver.rtc.timeline import VIDEO_BASE, FrameTimestampConverter, Media, MediaTimeline
 
 _CROP_TO_EVEN = "iw-mod(iw\\,2):ih-mod(ih\\,2):0:0"
+_BACKLOG = {"video": 2, "audio": 10}
+"""Maximum number of frames that wait for a busy encoder (200 ms of audio). The oldest is dropped first."""
+
+REPEAT_SECONDS = 0.5
+"""Interval at which the last video frame is repeated, in seconds. A new receiver needs a key frame, which the encoder can
+create only from a new input frame."""
+
+_log = logging.getLogger(__name__)
 
 
 class FrameCopier:
@@ -56,16 +64,6 @@ def _crop_graph(width: int, height: int, format: str) -> Graph:
     return graph
 
 
-_BACKLOG = {"video": 2, "audio": 10}
-"""Maximum number of frames that wait for a busy encoder (200 ms of audio). The oldest is dropped first."""
-
-REPEAT_SECONDS = 0.5
-"""Interval at which the last video frame is repeated, in seconds. A new receiver needs a key frame, which the encoder can
-create only from a new input frame."""
-
-_log = logging.getLogger(__name__)
-
-
 class SenderTrack(MediaStreamTrack):
     """Outgoing track that frames are pushed into. Never ends by itself, because that would make its aiortc sender unusable."""
 
@@ -74,14 +72,14 @@ class SenderTrack(MediaStreamTrack):
         self.kind = kind
         self._frames: deque[Media] = deque(maxlen=backlog or _BACKLOG[kind])
         self._ready = asyncio.Event()
-        self._last = -1
+        self._last_pts = -1
 
     def push(self, frame: Media) -> bool:
         """Queue a frame for the encoder. Return False if the track has ended or the frame's timestamp does not increase."""
         pts = frame.pts
-        if pts is None or pts <= self._last or self.readyState != "live":
+        if pts is None or pts <= self._last_pts or self.readyState != "live":
             return False
-        self._last = pts
+        self._last_pts = pts
         self._frames.append(frame)
         self._ready.set()
         return True
@@ -108,8 +106,8 @@ class FanOut:
     """Reader that distributes the frames of `track` from its creation until `stop`, which the caller must call.
 
     Needs a running event loop. `done` is set when reading has ended. `on_end` is called if the track has ended or failed. With
-    `remembers`, new downtracks receive the last video frame, because a shared screen may not change for a long time. With
-    `repeats`, all downtracks receive it again until there is a new one.
+    `keeps_last`, new downtracks receive the last video frame, because a shared screen may not change for a long time. With
+    `repeats_last`, all downtracks receive it again until there is a new one.
     """
 
     def __init__(
@@ -117,8 +115,8 @@ class FanOut:
         track: MediaStreamTrack,
         timeline: MediaTimeline,
         *,
-        remembers: bool = False,
-        repeats: bool = False,
+        keeps_last: bool = False,
+        repeats_last: bool = False,
         on_end: Callable[[], None] = lambda: None,
     ) -> None:
         self.kind = track.kind
@@ -127,29 +125,29 @@ class FanOut:
         self.forwarded = 0
         """Number of frames passed to downtracks."""
         self.done = asyncio.Event()
+        self.downtracks: frozenset[SenderTrack] = frozenset()
         self._track = track
-        self._downtracks: frozenset[SenderTrack] = frozenset()
         self._converter = FrameTimestampConverter(track.kind, timeline)
         self._copier = FrameCopier()
-        self._remembers = remembers
-        self._repeats = repeats
+        self._keeps_last = keeps_last
+        self._repeats_last = repeats_last
         self._on_end = on_end
-        self._last: VideoFrame | None = None
+        self._last_frame: VideoFrame | None = None
         self._repeat_timer: asyncio.TimerHandle | None = None
         self._task = asyncio.create_task(self._run(), name=f"fan-out of {track.kind} {track.id}")
 
     def forward_to(self, downtracks: frozenset[SenderTrack]) -> None:
         """Pass frames to exactly these downtracks from now on."""
-        for downtrack in self._downtracks - downtracks:
+        for downtrack in self.downtracks - downtracks:
             downtrack.clear()
-        added, self._downtracks = downtracks - self._downtracks, downtracks
-        if self._last is not None and added:
-            self._converter.move_after_pause(self._last)
-            self._distribute(self._last, added)
+        added, self.downtracks = downtracks - self.downtracks, downtracks
+        if self._last_frame is not None and added:
+            self._converter.move_after_pause(self._last_frame)
+            self._distribute(self._last_frame, added)
 
     def reset(self) -> None:
         """Forget the last video frame, so that new downtracks do not get a frame of a previous producer."""
-        self._last = None
+        self._last_frame = None
 
     def stop(self) -> None:
         self.forward_to(frozenset())
@@ -161,10 +159,10 @@ class FanOut:
             while True:
                 for frame in self._converter.convert(await self._track.recv()):
                     self.frames += 1
-                    if self._remembers and isinstance(frame, VideoFrame):
-                        self._last = frame
+                    if self._keeps_last and isinstance(frame, VideoFrame):
+                        self._last_frame = frame
                         self._schedule_repeat()
-                    self._distribute(frame, self._downtracks)
+                    self._distribute(frame, self.downtracks)
                 await asyncio.sleep(0)  # a track that never blocks must not stall the event loop
         except MediaStreamError:
             self._on_end()
@@ -176,13 +174,13 @@ class FanOut:
 
     def _schedule_repeat(self) -> None:
         self._cancel_repeat()
-        if self._repeats:
+        if self._repeats_last:
             self._repeat_timer = asyncio.get_running_loop().call_later(REPEAT_SECONDS, self._repeat)
 
     def _repeat(self) -> None:
-        if self._last is not None:
-            self._converter.move_to_now(self._last)
-            self._distribute(self._last, self._downtracks)
+        if self._last_frame is not None:
+            self._converter.move_to_now(self._last_frame)
+            self._distribute(self._last_frame, self.downtracks)
             self._schedule_repeat()
 
     def _cancel_repeat(self) -> None:

@@ -12,9 +12,18 @@ from collections.abc import Callable, Iterator
 from fractions import Fraction
 from typing import Any, Final, TypeAlias
 
-from av import AudioFrame, AudioResampler, Packet, VideoFrame
+from av import AudioFrame, AudioResampler, Packet
 from av.frame import Frame
 
+Media: TypeAlias = "Frame | Packet[Any]"  # return type of MediaStreamTrack.recv
+
+VIDEO_RATE = 90_000
+VIDEO_BASE = Fraction(1, VIDEO_RATE)
+AUDIO_RATE = 48_000
+BYTES_PER_SAMPLE = 4
+"""Size of a 16-bit stereo sample."""
+MAX_DRIFT_SECONDS = 1.0
+"""Maximum distance of a frame's converted timestamp from the current time before the source is resynchronized, in seconds."""
 WINDOW_SECONDS: Final = 10.0
 TOLERANCE_SECONDS: Final = 0.02
 """Minimum change of a source's estimated clock offset that is applied, in seconds. Smaller changes are ignored."""
@@ -43,17 +52,6 @@ class ClockOffsetEstimator:
         return self._offset
 
 
-Media: TypeAlias = "Frame | Packet[Any]"  # return type of MediaStreamTrack.recv
-
-VIDEO_RATE = 90_000
-VIDEO_BASE = Fraction(1, VIDEO_RATE)
-AUDIO_RATE = 48_000
-BYTES_PER_SAMPLE = 4
-"""Size of a 16-bit stereo sample."""
-MAX_DRIFT_SECONDS = 1.0
-"""Maximum distance of a frame's converted timestamp from the current time before the source is resynchronized, in seconds."""
-
-
 class MediaTimeline:
     """Common clock for the timestamps of all media of a node or client, in seconds since the clock was created."""
 
@@ -77,8 +75,8 @@ class FrameTimestampConverter:
         self._base = Fraction(1, self._rate)
         self._timeline = timeline
         self._offset: float | None = None
-        self._last = -1
-        self._delay = ClockOffsetEstimator(kind)
+        self._last_pts = -1
+        self._offset_estimator = ClockOffsetEstimator(kind)
         self._resampler: AudioResampler | None = None
         self._resampler_input = ("", "", 0)
         """Sample format, channel layout and sample rate for which the resampler was built. Other audio needs a new resampler."""
@@ -90,34 +88,34 @@ class FrameTimestampConverter:
             now = self._timeline.now()
             source = now if pts is None or not base else float(pts * base)
             if isinstance(frame, Packet):
-                self._offset = self._delay.offset(source, now)
+                self._offset = self._offset_estimator.offset(source, now)
             elif self._offset is None or abs(source + self._offset - now) > MAX_DRIFT_SECONDS:
-                self._offset = max(now, (self._last + 1) / self._rate) - source
-            frame.pts = self._last = max(round((source + self._offset) * self._rate), self._last + 1)
+                self._offset = max(now, (self._last_pts + 1) / self._rate) - source
+            frame.pts = self._last_pts = max(round((source + self._offset) * self._rate), self._last_pts + 1)
             frame.time_base = self._base
             yield frame
 
     def move_after_pause(self, frame: Media) -> None:
         """Set the timestamp of the cached last frame to now if the source has been idle for more than MAX_DRIFT_SECONDS."""
         now = round(self._timeline.now() * self._rate)
-        if now - self._last > MAX_DRIFT_SECONDS * self._rate:
-            frame.pts = self._last = now
+        if now - self._last_pts > MAX_DRIFT_SECONDS * self._rate:
+            frame.pts = self._last_pts = now
 
     def move_to_now(self, frame: Media) -> None:
         """Set the timestamp of a repeated frame to the current time, so that the same receivers accept the frame again."""
-        frame.pts = self._last = max(round(self._timeline.now() * self._rate), self._last + 1)
+        frame.pts = self._last_pts = max(round(self._timeline.now() * self._rate), self._last_pts + 1)
 
     def _to_opus_format(self, frame: AudioFrame) -> list[AudioFrame]:
         input_format = frame.format.name, frame.layout.name, frame.sample_rate
         if input_format == ("s16", "stereo", AUDIO_RATE):
-            return [_trimmed(frame)]
+            return [_trim(frame)]
         if self._resampler is None or input_format != self._resampler_input:  # a telephone may change its codec
             self._resampler = AudioResampler(format="s16", layout="stereo", rate=AUDIO_RATE)
             self._resampler_input = input_format
         return list(self._resampler.resample(frame))
 
 
-def _trimmed(frame: AudioFrame) -> AudioFrame:
+def _trim(frame: AudioFrame) -> AudioFrame:
     """Return the frame without unused buffer space, which decoders reserve and which would distort the measured level."""
     (plane,) = frame.planes
     size = frame.samples * BYTES_PER_SAMPLE
@@ -129,6 +127,3 @@ def _trimmed(frame: AudioFrame) -> AudioFrame:
     if frame.time_base is not None:  # PyAV can return None here but does not accept it
         trimmed.time_base = frame.time_base
     return trimmed
-
-
-__all__ = ["AudioFrame", "FrameTimestampConverter", "Media", "MediaTimeline", "VideoFrame"]

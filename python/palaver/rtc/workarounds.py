@@ -29,7 +29,7 @@ from palaver.rtc.encoded import PassthroughCodec, PassthroughDecoder
 MIN_AIORTC_VERSION = "1.17.2"
 """Minimum version of aiortc. With 1.17.0, peer connections remain in the state "connecting" without an error."""
 
-ESTIMATOR = "_RTCRtpReceiver__remote_bitrate_estimator"
+ESTIMATOR_ATTRIBUTE = "_RTCRtpReceiver__remote_bitrate_estimator"
 """Name of the private attribute in which an aiortc receiver keeps the bandwidth estimator for its REMB messages."""
 
 MAX_KNOWN_SOURCES = 1024
@@ -54,8 +54,8 @@ class _MidRtpRouter(RtpRouter):
     def register_receiver(
         self, receiver: RtpReceiver, ssrcs: list[int], payload_types: list[int], mid: str | None = None
     ) -> None:
-        if getattr(receiver, ESTIMATOR, None) is not None:  # a video receiver
-            setattr(receiver, ESTIMATOR, self._estimator)
+        if getattr(receiver, ESTIMATOR_ATTRIBUTE, None) is not None:  # a video receiver
+            setattr(receiver, ESTIMATOR_ATTRIBUTE, self._estimator)
         super().register_receiver(receiver, ssrcs, payload_types, mid)
 
     def route_rtp(self, packet: RtpPacket) -> RtpReceiver | None:
@@ -85,14 +85,14 @@ class _PaddingSkippingDecoder(Decoder):
         return self._decoder.decode(encoded_frame) if encoded_frame.data else []
 
 
-def _decoder(codec: RTCRtpCodecParameters) -> Decoder:
+def _create_decoder(codec: RTCRtpCodecParameters) -> Decoder:
     return _PaddingSkippingDecoder(
         PassthroughDecoder(codec) if isinstance(codec, PassthroughCodec) else get_decoder(codec)
     )
 
 
 @lru_cache(CACHED_LEVELS)
-def _level(frame: AudioFrame) -> int:
+def _audio_level(frame: AudioFrame) -> int:
     """Return the level of a 16-bit audio frame, from 0 to -127 dBov (RFC 6464 § 3).
 
     The level is calculated from every seventh sample. aiortc uses every sample, and repeats this for each receiver.
@@ -103,11 +103,11 @@ def _level(frame: AudioFrame) -> int:
     return max(-127, min(0, round(10 * math.log10(power)))) if power else -127
 
 
-def _read_ice_url(uri: str) -> dict[str, Any]:
+def _parse_ice_url(uri: str) -> dict[str, Any]:
     """Return the parts of a STUN or TURN URL (RFC 7064, RFC 7065). Supports IPv6 addresses and upper case, unlike aiortc."""
     scheme, _, rest = uri.lower().partition(":")
-    where, _, transport = rest.partition("?transport=")
-    address, is_secure = urlsplit(f"//{where}"), scheme.endswith("s")
+    host_and_port, _, transport = rest.partition("?transport=")
+    address, is_secure = urlsplit(f"//{host_and_port}"), scheme.endswith("s")
     return {
         "scheme": scheme,
         "host": address.hostname,
@@ -127,10 +127,10 @@ def require_release(installed: str) -> None:
 
 require_release(aiortc.__version__)
 rtcdtlstransport.RtpRouter = _MidRtpRouter  # type: ignore[misc]  # replaces a class
-rtcicetransport.parse_stun_turn_uri = _read_ice_url
-rtcrtpreceiver.get_decoder = _decoder  # type: ignore[attr-defined]  # not a public name of that module
+rtcicetransport.parse_stun_turn_uri = _parse_ice_url
+rtcrtpreceiver.get_decoder = _create_decoder  # type: ignore[attr-defined]  # not a public name of that module
 
 # Payload types that can be assigned to any codec, including 35 to 63 if RTP and RTCP share a port (RFC 5761 § 4). Otherwise
 # aiortc would answer with a payload type that the peer does not know.
 rtp.DYNAMIC_PAYLOAD_TYPES = range(35, 128)
-rtp.compute_audio_level_dbov = _level
+rtp.compute_audio_level_dbov = _audio_level

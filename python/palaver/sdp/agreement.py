@@ -40,8 +40,8 @@ class MediaEngineSection(Struct, frozen=True):
 class NegotiatedSections(Struct, frozen=True):
     """Media sections of a transport after the last negotiation, as the client and as the media engine see them."""
 
-    client_sections: tuple[tuple[str, str, bool], ...] = ()
-    """Sections of the client: mid, kind, and whether the section was accepted."""
+    client_sections: tuple[MediaEngineSection, ...] = ()
+    """Sections in the client's SDP. A section is live if it was accepted."""
     engine: tuple[MediaEngineSection, ...] = ()
     tag: str = ""
     """Mid of the BUNDLE-tagged section, which established the transport."""
@@ -49,14 +49,18 @@ class NegotiatedSections(Struct, frozen=True):
     @property
     def is_plain(self) -> bool:
         """Whether the client's SDP and the media engine have the same media sections, so that no mapping is needed."""
-        return self.client_sections == tuple((s.mid, s.kind, s.is_live) for s in self.engine)
+        return self.client_sections == self.engine
+
+    @property
+    def client_mids(self) -> list[str]:
+        return [section.mid for section in self.client_sections]
 
     @staticmethod
     def of(sections: Iterable[MediaEngineSection]) -> NegotiatedSections:
         """Return a negotiation result in which client and media engine have the same sections, as after the engine's offer."""
         engine = tuple(sections)
         tag = next((section.mid for section in engine if section.is_live), "")
-        return NegotiatedSections(tuple((s.mid, s.kind, s.is_live) for s in engine), engine, tag)
+        return NegotiatedSections(engine, engine, tag)
 
     @staticmethod
     def from_description(description: Description) -> NegotiatedSections:
@@ -68,25 +72,25 @@ class NegotiatedSections(Struct, frozen=True):
 
         Raise SdpError if a section was removed or changed without having been rejected.
         """
-        self._check(offer)
-        live = {section.mid: section.text.kind for section in offer.accepted}
-        offered = tuple((s.mid, s.text.kind, s.mid in live) for s in offer.sections)
+        self._check_order(offer)
+        live = {section.mid for section in offer.accepted}
+        offered = tuple(MediaEngineSection(s.mid, s.text.kind, s.mid in live) for s in offer.sections)
         known = {section.mid: section for section in self.engine}
-        if any(known[mid] != MediaEngineSection(mid, kind) for mid, kind in live.items() if mid in known):
+        if any(section.is_live and known[section.mid] != section for section in offered if section.mid in known):
             return None
         if self.engine and self.tag not in live:  # browsers then connect again with the same credentials
             return None
         engine = [replace(section, is_live=section.is_live and section.mid in live) for section in self.engine]
-        engine += [MediaEngineSection(mid, kind) for mid, kind, _ in offered if mid in live and mid not in known]
+        engine += [section for section in offered if section.is_live and section.mid not in known]
         if len(engine) > MAX_ENGINE_SECTIONS or any(s.kind == "application" and not s.is_live for s in engine):
             return None  # aiortc supports one data section and cannot stop it
         return NegotiatedSections(offered, tuple(engine), self.tag or offer.accepted[0].mid)
 
-    def _check(self, offer: Offer) -> None:
-        for index, (mid, kind, is_used) in enumerate(self.client_sections):
-            offered = offer.sections[index] if index < len(offer.sections) else None
-            same = offered is not None and (offered.mid, offered.text.kind) == (mid, kind)
-            if offered is None or not (same or offered.text.is_stopped or not is_used):
+    def _check_order(self, offer: Offer) -> None:
+        for index, old in enumerate(self.client_sections):
+            new = offer.sections[index] if index < len(offer.sections) else None
+            is_same = new is not None and (new.mid, new.text.kind) == (old.mid, old.kind)
+            if new is None or not (is_same or new.text.is_stopped or not old.is_live):
                 raise SdpError("media sections were removed or reordered since the last offer (RFC 8829 § 5.2.2)")
 
     def description(self, offer: Offer, *, simulcast: bool = False) -> Description:

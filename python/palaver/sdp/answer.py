@@ -12,7 +12,7 @@ from palaver.sdp.offer import Offer, OfferedSection
 from palaver.sdp.simulcast import best_encoding
 from palaver.sdp.text import PLAIN_SESSION, ParsedMediaSection, ParsedSdp
 
-_TRANSPORT = ("a=ice-ufrag:", "a=ice-pwd:", "a=fingerprint:", "a=setup:")
+_TRANSPORT_ATTRIBUTES = ("a=ice-ufrag:", "a=ice-pwd:", "a=fingerprint:", "a=setup:")
 
 
 def complete_answer(offer: Offer, engine: str) -> str:
@@ -34,14 +34,14 @@ def reject_all(offer: Offer) -> str:
 def _answer_text(session: Iterable[str], offer: Offer, answered: Mapping[str, ParsedMediaSection]) -> str:
     lines = [*session]
     first = next(iter(answered.values()), None)
-    transport = [line for line in first.lines if line.startswith(_TRANSPORT)] if first is not None else []
+    transport = [line for line in first.lines if line.startswith(_TRANSPORT_ATTRIBUTES)] if first is not None else []
     for section in offer.sections:
         answer = answered.get(section.mid)
-        lines += _rejected(section, transport) if answer is None else _accepted(section, answer)
+        lines += _rejected_lines(section, transport) if answer is None else _accepted_lines(section, answer)
     return "\r\n".join(lines) + "\r\n"
 
 
-def _accepted(section: OfferedSection, answer: ParsedMediaSection) -> Iterator[str]:
+def _accepted_lines(section: OfferedSection, answer: ParsedMediaSection) -> Iterator[str]:
     formats = list(answer.formats)
     if answer.kind == "audio":
         # Clients send the first format of an answer. Those that want redundancy (RED) offer it first, so keep their order.
@@ -62,7 +62,7 @@ def _accepted(section: OfferedSection, answer: ParsedMediaSection) -> Iterator[s
         yield from (line for line in best_encoding(section.text) if line not in answer.lines)
 
 
-def _rejected(section: OfferedSection, transport: Iterable[str]) -> Iterator[str]:
+def _rejected_lines(section: OfferedSection, transport: Iterable[str]) -> Iterator[str]:
     text = section.text
     first = text.formats[0]  # ignored, but at least one format is required (RFC 3264 § 6)
     yield f"m={text.kind} 0 {text.protocol} {first}"

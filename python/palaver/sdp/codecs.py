@@ -62,8 +62,8 @@ class PayloadFormat(Struct, frozen=True):
 
 def usable_formats(section: ParsedMediaSection, codecs: Sequence[Codec]) -> list[PayloadFormat]:
     """Return the supported formats of a section in the order of the offer, with their RTX and RED formats."""
-    rtpmaps = _STATIC_PAYLOAD_TYPES | dict(_split(values(section.attributes, "rtpmap")))
-    parameters = dict(_split(values(section.attributes, "fmtp")))
+    rtpmaps = _STATIC_PAYLOAD_TYPES | dict(_split_payload_types(values(section.attributes, "rtpmap")))
+    parameters = dict(_split_payload_types(values(section.attributes, "fmtp")))
     types = [type for type in dict.fromkeys(section.formats) if _is_payload_type(type)]
     supported = {
         type: codec
@@ -81,11 +81,11 @@ def usable_formats(section: ParsedMediaSection, codecs: Sequence[Codec]) -> list
             del supported[type]
     formats = []
     for type in types:
-        repaired = _parse_fmtp(parameters.get(type, "")).get("apt", "")
+        repaired_type = _parse_fmtp(parameters.get(type, "")).get("apt", "")
         if type in supported:
-            formats.append(_format(type, supported[type], fields[type]))
-        elif rtpmaps.get(type, "").lower() == "rtx/90000" and repaired in supported:
-            formats.append(PayloadFormat(type, (f"a=rtpmap:{type} rtx/90000", f"a=fmtp:{type} apt={repaired}")))
+            formats.append(_payload_format(type, supported[type], fields[type]))
+        elif rtpmaps.get(type, "").lower() == "rtx/90000" and repaired_type in supported:
+            formats.append(PayloadFormat(type, (f"a=rtpmap:{type} rtx/90000", f"a=fmtp:{type} apt={repaired_type}")))
         elif rtpmaps.get(type, "").lower().startswith("red/"):
             copied = parameters.get(type, "")
             primary = supported.get(copied.partition("/")[0])
@@ -94,7 +94,7 @@ def usable_formats(section: ParsedMediaSection, codecs: Sequence[Codec]) -> list
     return formats
 
 
-def _format(type: str, codec: Codec, offered: dict[str, str]) -> PayloadFormat:
+def _payload_format(type: str, codec: Codec, offered: dict[str, str]) -> PayloadFormat:
     channels = f"/{codec.channels}" if codec.channels > 1 else ""
     lines = [f"a=rtpmap:{type} {codec.name}/{codec.clock_rate}{channels}"]
     if codec.parameters:
@@ -121,7 +121,7 @@ def _is_payload_type(text: str) -> bool:
     )
 
 
-def _split(attributes: Iterable[str]) -> list[tuple[str, str]]:
+def _split_payload_types(attributes: Iterable[str]) -> list[tuple[str, str]]:
     """Split each value of a=rtpmap or a=fmtp into its payload type and the remaining text."""
     return [(type, rest.strip()) for type, _, rest in (value.partition(" ") for value in attributes)]
 

@@ -11,10 +11,8 @@ from itertools import zip_longest
 
 from msgspec import Struct
 
-from palaver.sdp.bundle import MAX_CANDIDATES, TransportAttributes, groups, transport
-from palaver.sdp.text import MAX_SECTIONS, ParsedMediaSection, ParsedSdp, SdpError
-
-__all__ = ["MAX_CANDIDATES", "MAX_SECTIONS", "Description", "SdpError", "Section"]
+from palaver.sdp.bundle import TransportAttributes, groups, transport
+from palaver.sdp.text import ParsedMediaSection, ParsedSdp, SdpError
 
 
 class Section(Struct, frozen=True):
@@ -49,7 +47,7 @@ class Description(Struct, frozen=True):
         lines = list(text.session)
         sections: list[Section] = []
         for media, offered_mid in zip_longest(text.media, offered[: len(text.media)]):
-            section = _section(text, media, media.mid or offered_mid)
+            section = _check_section(text, media, media.mid or offered_mid)
             if section.mid in [other.mid for other in sections]:
                 raise SdpError(f"mid {section.mid!r} is used twice", section.line)
             sections.append(section)
@@ -59,7 +57,7 @@ class Description(Struct, frozen=True):
                 lines.append(f"a={section.direction}")
             if not media.mid:
                 lines.append(f"a=mid:{section.mid}")
-        members = _bundled(text, sections)
+        members = _bundled_sections(text, sections)
         role = "passive" if offered else ""
         shared = transport(text.attributes, members, setup=role) if members else TransportAttributes()
         if shared.missing_attribute is not None:
@@ -74,7 +72,7 @@ class Description(Struct, frozen=True):
         )
 
 
-def _section(text: ParsedSdp, media: ParsedMediaSection, mid: str | None) -> Section:
+def _check_section(text: ParsedSdp, media: ParsedMediaSection, mid: str | None) -> Section:
     if media.kind not in ("audio", "video", "application"):
         raise SdpError(f"unknown media kind {media.kind!r}", media.line)
     if not mid:
@@ -89,7 +87,7 @@ def _section(text: ParsedSdp, media: ParsedMediaSection, mid: str | None) -> Sec
     return Section(mid, media.kind, media.direction(text.attributes), media.line)
 
 
-def _bundled(text: ParsedSdp, sections: list[Section]) -> list[ParsedMediaSection]:
+def _bundled_sections(text: ParsedSdp, sections: list[Section]) -> list[ParsedMediaSection]:
     """Return the media sections that are not stopped. Raise SdpError if they do not share one transport (BUNDLE)."""
     live = {s.mid: m for s, m in zip(sections, text.media, strict=True) if not m.is_stopped}
     transports = groups(text.attributes, live)

@@ -23,7 +23,7 @@ _PROTOCOLS = frozenset(
 """Protocols for RTP media. All of them mean DTLS-SRTP (RFC 8829 § 5.1.2)."""
 _DATA_PROTOCOLS = ("UDP/DTLS/SCTP", "TCP/DTLS/SCTP", "DTLS/SCTP")
 """Protocols for data channels. The last one was used by browsers before RFC 8841."""
-_SETUP = "active"
+_DEFAULT_SETUP = "active"
 """Default DTLS role in an offer (RFC 4145 § 4.1)."""
 
 
@@ -58,7 +58,7 @@ class Offer(Struct, frozen=True):
         return all(section.text.is_stopped for section in self.sections)
 
     @property
-    def on_transport(self) -> frozenset[int]:
+    def candidate_sections(self) -> frozenset[int]:
         """Indices of the media sections whose trickled ICE candidates apply to the bundled transport.
 
         These are the first accepted section, and the first section of its BUNDLE group, which clients use before they have an
@@ -72,7 +72,8 @@ class Offer(Struct, frozen=True):
         """Parse an offer, and accept or reject each media section. `data` enables data channels. Raise SdpError."""
         text = ParsedSdp.parse(sdp)
         sections = {
-            mid: _section(mid, media, codecs, data) for mid, media in zip(_mids(text.media), text.media, strict=True)
+            mid: _accept_or_reject(mid, media, codecs, data)
+            for mid, media in zip(_mids(text.media), text.media, strict=True)
         }
         offer = Offer(text.attributes, (), (), (), TransportAttributes())
         for group in groups(text.attributes, sections):
@@ -81,7 +82,7 @@ class Offer(Struct, frozen=True):
             if not usable:
                 continue
             texts = [section.text for section in (usable[0], *members)]
-            shared = transport(text.attributes, texts, setup=_SETUP)
+            shared = transport(text.attributes, texts, setup=_DEFAULT_SETUP)
             if (missing := shared.missing_attribute) is not None:
                 for section in usable:
                     sections[section.mid] = replace(section, refusal=f"no a={missing}", missing_attribute=missing)
@@ -123,7 +124,7 @@ def _mids(media: Sequence[ParsedMediaSection]) -> Iterator[str]:
         yield section.mid or generated
 
 
-def _section(mid: str, media: ParsedMediaSection, codecs: Sequence[Codec], data: bool) -> OfferedSection:
+def _accept_or_reject(mid: str, media: ParsedMediaSection, codecs: Sequence[Codec], data: bool) -> OfferedSection:
     def refused(reason: str, missing_attribute: str | None = None) -> OfferedSection:
         return OfferedSection(media, mid, refusal=reason, missing_attribute=missing_attribute)
 

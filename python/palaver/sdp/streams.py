@@ -18,39 +18,39 @@ _MSID = re.compile(r"(a=(?:ssrc:\d+ )?msid:)\S+")
 
 
 def find_section(
-    kind: str, group: str, sections: Mapping[str, str], streams: Mapping[str, str], taken: Mapping[str, str]
+    kind: str, group: str, sections: Mapping[str, str], streams: Mapping[str, str], in_use: Mapping[str, str]
 ) -> str | None:
     """Return the mid of a free media section in which a new track plays in sync with its lip-sync `group`, or None.
 
     All mappings are by mid. `sections` has the kind of every section, in order of preference. `streams` has the MediaStream ids;
-    a section without one may join any stream. `taken` has the lip-sync group of each section in use.
+    a section without one may join any stream. `in_use` has the lip-sync group of each section in use.
     """
-    free = [mid for mid, value in sections.items() if value == kind and mid not in taken]
+    free = [mid for mid, value in sections.items() if value == kind and mid not in in_use]
     if not free or not group or len(sections) >= CROWDED_SECTIONS:
         return free[0] if free else None
-    occupied = {streams.get(mid): value for mid, value in taken.items()}
+    occupied = {streams.get(mid): value for mid, value in in_use.items()}
     own = {stream for stream, value in occupied.items() if value == group}
-    open_to_all = (mid for mid in free if mid not in streams)
+    without_stream = (mid for mid in free if mid not in streams)
     if own:
-        return next((mid for mid in free if streams.get(mid) in own), next(open_to_all, None))
-    return next((mid for mid in free if streams.get(mid) not in occupied), next(open_to_all, None))
+        return next((mid for mid in free if streams.get(mid) in own), next(without_stream, None))
+    return next((mid for mid in free if streams.get(mid) not in occupied), next(without_stream, None))
 
 
-def join_stream(mid: str, group: str, streams: dict[str, str], taken: Mapping[str, str]) -> None:
+def join_stream(mid: str, group: str, streams: dict[str, str], in_use: Mapping[str, str]) -> None:
     """Give the media section `mid` the MediaStream id of its lip-sync `group`, or a new id, unless the section has an id.
 
-    `streams` has the ids by mid and is updated in place. `taken` has the lip-sync group of each section in use.
+    `streams` has the ids by mid and is updated in place. `in_use` has the lip-sync group of each section in use.
     """
     if mid not in streams:
         own = (
             streams[other]
-            for other, other_group in taken.items()
+            for other, other_group in in_use.items()
             if group and other_group == group and other in streams
         )
         streams[mid] = next(own, f"stream-{len(streams)}")
 
 
-def assign_streams(sections: Mapping[str, str], streams: dict[str, str], taken: Mapping[str, str]) -> None:
+def assign_streams(sections: Mapping[str, str], streams: dict[str, str], in_use: Mapping[str, str]) -> None:
     """Give every media section a MediaStream id. Unused audio and video sections get one id per pair, for later lip sync."""
     for mid, kind in sections.items():
         if mid in streams:
@@ -58,7 +58,7 @@ def assign_streams(sections: Mapping[str, str], streams: dict[str, str], taken: 
         unavailable = {
             streams[other] for other, other_kind in sections.items() if other in streams and other_kind == kind
         }
-        unavailable |= {streams[other] for other in taken if other in streams}
+        unavailable |= {streams[other] for other in in_use if other in streams}
         free = (streams[other] for other in sections if other in streams and streams[other] not in unavailable)
         streams[mid] = next(free, f"stream-{len(streams)}")
 

@@ -43,7 +43,6 @@ class ParsedMediaSection(Struct, frozen=True):
     formats: tuple[str, ...]
     lines: tuple[str, ...]
     """Lines after the m= line."""
-
     attributes: Attributes
 
     @property
@@ -81,8 +80,8 @@ class ParsedSdp(Struct, frozen=True):
         ends = [*starts[1:], len(lines)]
         return ParsedSdp(
             session=tuple(lines[: starts[0]]),
-            attributes=_attributes(lines[: starts[0]]),
-            media=tuple(_media(start, lines[start:end]) for start, end in zip(starts, ends, strict=True)),
+            attributes=_parse_attributes(lines[: starts[0]]),
+            media=tuple(_parse_media(start, lines[start:end]) for start, end in zip(starts, ends, strict=True)),
         )
 
 
@@ -91,7 +90,7 @@ def values(attributes: Attributes, name: str) -> list[str]:
     return [value for value in attributes.get(name, ()) if value]
 
 
-def _attributes(lines: list[str]) -> Attributes:
+def _parse_attributes(lines: list[str]) -> Attributes:
     found: dict[str, list[str]] = {}
     for line in lines:
         if line.startswith("a="):
@@ -100,7 +99,7 @@ def _attributes(lines: list[str]) -> Attributes:
     return found
 
 
-def _media(start: int, lines: list[str]) -> ParsedMediaSection:
+def _parse_media(start: int, lines: list[str]) -> ParsedMediaSection:
     match = _M_LINE.fullmatch(lines[0])
     if match is None:
         raise SdpError("not a media section (m=<kind> <port> <protocol> <formats>)", start + 1)
@@ -112,5 +111,5 @@ def _media(start: int, lines: list[str]) -> ParsedMediaSection:
         protocol=protocol,
         formats=tuple(formats.split()),
         lines=tuple(lines[1:]),
-        attributes=_attributes(lines[1:]),
+        attributes=_parse_attributes(lines[1:]),
     )

@@ -161,7 +161,7 @@ async def test_unplugging_drops_what_waits() -> None:
 
 async def test_who_is_plugged_in_late_has_the_last_picture_at_the_present() -> None:
     clock = Clock(0.0)
-    source = FanOut(Script(2), MediaTimeline(clock), remembers=True)
+    source = FanOut(Script(2), MediaTimeline(clock), keeps_last=True)
     early, late, later = SenderTrack("video"), SenderTrack("video"), SenderTrack("video")
     source.forward_to(frozenset([early]))
     await source.done.wait()
@@ -177,7 +177,7 @@ async def test_who_is_plugged_in_late_has_the_last_picture_at_the_present() -> N
 
 
 async def test_a_picture_that_stands_still_comes_again_until_the_source_is_stopped() -> None:
-    source, viewer = FanOut(Script(1), MediaTimeline(), remembers=True, repeats=True), SenderTrack("video")
+    source, viewer = FanOut(Script(1), MediaTimeline(), keeps_last=True, repeats_last=True), SenderTrack("video")
     source.forward_to(frozenset([viewer]))
     times = [(await viewer.recv()).pts for _ in range(3)]
     assert times == sorted(set(times))
